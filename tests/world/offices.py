@@ -41,6 +41,7 @@ class Office(Clauses):
     """Has the keys of the world's first customer, and asks its agent like a client. `met` signs events."""
 
     agent_process: Agent
+    caller = OWNER
 
     def __init__(self, world: World, name: str = "main") -> None:
         self.world, self.name = world, name
@@ -82,7 +83,9 @@ class Office(Clauses):
 
     async def ask(self, verb: Verb[Any, Any], question: Any) -> Any:  # type: ignore[override]
         if not self.life.over:
-            await asyncio.wait([asked := self.life.begin(verb.at_desk(self.agent_process.desks, OWNER, question))])  # type: ignore[arg-type]
+            await asyncio.wait(
+                [asked := self.life.begin(verb.at_desk(self.agent_process.desks, self.caller, question))]
+            )  # type: ignore[arg-type]
             if not asked.cancelled():
                 return asked.result()
         raise NoNetwork("the agent is down")

@@ -16,7 +16,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 from tests.support.memory_folder import MemoryFolder
-from tests.support.policy_texts import ANYTHING, authority, rule
+from tests.support.policy_texts import ANYTHING, authority, policy_text, rule, signed_order, signed_policy
 from tests.world.guests import PROGRAM
 from tests.world.offices import Office, step
 from tests.world.test_contract_calls import KEEPER
@@ -27,6 +27,9 @@ from tests.world.world import World, play
 from quorate.agent.drafts import run_builder, step_draft
 from quorate.audit.check import CaseCheck, CaseRecords, check_case
 from quorate.audit.export import Backing, proven_entries
+from quorate.audit.links.claims import HeldCredentials
+from quorate.audit.links.decision import Permit, check_permit
+from quorate.audit.links.story import Story
 from quorate.audit.log import AuditLog
 from quorate.audit.manifest import MANIFEST, Manifest, with_manifest
 from quorate.audit.notes import NoteSigner, log_point
@@ -36,6 +39,7 @@ from quorate.audit.zips import unzipped, zipped
 from quorate.clauses import entries as log
 from quorate.clauses.events import signed_event
 from quorate.clauses.step_files import KeptOutput
+from quorate.clauses.testimony import Objection, signed_testimony
 from quorate.client.credentials.cabinet import Cabinet
 from quorate.client.exports import verify_case
 from quorate.client.keyring import Keyring
@@ -44,8 +48,11 @@ from quorate.errors import BadExport, Gone, InvalidField
 from quorate.model.anchor import AnchorProof
 from quorate.model.codec import decode, encode
 from quorate.model.outcome import Receipt
-from quorate.receipt.exam import Exam
-from quorate.texts.signed import read_signed
+from quorate.policy.rulebook import Rulebook
+from quorate.policy.rules import Decision
+from quorate.receipt.exam import Exam, StepFailed
+from quorate.texts.signed import SignedText, read_signed
+from quorate.texts.strict import time_text
 from quorate.verify.methods import chosen
 
 SECRET = b"the parcels of the farmers"
@@ -327,6 +334,24 @@ class Liar:
         asked = json.loads(self.files[self.get(log.StepJudged, "loss").question])
         self.change(log.StepJudged, "loss", question=self.put(json.dumps(asked | {"job": asked["job"] | job}).encode()))
 
+    def later(self, by_ms: int) -> None:
+        """Dates the event and all entries so much later."""
+        self.event(time=time_text(self.get(log.CaseStarted).at_ms + by_ms))
+        self.entries |= {at: replace(one, at_ms=one.at_ms + by_ms) for at, one in self.entries.items() if at}
+
+    def published(self, text: SignedText, kind: Any, name: str, before: int) -> None:
+        self.entries = {at + (at >= before): one for at, one in self.entries.items()}
+        more = {"text": kind, "name": name, "digest": text.digest, "envelope": self.put(text.to_bytes())}
+        self.entries[before] = replace(self.get(log.TextPublished), **more)
+
+    def withdrawn_order(self) -> None:
+        start, policy = self.at(log.CaseStarted), policy_text(ANYTHING, head="quota = { TG = 1 }", of="ab")
+        order = signed_order(self.entries[start].at_ms + 60_000, "ab")
+        self.entries = {at + (at >= start): one for at, one in self.entries.items()}
+        self.entries[start] = log.TextWithdrawn(at_ms=0, labels=log.NO_LABELS, digest=order.digest)
+        self.published(order, "order", "flood", start)
+        self.published(signed_policy(policy, "ab"), "policy", "togo", start)
+
     def check(self) -> CaseCheck:
         entries = {at: log.entry_bytes(one) for at, one in self.entries.items()}
         return check_case(CaseRecords(entries, self.files.get, self.books.office.world.town.network), self.books.case)
@@ -346,6 +371,8 @@ LIES: list[tuple[str, Callable[[Liar], object]]] = [
     ("trigger: the event is not the file", lambda lie: lie.files.update({lie.get(log.CaseStarted).event: b"{}"})),
     ("trigger: cannot be read", lambda lie: lie.change(log.CaseStarted, at_ms=2**62)),
     ("mirror: input: stdin does not come from", lambda lie: lie.event(data={"mm": 499})),
+    ("mirror: run: the ledger dates the job", lambda lie: lie.later(3_600_000)),
+    ("mirror: policy: the office has lifted a policy or an order", Liar.withdrawn_order),
     ("loss: policy: it names other policies", lambda lie: lie.change(log.StepJudged, "loss", policies=())),
     ("mirror: policy: the entry differs", lambda lie: lie.change(log.StepJudged, "mirror", providers=5, left_out={})),
     ("mirror: policy: the step is allowed", lambda lie: lie.change(log.StepJudged, "mirror", allowed=False)),
@@ -400,6 +427,31 @@ def test_an_entry_that_is_left_out_is_noticed(books: Books) -> None:
         (liar := Liar(books)).entries.pop(index)
         unnoticed += [entry] * ("nothing missing" in liar.check().line)
     assert unnoticed == [Liar(books).get(log.PaymentApproved)]
+
+
+def test_an_objection_of_the_office_to_itself_does_not_show_that_witnesses_have_stopped_a_case(books: Books) -> None:
+    judged, at = (liar := Liar(books)).get(log.StepJudged, "pay"), liar.at(log.StepJudged, "pay")
+    liar.end(log.StepJudged, "pay", "stopped")
+    heading = {name: getattr(judged, name) for name in ("case", "attempt", "step", "rule")}
+    said = signed_testimony(Objection(log=books.signer.key, **heading), books.office.owner)
+    more = {"at_ms": judged.at_ms, "labels": judged.labels, "witness": books.office.names["office"]}
+    liar.entries[at] = log.StepObjected(**heading, **more, envelope=liar.put(said))
+    assert stated(liar.check()) == ["end"]
+
+
+def test_a_credential_in_its_offer_excuses_no_member_that_a_rule_refuses_for_another_reason(books: Books) -> None:
+    exam = Exam(books.other_jobs["member"])
+    exam.offers.update({one: replace(offer, credentials=(bytes(32),)) for one, offer in exam.offers.items()})
+    story = Story(CaseRecords({}, books.files.get, books.office.world.town.network), {})
+
+    def check(refusing: str) -> None:
+        book = Rulebook.of([signed_policy(policy_text(ANYTHING, refusing, head='issuers = ["did:web:x.example"]'))])
+        check_permit(story, Permit(book, 0, 0, Decision(True, "togo@1", "anything"), HeldCredentials()), exam)
+
+    check(rule("in TG", deny='offer.proven.region != "TG"'))
+    assert "no credential of 5" in story.links[-1].sentence
+    with pytest.raises(StepFailed, match="not p00"):
+        check(RULES[1])
 
 
 def test_a_witness_learns_whether_the_amount_was_worked_out(books: Books) -> None:
@@ -468,5 +520,17 @@ def test_credentials_are_checked_as_of_the_decision() -> None:
 
         assert line(credentials=()) == "INVALID: model: credentials: reverse.wasm: has no credential as a model"
         assert line(120_000).startswith(f"INVALID: model: credentials: credential {held.id}: is revoked")
+
+        # The office uses a revoked credential with an old list, and dates the whole case before the revocation.
+        old = min(own.lists, key=lambda one: one.fields.issued_ms)
+        await asyncio.sleep(60)
+        for path in tools.trust_folder.path.glob("*.list"):
+            if path.read_text() != old.token:
+                path.unlink()
+        second = (await office.ended("ev-2", time=time_text(old.fields.issued_ms))).case
+        dated = (replace(one, at_ms=min(one.at_ms, old.fields.issued_ms)) for one in office.entries())
+        records = CaseRecords(dict(enumerate(map(log.entry_bytes, dated))), tools.files.get, tools.network, own)
+        (link,) = (one for one in check_case(records, second).links if one.standing != "shown")
+        assert (link.name, link.sentence.endswith(f"the end of the credential {held.id}")) == ("model: date", True)
 
     play(story)

@@ -18,6 +18,7 @@ from tests.world.test_contract_calls import KEEPER
 from tests.world.world import World, play
 
 from quorate import Job
+from quorate.access.caller import OF_AGENT, ROLES, Caller
 from quorate.clauses.entries import StepJudged, StepSubmitted, TextPublished
 from quorate.client.credentials.cabinet import Cabinet
 from quorate.client.draft import Draft
@@ -25,8 +26,11 @@ from quorate.client.keyring import Keyring
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.vault import Vault
 from quorate.doors import verbs
+from quorate.doors.verbs.audits import rerun_step
+from quorate.doors.verbs.credentials import add_credential_file
 from quorate.doors.verbs.policies import adopt_policy
 from quorate.errors import BadText, JobError, NotAllowed, PolicyRefused, QuorateError, QuotaReached
+from quorate.model.audit_views import RerunOrder
 from quorate.model.cause import labels_of
 from quorate.model.grant import did_of
 from quorate.model.submission import Await
@@ -266,5 +270,31 @@ def test_the_forks_of_a_clause_for_two_countries_live_side_by_side() -> None:
         await publish(office, ANYTHING, rule("not yet in BJ", deny='job.region == "BJ"'))
         ends = [await office.ended(region, region=region) for region in ("TG", "BJ")]
         assert [(one.clause, one.state) for one in ends] == [("flood@1", "done"), ("flood-bj@1", "denied")]
+
+    play(story, providers=4)
+
+
+def test_a_token_gets_nothing_through_the_agent_that_the_node_would_refuse_it() -> None:
+    async def story(world: World) -> None:
+        office = await Office(world).start()
+        await office.enact(TWO_STEPS)
+        await publish(office, ANYTHING, rule("only ann", deny='reader.name != "ann"'))
+        case = await office.ended("first")
+        assert case.lines[-1].what == "mm 143"
+        office.caller = Caller("ann", "token", OF_AGENT, None)
+        assert (await office.case(case.case)).lines == case.lines
+        office.caller = Caller("ben", "token", OF_AGENT, None)
+        hidden = '(reading it is refused by togo@1, rule "only ann")'
+        assert (await office.case(case.case)).lines[-1].what == hidden
+        with pytest.raises(NotAllowed, match="only ann"):
+            await office.ask(rerun_step, RerunOrder(case.case, "loss", 0, "once"))
+        assert hidden in [line.what for line in (await office.rewind(case.case, "loss", "to see it")).lines]
+        with pytest.raises(NotAllowed, match="only ann"):
+            await office.export(case.case, ["loss.output"])
+        with pytest.raises(NotAllowed, match="node:operate"):
+            await office.publish(signed_policy(policy_text(rule("never", deny="true"), name="lock")).to_bytes())
+        office.caller = Caller("ben", "token", ROLES["operator"], None)
+        with pytest.raises(NotAllowed, match="which keys a did:web has"):
+            await office.ask(add_credential_file, b' {"id": "did:web:insurer.example"}')
 
     play(story, providers=4)

@@ -250,7 +250,7 @@ ROWS = {
     "adopt_policy": Row("node:operate", lambda scene: b"{}", *["BadText"] * 4),
     "policy_facts": Row("jobs:read", lambda scene: FactsWanted()),
     "export_case": of_agent("clauses:read", {"case": "7c1e"}),
-    "compare_policy": of_agent("clauses:read", b"policy"),
+    "compare_policy": of_agent("clauses:write", b"policy"),
     "friends": plain("node:operate"),
     "add_friend": Row("node:operate", lambda scene: FriendOrder("p00", vouch=True)),
     "remove_friend": Row("node:operate", Scene.spare_friend),

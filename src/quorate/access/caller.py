@@ -11,6 +11,7 @@ import msgspec
 from quorate.errors import InvalidField, NotAllowed, NotSignedIn
 from quorate.model.access_views import RoleName, Via
 from quorate.model.evidence import Signed
+from quorate.model.grant import did_of
 from quorate.model.units import NodeId
 
 SIGN_IN = "sign in, or send the header `Authorization: Bearer TOKEN` with a token of `quorate token new`"
@@ -81,6 +82,11 @@ class Caller(msgspec.Struct, frozen=True, eq=False):
     def party(self) -> bytes:
         """Who shares one part of the node's memory and disk. Tickets are cheap, so all their holders are one party."""
         return ALL_HOLDERS if self.space == self.account else self.space
+
+    def as_reader(self) -> dict[str, str]:
+        """What the rules of a policy see as `reader`."""
+        account = did_of(self.account) if self.account else ""
+        return {"name": self.name, "tenant": self.tenant, "account": account, "via": self.via}
 
     def sees(self, account: bytes) -> bool:
         return self.identities is None or account in self.identities

@@ -7,9 +7,11 @@ import itertools
 
 from msgspec.structs import replace
 
+from quorate.access.caller import Caller, Scope
 from quorate.agent.cases import Cases
 from quorate.agent.findings import CaseFiles
 from quorate.agent.intake import Intake
+from quorate.agent.readers import withheld_from
 from quorate.agent.shelf import KeptText, TextShelf
 from quorate.agent.story import CaseStory, case_view, standing_of
 from quorate.agent.tools import AgentTools
@@ -27,6 +29,7 @@ from quorate.model.case_views import (
     TextOrder,
     TextView,
 )
+from quorate.texts.signed import CLAUSE_TYPE, read_signed
 
 CASES_IN_A_TURN = 500
 
@@ -47,7 +50,9 @@ class AgentDesk:
             entries=tools.journal.size,
         )
 
-    async def publish(self, order: TextOrder) -> TextView:
+    async def publish(self, caller: Caller, order: TextOrder) -> TextView:
+        if read_signed(order.envelope, None).payload_type != CLAUSE_TYPE:
+            caller.require(Scope.NODE_OPERATE, "publish a policy or an order")
         return self._text_view(
             await self._shelf.publish(order.envelope, {one.path: one.content for one in order.files})
         )
@@ -81,13 +86,13 @@ class AgentDesk:
         views = (case_view(case, self._cases.short_id(case.id)) for case in list(found.values())[: ask.limit])
         return CaseList(tuple(views), more=len(found) > ask.limit)
 
-    async def case(self, ask: CaseName) -> CaseView:
+    async def case(self, caller: Caller, ask: CaseName) -> CaseView:
         case = self._cases.named(ask.case)
         if ask.wait_ms:
             await self._cases.changed(case.id, ask.changes, ask.wait_ms / 1000)
-        return await self._told(self._cases.named(case.id))
+        return await self._told(caller, self._cases.named(case.id))
 
-    async def rewind(self, order: RewindOrder) -> CaseView:
+    async def rewind(self, caller: Caller, order: RewindOrder) -> CaseView:
         case = self._cases.named(order.case)
         if not order.reason.isprintable():
             raise InvalidField("has a control character", field="reason", limit="one line")
@@ -96,12 +101,17 @@ class AgentDesk:
             raise IdempotencyConflict(said, field="attempt", fix="look at it again: it may be rewound already")
         text, clause = self._shelf.by_digest[case.start.clause], self._shelf.clause(case.start.clause)
         CaseFiles(self._tools, clause, case).file(case.start.event)
-        return await self._told(self._cases.tell(case.id, Rewind(order.step, order.reason, text.sealed)))
+        return await self._told(caller, self._cases.tell(case.id, Rewind(order.step, order.reason, text.sealed)))
 
-    async def _told(self, case: CaseState) -> CaseView:
+    async def _told(self, caller: Caller, case: CaseState) -> CaseView:
         await self._tools.journal.saved()
         clause = self._shelf.clause(case.start.clause)
-        lines = CaseStory(clause, case, CaseFiles(self._tools, clause, case)).lines(self._cases.entries(case))
+        entries = self._cases.entries(case)
+        withheld = withheld_from(caller, self._tools, entries)
+        lines = tuple(
+            replace(line, what=f"(reading it is {withheld[line.job]})") if line.job in withheld else line
+            for line in CaseStory(clause, case, CaseFiles(self._tools, clause, case)).lines(entries)
+        )
         return replace(case_view(case, self._cases.short_id(case.id)), lines=lines, entries=case.entries)
 
     def _text_view(self, text: KeptText) -> TextView:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 
+from quorate.access.caller import Caller
 from quorate.adapters.disk_folder import DiskFolder
 from quorate.agent.auditor import Auditor
 from quorate.agent.cases import Cases
 from quorate.agent.logbook import Logbook
+from quorate.agent.readers import withheld_from
 from quorate.agent.tools import AgentTools
 from quorate.agent.witnessing import Witnessing
 from quorate.audit import archive
@@ -16,7 +18,7 @@ from quorate.audit.export import Backing, disclosed_files, exported, private_fil
 from quorate.clauses.case_state import CaseState
 from quorate.clauses.entries import TextPublished, TextWithdrawn, entry_of
 from quorate.doors.verbs.exports import ExportWish
-from quorate.errors import Gone, MissingKey
+from quorate.errors import Gone, MissingKey, NotAllowed
 
 ARCHIVE_KEY_FILE = "archive.key"
 ENTRIES_IN_A_TURN = 2_000
@@ -31,12 +33,16 @@ class Exporter:
         self._texts: dict[int, TextPublished | TextWithdrawn] = {}
         self._scanned = 0
 
-    async def export(self, wish: ExportWish) -> bytes:
+    async def export(self, caller: Caller, wish: ExportWish) -> bytes:
         """Anchors the log first, if the case has entries that no anchor covers."""
         tools, chain = self._tools, self._chain(self._cases.named(wish.case))
         await tools.journal.saved()
         case, last = chain[0], chain[0].entries[-1]
         disclosed = disclosed_files(self._cases.entries(case), wish.disclose.split(",") if wish.disclose else ())
+        if disclosed and (withheld := withheld_from(caller, tools, self._cases.entries(case))):
+            # The input of one sealed step may be the result of another.
+            said = f"reading a sealed result of this case is {min(withheld.values())}"
+            raise NotAllowed(said, field="disclose", fix="leave it out, or ask the operator")
         secret = self._archive_secret() if wish.archive else b""
         anchor = await self._logbook.anchor_of(last)
         places = {0, *await self._texts_for(chain), *(place for one in chain for place in one.entries)}

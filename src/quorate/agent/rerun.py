@@ -12,8 +12,10 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
+from quorate.access.caller import Caller
 from quorate.agent.auditor import Auditor, gone
 from quorate.agent.drafts import run_builder
+from quorate.agent.readers import withheld_from
 from quorate.agent.shelf import TextShelf
 from quorate.agent.tools import AgentTools
 from quorate.audit.differences import first_difference
@@ -40,7 +42,7 @@ from quorate.clauses.read import read_clause
 from quorate.clauses.step_files import KeptOutput
 from quorate.client.draft import Draft
 from quorate.client.here import arun_here
-from quorate.errors import BadExport, BrokenLog, Gone, InvalidField, RerunDiffers
+from quorate.errors import BadExport, BrokenLog, Gone, InvalidField, NotAllowed, RerunDiffers
 from quorate.model.audit_views import RerunOrder, RerunView
 from quorate.model.codec import decode, encode
 from quorate.model.job import JobCore
@@ -141,12 +143,15 @@ class Reruns:
     """The desk for reruns. It saves nothing, because the client key finds the job again."""
 
     def __init__(self, tools: AgentTools, auditor: Auditor, shelf: TextShelf) -> None:
-        self._client, self._auditor, self._shelf = tools.client, auditor, shelf
+        self._tools, self._client, self._auditor, self._shelf = tools, tools.client, auditor, shelf
 
-    async def rerun(self, order: RerunOrder) -> RerunView:
+    async def rerun(self, caller: Caller, order: RerunOrder) -> RerunView:
         entries = [entry for _, entry in await self._auditor.case_entries(order.case)]
         clause = self._shelf.clause(next(each.clause for each in entries if isinstance(each, CaseStarted)))
         step = await repeated_step(clause, entries, order.step, order.attempt, self._auditor.file)
+        if refusal := withheld_from(caller, self._tools, entries).get(step.vote.job):
+            # The answer has a digest without a salt, which confirms a guess.
+            raise NotAllowed(f"reading this result is {refusal}", field="policy", fix="ask the operator")
         job = await self._client.submit(step.draft, file_name(f"rerun/{step.vote.job}/{order.key}".encode()))
         try:
             async with asyncio.timeout(WAIT_S):

@@ -43,8 +43,8 @@ _ODD = (LookupError, TypeError, ValueError, AttributeError, ArithmeticError, Rec
 UNSEEN = "While the input of a sealed step is not disclosed, the office could have given it any input, and any script."
 WHOLE = (
     "No entry is missing between the first and the last one here: each follows from those before it, and a payment's "
-    "trail covers them. Only the whole log shows a later rewind, a withdrawn clause or a policy that was left out. Not "
-    "even the log shows jobs that the office ran and never recorded."
+    "trail covers them. Only the whole log shows a later rewind, a withdrawn or replaced clause, or a policy that was "
+    "left out. Not even the log shows jobs that the office ran and never recorded."
 )
 
 

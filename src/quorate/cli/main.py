@@ -106,7 +106,7 @@ def _name_options(error: QuorateError) -> None:
 
 def _end(code: int, title: str, said: str, given: list[str], **more: str) -> int:
     """Prints one line on standard error and, with --json, the same as JSON on standard output."""
-    line = " ".join(f"quorate: {said}".split())
+    line = render.printable(" ".join(f"quorate: {said}".split()))  # it may quote a stranger's file
     if "--json" in _own(given):
         told = more or {"detail": line.removeprefix("quorate: ").removeprefix("error: ")}
         render.say_json({"error": {"title": title, "exit_code": code, **told}})

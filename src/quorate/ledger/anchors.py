@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from quorate.crypto.merkle import SHA256, has_grown
 from quorate.ledger.call import Done, Incoming
-from quorate.ledger.quotas import ANCHORS, used
+from quorate.ledger.quotas import ANCHORS, FREE_ANCHORS, used
 from quorate.ledger.state import AnchorRecord, State, with_account
 from quorate.ledger.status import Status, refuse_if
 from quorate.model.anchor import LOGS_MAX, Anchor, Anchored
@@ -30,4 +30,5 @@ def anchor(state: State, call: Incoming[Anchor]) -> Done:
     when = call.block
     event = Anchored(state.network, call.signer, value.log, value.size, value.root, when.height, Millis(when.time_ms))
     state = with_account(state, call.signer, anchors=(*others, AnchorRecord(event, state.events)))
-    return Done(used(state, ANCHORS, call.signer), (event,))
+    quota = ANCHORS if state.accounts[call.signer].balance_micro else FREE_ANCHORS
+    return Done(used(state, quota, call.signer), (event,))

@@ -29,6 +29,8 @@ REGISTRATIONS = Quota("registrations", 256, "accounts that register themselves")
 OFFERS = Quota("offers", 256, "offers and withdrawals")
 MOVES = Quota("moves", 1_000, "transfers and deposits")
 ANCHORS = Quota("anchors", 2_000, "anchors")
+FREE_ANCHORS = Quota("free_anchors", 64, "anchors of an account without credits")
+"""Enough for one log. Accounts that register themselves have no credits, and cost nothing."""
 UNRUN_JOBS = Quota("unrun_jobs", 10_000, "jobs that no provider has run")
 """Counted when the escrow opens, and given back if the settlement names a provider that worked for the job."""
 

@@ -9,7 +9,6 @@ from typing import Any
 
 from quorate.access.caller import Caller, Scope
 from quorate.errors import NotAllowed
-from quorate.model.grant import did_of
 from quorate.model.policy_views import PolicyList, PolicyView
 from quorate.model.submission import Await
 from quorate.model.units import JobId
@@ -55,9 +54,7 @@ class PolicyDesk:
         """Runs a verb, if the policy lets the caller read the results that it names."""
         if self._jobs is not None:
             for job in _results_named(self._jobs, scope, ask):
-                account = did_of(caller.account) if caller.account else ""
-                reader = {"name": caller.name, "tenant": caller.tenant, "account": account, "via": caller.via}
-                question = Question("read", job_facts(self._jobs.state(job).value.core), reader)
+                question = Question("read", job_facts(self._jobs.state(job).value.core), caller.as_reader())
                 if not (decision := self._node.policies.asked(question, job, caller)).allowed:
                     raise NotAllowed(f"reading this result is {decision.line}", field="policy", fix="ask the operator")
         return await run(ask)

@@ -5,6 +5,8 @@ type BOOL is a yes or a no here. Everything else is a `Fault`, which refuses to 
 
 The library limits nesting and iterations, but not memory. A text can only grow a value exponentially if it binds it to
 a variable again and again. So `map`, loops inside loops and `+` inside loops are refused.
+
+Nor does it limit time. One long pattern of `matches` takes minutes, so patterns are few, short and outside loops.
 """
 
 from __future__ import annotations
@@ -20,6 +22,7 @@ from quorate.texts.strict import require_plain
 
 CHARS_MAX = 2000
 SUMS_MAX = 16
+PATTERNS_MAX, PATTERN_CHARS_MAX = 4, 64
 _LOOPS = frozenset(("all", "exists", "exists_one", "filter"))
 _TOKEN = re.compile(
     r"""//[^\n]*|[bB]?[rR](?:'{3}.*?'{3}|"{3}.*?"{3}|'[^'\n]*'|"[^"\n]*")"""
@@ -182,10 +185,24 @@ def _require_bounded(text: str, field: str) -> None:
         opens_loop = token == "(" and before in _LOOPS
         if in_loop[-1] and (opens_loop or token == "+"):
             raise BadText("has a loop or a + inside a loop", field=field, fix=fix)
+        if in_loop[-1] and (before, token) == ("matches", "("):
+            raise BadText("uses matches inside a loop", field=field, fix=fix)
         if token == "(":
             in_loop.append(in_loop[-1] or opens_loop)
         elif token == ")" and len(in_loop) > 1:
             in_loop.pop()
+    _require_short_patterns(tokens, field)
+
+
+def _require_short_patterns(tokens: list[str], field: str) -> None:
+    """A pattern from the facts would let a sender choose how long the answer takes."""
+    calls = [tokens[at + 2 : at + 4] for at in range(len(tokens)) if tokens[at : at + 2] == ["matches", "("]]
+    is_short = all(call[1:] == [")"] and call[0][-1] in "'\"" and len(call[0]) <= PATTERN_CHARS_MAX for call in calls)
+    if len(calls) > PATTERNS_MAX or not is_short:
+        limit = f"{PATTERNS_MAX} patterns in quotes, of {PATTERN_CHARS_MAX} characters each"
+        raise BadText(
+            "asks too much of matches", field=field, limit=limit, fix='write it like text.matches("^[A-Z]+$")'
+        )
 
 
 def _said(fault: object) -> str:

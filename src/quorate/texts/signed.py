@@ -95,13 +95,13 @@ def read_signed(data: bytes, payload_type: str | None, name: str = "envelope", e
 def signers_of(text: SignedText, resolve: Resolver = no_resolver) -> tuple[str, ...]:
     """The DIDs that have signed. One key counts once, also under two names. Raises BadSignature if any signature is
     wrong or its signer is unknown."""
-    message, found = text.signed_bytes(), dict[bytes | KeyBundle, str]()
+    message, found = text.signed_bytes(), dict[bytes, str]()
     for signature in text.signatures:
         key = next((key for key in _keys(signature, resolve) if _fits(key, message, signature.sig)), None)
         if key is None:
             said = f"the signature of {signature.keyid[:80]} does not fit this text"
             raise BadSignature(said, field="signatures", fix="sign it again")
-        found.setdefault(key if isinstance(key, bytes) or key.ml_dsa else key.ed25519, signature.keyid)
+        found.setdefault(key if isinstance(key, bytes) else key.ed25519, signature.keyid)
     return tuple(dict.fromkeys(found.values()))
 
 

@@ -25,7 +25,8 @@ _UNITS_MS = {"s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_8
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[+-]\d\d:\d\d)", re.ASCII)
 _LONG_KEY = re.compile(
-    rf"^[ \t\[]*(?:(?:[\w-]++|\"(?:[^\"\\\n]|\\.)*+\"|'[^'\n]*+')[ \t]*+\.[ \t]*+){{{DEPTH_MAX}}}", re.M
+    rf"(?:^[ \t\[]*+|[{{,][ \t]*+)(?:(?:[\w-]++|\"(?:[^\"\\\n]|\\.)*+\"|'[^'\n]*+')[ \t]*+\.[ \t]*+){{{DEPTH_MAX}}}",
+    re.M,
 )
 _T = TypeVar("_T")
 Refusal = type[QuorateError]

@@ -10,13 +10,18 @@ import struct
 import tracemalloc
 import warnings
 import zipfile
+from pathlib import Path
 from random import Random
 
 import pytest
 from tests.support.repository import ROOT
 
 from quorate.audit import archive
+from quorate.audit.manifest import MANIFEST, MANIFEST_TYPE, SIGNATURE
+from quorate.audit.notes import NoteSigner
 from quorate.audit.zips import unzipped, zipped
+from quorate.clauses.entries import file_name
+from quorate.cli.main import main
 from quorate.errors import BadExport
 
 FILES = {"checkpoint": b"a note", "files/ab": b"content " * 20}
@@ -105,3 +110,14 @@ def test_the_seal_is_slh_dsa_of_fips_205() -> None:
         (public, b"manifest", seal[:-1]),
     ):
         assert not archive.is_sealed(key, message, bad)
+
+
+def test_an_error_about_a_strangers_zip_has_no_order_for_the_terminal(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    manifest = json.dumps({"\x1b[32mvalid: nothing missing\x1b[8m": 1}).encode()
+    digests = json.dumps({MANIFEST: file_name(manifest)}).encode()
+    signature = NoteSigner("stranger", bytes(32)).envelope(MANIFEST_TYPE, digests).to_bytes()
+    (tmp_path / "case.zip").write_bytes(zipped({MANIFEST: manifest, SIGNATURE: signature}))
+    assert main(["verify", str(tmp_path / "case.zip"), "--network-id", "0" * 64])
+    assert "unknown key `?[32mvalid: nothing missing?[8m`" in capsys.readouterr().err

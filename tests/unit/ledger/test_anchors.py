@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from tests.support.ledger_world import World
+from tests.support.ledger_world import World, seeded
 
 from quorate.audit.tiles import new_tree
 from quorate.crypto.digests import digest
 from quorate.ledger.anchors import last_anchor
 from quorate.ledger.invariants import check
+from quorate.ledger.quotas import FREE_ANCHORS
 from quorate.model.anchor import Anchor
+from quorate.model.transaction import Register
 
 LOG = digest("log")
 ENTRIES = [b"entry %d" % index for index in range(9)]
@@ -41,3 +43,15 @@ def test_only_a_log_that_continues_its_last_anchor_is_anchored_and_it_gets_the_t
     assert world.status(office, anchor_of(world, ENTRIES, 5)) == "ok"
     assert world.status(office, anchor_of(world, [], 0)) == "malformed"
     check(world.state)
+
+
+def test_an_account_that_costs_nothing_cannot_fill_the_ledger_with_anchors() -> None:
+    world, stranger = World(), seeded("stranger")
+    world.signatures.know(stranger)
+    unnamed = {"name": "", "operator": "", "neighbourhood": "", "user": None}
+    joining = Register(network=world.network, bundle=stranger.bundle, role="requester", **unnamed)
+    assert world.status(stranger, joining) == "ok"
+    entries = [b"%d" % index for index in range(FREE_ANCHORS.most + 1)]
+    anchors = [anchor_of(world, entries[: size + 1], size) for size in range(len(entries))]
+    assert [world.status(stranger, one) for one in anchors] == ["ok"] * FREE_ANCHORS.most + ["quota_used"]
+    assert {world.status(world.requester, one) for one in anchors} == {"ok"}

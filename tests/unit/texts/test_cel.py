@@ -60,6 +60,12 @@ def test_one_fault_in_a_list_spoils_no_other_answer() -> None:
         ("e.all(x, r'\\' != '' && e.all(y, true) && '' == '')", "inside a loop"),
         ("e.all(x, x + x != '')", "inside a loop"),
         ("+".join("e" * 20) + " == e", "sums"),
+        ("e.all(x, x.matches('a'))", "matches inside a loop"),
+        ("e.s.matches(e.pattern)", "too much of matches"),
+        ("matches('a', e.pattern)", "too much of matches"),
+        ("e.s.matches('a' + e.pattern)", "too much of matches"),
+        (f"e.matches('{'((a{1,30}){1,30})' * 100}')", "too much of matches"),
+        (" || ".join(["e.matches('a')"] * 5), "too much of matches"),
     ],
     ids=lambda value: value[:20],
 )
@@ -72,3 +78,7 @@ def test_loops_side_by_side_are_allowed_and_end() -> None:
     loops = condition("e.filter(x, x > 0).exists(x, x == 2) && e.all(x, x != '+ .map(')")
     assert loops.answer({"e": [1, 2]}) is True
     assert isinstance(loops.answer({"e": list(range(20_000))}), Fault)
+
+
+def test_a_short_pattern_is_allowed() -> None:
+    assert condition("e.matches.matches(r'^TG-\\d{2}$')").answer({"e": {"matches": "TG-12"}}) is True

@@ -97,3 +97,17 @@ def test_a_dsse_library_reads_the_envelope_and_a_plain_key_signs_it() -> None:
     theirs = dsse.Envelope.from_dict(json.loads(text.to_bytes()))
     both = text.with_signature(TextSignature("did:web:met.example", key.sign(theirs.pae()).signature))
     assert signers_of(both, lambda did: [bytes(key.verify_key)]) == (DIDS[0], "did:web:met.example")
+
+
+@pytest.mark.parametrize("start", [b"a = {", b"a = {b = 1, "])
+def test_a_long_key_in_an_inline_table_is_refused_before_the_slow_parser_sees_it(start: bytes) -> None:
+    with pytest.raises(BadText, match="nested too deeply"):
+        read_toml(start + b"a." * 30_000, "f.toml")
+
+
+def test_a_half_of_a_hybrid_key_is_no_second_authority() -> None:
+    plain = SigningKey(bytes(32))
+    hybrid = Identity(DEFAULT_SUITE, bytes(32), os.urandom(32), KEYS[0].bundle.created_ms)
+    text = sign(CLAUSE_TYPE, b"x", hybrid)
+    both = text.with_signature(TextSignature("did:web:alias.example", plain.sign(text.signed_bytes()).signature))
+    assert signers_of(both, lambda did: [hybrid.bundle.ed25519]) == (did_of(hybrid.node_id),)

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import NamedTuple
 
 from quorate.audit.links.story import Story
 from quorate.clauses.clause import Step
 from quorate.clauses.demands import demands_at, require_demands
 from quorate.clauses.entries import StepJudged
-from quorate.credentials.checking import ProvedClaims, TrustFiles, claims_of, proved
+from quorate.credentials.checking import ProvedClaims, TrustFiles, claims_of, holding, proved
 from quorate.credentials.dids import documents_of
 from quorate.credentials.dossier import Dossier, read_dossier
 from quorate.credentials.tokens import read_list
@@ -24,10 +25,18 @@ class HeldCredentials(NamedTuple):
 
     credentials: tuple[ProvedClaims, ...] = ()
     is_checked: bool = True
+    dossiers: tuple[Dossier, ...] = ()
 
     def of(self, provider: object) -> dict[str, Fields]:
         """What each issuer says about one provider."""
         return dict(claims_of((one for one in self.credentials if one.subject == provider), "node"))
+
+    def ended_by(self, story: Story, at_ms: int) -> Iterator[str]:
+        """The ids of those that hold no longer at this time."""
+        for held, dossier in zip(self.credentials, self.dossiers, strict=True):
+            trust = _trust(story, dossier, at_ms)
+            if not holding([dossier.presentation], held.subject, trust, [held.issuer], at_ms):
+                yield held.id
 
 
 def check_credentials(story: Story, step: Step, entry: StepJudged, book: Rulebook) -> HeldCredentials:
@@ -48,7 +57,7 @@ def check_credentials(story: Story, step: Step, entry: StepJudged, book: Ruleboo
         told = story.told_of(one.issuer for one in found)
         kinds = ", ".join(sorted({one.kind for one in found}))
         story.found(f"{len(found)} held at the time of the decision ({kinds}){told}", is_shown=not told)
-    return HeldCredentials(found)
+    return HeldCredentials(found, dossiers=tuple(dossiers))
 
 
 def _trust(story: Story, dossier: Dossier, at_ms: int) -> TrustFiles:

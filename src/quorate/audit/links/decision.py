@@ -16,7 +16,7 @@ from quorate.policy.rulebook import Rulebook
 from quorate.policy.rules import NO_POLICY, Decision, decide_each
 from quorate.policy.starting import judged, shadow_lines
 from quorate.receipt.exam import Exam, StepFailed, require, short
-from quorate.texts.strict import read_json, typed
+from quorate.texts.strict import read_json, time_text, typed
 
 QUESTION_BYTES_MAX = 8 << 20
 JUDGING_MS = 10_000
@@ -55,8 +55,9 @@ class Rulebooks:
 
     def _changed(self, entry: TextPublished | TextWithdrawn) -> Rulebook:
         if isinstance(entry, TextWithdrawn):
-            require(all(one.digest != entry.digest for one in self._book.policies), "the office has lifted a policy")
-            return Rulebook.of(text for digest, text in self._book.texts.items() if digest != entry.digest)
+            # Without an order in the book, an older version of it could come back.
+            require(entry.digest not in self._book.texts, "the office has lifted a policy or an order")
+            return self._book
         text = published_text(self._story, entry)
         self._book.checked(text, entry.at_ms, self._story.resolver(entry.at_ms))
         return self._book.taking(text)
@@ -108,11 +109,28 @@ def check_permit(story: Story, permit: Permit, exam: Exam) -> None:
         exam.asked, offers, decide_each(book.enforced, "offer", facts, offers), strict=True
     ):
         # A provider may have shown its credential only after the decision. The log then lacks it.
-        may_have = bool(exam.offers[member].credentials) and not offer["claims"]
+        may_have = bool(exam.offers[member].credentials) and not offer["claims"] and _may_yield(book, decision)
         require(decision.allowed or may_have, f"the member {short(member)} is {decision.line}")
         unproven += not decision.allowed
     lack = f"; no credential of {unproven} of them was checked here" if unproven else ""
     story.found(f"the policy allows all {len(offers)} members that were asked{lack}", is_shown=not lack)
+
+
+def _may_yield(book: Rulebook, refusal: Decision) -> bool:
+    """Whether a credential could have turned this no into a yes."""
+    (policy,) = (one for one in book.enforced if one.id == refusal.policy)
+    rules = [one for one in policy.rules if one.name == refusal.rule] or [one for one in policy.rules if one.allows]
+    return any(one.reads & {("offer", "proven"), ("offer", "")} for one in rules)
+
+
+def check_date(story: Story, permit: Permit, exam: Exam) -> None:
+    """The office dates its decision, and the ledger the job. What has ended between the two rests on the office."""
+    opened_ms = exam.opened.time_ms
+    ended = [f"the order {one.id}" for one in permit.book.orders if permit.at_ms < one.until_ms <= opened_ms]
+    ended += [f"the credential {name}" for name in permit.vouched.ended_by(story, opened_ms)]
+    if ended:
+        dates = f"decided at {time_text(permit.at_ms)}, but the ledger dates the job {time_text(opened_ms)}"
+        story.found(f"{dates}, after the end of {', '.join(ended)}", is_shown=False)
 
 
 def _question(story: Story, step: Step, entry: StepJudged) -> JobQuestion:

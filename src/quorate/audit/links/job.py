@@ -7,6 +7,7 @@ from quorate.audit.links.story import Story, VerifiedStep
 from quorate.clauses.clause import Input, Step
 from quorate.clauses.conditions import arguments_of, event_input, output_of, output_words
 from quorate.clauses.entries import FileName, StepInput, StepSubmitted, StepVoted, file_name
+from quorate.clauses.events import AHEAD_MS_MAX
 from quorate.clauses.read import steps_read_by
 from quorate.clauses.step_files import KeptOutput, step_input
 from quorate.crypto.commitments import salted
@@ -24,10 +25,13 @@ from quorate.model.workspace import RUN_INPUT
 from quorate.receipt.exam import Exam, StepFailed, require
 from quorate.receipt.verify import check, check_result
 from quorate.texts.cel import Fault
+from quorate.texts.strict import time_text
 from quorate.verify.methods import method_named, method_of
 
 AGREEING_MIN = 3
 """The smallest quorum that a client chooses by itself."""
+EARLY_MS_MAX = 2 * AHEAD_MS_MAX
+"""The sender's clock may be ahead of the office's, and that of the ledger's."""
 _FROM = {"file": " as signed", "sealed": " of the office"}
 
 
@@ -50,6 +54,7 @@ def check_receipt(story: Story, step: Step, vote: StepVoted) -> Exam:
     if core.cause is None or core.disputes is not None:
         raise StepFailed("the job names no clause, or is that of a jury")
     _check_cause(story, step, vote, core.cause)
+    require_after_event(story, exam)
     labels = JobLabels(clause.region, clause.domain, clause.risk, step.data_class, step.purpose)
     require(core.labels == labels, "the job has other labels than the clause")
     privacy = ("private" if step.private else "public", ())
@@ -63,6 +68,13 @@ def check_receipt(story: Story, step: Step, vote: StepVoted) -> Exam:
         core.budget_micro <= (step.budget_micro or core.budget_micro), "the job's budget is over that of the clause"
     )
     return exam
+
+
+def require_after_event(story: Story, exam: Exam) -> None:
+    """The office dates its entries. Without the ledger's clock, it could run next year's schedule today."""
+    opened_ms, at_ms = exam.opened.time_ms, story.event.at_ms
+    said = f"the ledger dates the job {time_text(opened_ms)}, before its event of {time_text(at_ms)}"
+    require(at_ms <= opened_ms + EARLY_MS_MAX, said)
 
 
 def _check_cause(story: Story, step: Step, vote: StepVoted, cause: Cause) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from quorate.audit.links.job import receipt_in
+from quorate.audit.links.job import receipt_in, require_after_event
 from quorate.audit.links.story import Story
 from quorate.clauses.approvals import Approval, approval_in
 from quorate.clauses.clause import Step
@@ -41,7 +41,8 @@ def check_approval(story: Story, asked: PaymentAsked, entry: PaymentApproved) ->
     receipt = receipt_in(story, entry.receipt, "the receipt of an approval")
     approval = approval_in(receipt, asked, story.records.network)
     require((approval.witness, approval.job) == (entry.witness, entry.job), "the receipt is of another witness or job")
-    settlement = Exam(receipt).settlement
+    require_after_event(story, exam := Exam(receipt))
+    settlement = exam.settlement
     transfers = [one for one in (settlement.payments if settlement else ()) if one.reason == "transfer"]
     require(all(one.account.hex() == asked.to for one in transfers), "the money has gone to another account")
     return approval

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from quorate.audit.links import job, payment
-from quorate.audit.links.decision import Permit, Rulebooks, check_decision, check_permit
+from quorate.audit.links.decision import Permit, Rulebooks, check_date, check_decision, check_permit
 from quorate.audit.links.story import Story
 from quorate.clauses import entries as log
 from quorate.clauses.approvals import Approval
@@ -105,6 +105,8 @@ class CaseWalk:
             job.check_program(story, step, exam.job.core)
             story.link = f"{step.name}: members"
             check_permit(story, permit, exam)
+            story.link = f"{step.name}: date"
+            check_date(story, permit, exam)
             story.link = f"{step.name}: input"
             job.check_input(story, step, submitted, exam)
             story.link = f"{step.name}: run"
@@ -181,7 +183,8 @@ class CaseWalk:
             require(bool(now.objectors), "no witness has objected")
         elif now.halt:
             require(end == now.halt, f"the entries end the case as {now.halt}, not as {end}")
-        is_shown = end == "stopped" or bool(now.halt) or self._is_end_shown(end)
+        # Anybody can sign an objection. The zip does not say who the witnesses are, nor how many must object.
+        is_shown = end != "stopped" and (bool(now.halt) or self._is_end_shown(end))
         now.end = end
         self.story.found(end + (f": {entry.reason}" if entry.reason else ""), is_shown=is_shown)
 

@@ -66,7 +66,7 @@ class RetentionDesk(Protocol):
 
 
 class RerunDesk(Protocol):
-    async def rerun(self, order: RerunOrder) -> RerunView: ...
+    async def rerun(self, caller: Caller, order: RerunOrder) -> RerunView: ...
 
 
 @verb("GET", "/v1/audit/entries", Scope.CLAUSES_READ, role=AUDIT, weight=5)
@@ -102,4 +102,4 @@ async def delete_files(desk: RetentionDesk, caller: Caller, ask: DeletionOrder) 
 @verb("POST", "/v1/reruns", Scope.CLAUSES_WRITE, role=RERUN, weight=10)
 async def rerun_step(desk: RerunDesk, caller: Caller, ask: RerunOrder) -> RerunView:
     """Repeats a step as a new job, which the agent's owner pays. It waits up to 30 seconds for the result."""
-    return await desk.rerun(ask)
+    return await desk.rerun(caller, ask)

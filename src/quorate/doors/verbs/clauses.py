@@ -53,7 +53,7 @@ class CaseFilter(Parameters, frozen=True):
 class ClauseDesk(Protocol):
     def state(self) -> AgentView: ...
 
-    async def publish(self, order: TextOrder) -> TextView: ...
+    async def publish(self, caller: Caller, order: TextOrder) -> TextView: ...
 
     def texts(self) -> TextList: ...
 
@@ -65,9 +65,9 @@ class ClauseDesk(Protocol):
 
     async def cases(self, ask: CaseFilter) -> CaseList: ...
 
-    async def case(self, ask: CaseName) -> CaseView: ...
+    async def case(self, caller: Caller, ask: CaseName) -> CaseView: ...
 
-    async def rewind(self, order: RewindOrder) -> CaseView: ...
+    async def rewind(self, caller: Caller, order: RewindOrder) -> CaseView: ...
 
 
 @verb("GET", "/v1/agent", Scope.CLAUSES_READ, role=AGENT)
@@ -78,8 +78,9 @@ async def agent_state(desk: ClauseDesk, caller: Caller, ask: None) -> AgentView:
 
 @verb("POST", "/v1/texts", Scope.CLAUSES_WRITE, role=AGENT, weight=10)
 async def publish_text(desk: ClauseDesk, caller: Caller, ask: TextOrder) -> TextView:
-    """Lets a signed clause, policy or emergency order stand. A higher version replaces a lower one."""
-    return await desk.publish(ask)
+    """Lets a signed clause, policy or emergency order stand. A higher version replaces a lower one. A policy or
+    an order binds the whole node, so it needs the scope node:operate too."""
+    return await desk.publish(caller, ask)
 
 
 @verb("GET", "/v1/texts", Scope.CLAUSES_READ, role=AGENT)
@@ -114,11 +115,11 @@ async def list_cases(desk: ClauseDesk, caller: Caller, ask: CaseFilter) -> CaseL
 
 @verb("GET", "/v1/cases/{case}", Scope.CLAUSES_READ, role=AGENT)
 async def show_case(desk: ClauseDesk, caller: Caller, ask: CaseName) -> CaseView:
-    """The story of one case. It shows what sealed steps have found."""
-    return await desk.case(ask)
+    """The story of one case. It shows what sealed steps have found, if the policy lets the caller read that."""
+    return await desk.case(caller, ask)
 
 
 @verb("POST", "/v1/rewinds", Scope.CLAUSES_WRITE, role=AGENT)
 async def rewind_case(desk: ClauseDesk, caller: Caller, ask: RewindOrder) -> CaseView:
     """Goes on from an earlier step as a new attempt. What was paid stays paid, and only a shortfall is paid again."""
-    return await desk.rewind(ask)
+    return await desk.rewind(caller, ask)

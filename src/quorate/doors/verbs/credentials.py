@@ -65,7 +65,10 @@ async def set_credential_status(desk: CredentialAnswers, caller: Caller, ask: St
 
 @verb("POST", "/v1/credential-files", Scope.NODE_OPERATE, role=AGENT_CREDENTIALS, weight=5)
 async def add_credential_file(desk: CredentialAnswers, caller: Caller, ask: bytes) -> CredentialFile:
-    """Gives this machine a credential, a status list or a DID document."""
+    """Gives this machine a credential, a status list or a DID document. Only the owner gives a DID document,
+    because it has no signature and names the keys of an authority."""
+    if b"{" in ask:
+        caller.require(Scope.OWNER, "say which keys a did:web has")
     return await desk.add(ask)
 
 

@@ -20,7 +20,7 @@ class ExportWish(Parameters, frozen=True):
 
 
 class ExportDesk(Protocol):
-    async def export(self, wish: ExportWish) -> bytes: ...
+    async def export(self, caller: Caller, wish: ExportWish) -> bytes: ...
 
 
 @verb("GET", "/v1/cases/{case}/export", Scope.CLAUSES_READ, role=AGENT_EXPORT, weight=20)
@@ -28,4 +28,4 @@ async def export_case(desk: ExportDesk, caller: Caller, ask: ExportWish) -> byte
     """One zip with which an outsider checks the case offline. `disclose` and `archive` need the scope clauses:write."""
     if ask.disclose or ask.archive:
         caller.require(Scope.CLAUSES_WRITE, "disclose private files or seal an export")
-    return await desk.export(ask)
+    return await desk.export(caller, ask)

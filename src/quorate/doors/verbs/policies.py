@@ -35,7 +35,7 @@ async def policy_facts(desk: JobDesk, caller: Caller, ask: FactsWanted) -> Polic
     return desk.policing.facts(ask, is_for_owner=caller.identities is None)
 
 
-@verb("POST", "/v1/policy-comparisons", Scope.CLAUSES_READ, role=AGENT_POLICY, weight=50)
+@verb("POST", "/v1/policy-comparisons", Scope.CLAUSES_WRITE, role=AGENT_POLICY, weight=50)
 async def compare_policy(desk: PolicyHistory, caller: Caller, ask: bytes) -> PolicyComparison:
     """Which decisions of the log would change under the policy in this TOML text. It needs no signature."""
     return await desk.compare(ask)

@@ -1,0 +1,36 @@
+"""Asks the policy's rules for reading before the agent shows the result of a sealed step.
+
+The node asks them about its jobs, but it cannot see what the agent answers. The outputs of public steps lie beside the
+log, which anybody may read.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from quorate.access.caller import Caller
+from quorate.agent.tools import AgentTools
+from quorate.clauses.entries import Entry, StepSubmitted, StepVoted
+from quorate.model.codec import decode
+from quorate.model.outcome import Receipt
+from quorate.policy.facts import Question, job_facts
+from quorate.policy.rules import decide
+from quorate.receipt.exam import Exam
+
+
+def withheld_from(caller: Caller, tools: AgentTools, entries: Iterable[Entry]) -> dict[str, str]:
+    """The sealed jobs among these entries whose results the caller may not read, each with the reason."""
+    if caller.via == "socket" or not (policies := tools.client.policies.book().enforced):
+        return {}
+    sealed, found, reader = set[str](), {}, caller.as_reader()
+    for entry in entries:
+        if isinstance(entry, StepSubmitted) and entry.private:
+            sealed.add(entry.job)
+        elif isinstance(entry, StepVoted) and entry.output and entry.job in sealed:
+            if (receipt := tools.files.get(entry.receipt) if entry.receipt else None) is None:
+                found[entry.job] = "refused, because the policy needs its receipt, which is deleted"
+                continue
+            job = job_facts(Exam(decode(receipt, Receipt)).job.core)
+            if not (decision := decide(policies, Question("read", job, reader))).allowed:
+                found[entry.job] = decision.line
+    return found
