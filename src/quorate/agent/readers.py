@@ -13,6 +13,7 @@ from quorate.agent.tools import AgentTools
 from quorate.clauses.entries import Entry, StepSubmitted, StepVoted
 from quorate.model.codec import decode
 from quorate.model.outcome import Receipt
+from quorate.node.policies import reader_facts
 from quorate.policy.facts import Question, job_facts
 from quorate.policy.rules import decide
 from quorate.receipt.exam import Exam
@@ -20,9 +21,10 @@ from quorate.receipt.exam import Exam
 
 def withheld_from(caller: Caller, tools: AgentTools, entries: Iterable[Entry]) -> dict[str, str]:
     """The sealed jobs among these entries whose results the caller may not read, each with the reason."""
-    if caller.via == "socket" or not (policies := tools.client.policies.book().enforced):
+    if caller.via == "socket" or not (book := tools.client.policies.book()).enforced:
         return {}
-    sealed, found, reader = set[str](), {}, caller.as_reader()
+    reader = reader_facts(caller, book, tools.trust_folder.of_person, tools.now_ms())
+    sealed, found = set[str](), {}
     for entry in entries:
         if isinstance(entry, StepSubmitted) and entry.private:
             sealed.add(entry.job)
@@ -31,6 +33,6 @@ def withheld_from(caller: Caller, tools: AgentTools, entries: Iterable[Entry]) -
                 found[entry.job] = "refused, because the policy needs its receipt, which is deleted"
                 continue
             job = job_facts(Exam(decode(receipt, Receipt)).job.core)
-            if not (decision := decide(policies, Question("read", job, reader))).allowed:
+            if not (decision := decide(book.enforced, Question("read", job, reader))).allowed:
                 found[entry.job] = decision.line
     return found
