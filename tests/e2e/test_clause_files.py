@@ -14,6 +14,7 @@ import pytest
 from tests.support.commands import is_refused, quorate
 from tests.support.dashboards import dashboard
 from tests.support.network import Network, running, until
+from tests.support.policy_texts import policy_text, rule
 from tests.support.repository import ROOT
 from tests.world.offices import FILES, step
 
@@ -125,6 +126,15 @@ def test_pages_and_graphql_show_owed_cases_first_and_only_verified_findings(netw
         list_policies { __typename } }"""
     with httpx2.Client(transport=httpx2.HTTPTransport(uds=str(network.home / DOOR))) as door:
         said = door.post("http://localhost/graphql", json={"query": query, "variables": {"case": owed}}).json()
+        asks = """mutation($text: String!) { check_policy(input: {text: $text}) { policy }
+            try_policy(input: {text: $text}) { places { allowed } }
+            compare_policy(input: {text: $text}) { changed } }"""
+        text = policy_text(rule("nothing", deny="true")).decode()
+        tried = door.post("http://localhost/graphql", json={"query": asks, "variables": {"text": text}}).json()
+    assert "errors" not in tried, tried
+    assert tried["data"]["check_policy"]["policy"] == "togo@1"
+    assert tried["data"]["try_policy"]["places"] == [{"allowed": False}] * 4
+    assert int(tried["data"]["compare_policy"]["changed"]) == 3
     assert "errors" not in said, said
     assert {one["name"] for one in said["data"]["list_texts"]["texts"]} == {"flood", "stuck"}
     assert [one["state"] for one in said["data"]["list_cases"]["cases"]] == ["owed", "failed"]

@@ -250,7 +250,7 @@ ROWS = {
     "adopt_policy": Row("node:operate", lambda scene: b"{}", *["BadText"] * 4),
     "policy_facts": Row("jobs:read", lambda scene: FactsWanted()),
     "export_case": of_agent("clauses:read", {"case": "7c1e"}),
-    "compare_policy": of_agent("clauses:read", PolicyText("policy")),
+    "compare_policy": of_agent("clauses:write", PolicyText("policy")),
     "check_policy": of_agent("clauses:write", PolicyText("policy")),
     "try_policy": of_agent("clauses:write", PolicyTrial("policy")),
     "friends": plain("node:operate"),
