@@ -140,7 +140,8 @@ class StepJobs:
         answer = step.go_on is None or goes_on(step, files.event, files.seen | seen)
         if isinstance(answer, Fault):
             # The words of a fault may quote the output, and the log is public.
-            reason = "`go_on` has no answer" + ("" if step.private else f": {answer.reason}")
+            why = answer.reason + "; the output is not one JSON document" * (seen[step.name] is None)
+            reason = "`go_on` has no answer" + ("" if step.private else f": {why}")
             return Voted(entry, "failed", step.private, reason)
         return Voted(entry, "go on" if answer else "not met", step.private, "`go_on` says no")
 

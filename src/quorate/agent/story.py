@@ -129,8 +129,9 @@ class CaseStory:
         name, attempt = run.step.name, self._case.attempt
         if run.asked:
             how = f"{run.asked.amount_micro:,} owed to {self._called(run.asked.to)}"
-            how += f"; {run.waits_for}" if run.waits_for else ""
-            return CaseLine("payment", name, self._agreeing(len(run.approvers)), how, attempt, final=False)
+            agreeing = self._agreeing(len(run.approvers))
+            how += f"; {run.waits_for.removeprefix(f'{agreeing}; ')}" if run.waits_for else ""
+            return CaseLine("payment", name, agreeing, how, attempt, final=False)
         doing = "waits" if run.waits_for else DOING.get(run.stage, "starts")
         return CaseLine("step", name, doing, run.waits_for, attempt, final=False, job=run.job)
 

@@ -20,7 +20,7 @@ EVENT_BYTES_MAX = 16_384
 AHEAD_MS_MAX = 300_000
 """The sender's clock may be so far ahead."""
 _Word = Annotated[str, Meta(pattern=r"^[!-~]{1,200}\Z")]
-_SIGN = "quorate event send FILE --as SENDER signs it"
+_SIGN = "quorate event sign FILE --as SENDER, and send the file that it writes"
 
 
 class _Attributes(msgspec.Struct, frozen=True, kw_only=True):

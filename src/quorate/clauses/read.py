@@ -43,6 +43,14 @@ _STEP_KEYS = {
     "call": _JOB_KEYS | {"arguments"},
     "pay": {"within", "to", "amount", "at_most"},
 }
+_EXAMPLES = {
+    "senders": 'who may send, such as from = ["met-office"]',
+    "when": 'the threshold, such as when = "event.data.mm > 120"',
+    "at": 'the field of the data that says when it comes, such as at = "landfall"',
+    "missed": 'missed = "last" to make up the last run after a pause, or missed = "none"',
+    "to": 'who is paid, such as to = "farmers-fund"',
+    "amount": 'how much is paid, such as amount = "steps.loss.total"',
+}
 
 
 class _Table(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -194,11 +202,11 @@ class _Reader:
 
     def _trigger(self, on: _OnTable, field: str) -> Trigger:
         key = _kind(on, _TRIGGER_KEYS, {"keep", "show"}, field)
+        if on.every:
+            require_schedule(on.every, f"{field}.every")
         _require(
             on, {"event": ["senders"], "forecast": ["senders", "when", "at"], "every": ["missed"]}.get(key, ()), field
         )
-        if on.every:
-            require_schedule(on.every, f"{field}.every")
         if on.after == self._table.clause:
             raise BadText("names this clause, which would never end", field=f"{field}.after")
         kinds: Mapping[str, Literal["event", "schedule", "after", "forecast"]]
@@ -352,4 +360,4 @@ def _kind(table: _Table, kinds: Mapping[str, set[str]], always: set[str], field:
 def _require(table: _Table, keys: Sequence[str], field: str) -> None:
     for key in keys:
         if getattr(table, key) is None:
-            raise BadText(f"missing key `{_spelled(key)}`", field=field)
+            raise BadText(f"missing key `{_spelled(key)}`", field=field, fix=f"add {_EXAMPLES[key]}")

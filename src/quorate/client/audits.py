@@ -103,4 +103,7 @@ def _checked(question: type[A], /, **fields: str | int) -> A:
         return msgspec.convert(fields, question)
     except msgspec.ValidationError as fault:
         said, _, field = str(fault).partition(" - at `$.")
+        if "[0-9a-f]{4,64}" in said:
+            said = "is no id, nor 4 or more of its first digits"
+            raise InvalidField(said, field=field.rstrip("`"), fix="quorate audit search shows ids") from None
         raise InvalidField(said, field=field.rstrip("`")) from None

@@ -92,7 +92,7 @@ def cover_called(home: Path, name: str) -> str:
     try:
         return name_file(home, name).read_text(encoding="ascii").strip()
     except (OSError, UnicodeDecodeError):
-        raise UnknownContract(f"no cover is called {name}", field="pay", fix=f"quorate cover new {name}") from None
+        raise UnknownContract(f"no cover is called {name}", field="cover", fix=f"quorate cover new {name}") from None
 
 
 def name_file(home: Path, name: str) -> Path:

@@ -72,7 +72,18 @@ def typed(value: object, kind: type[_T], name: str, error: Refusal = BadText) ->
         said = said.replace("Object contains unknown field", "unknown key")
         said = said.replace("Object missing required field", "missing key")
         key = place.strip("`.")[:100]
-        raise error(said[0].lower() + said[1:200], field=f"{name}: {key}" if key else name) from None
+        said, fix = said[0].lower() + said[1:200], "" if key else _key_fix(said, value, kind)
+        raise error(said, field=f"{name}: {key}" if key else name, fix=fix) from None
+
+
+def _key_fix(said: str, value: object, kind: type) -> str:
+    """Names all keys at once, so that nobody has to find them one refusal at a time."""
+    if not (isinstance(value, Mapping) and isinstance(kind, type) and issubclass(kind, msgspec.Struct)):
+        return ""
+    fields = msgspec.structs.fields(kind)
+    if said.startswith("missing key"):
+        return "add " + ", ".join(one.encode_name for one in fields if one.required and one.encode_name not in value)
+    return "use only " + ", ".join(one.encode_name for one in fields) if said.startswith("unknown key") else ""
 
 
 def require_plain(value: object, depth: int = 0) -> None:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 from cyclopts import Parameter
 
 from quorate.cli import foreground
+from quorate.errors import NoNetwork
 
 if TYPE_CHECKING:
     from quorate.client.clauses import Clauses
@@ -25,7 +26,12 @@ def with_agent(agent: str, work: Callable[[Clauses], Awaitable[T]]) -> T:
         async with courier_for(home := home_folder()) as courier:
             return await work(Clauses(courier).of_agent(home, agent) if agent else Clauses(courier))
 
-    return foreground.run(inside)
+    try:
+        return foreground.run(inside)
+    except NoNetwork as fault:
+        if agent and fault.field == "agent":
+            raise NoNetwork(f"{agent} does not run", field="agent", fix=f"quorate agent up --agent {agent}") from None
+        raise
 
 
 def start_if_needed(agent: str) -> None:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 CaseId = Annotated[str, Parameter(help="The id of the case, or its first digits.")]
 
-OWED_QUIET_S = 15
+OWED_QUIET_S = 10
 app = App(
     name="case",
     help="A case is one event under one clause.",
@@ -164,6 +164,7 @@ def export(
     from quorate.audit.zips import unzipped
     from quorate.cli.files_out import write_whole
 
+    before = with_agent(agent, lambda clauses: clauses.case(case))
     data = with_agent(agent, lambda clauses: clauses.export(case, disclose, archive=archive))
     manifest, key, _ = contents_of(unzipped(data))
     write_whole(out, data, secret=bool(disclose))
@@ -175,6 +176,8 @@ def export(
         render.say(f"{out}: case {manifest.case[:16]}, {len(data):,} bytes, {private}")
         options = " ".join(f"--{name.replace('_', '-')} {value}" for name, value in pins.items())
         render.say(f"quorate verify {shlex.quote(str(out))} {options}")
+        if not before.ended:
+            render.note(f"the case was {before.state} and had not ended; export it again after its end")
     return 0
 
 
@@ -193,7 +196,7 @@ async def _watched(clauses: Clauses, case: str, output: OutputOptions) -> CaseVi
         if hint:
             hint.cancel()
         if view.state == "owed":  # witnesses that follow the log answer sooner than this
-            said = f"waits: {view.reason}; a witness must follow the log: quorate witness follow --help"
+            said = "; ".join(filter(None, (f"waits: {view.reason}", _way_on(view))))
             hint = asyncio.get_running_loop().call_later(OWED_QUIET_S, render.note, said)
         printed, reason = len(final), view.reason
     if not output.json:
@@ -219,3 +222,15 @@ def _say_end(view: CaseView) -> None:
     """The lines tell of a payment and of a step in progress themselves."""
     if view.state not in ("open", "owed") and (view.state != "paid" or view.reason):
         render.say(f"{view.state:<7} {view.reason}".rstrip())
+    if way_on := _way_on(view):
+        render.note(way_on)
+
+
+def _way_on(view: CaseView) -> str:
+    """What to type when a case has not come to a good end by itself."""
+    jobs = [line.job for line in view.lines if line.kind == "step" and line.name == view.step]
+    if view.state == "failed" and jobs and jobs[-1]:
+        return f"what the step wrote: quorate result {jobs[-1][:8]}; its errors: quorate logs {jobs[-1][:8]}"
+    if view.state == "owed" and "witnesses agree" in view.reason:
+        return "witnesses must follow the log; on a localnet: quorate witness follow --clause FILE --as WITNESS &"
+    return ""

@@ -1,11 +1,12 @@
-"""`quorate event send`: signs an event, and hands it to the agent."""
+"""`quorate event`: signs an event, and hands it to the agent or writes it for a sender that posts it."""
 
 from __future__ import annotations
 
 import time
 from pathlib import Path
+from typing import Annotated
 
-from cyclopts import App
+from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import render
@@ -53,7 +54,46 @@ def send(file: Path, /, *, did: str = "", agent: AgentName = "", output: OutputO
     return 0
 
 
-def _envelope(file: Path, did: str) -> bytes:
+@app.command(
+    help_epilogue=epilogue(
+        "quorate event sign rain.json --as met-office\ncurl --data-binary @rain.json.signed $URL/v1/clause-events",
+        errors.UnreadableFile,
+        errors.BadEvent,
+        errors.MissingKey,
+    )
+)
+def sign(
+    file: Path,
+    /,
+    *,
+    out: Annotated[Path | None, Parameter(name=("--out", "-o"))] = None,
+    did: str = "",
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Sign an event, and send nothing. Anybody can then post the signed file to the office. It needs no network.
+
+    Parameters
+    ----------
+    file
+        A CloudEvent in JSON. Without `time` it gets the present one.
+    out
+        The file to write (default: FILE.signed).
+    did
+        Sign under this did:web, whose document names your key.
+    """
+    from quorate.cli.files_out import write_whole
+    from quorate.client.text_files import signatures_path
+
+    out = out or signatures_path(file)
+    write_whole(out, _envelope(file, did, takes_signed=False), secret=False)
+    if output.json:
+        render.say_json({"file": str(out)})
+    else:
+        render.say(f"wrote {out}; post it to /v1/clause-events at the office's node, or: quorate event send {out}")
+    return 0
+
+
+def _envelope(file: Path, did: str, *, takes_signed: bool = True) -> bytes:
     from quorate.clauses.events import signed_event
     from quorate.client.drafting.sources import content_of
     from quorate.client.keyring import keyring_of
@@ -64,6 +104,8 @@ def _envelope(file: Path, did: str) -> bytes:
     content = content_of(file, "file", ENVELOPE_BYTES_MAX)
     fields = read_json(content, str(file), errors.BadEvent, ENVELOPE_BYTES_MAX)
     if isinstance(fields, dict) and "payloadType" in fields:
+        if not takes_signed:
+            raise errors.BadEvent("is signed already", field=str(file), fix=f"quorate event send {file}")
         if did:
             raise errors.ContradictoryOptions("the event is signed already", field="did", fix="leave it out")
         return content

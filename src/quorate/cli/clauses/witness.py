@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from quorate.witness.following import Deed
 
 EXAMPLE = (
+    "quorate witness follow --clause flood.toml --as auditor &\n"
     "quorate witness follow https://office.example:8443 --log-key $KEY \\\n"
     "    --clause flood.toml --policy mine.toml --as auditor"
 )
@@ -43,8 +44,8 @@ app = App(name="witness", help="Follow the log of an office; approve its payment
 class FollowOptions:
     """What a witness agrees to."""
 
-    log_key: str
-    """The key of the office's log. Get it from the office by another way than the URL."""
+    log_key: Annotated[str, Parameter(show_default=False)] = ""
+    """The key of the office's log; needed with a URL. Get it from the office by another way than the URL."""
     clause: tuple[Path, ...]
     """A clause that you have read and accept, byte for byte. Repeat it for others, and for each new version."""
     policy: tuple[Path, ...] = ()
@@ -61,7 +62,7 @@ class FollowOptions:
 
 
 @app.command(help_epilogue=PAGE)
-def follow(url: str, /, *, options: FollowOptions, output: OutputOptions = PLAIN) -> int:
+def follow(url: Annotated[str, Parameter(show_default=False)] = "", /, *, options: FollowOptions, output: OutputOptions = PLAIN) -> int:
     """Follow a log until you are stopped: cosign it, object to steps, and approve payments from your own account.
 
     It prints one line for each thing that it does. It ends by itself only when it has evidence of two histories.
@@ -69,27 +70,44 @@ def follow(url: str, /, *, options: FollowOptions, output: OutputOptions = PLAIN
     Parameters
     ----------
     url
-        The node of the office: https://HOST:PORT, or unix:PATH on this machine.
+        The node of the office: https://HOST:PORT, or unix:PATH on this machine. On a localnet, leave it out to follow
+        your own agent.
     """
     import signal
 
-    charter = _charter(options)
+    url, log_key = _office(url, options.log_key)
+    charter = _charter(options, log_key)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     foreground.on_interruption("the witness has stopped; it goes on where it was when you start it again")
     return foreground.with_client(lambda client: _follow(client, url, charter, options, output))
 
 
-def _charter(options: FollowOptions) -> Charter:
+def _office(url: str, log_key: str) -> tuple[str, str]:
+    """On a localnet one person plays all parties. Anywhere else, an office's own word for its key proves nothing."""
+    from quorate.cli.clauses.audit import with_audits
+    from quorate.node.config import home_folder
+    from quorate.node.home import DOOR, is_local
+
+    if url and log_key:
+        return url, log_key
+    if url:
+        raise errors.InvalidField("missing", field="log-key", fix="ask the office what `quorate audit key` prints")
+    if not is_local(str(home := home_folder())):
+        raise errors.InvalidField("missing", field="URL", fix="name the node of the office, and its --log-key")
+    return f"unix:{home / DOOR}", log_key or with_audits("", lambda audits: audits.log()).key
+
+
+def _charter(options: FollowOptions, log_key: str) -> Charter:
     from quorate.audit.notes import log_point
     from quorate.clauses.read import read_clause
     from quorate.client.text_files import text_at
     from quorate.policy.read import read_policy
     from quorate.witness.charter import Charter
 
-    log_point(options.log_key)
+    log_point(log_key)
     clauses = [read_clause(text_at(path), str(path)) for path in options.clause]
     policies = tuple(read_policy(text_at(path), str(path)) for path in options.policy)
-    return Charter(options.log_key, {one.digest: one for one in clauses}, policies, not options.no_corrections)
+    return Charter(log_key, {one.digest: one for one in clauses}, policies, not options.no_corrections)
 
 
 async def _follow(client: Client, url: str, charter: Charter, options: FollowOptions, output: OutputOptions) -> int:
@@ -119,6 +137,8 @@ async def _require_seats(client: Client, charter: Charter) -> None:
     from quorate.client.covers import read_cover
 
     for clause in charter.clauses.values():
+        if clause.steps[-1].kind != "pay":
+            raise errors.BadText(f"{clause.id} pays nothing, so it has no witnesses", field="clause", fix="leave it out")
         if (await read_cover(client, clause.steps[-1].contract)).terms.seat_of(client.parties.requester) is None:
             said = f"the cover of {clause.id} does not name your key as a witness"
             raise errors.NotAllowed(said, field="as", fix="choose the key that it names: --as NAME")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -55,7 +54,7 @@ def new(
     from quorate.cli.clauses import templates
     from quorate.cli.files_out import write_whole
     from quorate.node.config import home_folder
-    from quorate.node.home import DOOR, is_local
+    from quorate.node.home import is_local
     from quorate.node.site.control import is_up
 
     chosen, home = templates.template_named(template), home_folder()
@@ -80,11 +79,10 @@ def new(
     if templates.COVER in made:
         agree = f"{templates.COVER_NEEDS} of {', '.join(chosen.witnesses)} agree"
         render.say(f"made a cover with {render.money(templates.COVER_HOLDS_MICRO)}; it pays when {agree}")
-    if chosen.witnesses and not missing:
-        follow = (
-            f"witness follow {shlex.quote(f'unix:{home / DOOR}')} --as {chosen.witnesses[0]} --clause {template}.toml"
-        )
-        render.say(f"after publishing, start each witness so: quorate {follow} --log-key $(quorate audit key) &")
+    if chosen.witnesses and not missing and is_local(str(home)):
+        render.say(f"after publishing, start {templates.COVER_NEEDS} witnesses, or nothing is paid:")
+        for name in chosen.witnesses[: templates.COVER_NEEDS]:
+            render.say(f"  quorate witness follow --clause {template}.toml --as {name} > {name}.txt 2>&1 &")
     if missing:
         render.say(f"these names stand for nothing yet: {', '.join(missing)}")
         render.say(f"write them under [names]; or, to try it out: quorate localnet up; quorate clause new {template}")

@@ -62,7 +62,7 @@ def play(home: Path, tell: Telling, out: Path) -> FloodPlayed:
     tell.step(f"A local network with {len(REGIONS)} providers. The office writes a clause")
     address = _free_address()
     net = localnet.up(home, len(REGIONS), switches=Switches(door=TcpDoor(address)))
-    prompt.show("clause new flood", without=("next: ", "after publishing"))
+    prompt.show("clause new flood", without=("next: ", "after publishing", "  quorate witness"))
     prompt.show("clause check flood.toml --try events.jsonl", expect="good; ")
     _credentials(prompt)
     _texts(prompt)
