@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
 import subprocess
 import sys
@@ -81,6 +82,41 @@ def test_signatures_bind_the_text_and_its_programs(typed: Typing) -> None:
     is_refused(typed("clause new --describe floods"), "InvalidField", "no language model")
 
 
+def _on_terminal(network: Network, line: str) -> str:
+    """What a command that succeeds writes to a terminal."""
+    ours, theirs = os.openpty()
+    try:
+        command = [sys.executable, "-m", "quorate", *line.split(), "--home", str(network.home)]
+        subprocess.run(command, stdout=theirs, stderr=theirs, check=True, timeout=60)
+        return os.read(ours, 4096).decode()
+    finally:
+        os.close(ours)
+        os.close(theirs)
+
+
+def _each_dead_end_has_a_way_on(network: Network, typed: Typing, owed: str, failed: str) -> None:
+    waiting = typed(f"case show {owed}")
+    assert waiting.stdout.endswith("0 of 3 witnesses agree  143 owed to farmers-fund; 2 are needed\n")
+    assert "quorate witness follow --clause" in waiting.stderr
+    assert "quorate logs " in typed(f"case show {failed}").stderr
+    assert "was owed and had not ended" in typed(f"case export {owed}").stderr
+    is_refused(typed("case list --agent spare"), "NoNetwork", "quorate agent up --agent spare")
+    is_refused(typed("audit lineage zz"), "InvalidField", "is no id")
+    is_refused(typed(f"cover fund cover {10**15}"), "UnaffordableJob", "your balance of")
+    is_refused(typed("witness follow unix:x --clause flood.toml"), "InvalidField", "log-key", "quorate audit key")
+    is_refused(typed("witness follow --clause flood.toml --as office"), "NotAllowed", "does not name your key")
+    Path("dry.json").write_text(json.dumps(EVENT | {"id": "dry", "data": {"mm_24h": 3}}))
+    assert typed("event sign dry.json --as met-office").returncode == 0
+    is_refused(typed("event sign dry.json.signed"), "BadEvent", "signed already")
+    with httpx2.Client(transport=httpx2.HTTPTransport(uds=str(network.home / DOOR))) as door:
+        unsigned, signed = (
+            door.post("http://localhost/v1/clause-events", content=Path(name).read_bytes()).json()
+            for name in ("dry.json", "dry.json.signed")
+        )
+    assert "quorate event sign" in unsigned["fix"]
+    assert (signed["id"], signed["effects"][0]["case"]) == ("dry", "")
+
+
 def test_pages_and_graphql_show_owed_cases_first_and_only_verified_findings(network: Network, typed: Typing) -> None:
     head, _, rest = Path("flood.toml").read_text().partition("[[step]]")
     steps = step("mirror") + step("loss", "steps.mirror", 'private = true\nshow = "{note}"')
@@ -92,7 +128,9 @@ def test_pages_and_graphql_show_owed_cases_first_and_only_verified_findings(netw
         for name, text in (("flood", head + steps + pay), ("stuck", stuck + pay[pay.index("[names]") :])):
             Path(f"{name}.toml").write_text(text.replace("needed = 2", "needed = 1"))
             assert typed(f"clause sign {name}.toml --as office").returncode == 0
-            assert "stands" in typed(f"clause publish {name}.toml").stdout
+            told = _on_terminal(network, f"clause publish {name}.toml")
+            assert "next: quorate event send FILE --as met-office" in told
+            assert ("witness follow --clause" in told) == (name == "flood")
         met, now_ms, cases = (
             pseudonym_keyring(network.home, "met-office").identity(),
             client.clauses.texts()[0].published_ms,
@@ -105,6 +143,7 @@ def test_pages_and_graphql_show_owed_cases_first_and_only_verified_findings(netw
             )
         owed, failed = cases
         until(lambda: [client.clauses.case(case).state for case in cases] == ["owed", "failed"], 120, 0.3)
+        _each_dead_end_has_a_way_on(network, typed, owed, failed)
 
         listed = board.http.get("/clauses").text
         assert "1 case owes a payment" in listed

@@ -82,7 +82,10 @@ def test_a_step_that_fails_or_says_no_starts_no_other() -> None:
         assert (broken.state, broken.reason) == ("failed", "step a: the program ended with nonzero exit")
         await office.enact(step("a", more='go_on = "output.mm > 1"') + step("b"), version=3)
         unread = await office.ended("unread")
-        assert (unread.state, unread.reason) == ("failed", "step a: `go_on` has no answer: output.mm is missing; the output is not one JSON document")
+        assert (unread.state, unread.reason) == (
+            "failed",
+            "step a: `go_on` has no answer: output.mm is missing; the output is not one JSON document",
+        )
         assert len(world.jobs.states) == 4
 
     play(story, providers=4)

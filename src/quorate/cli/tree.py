@@ -131,7 +131,9 @@ app.command(
 app.command("quorate.cli.access.token:app", name="token", help="Let a program without a key use the node.")
 app.command("quorate.cli.compute:app", name="compute", help="The verbs of jobs once more: compute run is run.")
 app.command("quorate.cli.clauses.clause:app", name="clause", help="Write, sign and publish rules that start jobs.")
-app.command("quorate.cli.clauses.event:app", name="event", help="Sign an event; send it to the clauses that wait for it.")
+app.command(
+    "quorate.cli.clauses.event:app", name="event", help="Sign an event; send it to the clauses that wait for it."
+)
 app.command("quorate.cli.clauses.case:app", name="case", help="Follow what an event has started.")
 app.command("quorate.cli.clauses.audit:app", name="audit", help="Search and check the log of all cases.")
 app.command("quorate.cli.clauses.agent:app", name="agent", help="Start and stop the process that runs cases.")

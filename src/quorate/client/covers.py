@@ -17,6 +17,7 @@ from quorate.errors import (
     MissingKey,
     StateConflict,
     StateUnresolved,
+    UnaffordableJob,
     UnknownContract,
 )
 from quorate.language.state import ContractState
@@ -37,6 +38,9 @@ async def deploy_cover(client: Client, terms: CoverTerms) -> str:
 async def fund_cover(client: Client, contract: str, amount_micro: int) -> None:
     """Raises BadContract before any money goes to a contract that is no cover."""
     await read_cover(client, contract)
+    if amount_micro > (balance_micro := (await client.account()).balance_micro):
+        said, limit = f"{amount_micro:,} micro-credits", f"your balance of {balance_micro:,}"
+        raise UnaffordableJob(said, field="amount", limit=limit, fix="put in less now, and the rest later")
     for tries_left in reversed(range(TRIES)):
         draft = Builder().call(await client.contract(contract), "fund", deposit_micro=amount_micro).build()
         try:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Annotated, TypeVar
 
 from cyclopts import Parameter
 
-from quorate.cli import foreground
+from quorate.cli import foreground, render
 from quorate.errors import NoNetwork
 
 if TYPE_CHECKING:
@@ -32,6 +33,12 @@ def with_agent(agent: str, work: Callable[[Clauses], Awaitable[T]]) -> T:
         if agent and fault.field == "agent":
             raise NoNetwork(f"{agent} does not run", field="agent", fix=f"quorate agent up --agent {agent}") from None
         raise
+
+
+def say_next(words: str) -> None:
+    """Only a person at a terminal gets it. Nothing is wrong, so the log of a script does not need it."""
+    if sys.stderr.isatty():
+        render.note(f"next: {words}")
 
 
 def start_if_needed(agent: str) -> None:

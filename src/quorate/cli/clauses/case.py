@@ -12,7 +12,7 @@ from cyclopts import App, Parameter
 from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.clauses import rerun
-from quorate.cli.clauses.asking import AgentName, with_agent
+from quorate.cli.clauses.asking import AgentName, say_next, with_agent
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.model.case_views import CaseLine, CaseStanding, CaseView
@@ -224,10 +224,12 @@ def _say_end(view: CaseView) -> None:
         render.say(f"{view.state:<7} {view.reason}".rstrip())
     if way_on := _way_on(view):
         render.note(way_on)
+    elif view.state == "paid":
+        say_next(f"quorate case export {view.short} -o case.zip")
 
 
 def _way_on(view: CaseView) -> str:
-    """What to type when a case has not come to a good end by itself."""
+    """What to type when a case does not come to a good end by itself."""
     jobs = [line.job for line in view.lines if line.kind == "step" and line.name == view.step]
     if view.state == "failed" and jobs and jobs[-1]:
         return f"what the step wrote: quorate result {jobs[-1][:8]}; its errors: quorate logs {jobs[-1][:8]}"

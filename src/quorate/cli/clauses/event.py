@@ -10,7 +10,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import render
-from quorate.cli.clauses.asking import AgentName, with_agent
+from quorate.cli.clauses.asking import AgentName, say_next, with_agent
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 
@@ -51,6 +51,8 @@ def send(file: Path, /, *, did: str = "", agent: AgentName = "", output: OutputO
         else:
             done = f"case {effect.short} started" if effect.case else "no case"
             render.say(f"{answer.id}: {effect.reading}: {done}{under}")
+            if effect.case:
+                say_next(f"quorate case show {effect.short} --watch" + f" --agent {agent}" * bool(agent))
     return 0
 
 

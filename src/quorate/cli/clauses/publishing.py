@@ -9,7 +9,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import render
-from quorate.cli.clauses.asking import AgentName, start_if_needed, with_agent
+from quorate.cli.clauses.asking import AgentName, say_next, start_if_needed, with_agent
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.model.case_views import TextKind, TextView
@@ -43,9 +43,16 @@ def publish(file: Path, /, *, agent: AgentName = "", output: OutputOptions = PLA
     from quorate.texts.signed import CLAUSE_TYPE
 
     signed = signed_at(file, CLAUSE_TYPE)
-    files = files_beside(file, read_clause(signed.payload, str(file)))
+    clause = read_clause(signed.payload, str(file))
+    files = files_beside(file, clause)
     start_if_needed(agent)
-    return say_text(with_agent(agent, lambda clauses: clauses.publish(signed.to_bytes(), files)), output)
+    say_text(with_agent(agent, lambda clauses: clauses.publish(signed.to_bytes(), files)), output)
+    if not output.json:
+        if clause.steps[-1].kind == "pay":
+            say_next(f"for each witness that must approve: quorate witness follow --clause {file} --as NAME &")
+        senders = [clause.name_of(did) for did in clause.on.senders]
+        say_next(f"quorate {f'event send FILE --as {senders[0]}' if senders else 'case list'}")
+    return 0
 
 
 def listing(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:

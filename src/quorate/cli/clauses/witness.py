@@ -62,7 +62,9 @@ class FollowOptions:
 
 
 @app.command(help_epilogue=PAGE)
-def follow(url: Annotated[str, Parameter(show_default=False)] = "", /, *, options: FollowOptions, output: OutputOptions = PLAIN) -> int:
+def follow(
+    url: Annotated[str, Parameter(show_default=False)] = "", /, *, options: FollowOptions, output: OutputOptions = PLAIN
+) -> int:
     """Follow a log until you are stopped: cosign it, object to steps, and approve payments from your own account.
 
     It prints one line for each thing that it does. It ends by itself only when it has evidence of two histories.
@@ -137,8 +139,6 @@ async def _require_seats(client: Client, charter: Charter) -> None:
     from quorate.client.covers import read_cover
 
     for clause in charter.clauses.values():
-        if clause.steps[-1].kind != "pay":
-            raise errors.BadText(f"{clause.id} pays nothing, so it has no witnesses", field="clause", fix="leave it out")
         if (await read_cover(client, clause.steps[-1].contract)).terms.seat_of(client.parties.requester) is None:
             said = f"the cover of {clause.id} does not name your key as a witness"
             raise errors.NotAllowed(said, field="as", fix="choose the key that it names: --as NAME")

@@ -133,5 +133,7 @@ def _named(name: str, texts: Iterable[str], among: str) -> str:
     found = [text for whole, text in by_id.items() if len(name) >= ID_CHARS_MIN and whole.startswith(name)]
     if len(found) != 1:
         said = f"{among} {len(found) or 'no'} credentials that begin with {name[:40]!a}"
-        raise InvalidField(said, field="credential", limit=f"{ID_CHARS_MIN} characters", fix="quorate credential show")
+        limit = f"at least {ID_CHARS_MIN} characters" if len(name) < ID_CHARS_MIN else ""
+        fix = "quorate credential show; add --as NAME if a pseudonym has issued it"
+        raise InvalidField(said, field="credential", limit=limit, fix=fix)
     return found[0]
