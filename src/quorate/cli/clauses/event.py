@@ -58,7 +58,7 @@ def send(file: Path, /, *, did: str = "", agent: AgentName = "", output: OutputO
 
 @app.command(
     help_epilogue=epilogue(
-        "quorate event sign rain.json --as met-office\ncurl --data-binary @rain.json.signed $URL/v1/clause-events",
+        "quorate event sign rain.json --as met-office",
         errors.UnreadableFile,
         errors.BadEvent,
         errors.MissingKey,
@@ -73,6 +73,8 @@ def sign(
     output: OutputOptions = PLAIN,
 ) -> int:
     """Sign an event, and send nothing. Anybody can then post the signed file to the office. It needs no network.
+
+    For example: curl --data-binary @rain.json.signed URL/v1/clause-events
 
     Parameters
     ----------

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from quorate.witness.following import Deed
 
 EXAMPLE = (
-    "quorate witness follow --clause flood.toml --as auditor &\n"
+    "quorate witness follow --clause flood.toml --as auditor\n"
     "quorate witness follow https://office.example:8443 --log-key $KEY \\\n"
     "    --clause flood.toml --policy mine.toml --as auditor"
 )
