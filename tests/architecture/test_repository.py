@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -87,3 +88,16 @@ def test_the_licence_is_the_whole_of_apache_2() -> None:
     assert "Version 2.0, January 2004" in text
     assert "END OF TERMS AND CONDITIONS" in text
     assert len(text.splitlines()) > 200
+
+
+def test_the_image_gets_all_that_the_wheel_needs() -> None:
+    """Otherwise its build fails, and only a machine with containers would notice."""
+    wheel = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["hatch"]["build"]["targets"]["wheel"]
+    copied = re.findall(r"^COPY (\S+)", (ROOT / "deploy" / "Containerfile").read_text(), re.MULTILINE)
+    assert set(wheel["force-include"]) - set(copied) == set()
+
+
+def test_ci_fetches_the_modules_of_each_go_program_beforehand() -> None:
+    """A test has too little time for a download."""
+    folders = {name_of(path.parent) for path in repository_files() if path.name == "go.sum"} - {"deploy/mldsa-key"}
+    assert folders - set(re.findall(r"go -C (\S+) mod download", (ROOT / ".ci" / "run").read_text())) == set()

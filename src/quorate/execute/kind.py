@@ -114,6 +114,10 @@ class ProgramKind(ABC):
         """Whether honest members get the same result, so that they can vote."""
         return True
 
+    def is_bare(self, program: Program) -> bool:
+        """Whether the program gets its input as it is, and no files."""
+        return False
+
     def compared(self, program: Program) -> str:
         """What a spot check compares. It is empty if honest runs may differ in everything."""
         return "exit code, output and files, byte for byte" if self.is_repeatable(program) else ""

@@ -13,6 +13,7 @@ from quorate.crypto.commitments import salted
 from quorate.crypto.digests import blob_digest
 from quorate.execute.contracts.outcomes import arguments_value
 from quorate.execute.functions.task import function_program
+from quorate.execute.kinds import kind_of
 from quorate.execute.runtimes.published import runtime_of
 from quorate.execute.wasm.policy import ENTRY_DEFAULT
 from quorate.model.cause import Cause, JobLabels
@@ -133,7 +134,7 @@ def check_input(story: Story, step: Step, entry: StepSubmitted, exam: Exam) -> N
         inside = f", and the script {step.program}" if script else ""
         story.found(f"not disclosed: {words}{inside}", is_shown=False)
         return
-    is_bare = job.core.program.profile in ("pure", "contract") and step.kind != "function"
+    is_bare = kind_of(job.core.program).is_bare(job.core.program)
     require(job.core.input_media == ("" if is_bare else RUN_INPUT), "the job reads its input in another form")
     plain = _arguments(story, step) if step.kind == "call" else step_input(step, script, shown, is_bare=is_bare)
     is_same = salted(salt, plain) == job.salted if step.private else blob_digest(plain) == job.input_digest

@@ -57,6 +57,9 @@ class ContractKind(ProgramKind):
     is_judged = True
     known: bytes
 
+    def is_bare(self, program: Program) -> bool:
+        return True
+
     def trusted(self, program: Program) -> tuple[str, ...]:
         return (LEDGER_SAYS,)
 

@@ -7,7 +7,7 @@ from quorate.errors import ContradictoryOptions
 from quorate.execute.engine import COMMAND, PURE, Module, Task
 from quorate.execute.kind import SELF_TEST_LIMITS, KnownProgram, ProgramKind
 from quorate.model.job import JobCore
-from quorate.model.program import LINKED
+from quorate.model.program import LINKED, Program
 
 # (module (func (export "run") (result i32) i32.const 42))
 ANSWERS = bytes.fromhex("0061736d010000000105016000017f030201000707010372756e00000a06010400412a0b")
@@ -42,6 +42,9 @@ class WasmKind(ProgramKind):
             _known("wasm:command", COMMAND, b"", EXITS),
             _known(LINKED, PURE, answer, HANDS_ON, ANSWERS),
         )
+
+    def is_bare(self, program: Program) -> bool:
+        return program.profile == PURE
 
     def admit(self, core: JobCore) -> None:
         if core.program.profile == PURE and core.arguments:
