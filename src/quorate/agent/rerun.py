@@ -12,8 +12,10 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
+from quorate.access.caller import Caller
 from quorate.agent.auditor import Auditor, gone
 from quorate.agent.drafts import run_builder
+from quorate.agent.readers import withheld_from
 from quorate.agent.shelf import TextShelf
 from quorate.agent.tools import AgentTools
 from quorate.audit.differences import first_difference
@@ -35,12 +37,12 @@ from quorate.clauses.entries import (
     entry_of,
     file_name,
 )
-from quorate.clauses.events import read_event
+from quorate.clauses.events import kept_event
 from quorate.clauses.read import read_clause
 from quorate.clauses.step_files import KeptOutput
 from quorate.client.draft import Draft
 from quorate.client.here import arun_here
-from quorate.errors import BadExport, BrokenLog, Gone, InvalidField, RerunDiffers
+from quorate.errors import BadExport, BrokenLog, Gone, InvalidField, NotAllowed, RerunDiffers
 from quorate.model.audit_views import RerunOrder, RerunView
 from quorate.model.codec import decode, encode
 from quorate.model.job import JobCore
@@ -49,7 +51,7 @@ from quorate.model.output import Output
 from quorate.model.workspace import RunFile
 from quorate.receipt.exam import Exam
 from quorate.receipt.verify import check_result
-from quorate.texts.signed import CLAUSE_TYPE, EVENT_TYPE, read_signed
+from quorate.texts.signed import CLAUSE_TYPE, read_signed
 
 WAIT_S = 30.0
 _SAME = (
@@ -103,7 +105,7 @@ async def repeated_step(
         raise BrokenLog("is verified, but names no receipt or no output", field=f"step {vote.step}")
     step = clause.step(vote.step)
     program = await read(submitted.program) if step.program in clause.files else b""
-    inputs = {each.name: await _content(each, start, read) for each in submitted.inputs}
+    inputs = {each.name: await _content(clause, each, start, read) for each in submitted.inputs}
     kept = KeptOutput.of(await read(vote.output), private=submitted.private)
     exam = Exam(decode(await read(vote.receipt), Receipt))
     check_result(exam.receipt, kept.canonical, kept.out_key)
@@ -141,12 +143,15 @@ class Reruns:
     """The desk for reruns. It saves nothing, because the client key finds the job again."""
 
     def __init__(self, tools: AgentTools, auditor: Auditor, shelf: TextShelf) -> None:
-        self._client, self._auditor, self._shelf = tools.client, auditor, shelf
+        self._tools, self._client, self._auditor, self._shelf = tools, tools.client, auditor, shelf
 
-    async def rerun(self, order: RerunOrder) -> RerunView:
+    async def rerun(self, caller: Caller, order: RerunOrder) -> RerunView:
         entries = [entry for _, entry in await self._auditor.case_entries(order.case)]
         clause = self._shelf.clause(next(each.clause for each in entries if isinstance(each, CaseStarted)))
         step = await repeated_step(clause, entries, order.step, order.attempt, self._auditor.file)
+        if refusal := withheld_from(caller, self._tools, entries).get(step.vote.job):
+            # The answer has a digest without a salt, which confirms a guess.
+            raise NotAllowed(f"reading this result is {refusal}", field="policy", fix="ask the operator")
         job = await self._client.submit(step.draft, file_name(f"rerun/{step.vote.job}/{order.key}".encode()))
         try:
             async with asyncio.timeout(WAIT_S):
@@ -170,9 +175,9 @@ def _verified_vote(clause: Clause, entries: Sequence[Entry], name: str, attempt:
     return fitting[-1]
 
 
-async def _content(given: StepInput, start: CaseStarted, read: ReadKept) -> bytes:
+async def _content(clause: Clause, given: StepInput, start: CaseStarted, read: ReadKept) -> bytes:
     if given.source.startswith("event"):
-        content = event_input(given.source, read_event(read_signed(await read(start.event), EVENT_TYPE).payload))
+        content = event_input(given.source, kept_event(clause, await read(start.event)))
         if file_name(content) != given.digest:
             raise RerunDiffers("the event gives other bytes now", field=f"input {given.name}")
         return content
