@@ -6,13 +6,23 @@ from collections.abc import Callable, Collection
 
 from quorate.access.caller import OWNER, Caller
 from quorate.credentials.checking import IssuersClaims
-from quorate.policy.facts import AskedAt, Question
+from quorate.model.grant import did_of
+from quorate.policy.facts import AskedAt, Fields, Question
 from quorate.policy.rulebook import Rulebook
 from quorate.policy.rules import Decision, decide
 from quorate.ports import Store
 from quorate.texts.signed import Resolver, no_resolver
 
 ROW = ("policies", b"standing")
+OfPerson = Callable[[str, Collection[str], int], IssuersClaims]
+
+
+def reader_facts(caller: Caller, book: Rulebook, of_person: OfPerson, now_ms: int) -> Fields:
+    """Only a key that has signed in is a person. A token proves nothing, whoever has made it."""
+    account = did_of(caller.account) if caller.account else ""
+    is_read = any("proven" in one.at["read"].fields for one in book.policies)
+    claims = of_person(account, book.issuers, now_ms) if account and is_read else {}
+    return {"name": caller.name, "tenant": caller.tenant, "account": account, "via": caller.via, "claims": claims}
 
 
 class NodePolicies:
@@ -21,7 +31,7 @@ class NodePolicies:
     def __init__(self, store: Store) -> None:
         self.book = Rulebook.from_bytes(store.load(*ROW) or b"")
         self.resolver: Callable[[int], Resolver] = lambda at_ms: no_resolver
-        self.of_person: Callable[[str, Collection[str], int], IssuersClaims] = lambda person, issuers, at_ms: {}
+        self.of_person: OfPerson = lambda person, issuers, at_ms: {}
         self.write: Callable[[Caller, str, str, str], None] = lambda caller, verb, about, outcome: None
 
     def asked(self, question: Question, job: bytes, caller: Caller = OWNER) -> Decision:
