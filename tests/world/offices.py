@@ -16,6 +16,7 @@ from tests.world.disks import SyncedStore
 from tests.world.guests import PROGRAM
 from tests.world.world import World
 
+from quorate.adapters.disk_folder import DiskFolder
 from quorate.agent.parts import Agent
 from quorate.agent.tools import AgentTools
 from quorate.clauses.entries import Entry, entry_of, file_name
@@ -66,7 +67,8 @@ class Office(Clauses):
         keys = world.customers[0].proposer.keyring.folder
         client = customer(world.nodes[0], self.owner, world.town.genesis, keys, self._dice)
         client.proposer.courier.allow_at_once(100)
-        self.agent_process = Agent(AgentTools(keys.parent / "agents" / self.name, client, self.store, self.clock))
+        folder = keys.parent / "agents" / self.name
+        self.agent_process = Agent(AgentTools(folder, client, self.store, self.clock, DiskFolder))
         self.life = Life(self.name)
         self._running = self.life.begin(self.agent_process.run(is_ready.set))
         await asyncio.wait([self._running, self.life.begin(is_ready.wait())], return_when=asyncio.FIRST_COMPLETED)

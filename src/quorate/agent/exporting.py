@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 
 from quorate.access.caller import Caller
-from quorate.adapters.disk_folder import DiskFolder
 from quorate.agent.auditor import Auditor
 from quorate.agent.cases import Cases
 from quorate.agent.logbook import Logbook
@@ -82,7 +81,7 @@ class Exporter:
         return [place for place, entry in self._texts.items() if entry.labels.clause.partition("@")[0] in names]
 
     def _archive_secret(self) -> bytes:
-        folder = DiskFolder(self._tools.folder)
+        folder = self._tools.own_files
         if (secret := folder.read(ARCHIVE_KEY_FILE)) is None:
             folder.write({ARCHIVE_KEY_FILE: (secret := archive.new_secret())})
         if len(secret) != 2 * archive.PUBLIC_BYTES:

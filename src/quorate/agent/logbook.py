@@ -13,7 +13,6 @@ from bisect import bisect_right
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from quorate.adapters.disk_folder import DiskFolder
 from quorate.agent.tools import AgentTools
 from quorate.audit.log import AuditLog
 from quorate.audit.notes import NoteSigner
@@ -46,9 +45,9 @@ class Logbook:
 
     def __init__(self, tools: AgentTools) -> None:
         self._tools = tools
-        self._folder = DiskFolder(tools.folder)
+        self._folder = tools.own_files
         try:
-            self.log = AuditLog(DiskFolder(tools.folder / "log"), self._signer())
+            self.log = AuditLog(tools.log_folder, self._signer())
         except BrokenLog as fault:
             fix = f"move {tools.folder / 'log'} away; the agent writes it again from its store, and asks the ledger"
             raise BrokenLog(fault.message, field=fault.field, fix=fix) from None

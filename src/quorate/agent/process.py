@@ -16,6 +16,7 @@ import msgspec
 import uvloop
 
 from quorate.adapters.clock import SystemClock
+from quorate.adapters.disk_folder import DiskFolder
 from quorate.adapters.storage.sqlite import SqliteStore
 from quorate.agent.control import AgentConfig
 from quorate.agent.parts import Agent
@@ -38,7 +39,7 @@ async def serve(folder: Path) -> None:
         held.push_async_callback(store.close)
         client = await held.enter_async_context(await aconnect(folder.parents[1], config.user))
         client.proposer.courier.allow_at_once(JOBS_AT_ONCE + CONNECTIONS_MAX)  # each job that runs keeps one waiting
-        agent, is_ready = Agent(AgentTools(folder, client, store, SystemClock())), asyncio.Event()
+        agent, is_ready = Agent(AgentTools(folder, client, store, SystemClock(), DiskFolder)), asyncio.Event()
         gc.freeze()
         working = asyncio.create_task(agent.run(is_ready.set))
         door = asyncio.create_task(_listen(agent, is_ready))

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from quorate.adapters.disk_folder import DiskFolder
 from quorate.agent.journal import AgentJournal
 from quorate.audit.files import LogFiles
 from quorate.clauses.entries import entry_of
@@ -13,7 +12,7 @@ from quorate.client.client import Client
 from quorate.crypto.signing import Identity
 from quorate.model.identity import KeyBundle
 from quorate.node.trust_folder import TrustFolder
-from quorate.ports import Clock, Store
+from quorate.ports import Clock, Folder, Store
 from quorate.texts.signed import Resolver
 
 
@@ -21,7 +20,9 @@ class AgentTools:
     """`folder` is the agent's own. `client` has the keys of `owner`, and is the only way to jobs and ledger. Write to
     `store` through `journal` only."""
 
-    def __init__(self, folder: Path, client: Client, store: Store, clock: Clock) -> None:
+    def __init__(
+        self, folder: Path, client: Client, store: Store, clock: Clock, opened: Callable[[Path], Folder]
+    ) -> None:
         self.folder = folder
         self.client = client
         self.store = store
@@ -33,7 +34,8 @@ class AgentTools:
         self.resolve: Resolver = self._keys_of
         self.trust_folder = TrustFolder(folder.parents[1])
         self._latest_ms = entry_of(self.journal.entry(self.journal.size - 1)).at_ms if self.journal.size else 0
-        self.files = LogFiles(DiskFolder(folder / "files"))
+        self.files = LogFiles(opened(folder / "files"))
+        self.own_files, self.log_folder = opened(folder), opened(folder / "log")
 
     def _keys_of(self, did: str) -> Sequence[bytes | KeyBundle]:
         return self.trust_folder.trust().resolver(self.now_ms())(did)

@@ -88,11 +88,6 @@ def log_point(key: str) -> bytes:
     return _public_key(key, _LOG).point
 
 
-def stated_head(note: bytes) -> TreeHead:
-    """What the checkpoint says, without a look at its signatures."""
-    return _parts(note)[0]
-
-
 def cosigned_at_s(note: bytes, key: str) -> int | None:
     """When the witness with this key has cosigned the checkpoint, or None. Raises BrokenLog for a false cosignature."""
     public = _public_key(key, _WITNESS)

@@ -10,6 +10,7 @@ import msgspec
 
 from quorate.clauses.entries import EntryLabels, FileName, file_name
 from quorate.errors import BadText
+from quorate.model.grant import DID
 from quorate.texts.authorities import Authorities
 from quorate.texts.cel import Condition, Expression, WholeNumber
 
@@ -147,7 +148,7 @@ class Clause(msgspec.Struct, frozen=True, kw_only=True):
 
     def name_of(self, did_or_id: str) -> str:
         """What the clause calls a signer, an account or a contract."""
-        spellings = (did_or_id, f"did:quorate:{did_or_id}")
+        spellings = (did_or_id, DID + did_or_id)
         return next((name for name, value in self.names.items() if value in spellings), did_or_id)
 
     def require_files(self, contents: Mapping[str, bytes]) -> None:

@@ -12,7 +12,7 @@ from __future__ import annotations
 import base64
 import re
 from collections.abc import Iterable, Mapping
-from datetime import UTC, datetime, timedelta
+from datetime import datetime
 from functools import lru_cache
 from typing import Annotated
 
@@ -23,12 +23,11 @@ from quorate.crypto.did import did_key, parse_did_key
 from quorate.crypto.signing import UNDATED_MS
 from quorate.errors import BadCredential, PeerError, RevokedCredential
 from quorate.model.identity import KeyBundle, Suite
-from quorate.texts.strict import read_json, typed
+from quorate.texts.strict import moment_of, ms_of, read_json, typed
 
 DOCUMENT_BYTES_MAX = 64 * 1024
 KEY, WEB = "did:key:", "did:web:"
 _WEB = re.compile(r"did:web:[A-Za-z0-9][A-Za-z0-9._%:-]{0,199}")
-_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _Date = Annotated[datetime, msgspec.Meta(tz=True)]
 
 
@@ -76,16 +75,8 @@ class DidDocument(msgspec.Struct, frozen=True, rename="camel"):
 Documents = Mapping[str, DidDocument]
 
 
-def ms_of(date: datetime) -> int:
-    return (date - _EPOCH) // timedelta(milliseconds=1)
-
-
-def date_of(at_ms: int) -> datetime:
-    return _EPOCH + timedelta(milliseconds=at_ms)
-
-
 def day_of(at_ms: int) -> str:
-    return f"{date_of(at_ms):%Y-%m-%d %H:%M} UTC"
+    return f"{moment_of(at_ms):%Y-%m-%d %H:%M} UTC"
 
 
 def require_web(did: str) -> str:
@@ -204,7 +195,7 @@ def with_keys(document: DidDocument, ed25519: bytes, bundle: KeyBundle, at_ms: i
     """The document in which this key and this identity sign. All others are rotated out."""
     identity = multikey_of(bundle)
     did, wanted = document.id, {(jwk_of(ed25519), ""), (None, identity)}
-    date = date_of(at_ms)
+    date = moment_of(at_ms)
     keys = [
         key if (key.public_key_jwk, key.public_key_multibase) in wanted or key.expires else replace(key, expires=date)
         for key in document.verification_method
@@ -224,6 +215,6 @@ def with_revoked(document: DidDocument, name: str, at_ms: int) -> DidDocument:
         known = ", ".join(key.id.rpartition("#")[2] for key in keys)
         raise BadCredential(f"{document.id} has no key {name[:64]!r}", field="key", limit=f"one of {known}")
     ended = (
-        replace(key, revoked=key.revoked or date_of(at_ms)) if key.id.endswith(f"#{name}") else key for key in keys
+        replace(key, revoked=key.revoked or moment_of(at_ms)) if key.id.endswith(f"#{name}") else key for key in keys
     )
     return replace(document, verification_method=tuple(ended))

@@ -113,18 +113,26 @@ def span_ms(text: str, field: str, error: Refusal = BadText) -> int:
     return int(found[1]) * _UNITS_MS[found[2]]
 
 
+def ms_of(moment: datetime) -> int:
+    return (moment - _EPOCH) // timedelta(milliseconds=1)
+
+
+def moment_of(at_ms: int) -> datetime:
+    return _EPOCH + timedelta(milliseconds=at_ms)
+
+
 def time_ms(text: object, field: str, error: Refusal = BadText) -> int:
     """A time of RFC 3339. It must name its zone."""
     try:
         if isinstance(text, str) and _TIME.fullmatch(text):
-            return (datetime.fromisoformat(text).astimezone(UTC) - _EPOCH) // timedelta(milliseconds=1)
+            return ms_of(datetime.fromisoformat(text).astimezone(UTC))
     except (ValueError, OverflowError):
         pass
     raise error(f"{str(text)[:40]!r} is no time", field=field, fix="write it like 2030-06-01T06:00:00Z")
 
 
 def time_text(at_ms: int) -> str:
-    moment = _EPOCH + timedelta(milliseconds=at_ms)
+    moment = moment_of(at_ms)
     return moment.isoformat(timespec="milliseconds" if at_ms % 1000 else "seconds").replace("+00:00", "Z")
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Annotated, TypeVar
 
@@ -11,6 +10,7 @@ from cyclopts import App, Parameter
 from quorate import errors
 from quorate.cli import render
 from quorate.cli.clauses.asking import AgentName, with_agent
+from quorate.cli.clauses.times import typed_time_ms
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.model.audit_views import EntryKind
@@ -76,7 +76,8 @@ def search(
 
     labels = {"clause": clause, "region": region, "domain": domain, "risk": risk, "model": model, "kind": kind}
     ids = {"case": case, "step": step, "job": job, "digest": digest}
-    span = {"since_ms": _moment_ms(since, "since"), "until_ms": _moment_ms(until, "until"), "before": before}
+    span = {f"{name}_ms": typed_time_ms(text, name) for name, text in (("since", since), ("until", until)) if text}
+    span["before"] = before
     found = with_audits(agent, lambda audits: audits.search(**labels, **ids, **span, limit=limit))
     if output.json:
         render.say_json(found)
@@ -189,10 +190,3 @@ def delete(*, reason: str, case: str = "", file: str = "", agent: AgentName = ""
 
 def _short(name: str) -> str:
     return f"#{name[6:]}" if name.startswith("entry ") else name[:8]
-
-
-def _moment_ms(text: str, field: str) -> int:
-    from quorate.texts.strict import time_ms
-
-    whole = f"{text}T00:00:00Z" if re.fullmatch(r"\d{4}-\d\d-\d\d", text) else text
-    return max(1, time_ms(whole, field, errors.InvalidField)) if text else 0

@@ -12,6 +12,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
+from quorate.cli.clauses.times import typed_time_ms
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.model.credential_views import CREDENTIAL_DAYS, CredentialKind, CredentialView, IssuerPapers
@@ -155,16 +156,6 @@ def issue(
     return _say(view, "is issued", output)
 
 
-def _moment_ms(text: str) -> int:
-    try:
-        date = datetime.fromisoformat(text)
-        if 1970 < date.year < 6000:
-            return round(1000 * date.replace(tzinfo=date.tzinfo or UTC).timestamp())
-    except ValueError:
-        pass
-    raise errors.InvalidField(ascii(text[:40]), field="at", limit="a date in UTC", fix="such as 2027-03-01T12:00")
-
-
 @app.command(help_epilogue=epilogue("quorate credential show\nquorate credential show ID --at 2027-03-01", *REFUSED))
 def show(
     credential: str | None = None,
@@ -190,7 +181,9 @@ def show(
     cabinet = _cabinet()
     if credential is not None:
         text = cabinet.text(_given(credential))
-        view = cabinet.check(text, issuer or [read_credential(text).fields.iss], None if at is None else _moment_ms(at))
+        view = cabinet.check(
+            text, issuer or [read_credential(text).fields.iss], None if at is None else typed_time_ms(at, "at")
+        )
         return _say(view, f"held at {at}" if at else "holds", output)
     if issuer or at is not None:
         raise errors.ContradictoryOptions("only for one credential", field="issuer" if issuer else "at", fix="name it")
