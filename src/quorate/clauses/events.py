@@ -104,7 +104,7 @@ def opened_event(envelope: bytes, resolve: Resolver = no_resolver) -> Event:
 
 
 def kept_event(clause: Clause, content: bytes) -> Event:
-    """The event of a case from its file, unchecked. Only a sender's event has an envelope; the agent's own have none."""
+    """The event of a case from its file, unchecked. Only a sender's event has an envelope."""
     return read_event(read_signed(content, EVENT_TYPE).payload if clause.on.senders else content)
 
 

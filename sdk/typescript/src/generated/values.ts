@@ -5059,7 +5059,7 @@ export interface Verbs {
    */
   list_cases: { takes: { clause?: string; state?: "any" | "denied" | "done" | "failed" | "not met" | "open" | "owed" | "paid" | "stopped" | "waiting"; limit?: number }; gives: CaseList };
   /**
-   * The story of one case. It shows what sealed steps have found.
+   * The story of one case. It shows what sealed steps have found, if the policy lets the caller read that.
    */
   show_case: { takes: { case: string; changes?: number; wait_ms?: number }; gives: CaseView };
   /**
@@ -5109,7 +5109,8 @@ export interface Verbs {
    */
   check_credential: { takes: { body: CredentialCheck }; gives: CredentialView };
   /**
-   * Gives this machine a credential, a status list or a DID document.
+   * Gives this machine a credential, a status list or a DID document. Only the owner gives a DID document, because it
+   * has no signature and names the keys of an authority.
    */
   add_credential_file: { takes: { body: Uint8Array }; gives: CredentialFile };
   /**
@@ -5460,7 +5461,8 @@ export interface Verbs {
    */
   list_texts: { takes: {  }; gives: TextList };
   /**
-   * Lets a signed clause, policy or emergency order stand. A higher version replaces a lower one.
+   * Lets a signed clause, policy or emergency order stand. A higher version replaces a lower one. A policy or an order
+   * binds the whole node, so it needs the scope node:operate too.
    */
   publish_text: { takes: { body: TextOrder }; gives: TextView };
   /**

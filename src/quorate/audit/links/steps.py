@@ -114,7 +114,7 @@ class CaseWalk:
             job.check_output(story, step, entry, exam)
             self._go_on(step)
             return
-        vote = exam and exam.receipt.verdict.vote
+        vote = exam.receipt.verdict.vote if exam else None
         has_result = vote is not None and vote.status == "success"
         said = "the members agreed on a result, but the office has not used it" if has_result else "no result"
         story.found(f"{said}: {entry.reason}", is_shown=exam is not None and not has_result)
