@@ -20,7 +20,7 @@ EVENT_BYTES_MAX = 16_384
 AHEAD_MS_MAX = 300_000
 """The sender's clock may be so far ahead."""
 _Word = Annotated[str, Meta(pattern=r"^[!-~]{1,200}\Z")]
-_SIGN = "quorate event send FILE --as SENDER signs it"
+_SIGN = "quorate event sign FILE --as SENDER, and send the file that it writes"
 
 
 class _Attributes(msgspec.Struct, frozen=True, kw_only=True):
@@ -104,7 +104,7 @@ def opened_event(envelope: bytes, resolve: Resolver = no_resolver) -> Event:
 
 
 def kept_event(clause: Clause, content: bytes) -> Event:
-    """The event of a case from its file, unchecked. Only a sender's event has an envelope."""
+    """The event of a case from its file, unchecked. Only the event of a sender has an envelope."""
     return read_event(read_signed(content, EVENT_TYPE).payload if clause.on.senders else content)
 
 
