@@ -108,11 +108,6 @@ def kept_event(clause: Clause, content: bytes) -> Event:
     return read_event(read_signed(content, EVENT_TYPE).payload if clause.on.senders else content)
 
 
-def listens_to(clause: Clause, event: Event) -> bool:
-    """Forks of a clause share the source, so the region says which of them an event is for."""
-    return bool(clause.on.senders) and (clause.on.source, clause.region) == (event.source, event.region)
-
-
 def require_labels(clause: Clause, event: Event) -> None:
     wanted = {"source": clause.on.source, "region": clause.region, "domain": clause.domain}
     for key, value in wanted.items():

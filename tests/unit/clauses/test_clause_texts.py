@@ -11,7 +11,7 @@ from tests.support.repository import ROOT
 
 from quorate.clauses.clause import Clause
 from quorate.clauses.conditions import amount_of, answer_words, goes_on, is_met, output_of
-from quorate.clauses.events import checked_event, listens_to, read_event, signed_event
+from quorate.clauses.events import checked_event, read_event, require_labels, signed_event
 from quorate.clauses.pinning import pinned
 from quorate.clauses.read import checked_clause, read_clause
 from quorate.clauses.triggers import after_event, due_event, start_ms
@@ -136,7 +136,9 @@ def test_a_fork_has_its_own_name_and_takes_the_events_of_its_own_region() -> Non
     with pytest.raises(BadText, match='clause = "flood-bj"'):
         checked_clause(signed(text(*moved, "version = 1", "version = 2"), "office", "insurer"), standing=togo)
     benin = flood(*moved, 'clause = "flood"', f'clause = "flood-bj"\nfork_of = "{togo.digest}"')
-    assert [listens_to(each, read_event(rain(region="BJ"))) for each in (togo, benin)] == [False, True]
+    require_labels(benin, event := read_event(rain(region="BJ")))
+    with pytest.raises(BadEvent, match="region"):
+        require_labels(togo, event)
 
 
 BAD_EVENTS = {
