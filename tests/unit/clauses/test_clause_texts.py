@@ -99,7 +99,7 @@ def envelope(payload: bytes, sender: str = "met-office") -> bytes:
         (f'"loss.py" = "{"0" * 64}"\n', "", "loss.py has no digest"),
         ("# Pays", "# \u202ePays", "invisible character"),
     ],
-    ids=lambda value: ascii(value[:16]),
+    ids=lambda value: ascii(value[:12]),  # short of the first digit of an id, which differs in each process
 )
 def test_a_bad_text_is_refused_by_its_key(old: str, new: str, said: str) -> None:
     with pytest.raises(BadText, match=rf"^flood\.toml.*{said}"):
