@@ -15,6 +15,7 @@ from quorate.adapters.files import (
     world_error,
     write_all,
 )
+from quorate.adapters.keys import read_secret
 
 _UNFINISHED = ".new"
 _OPEN_AT_ONCE = 64
@@ -25,6 +26,9 @@ class DiskFolder:
         self._path = path
 
     def read(self, name: str) -> bytes | None:
+        """A key gets the checks of every key file, and so may raise UnreadableFile."""
+        if name.endswith(".key") and os.path.lexists(self._path / name):
+            return read_secret(self._path / name)
         try:
             return (self._path / name).read_bytes()
         except FileNotFoundError:

@@ -13,7 +13,7 @@ from quorate.audit.files import LogFiles, salted, unsalted
 from quorate.audit.log import AuditLog
 from quorate.audit.notes import NoteSigner, check_growth, check_inclusion, checked_head
 from quorate.crypto.merkle import SHA256
-from quorate.errors import BrokenLog, InvalidField, LogForked, TooLarge, UnknownBlob, WorldError
+from quorate.errors import BrokenLog, InvalidField, LogForked, TooLarge, UnknownBlob, UnreadableFile, WorldError
 
 SIGNER = NoteSigner("office.example/log", b"\7" * 32)
 ENTRIES = [b"entry %d" % index for index in range(600)]
@@ -167,3 +167,13 @@ def test_a_private_file_is_hidden_from_outsiders_and_a_changed_one_is_refused(tm
     (tmp_path / "public" / public).write_bytes(b"snow")
     with pytest.raises(BrokenLog, match=public):
         files.get(public)
+
+
+def test_a_key_that_others_can_read_is_refused(tmp_path: Path) -> None:
+    folder = DiskFolder(tmp_path)
+    assert folder.read("log.key") is None
+    folder.write({"log.key": b"seed"})
+    assert folder.read("log.key") == b"seed"
+    (tmp_path / "log.key").chmod(0o644)
+    with pytest.raises(UnreadableFile, match="chmod 600"):
+        folder.read("log.key")
