@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import shutil
 import subprocess
@@ -71,6 +72,13 @@ def test_signatures_bind_the_text_and_its_programs(typed: Typing) -> None:
     assert "amount and receiver of step pay are public" in checked.stderr
     is_refused(typed("clause sign flood.toml --as met-office"), "BadText", "no authority")
     assert "signed by 1 of 3" in typed("clause sign flood.toml --as office").stdout
+    parcels = Path("parcels.csv").read_bytes()
+    pin = read_clause(Path("flood.toml").read_bytes()).files["parcels.csv"]
+    assert pin == hashlib.sha256(Path("parcels.csv.salt").read_bytes() + parcels).hexdigest()
+    assert Path("parcels.csv.salt").stat().st_mode & 0o077 == 0
+    Path("parcels.csv").write_bytes(parcels * 2)
+    is_refused(typed("clause sign flood.toml --as insurer"), "BadText", "parcels.csv", "--pin")
+    Path("parcels.csv").write_bytes(parcels)
     Path("loss.py").write_text("print('{\"total\": 500000}')")
     is_refused(typed("clause sign flood.toml --as insurer"), "BadText", "loss.py", "--pin")
     again = typed("clause sign flood.toml --as insurer --pin --json")

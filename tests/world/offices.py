@@ -18,6 +18,7 @@ from tests.world.world import World
 
 from quorate.agent.parts import Agent
 from quorate.agent.tools import AgentTools
+from quorate.clauses.clause import SALT
 from quorate.clauses.entries import Entry, entry_of, file_name
 from quorate.clauses.events import signed_event
 from quorate.client.clauses import Clauses
@@ -87,17 +88,28 @@ class Office(Clauses):
                 return asked.result()
         raise NoNetwork("the agent is down")
 
-    def clause(self, steps: str, on: str = ON_RAIN, *, name: str = "flood", version: int = 1, top: str = "") -> bytes:
-        """A signed envelope."""
+    def clause(
+        self,
+        steps: str,
+        on: str = ON_RAIN,
+        *,
+        name: str = "flood",
+        version: int = 1,
+        top: str = "",
+        sealed: Mapping[str, bytes] = {},
+    ) -> bytes:
+        """A signed envelope. It pins those of the `sealed` files that come with a salt."""
         names = "\n".join(f'{key} = "{value}"' for key, value in self.names.items())
         files = f'[files]\n"reverse.wasm" = "{file_name(FILES["reverse.wasm"])}"' * ("reverse.wasm" in steps)
+        for path in (path for path in sealed if path + SALT in sealed):
+            files += f'\n"{path}" = "{file_name(sealed[path + SALT] + sealed[path])}"'
         head = f'clause = "{name}"\nversion = {version}\nregion = "TG"\ndomain = "water"\nrisk = "flood"\n{top}'
         text = f'{head}\nauthorities = ["office"]\nneeded = 1\n[on]\n{on}\n{steps}\n[names]\n{names}\n{files}\n'
         return sign(CLAUSE_TYPE, text.encode(), self.owner).to_bytes()
 
     async def enact(self, steps: str, on: str = ON_RAIN, sealed: Mapping[str, bytes] = {}, **more: Any) -> TextView:
         files = FILES if "reverse.wasm" in steps else {}
-        return await self.publish(self.clause(steps, on, **more), {**files, **sealed})
+        return await self.publish(self.clause(steps, on, sealed=sealed, **more), {**files, **sealed})
 
     def event(self, event_id: str, data: object = None, sender: Identity | None = None, **more: str) -> bytes:
         fields = {"specversion": "1.0", "id": event_id, "source": "rain/mono", "type": "rain", "region": "TG"}

@@ -85,11 +85,14 @@ class Outsider:
         finally:
             await self.life.end()
 
-    def follow(self, *envelopes: bytes, policy: str = "", corrections: bool = True) -> None:
+    def follow(self, *envelopes: bytes, policy: str = "", corrections: bool = True, trusting: bool = True) -> None:
+        """Most stories change a sealed file to get another amount, so the witness is `trusting` unless they say no."""
         clauses = [read_clause(read_signed(one, None).payload) for one in envelopes]
         policies = (read_policy(policy.encode()),) if policy else ()
         key = self.line.office.agent_process.logbook.log.key
-        self._charter = Charter(key, {one.digest: one for one in clauses}, policies, corrections)
+        self._charter = Charter(
+            key, {one.digest: one for one in clauses}, policies, corrections, trusts_sealed=trusting
+        )
         self.start()
 
     def start(self) -> None:
@@ -133,7 +136,7 @@ class Insured:
         self.office.names |= {"cover": self.contract, "farmers": self._farmers}
         await self.office.start()
         await self.office.enact(steps, on, **more)
-        self.envelope = self.office.clause(steps, on)
+        self.envelope = self.office.clause(steps, on, sealed=more.get("sealed", {}))
         return self
 
     def follow(self, *others: bytes, **more: Any) -> None:

@@ -47,6 +47,7 @@ def run_builder(step: Step, program: bytes, inputs: Mapping[str, bytes]) -> Buil
 def step_draft(builder: Builder, clause: Clause, step: Step) -> Draft:
     labels = {"region": clause.region, "domain": clause.domain, "risk": clause.risk}
     builder.labels(**labels, data_class=step.data_class, purpose=step.purpose).name(f"{clause.name[:24]}.{step.name}")
+    builder.operators(*step.operators)
     draft = (builder.budget(step.budget_micro) if step.budget_micro else builder).build()
     return replace(draft, left_open=draft.left_open | MAY_DIFFER)
 

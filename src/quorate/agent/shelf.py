@@ -10,7 +10,7 @@ import msgspec
 from quorate.agent.drafts import require_runnable
 from quorate.agent.tools import AgentTools
 from quorate.audit.files import SALT_BYTES, salted
-from quorate.clauses.clause import Clause
+from quorate.clauses.clause import SALT, Clause
 from quorate.clauses.entries import NO_LABELS, EntryLabels, FileName, TextPublished, TextWithdrawn
 from quorate.clauses.read import checked_clause, read_clause
 from quorate.clauses.triggers import require_no_circle
@@ -95,7 +95,7 @@ class TextShelf:
         return found
 
     async def publish(self, envelope: bytes, files: Mapping[str, bytes]) -> KeptText:
-        """The same text again changes nothing, except the sealed files that later cases and attempts get."""
+        """The same text again changes nothing, except the unpinned sealed files that later cases and attempts get."""
         signed = read_signed(envelope, None)
         if signed.payload_type != CLAUSE_TYPE:
             _require_named(files, ())
@@ -151,13 +151,15 @@ class TextShelf:
 
     def _keep_files(self, clause: Clause, given: Mapping[str, bytes], known: KeptText | None) -> dict[str, str]:
         files = self._tools.files
-        _require_named(given, clause.public_paths + clause.sealed_paths)
+        _require_named(given, clause.public_paths + clause.sealed_paths + clause.salt_paths)
         clause.require_files(given)
         require_runnable(clause, given)
         for path in clause.public_paths:
             files.put(given[path])
         sealed = dict(known.sealed if known else {})
-        for path in clause.sealed_paths:
+        for path in clause.pinned_paths:
+            sealed[path] = files.put(salted(given[path + SALT], given[path]), private=True)
+        for path in clause.unpinned_paths:
             if path not in sealed or (files.get(sealed[path]) or b"")[SALT_BYTES:] != given[path]:
                 sealed[path] = files.put(salted(self._tools.draw(SALT_BYTES), given[path]), private=True)
         return sealed

@@ -139,8 +139,9 @@ class StepJobs:
         seen = {step.name: output_of(kept.output.stdout)}
         answer = step.go_on is None or goes_on(step, files.event, files.seen | seen)
         if isinstance(answer, Fault):
-            # The words of a fault may quote the output, and the log is public.
-            reason = "`go_on` has no answer" + ("" if step.private else f": {answer.reason}")
+            # The words of a fault may quote this output or an earlier one, and the log is public.
+            is_private = step.private or any(output.private for output in case.outputs.values())
+            reason = "`go_on` has no answer" + ("" if is_private else f": {answer.reason}")
             return Voted(entry, "failed", step.private, reason)
         return Voted(entry, "go on" if answer else "not met", step.private, "`go_on` says no")
 

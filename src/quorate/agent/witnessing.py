@@ -14,8 +14,8 @@ from quorate.agent.tools import AgentTools
 from quorate.audit.notes import checked_head, cosigned_at_s
 from quorate.clauses.case_state import CaseState, Objected, StepRun
 from quorate.clauses.clause import Clause
-from quorate.clauses.cover import CoverTerms, steps_deciding
-from quorate.clauses.entries import StepObjected
+from quorate.clauses.cover import CoverTerms, steps_behind, steps_deciding
+from quorate.clauses.entries import StepObjected, StepSubmitted
 from quorate.clauses.testimony import (
     AboutStep,
     Approving,
@@ -75,17 +75,26 @@ class Witnessing:
         return Heard(is_new=True)
 
     async def disclose(self, envelope: bytes) -> bytes:
-        """Only outputs are disclosed, and only while the payment is owed. Sealed inputs never are."""
+        """Only what the payment rests on, only while it is owed, and only as far as the clause says."""
         _, said, _, case = await self._heard(envelope, DisclosureWish)
         if _owed(case, said) is None:
             raise NotFinished("this step owes nothing now", field="case", fix="ask when the log shows it as owed")
-        deciding = steps_deciding(self._shelf.clause(case.start.clause))
-        outputs = [output for name, output in case.outputs.items() if output.private and name in deciding]
-        files = [self._tools.files.get(output.file) for output in outputs]
+        files = [self._tools.files.get(name) for name in sorted(self._private_files(case))]
         if None in files:
-            raise Gone("an output of this case is no longer kept", field="case")
+            raise Gone("a private file of this case is no longer kept", field="case")
         draw = self._tools.client.proposer.draw
         return seal_to(said.seal_key, msgspec.msgpack.encode(files), disclosure_context(said), draw)
+
+    def _private_files(self, case: CaseState) -> set[str]:
+        clause = self._shelf.clause(case.start.clause)
+        with_inputs = clause.steps[-1].discloses == "inputs"
+        steps = {step.name for step in steps_behind(clause)} if with_inputs else steps_deciding(clause)
+        outputs = {one.job: one.file for name, one in case.outputs.items() if one.private and name in steps}
+        names = set(outputs.values())
+        for entry in self._cases.entries(case) if with_inputs else ():
+            if isinstance(entry, StepSubmitted) and entry.job in outputs:
+                names.update(filter(None, (entry.opening, *(each.digest for each in entry.inputs if each.salted))))
+        return names
 
     async def take_approval(self, envelope: bytes) -> Heard:
         witness, said, _, case = await self._heard(envelope, Approving)

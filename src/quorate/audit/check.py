@@ -170,8 +170,8 @@ def _trust(story: Story, walk: CaseWalk) -> tuple[str, ...]:
         and f"The witnesses: {named(walk.attempt.approvals)}. The contract that the clause names has counted them.",
         stated and f"The office, for what it only states: {', '.join(dict.fromkeys(stated))}.",
         any(name.endswith(": input") for name in stated) and UNSEEN,
-        clause.sealed_paths
-        and f"The office has chosen {', '.join(clause.sealed_paths)}. No authority has signed that.",
+        clause.unpinned_paths
+        and f"The office has chosen {', '.join(clause.unpinned_paths)}. No authority has signed that.",
         "The office dates its entries, counts its quotas and picks the status lists of credentials."
         + (
             f" The event is of {time_text(story.event.at_ms)}. The ledger dates the first job {time_text(dated)}."

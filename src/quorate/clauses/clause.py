@@ -15,6 +15,8 @@ from quorate.texts.cel import Condition, Expression, WholeNumber
 
 LATE = "late"
 """The name of the step in the table [late]."""
+SALT = ".salt"
+"""The salt of the pinned file PATH lies beside it, in PATH.salt."""
 
 
 class Trigger(msgspec.Struct, frozen=True, kw_only=True):
@@ -56,7 +58,9 @@ class Demand(msgspec.Struct, frozen=True):
 class Step(msgspec.Struct, frozen=True, kw_only=True):
     """`program` is the path of a script or module, the name of a function, or the function of `contract` that a call
     runs. `arguments` are words for a program, and `values` give the arguments of a call. `budget_micro` is the most
-    that the job may cost. A payment is `amount` from `contract` to the account `to`. Ids are in hex."""
+    that the job may cost. A payment is `amount` from `contract` to the account `to`. Ids are in hex. `pins` are the
+    sealed inputs that the signatures bind. If there are `operators`, only their providers may run the job. `discloses`
+    says what the witnesses of a payment get of the private steps that it rests on."""
 
     name: str
     kind: Literal["script", "module", "function", "call", "pay"]
@@ -75,6 +79,9 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
     data_class: str = ""
     purpose: str = ""
     credentials: tuple[Demand, ...] = ()
+    pins: tuple[str, ...] = ()
+    operators: tuple[str, ...] = ()
+    discloses: Literal["inputs", "outputs"] = "inputs"
     contract: str = ""
     values: tuple[Expression, ...] = ()
     to: str = ""
@@ -83,7 +90,8 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Clause(msgspec.Struct, frozen=True, kw_only=True):
-    """`digest` is the SHA-256 of the text. `files` has the SHA-256 of every program and `file` input, by its path. A
+    """`digest` is the SHA-256 of the text. `files` has the SHA-256 of every program and `file` input, by its path. For
+    a pinned file it has that of its salt and its content. A
     higher `priority` starts first. `fork_of` is the digest of the clause from which this one was copied."""
 
     name: str
@@ -113,14 +121,28 @@ class Clause(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def public_paths(self) -> tuple[str, ...]:
-        """The files that the signatures bind."""
+        """The public files. The signatures bind them."""
         programs = (step.program for step in self.all_steps if step.kind in ("script", "module"))
         return tuple(sorted({*programs, *self._paths("file")}))
 
     @property
     def sealed_paths(self) -> tuple[str, ...]:
-        """The owner's private files. The text has no digest of them, because a digest confirms a guess."""
+        """The owner's private files. The text has no plain digest of them, because that would confirm a guess."""
         return tuple(sorted(self._paths("sealed")))
+
+    @property
+    def pinned_paths(self) -> tuple[str, ...]:
+        """The sealed files that the signatures bind, by a salted digest."""
+        return tuple(sorted({path for step in self.all_steps for path in step.pins}))
+
+    @property
+    def unpinned_paths(self) -> tuple[str, ...]:
+        """The sealed files that the office chooses alone."""
+        return tuple(path for path in self.sealed_paths if path not in self.pinned_paths)
+
+    @property
+    def salt_paths(self) -> tuple[str, ...]:
+        return tuple(path + SALT for path in self.pinned_paths)
 
     @property
     def cost_micro_max(self) -> int | None:
@@ -146,12 +168,16 @@ class Clause(msgspec.Struct, frozen=True, kw_only=True):
 
     def require_files(self, contents: Mapping[str, bytes]) -> None:
         """Raises BadText unless `contents` has every file of the clause, with the digest that was signed."""
-        for path in (*self.public_paths, *self.sealed_paths):
+        for path in (*self.public_paths, *self.salt_paths, *self.sealed_paths):
             if path not in contents:
                 raise BadText(f"{self.id} needs this file", field=path, fix="put it beside the clause")
-            if path in self.files and file_name(contents[path]) != self.files[path]:
+            if path in self.files and self.digest_of(path, contents) != self.files[path]:
                 fix = "restore the file, or let the authorities sign again"
                 raise BadText(f"is not the file that {self.id} names", field=path, fix=fix)
+
+    def digest_of(self, path: str, contents: Mapping[str, bytes]) -> FileName:
+        """What [files] has to say of this file."""
+        return file_name((contents[path + SALT] if path in self.pinned_paths else b"") + contents[path])
 
     def _paths(self, source: str) -> set[str]:
         return {each.name for step in self.all_steps for each in step.inputs if each.source == source}

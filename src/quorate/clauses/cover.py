@@ -11,7 +11,7 @@ from typing import NamedTuple
 from blake3 import blake3
 from msgspec.structs import replace
 
-from quorate.clauses.clause import Clause
+from quorate.clauses.clause import Clause, Step
 from quorate.clauses.entries import PaymentAsked
 from quorate.clauses.read import steps_read_by
 from quorate.errors import BadContract, InvalidField
@@ -100,6 +100,26 @@ def steps_deciding(clause: Clause) -> set[str]:
     return {step.name for step in clause.steps if step.go_on} | {
         name for one in conditions for name in steps_read_by(one)
     }
+
+
+def steps_behind(clause: Clause) -> list[Step]:
+    """The deciding steps, and all steps that feed them."""
+    names = steps_deciding(clause)
+    for step in reversed(clause.steps):
+        if step.name in names:
+            names |= {each.step for each in step.inputs} | {one for each in step.values for one in steps_read_by(each)}
+    return [step for step in clause.steps if step.name in names]
+
+
+def office_choice(clause: Clause) -> str:
+    """How the office alone could steer the payment through a private step, or nothing."""
+    for step in (step for step in steps_behind(clause) if step.private):
+        if clause.steps[-1].discloses != "inputs":
+            return f"witnesses see neither the program nor the input of step {step.name}"
+        for each in step.inputs:
+            if each.source == "sealed" and each.name in clause.unpinned_paths:
+                return f"step {step.name} does not pin {each.name}"
+    return ""
 
 
 def payout_of(asked: PaymentAsked) -> Payout:

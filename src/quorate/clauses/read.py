@@ -12,7 +12,8 @@ from msgspec import Meta
 from quorate.clauses.clause import LATE, Clause, Demand, Input, Step, Trigger
 from quorate.clauses.entries import FileName, file_name
 from quorate.clauses.triggers import require_schedule
-from quorate.errors import BadText
+from quorate.errors import BadText, InvalidField
+from quorate.model.demands import operators_named
 from quorate.model.grant import DID
 from quorate.texts.authorities import authorities_of, did_named, require_successor
 from quorate.texts.cel import Condition, Expression, WholeNumber, tokens_of
@@ -38,10 +39,11 @@ _TRIGGER_KEYS = {
     "after": {"ends", "when"},
 }
 _JOB_KEYS = {"within", "budget", "go_on", "show", "data_class", "purpose"}
+_TRUST_KEYS = {"credentials", "pin", "operators"}
 _STEP_KEYS = {
-    "run": _JOB_KEYS | {"runtime", "arguments", "input", "proof", "private", "fuel", "memory_mib", "credentials"},
+    "run": _JOB_KEYS | {"runtime", "arguments", "input", "proof", "private", "fuel", "memory_mib"} | _TRUST_KEYS,
     "call": _JOB_KEYS | {"arguments"},
-    "pay": {"within", "to", "amount", "at_most"},
+    "pay": {"within", "to", "amount", "at_most", "disclose"},
 }
 
 
@@ -89,6 +91,9 @@ class _StepTable(_Table, frozen=True, kw_only=True):
     data_class: _Label | None = None
     purpose: _Label | None = None
     credentials: Annotated[tuple[_DemandTable, ...], Meta(max_length=4)] | None = None
+    pin: Annotated[tuple[str, ...], Meta(min_length=1, max_length=32)] | None = None
+    operators: Annotated[tuple[str, ...], Meta(min_length=3)] | None = None
+    disclose: Literal["inputs", "outputs"] | None = None
     to: _Line | None = None
     amount: str | None = None
     at_most: _Count | None = None
@@ -119,7 +124,7 @@ def read_clause(data: bytes, name: str = "clause", unbound: list[str] | None = N
     if hidden := _HIDDEN.search(data.decode()):
         raise BadText(f"has the invisible character U+{ord(hidden[0]):04X}", field=name, fix="delete it")
     clause = _Reader(table, name, unbound).clause(file_name(data))
-    if unbound is None and (odd := set(clause.files) ^ set(clause.public_paths)):
+    if unbound is None and (odd := set(clause.files) ^ {*clause.public_paths, *clause.pinned_paths}):
         said = f"{min(odd)[:128]} {'is not used' if min(odd) in clause.files else 'has no digest'}"
         raise BadText(said, field=f"{name}: files", fix="`quorate clause sign` writes the digests")
     return clause
@@ -172,6 +177,8 @@ class _Reader:
             raise BadText(said, field=f"{self._name}: on.keep")
         if both := set(clause.public_paths) & set(clause.sealed_paths):
             raise BadText(f"{min(both)} is both public and sealed", field=f"{self._name}: input")
+        if salts := set(clause.salt_paths) & {*clause.public_paths, *clause.sealed_paths}:
+            raise BadText(f"{min(salts)} is the name of a salt", field=f"{self._name}: input", fix="rename the file")
         return clause
 
     def _is_unbound(self, word: str) -> bool:
@@ -280,6 +287,8 @@ class _Reader:
             fuel=table.fuel,
             memory_bytes=table.memory_mib and table.memory_mib << 20,
             credentials=tuple(demands),
+            pins=_pins(table, field),
+            operators=_operators(table, field),
         )
 
     def _call(self, step: Step, table: _StepTable, field: str) -> Step:
@@ -298,7 +307,22 @@ class _Reader:
             to=self._id(table.to or "", f"{field}.to"),
             amount=WholeNumber(table.amount or "", ["event", "steps"], f"{field}.amount"),
             amount_micro_max=table.at_most,
+            discloses=table.disclose or "inputs",
         )
+
+
+def _pins(table: _StepTable, field: str) -> tuple[str, ...]:
+    for path in table.pin or ():
+        if (table.input or {}).get(path) != "sealed":
+            raise BadText(f"{path[:128]!r} is no sealed input of this step", field=f"{field}.pin", fix="leave it out")
+    return table.pin or ()
+
+
+def _operators(table: _StepTable, field: str) -> tuple[str, ...]:
+    try:
+        return operators_named(table.operators or ())
+    except InvalidField as fault:
+        raise BadText(fault.message, field=f"{field}.operators", limit=fault.limit, fix=fault.fix) from None
 
 
 def steps_read_by(expression: Expression) -> tuple[str, ...]:

@@ -43,7 +43,7 @@ class Objection(AboutStep, frozen=True, kw_only=True, tag="objection"):
 
 
 class DisclosureWish(AboutStep, frozen=True, kw_only=True, tag="disclosure"):
-    """Asks for the private outputs that a payment rests on. They are sealed to `seal_key`. So neither the node nor
+    """Asks for the private files that a payment rests on. They are sealed to `seal_key`. So neither the node nor
     somebody who repeats the question can read them."""
 
     seal_key: Annotated[bytes, Meta(max_length=2048)]

@@ -60,6 +60,6 @@ def own_name(identity: Identity, dids: Iterable[str], resolve: Resolver) -> str:
 
 
 def files_beside(path: Path, clause: Clause, *, sealed: bool = True) -> dict[str, bytes]:
-    """The programs and inputs of the clause in `path`. An authority that only signs needs no sealed ones."""
-    names = (*clause.public_paths, *(clause.sealed_paths if sealed else ()))
+    """The programs and inputs of the clause in `path`. Without `sealed`, only the public ones."""
+    names = (*clause.public_paths, *(clause.sealed_paths + clause.salt_paths if sealed else ()))
     return {name: content_of(path.parent / name, name, FILE_BYTES_MAX) for name in names}

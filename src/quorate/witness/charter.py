@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from quorate.clauses.clause import Clause, Step
-from quorate.clauses.cover import CoverState, payout_of
+from quorate.clauses.cover import CoverState, office_choice, payout_of
 from quorate.clauses.entries import Entry, PaymentAsked
 from quorate.clauses.events import AHEAD_MS_MAX, Event
 from quorate.clauses.testimony import RULE_CHARACTERS_MAX
@@ -29,13 +29,15 @@ from quorate.texts.strict import time_text
 
 @dataclass(frozen=True)
 class Charter:
-    """`clauses` are by their digests. `trust` gives the witness's own DID documents and status lists."""
+    """`clauses` are by their digests. `trust` gives the witness's own DID documents and status lists. Only a
+    witness that `trusts_sealed` serves a clause whose amount the office could steer through a private step."""
 
     log_key: str
     clauses: Mapping[str, Clause]
     policies: tuple[Policy, ...] = ()
     corrections: bool = True
     trust: Callable[[], TrustFiles] = TrustFiles
+    trusts_sealed: bool = False
 
     def __post_init__(self) -> None:
         for clause in self.clauses.values():
@@ -44,6 +46,9 @@ class Charter:
             if clause.on.kind == "after":
                 said = "starts after another case, and an office could make two such cases of one event"
                 raise BadText(said, field=clause.id, fix="pay in the clause that takes the signed event")
+            if (choice := office_choice(clause)) and not self.trusts_sealed:
+                fix = "ask for a version that pins and discloses its sealed inputs, or add --trust-sealed"
+                raise BadText(f"{choice}, so the office could choose the amount", field=clause.id, fix=fix)
         if shadow := next((policy for policy in self.policies if policy.shadow), None):
             raise BadText("is a shadow policy, and a witness enforces its own", field=shadow.id, fix="remove `shadow`")
 

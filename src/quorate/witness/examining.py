@@ -9,6 +9,8 @@ import msgspec
 
 from quorate.audit.check import CaseCheck, CaseRecords, check_case
 from quorate.audit.uses import kept_files
+from quorate.clauses.clause import Clause
+from quorate.clauses.cover import steps_behind
 from quorate.clauses.entries import PaymentAsked, StepJudged, StepVoted, file_name
 from quorate.clauses.events import read_event
 from quorate.clauses.testimony import DisclosureWish, disclosure_context, signed_testimony
@@ -35,6 +37,13 @@ FILES_BYTES_MAX = 512 * MIB
 
 class _NotFetched(Exception):
     """Leaves the check, which cannot wait for a file."""
+
+
+def _unseen_step(clause: Clause, report: CaseCheck) -> str:
+    """A script is part of its job's input. So a step whose input is not shown could have printed anything."""
+    last = {link.name: link.standing for link in report.links}
+    steps = steps_behind(clause) if clause.steps[-1].discloses == "inputs" else ()
+    return next((step.name for step in steps if last.get(f"{step.name}: input") != "shown"), "")
 
 
 class Examiner:
@@ -67,6 +76,8 @@ class Examiner:
             return "the case does not owe this payment"
         if not report.is_owed_shown:
             return "the office does not disclose the outputs that the payment rests on"
+        if unseen := _unseen_step(self._charter.clauses[case.start.clause], report):
+            return f"the office does not disclose the input of step {unseen}"
         if found_rule := await self._objection_to_runs(case, files):
             return found_rule
         event = read_event(read_signed(files[case.start.event] or b"", EVENT_TYPE).payload)

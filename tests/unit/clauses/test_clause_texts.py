@@ -26,7 +26,7 @@ from quorate.texts.strict import time_ms, time_text
 
 KEYS = {name: Identity.generate(DEFAULT_SUITE, os.urandom) for name in ("office", "insurer", "ministry", "met-office")}
 NAMES = {name: did_of(key.node_id) for name, key in KEYS.items()} | {"cover": "c" * 64, "farmers-fund": "f" * 64}
-FILES = dict.fromkeys(("flood.py", "loss.py", "terrain.csv"), "0" * 64)
+FILES = dict.fromkeys(("flood.py", "loss.py", "terrain.csv", "parcels.csv"), "0" * 64)
 FLOOD = pinned((ROOT / "examples/flood/flood.toml").read_bytes(), NAMES, FILES, "flood.toml").decode()
 ON_RAIN = FLOOD[FLOOD.index('event = "rain') : FLOOD.index('keep = "')]
 NOW_MS = time_ms("2030-06-01T06:00:00Z", "now")

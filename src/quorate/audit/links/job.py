@@ -28,7 +28,6 @@ from quorate.verify.methods import method_of
 
 AGREEING_MIN = 3
 """The smallest quorum that a client chooses by itself."""
-_FROM = {"file": " as signed", "sealed": " of the office"}
 
 
 def receipt_in(story: Story, name: FileName | None, what: str) -> Receipt:
@@ -57,6 +56,8 @@ def check_receipt(story: Story, step: Step, vote: StepVoted) -> Exam:
     proof = exam.agreement.proof
     is_quorum = proof.method == step.proof and method_of(proof).least >= AGREEING_MIN
     require(step.kind == "call" or is_quorum, f"the clause wants a {step.proof} in which {AGREEING_MIN} or more agree")
+    for operator in (exam.operators[member] for member in exam.asked if step.operators):
+        require(operator in step.operators, f"a provider of {operator} has run it, whom the clause does not name")
     for name, due in (("fuel", step.fuel), ("memory_bytes", step.memory_bytes)):
         require(due in (None, getattr(core.limits, name)), f"the job has another limit of {name} than the clause")
     require(
@@ -127,7 +128,7 @@ def check_input(story: Story, step: Step, entry: StepSubmitted, exam: Exam) -> N
     inputs = {each.name: _content(story, each, told[each.name]) for each in step.inputs}
     script = _program(story, step) if step.kind == "script" else b""
     salt = story.disclosed(entry.opening, f"the salt of the input of {step.name}") if step.private else b""
-    words = ", ".join(each.name + _FROM.get(each.source, f" from {each.source}") for each in step.inputs) or "no file"
+    words = ", ".join(_input_words(story, each) for each in step.inputs) or "no file"
     shown = {name: content for name, content in inputs.items() if content is not None}
     if salt is None or len(shown) < len(inputs):
         inside = f", and the script {step.program}" if script else ""
@@ -141,11 +142,19 @@ def check_input(story: Story, step: Step, entry: StepSubmitted, exam: Exam) -> N
     story.found("the arguments of the clause" if step.kind == "call" else words)
 
 
+def _input_words(story: Story, given: Input) -> str:
+    if given.source in ("file", "sealed"):
+        return f"{given.name} {'as signed' if given.name in story.clause.files else 'of the office'}"
+    return f"{given.name} from {given.source}"
+
+
 def _content(story: Story, given: Input, told: StepInput) -> bytes | None:
     """None if it is private and not disclosed."""
     content: bytes | None
     if given.source == "sealed":
         require(told.salted, f"{given.name} has no salt")
+        pinned = story.clause.files.get(given.name, told.digest)
+        require(told.digest == pinned, f"{given.name} is not the file that the clause pins")
         kept = story.disclosed(told.digest, f"{given.name}, with its salt")
         return kept and unsalted(kept)
     if given.step:

@@ -31,7 +31,7 @@ def publish(file: Path, /, *, agent: AgentName = "", output: OutputOptions = PLA
     """Let a signed clause stand. This starts the agent if it does not run.
 
     A higher version replaces a lower one, and open cases end under the version that started them. Publish the same
-    version again to replace its sealed files.
+    version again to replace the sealed files that it does not pin.
 
     Parameters
     ----------

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 import time
 from pathlib import Path
@@ -115,7 +116,7 @@ def check(
 
     unbound: list[str] = []
     clause = read_clause(text_at(file), str(file), unbound)
-    notes = _notes(file, clause, _checked_files(file, clause), unbound)
+    notes = _notes(file, clause, _checked_files(file, clause) | _pinned_files(file, clause, salts=False), unbound)
     lines = None if events is None else content_of(events, "try", EVENTS_BYTES_MAX)
     tried = [] if lines is None else list(tried_events(clause, lines, time.time_ns() // 1_000_000))
     starting, refused = ([one for one in tried if one.outcome == word] for word in ("starts", "refused"))
@@ -165,18 +166,48 @@ def _checked_files(file: Path, clause: Clause) -> dict[str, str]:
     return {name: file_name(content) for name, content in contents.items()}
 
 
+def _pinned_files(file: Path, clause: Clause, *, salts: bool) -> dict[str, str]:
+    """The salted digests of the pinned files. With `salts`, a file that has no digest yet gets its salt. Then each file
+    must be here, because a signer vouches for its content."""
+    from quorate.audit.files import SALT_BYTES
+    from quorate.clauses.clause import SALT
+    from quorate.cli.files_out import write_whole
+    from quorate.client.drafting.sources import content_of
+    from quorate.client.text_files import FILE_BYTES_MAX
+
+    digests = {}
+    for path in clause.pinned_paths:
+        pair = {name: file.parent / name for name in (path, path + SALT)}
+        if salts and path not in clause.files and pair[path].exists() and not pair[path + SALT].exists():
+            write_whole(pair[path + SALT], os.urandom(SALT_BYTES), secret=True, field="salt")
+        if salts or all(each.exists() for each in pair.values()):
+            contents = {name: content_of(each, name, FILE_BYTES_MAX) for name, each in pair.items()}
+            if len(contents[path + SALT]) != SALT_BYTES:
+                raise errors.BadText("is no salt", field=path + SALT, limit=f"{SALT_BYTES} bytes", fix="restore it")
+            digests[path] = clause.digest_of(path, contents)
+    return digests
+
+
+def _payment_notes(clause: Clause) -> list[str]:
+    from quorate.clauses.cover import office_choice, steps_behind
+
+    pay, behind = clause.steps[-1], steps_behind(clause)
+    notes = [f"amount and receiver of step {pay.name} are public on the ledger, also after a sealed step"]
+    if pay.discloses == "inputs" and (private := [step.name for step in behind if step.private]):
+        notes.append(f"the witnesses of the cover can read the sealed inputs of: {', '.join(private)}")
+    if choice := office_choice(clause):
+        notes.append(f"{choice}, so a witness serves this clause only with --trust-sealed")
+    if free := [step.name for step in behind if step.kind != "call" and not step.operators]:
+        notes.append(f"the office's node chooses the providers of: {', '.join(free)}; name `operators` that you trust")
+    return notes
+
+
 def _notes(file: Path, clause: Clause, digests: dict[str, str], unbound: list[str]) -> list[str]:
     from quorate.client.text_files import kept_signatures
 
-    notes = [
-        f"amount and receiver of step {step.name} are public on the ledger, also after a sealed step"
-        for step in clause.steps
-        if step.kind == "pay"
-    ]
-    if clause.sealed_paths:
-        notes.append(
-            f"no signature binds what is sealed, so whoever publishes chooses it: {', '.join(clause.sealed_paths)}"
-        )
+    notes = _payment_notes(clause) if clause.steps[-1].kind == "pay" else []
+    if chosen := ", ".join(clause.unpinned_paths):
+        notes.append(f"no signature binds a sealed file without `pin`, so whoever publishes chooses it: {chosen}")
     if unbound:
         notes.append(
             f"not under [names] yet: {', '.join(unbound)}; `clause sign` adds your keys and covers of these names"
@@ -200,7 +231,7 @@ def sign(file: ClauseFile, /, *, pin: bool = False, output: OutputOptions = PLAI
     Parameters
     ----------
     pin
-        A program has changed on purpose: write its new digest. Earlier signatures become void.
+        A program or a pinned file has changed on purpose: write its new digest. Earlier signatures become void.
     """
     from quorate.clauses.read import read_clause
     from quorate.cli.files_out import write_whole
@@ -248,7 +279,7 @@ def _completed(file: Path, data: bytes, home: Path, *, pin: bool) -> bytes:
 
     unbound: list[str] = []
     draft = read_clause(data, str(file), unbound)
-    digests = _checked_files(file, draft)
+    digests = _checked_files(file, draft) | _pinned_files(file, draft, salts=True)
     if (changed := _changed(draft, digests)) and not pin:
         fix = "restore it; or add --pin, and let every authority sign again"
         raise errors.BadText(f"is not the file that {draft.id} names", field=changed, fix=fix)

@@ -53,6 +53,9 @@ class FollowOptions:
     """A file in which another witness's checkpoint arrives. It is read again at each look."""
     no_corrections: bool = False
     """Approve nothing more for an event that was paid, not even the difference after a rewind."""
+    trust_sealed: bool = False
+    """Serve a clause that does not pin its sealed files, or hides them from you. The office can then choose the amount,
+    up to the cap."""
     since: Annotated[str, Parameter(show_default=False)] = ""
     """Approve nothing for events that were too old at this time, such as 2026-03-01T00:00:00Z (default: your first
     start)."""
@@ -89,7 +92,8 @@ def _charter(options: FollowOptions) -> Charter:
     log_point(options.log_key)
     clauses = [read_clause(text_at(path), str(path)) for path in options.clause]
     policies = tuple(read_policy(text_at(path), str(path)) for path in options.policy)
-    return Charter(options.log_key, {one.digest: one for one in clauses}, policies, not options.no_corrections)
+    accepted = {one.digest: one for one in clauses}
+    return Charter(options.log_key, accepted, policies, not options.no_corrections, trusts_sealed=options.trust_sealed)
 
 
 async def _follow(client: Client, url: str, charter: Charter, options: FollowOptions, output: OutputOptions) -> int:

@@ -1,0 +1,98 @@
+"""An office that wants more than its clause gives, and what may not reach the public log."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+from tests.world.offices import FILES, Office, step
+from tests.world.test_witnesses import SEALED, audited, parcels
+from tests.world.witnesses import CAST, PAY, Insured, until
+from tests.world.world import World, play
+
+from quorate.agent import steps
+from quorate.agent.witnessing import Witnessing
+from quorate.clauses import entries as told
+from quorate.doors.verbs.witnesses import WITNESSES
+from quorate.errors import BadText
+
+PINNED = step("loss", "stdin", 'private = true\npin = ["stdin"]') + PAY
+SALT = {"stdin.salt": b"s" * 32}
+
+
+def test_the_office_cannot_steer_a_sealed_step(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def story(world: World) -> None:
+        insured = await Insured(world).begin(10**6, PINNED, sealed=parcels(100) | SALT)
+        office, (ann, ben, _) = insured.office, insured.witnesses
+        agent, honest = office.agent_process, steps.run_builder
+        with pytest.raises(BadText, match=r"does not pin stdin.*--trust-sealed"):
+            ann.follow(office.clause(SEALED), trusting=False)
+        with pytest.raises(BadText, match=r"stdin.*is not the file"):
+            await office.publish(insured.envelope, {**FILES, **parcels(400), **SALT})
+        for witness in (ann, ben):
+            witness.follow(insured.envelope, trusting=False)
+        assert (await office.ended("true")).paid_micro == 100_000
+
+        async def refused(event: str, words: str) -> None:
+            await office.report(event)
+            await until(lambda: words in ann.said("refused") and words in ben.said("refused"))
+
+        # The log names the pinned file, and the job gets another.
+        monkeypatch.setattr(steps, "run_builder", lambda one, program, _: honest(one, program, parcels(400)))
+        await refused("swapped", "another input or script")
+        with monkeypatch.context() as patch:
+            patch.setattr(Witnessing, "_private_files", lambda _, case: {case.outputs["loss"].file})
+            await refused("hidden", "does not disclose the input of step loss")
+        monkeypatch.undo()
+
+        (text,) = agent.shelf.standing("clause")
+        other = agent.tools.files.put(SALT["stdin.salt"] + parcels(400)["stdin"], private=True)
+        agent.shelf.by_digest[text.digest] = replace(text, sealed={"stdin": other})
+        await refused("openly", "not the file that the clause pins")
+        assert await insured.got() == 100_000
+
+    play(story, **CAST)
+
+
+def test_a_clause_can_keep_its_sealed_inputs_from_witnesses_who_agree_to_that() -> None:
+    async def story(world: World) -> None:
+        insured = await Insured(world).begin(10**6, PINNED + 'disclose = "outputs"', sealed=parcels(100) | SALT)
+        office = insured.office
+        with pytest.raises(BadText, match="neither the program nor the input"):
+            insured.follow(trusting=False)
+        insured.follow()
+        case = office.agent_process.cases.named((await office.ended("ev")).case)
+        shown = office.agent_process.desks[WITNESSES]._private_files(case)
+        assert (case.paid_micro, shown) == (100_000, {case.outputs["loss"].file})
+
+    play(story, **CAST)
+
+
+def test_only_the_operators_that_a_clause_names_may_run_its_step(monkeypatch: pytest.MonkeyPatch) -> None:
+    named, friends = ([f"operator-{number}" for number in numbers] for numbers in (range(4), range(2, 6)))
+
+    async def story(world: World) -> None:
+        office, honest = await Office(world).start(), steps.step_draft
+        await office.enact(step("a", more=f"operators = {named}"))
+        assert audited(office, (await office.ended("true")).case).outcome == "valid"
+
+        def lying(builder: Any, clause: Any, one: Any) -> Any:
+            return honest(builder, clause, replace(one, operators=tuple(friends)))
+
+        monkeypatch.setattr(steps, "step_draft", lying)
+        assert "whom the clause does not name" in audited(office, (await office.ended("false")).case).line
+
+    play(story, providers=6)
+
+
+def test_the_fault_of_a_public_step_does_not_quote_an_earlier_private_output() -> None:
+    chain = step("loss", "stdin", "private = true") + step("b", more='go_on = "event.data[steps.loss.who] == true"')
+
+    async def story(world: World) -> None:
+        office = await Office(world).start()
+        await office.enact(chain, sealed={"stdin": b'{"who": "Afi Mensah"}'[::-1]})
+        assert (await office.ended("ev")).state == "failed"
+        assert office.entries(told.CaseEnded)[0].reason == "step b: `go_on` has no answer"
+
+    play(story, providers=4)
