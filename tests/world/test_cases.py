@@ -312,7 +312,11 @@ def test_a_breach_is_an_entry_and_starts_the_late_step_while_the_job_runs_on() -
 
 
 @pytest.mark.parametrize(("missed", "runs"), [("last", 2), ("none", 1)])
-def test_a_schedule_after_three_days_off_and_with_a_clock_set_back(missed: str, runs: int) -> None:
+def test_a_schedule_after_three_days_off_and_with_a_clock_set_back(
+    missed: str, runs: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("quorate.agent.tools.LEAP_MS", 10 * DAY_MS)  # these days pass, although the ledger sees none
+
     async def story(world: World) -> None:
         office = await Office(world).start()
         office.agent_process.cases.open_max = 0  # the clocks of the network do not leap along

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+from functools import partial
 from typing import Any
 
 import pytest
@@ -14,8 +16,11 @@ from tests.world.world import World, play
 from quorate.agent import steps
 from quorate.agent.witnessing import Witnessing
 from quorate.clauses import entries as told
+from quorate.doors.verbs import witnesses
 from quorate.doors.verbs.witnesses import WITNESSES
 from quorate.errors import BadText
+from quorate.model.units import DAY_MS
+from quorate.texts.strict import time_text
 
 PINNED = step("loss", "stdin", 'private = true\npin = ["stdin"]') + PAY
 SALT = {"stdin.salt": b"s" * 32}
@@ -94,5 +99,63 @@ def test_the_fault_of_a_public_step_does_not_quote_an_earlier_private_output() -
         await office.enact(chain, sealed={"stdin": b'{"who": "Afi Mensah"}'[::-1]})
         assert (await office.ended("ev")).state == "failed"
         assert office.entries(told.CaseEnded)[0].reason == "step b: `go_on` has no answer"
+
+    play(story, providers=4)
+
+
+def test_a_transfer_is_an_entry_also_if_its_receipt_comes_after_a_rewind() -> None:
+    async def story(world: World) -> None:
+        insured = await Insured(world).begin(10**6, SEALED, sealed=parcels(100))
+        office, (ann, ben, _) = insured.office, insured.witnesses
+        ann.follow(insured.envelope)
+        case = (await office.report("ev")).case
+        await until(lambda: ann.said("approved"))
+        ben.line.deaf_to = witnesses.hand_in_approval
+        ben.follow(insured.envelope)
+        await until(lambda: ben.said("approved"))
+        await office.rewind(case, "pay", "nothing comes")
+        assert (await office.wait(case)).paid_micro == 0
+        ben.line.deaf_to = None
+        for _ in range(2):
+            await ben.kill()
+            ben.start()
+            await asyncio.sleep(3)
+        view, report = await office.case(case), audited(office, case)
+        assert (view.paid_micro, report.paid_micro, await insured.got()) == (100_000,) * 3
+        assert (view.lines[-1].what, view.lines[-1].attempt) == ("2 of 3 witnesses agree", 1)
+
+    play(story, **CAST)
+
+
+def test_a_rewind_does_not_lose_a_transfer_that_waits_for_other_receipts() -> None:
+    async def story(world: World) -> None:
+        insured = await Insured(world).begin(10**6, SEALED, sealed=parcels(100))
+        office, (ann, ben, _) = insured.office, insured.witnesses
+        ann.line.deaf_to = witnesses.hand_in_approval
+        case = (await office.report("ev")).case
+        for witness in (ann, ben):
+            witness.follow(insured.envelope)
+            await until(partial(witness.said, "approved"))
+        assert (await office.rewind(case, "pay", "nothing comes")).paid_micro == 100_000
+        assert audited(office, case).paid_micro == 100_000
+
+    play(story, **CAST)
+
+
+@pytest.mark.parametrize("has_written", [False, True])
+def test_a_clock_that_was_far_ahead_does_not_freeze_the_agent(has_written: bool) -> None:
+    async def story(world: World) -> None:
+        office = await Office(world).start()
+        await office.enact(step("a"))
+        office.clock.ahead_ms = 400 * DAY_MS
+        if has_written:
+            await office.report("leap", {"mm": 1}, time=time_text(office.clock.now_ms()))
+            await office.agent_process.logbook.anchor_of(len(office.entries()) - 1)
+            await office.kill()
+            await office.start()
+        await asyncio.sleep(2)
+        office.clock.ahead_ms = 0
+        await asyncio.sleep(2)
+        assert audited(office, (await office.ended("ev")).case).end == "done"
 
     play(story, providers=4)

@@ -27,11 +27,18 @@ from quorate.agent.steps import StepJobs
 from quorate.agent.tools import AgentTools
 from quorate.agent.witnessing import Witnessing
 from quorate.agent.working import StepWorkers
-from quorate.doors.verbs.credentials import AGENT_CREDENTIALS
-from quorate.doors.verbs.exports import AGENT_EXPORT
-from quorate.doors.verbs.policies import AGENT_POLICY
-from quorate.doors.verbs.table import AGENT, AUDIT, LOG, RERUN, RETENTION, Desks
-from quorate.doors.verbs.witnesses import WITNESSES
+from quorate.doors.verbs.table import (
+    AGENT,
+    AGENT_CREDENTIALS,
+    AGENT_EXPORT,
+    AGENT_POLICY,
+    AUDIT,
+    LOG,
+    RERUN,
+    RETENTION,
+    WITNESSES,
+    Desks,
+)
 from quorate.errors import WorldError
 
 log = logging.getLogger("quorate.agent")
@@ -52,7 +59,7 @@ class Agent:
         witnessing = Witnessing(tools, self.shelf, self.cases, self.logbook, payer)
         self.desks: Desks = {
             AGENT_CREDENTIALS: CredentialDesk(tools),
-            AGENT: AgentDesk(tools, self.shelf, self.cases, self.intake),
+            AGENT: AgentDesk(tools, self.shelf, self.cases, self.intake, payer),
             AGENT_EXPORT: Exporter(tools, self.cases, self.logbook, witnessing, self.auditor),
             AGENT_POLICY: judge,
             LOG: self.logbook,
@@ -75,6 +82,9 @@ class Agent:
 
     async def _keep_time(self) -> None:
         while True:
+            if self.tools.undo_leap(self.logbook.anchored_at):
+                log.warning("the clock was far ahead; the agent follows it again")
+                self.intake.forget_next_runs()
             try:
                 self.intake.start_due()
             except WorldError as fault:

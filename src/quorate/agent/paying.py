@@ -9,8 +9,8 @@ from quorate.agent.cases import Cases
 from quorate.agent.findings import CaseFiles
 from quorate.agent.shelf import TextShelf
 from quorate.agent.tools import AgentTools
-from quorate.clauses.approvals import approval_in
-from quorate.clauses.case_state import CaseState, StepGivenUp, StepHeld, StepRun, WitnessesCounted
+from quorate.clauses.approvals import Approval, approval_in
+from quorate.clauses.case_state import CaseState, PaidLate, StepGivenUp, StepHeld, StepRun, WitnessesCounted
 from quorate.clauses.clause import Step
 from quorate.clauses.conditions import Outputs, amount_of
 from quorate.clauses.cover import CoverState, CoverTerms, event_key, payout_of
@@ -94,9 +94,7 @@ class Payer:
         """Records an approval that its receipt proves. Call `terms` first. Raises BadCommitment."""
         tools, asked = self._tools, run.asked
         assert asked is not None
-        approval = approval_in(receipt, asked, tools.network)
-        if approval.witness != witness:
-            raise BadCommitment("is that of another account", field="approval")
+        approval = self._proven(asked, witness, receipt)
         heading, file = case.heading(asked.step, tools.now_ms()), tools.files.put(encode(receipt))
         if approval.moved_micro:
             made = PaymentMade(**heading, job=approval.job, to=asked.to, amount_micro=approval.moved_micro)
@@ -105,6 +103,35 @@ class Payer:
         if (made_now := self._transfer(asked)) and len(run.approvers) + 1 >= self._terms[asked.contract].needed:
             self._cases.tell(case.id, made_now)
         await tools.journal.saved()
+
+    async def take_late(self, case: CaseState, attempt: int, witness: str, receipt: Receipt) -> bool:
+        """For an attempt that is owed no more. The ledger knows no rewinds, so its vote may have paid all the same.
+        Only such a vote is recorded. Raises BadCommitment."""
+        tools, entries = self._tools, self._cases.entries(case)
+        own = [one for one in entries if isinstance(one, PaymentAsked | PaymentMade) and one.attempt == attempt]
+        if not own or not isinstance(asked := own[-1], PaymentAsked):
+            return False
+        approvers = {one.witness for one in entries if isinstance(one, PaymentApproved) and one.attempt == attempt}
+        if witness in approvers or not (approval := self._proven(asked, witness, receipt)).moved_micro:
+            return False
+        heading = case.heading(asked.step, tools.now_ms()) | {"attempt": attempt}
+        vote = PaymentApproved(**heading, witness=witness, job=approval.job, receipt=tools.files.put(encode(receipt)))
+        made = PaymentMade(**heading, job=approval.job, to=asked.to, amount_micro=approval.moved_micro)
+        self._cases.tell(case.id, PaidLate(vote, made))
+        await tools.journal.saved()
+        return True
+
+    def close_paid(self, case: CaseState) -> None:
+        """Records a proven transfer now, and waits no longer for the receipts of the earlier votes."""
+        for run in case.runs:
+            if run.asked and (made := self._transfer(run.asked)):
+                self._cases.tell(case.id, made)
+
+    def _proven(self, asked: PaymentAsked, witness: str, receipt: Receipt) -> Approval:
+        approval = approval_in(receipt, asked, self._tools.network)
+        if approval.witness != witness:
+            raise BadCommitment("is that of another account", field="approval")
+        return approval
 
     async def collect(self, case: CaseState, run: StepRun) -> StepHeld | StepGivenUp | PaymentMade | None:
         """A witness that keeps its receipt to itself must not keep a paid case open for ever."""
@@ -119,7 +146,7 @@ class Payer:
             if (made := self._transfer(asked)) and waited_ms >= OTHER_RECEIPTS_MS:
                 return made
             if waited_ms >= PAYING_RECEIPT_MS:
-                said = "the ledger has paid, but no witness has handed in the receipt of the transfer"
+                said = f"the ledger has paid {asked.amount_micro:,}, but no witness has handed in the receipt"
                 return StepGivenUp(asked.step, "paid" if case.paid_micro else "done", said)
         return news_of_cover(case, present, cover)
 

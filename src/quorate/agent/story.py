@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 
 from quorate.agent.findings import CaseFiles
@@ -52,7 +53,7 @@ class CaseStory:
     def __init__(self, clause: Clause, case: CaseState, files: CaseFiles) -> None:
         self._clause, self._case, self._files = clause, case, files
         self._decision: object = None
-        self._approvals = 0
+        self._approvals = Counter[int]()
 
     def lines(self, entries: Sequence[told.Entry]) -> tuple[CaseLine, ...]:
         past = [line for entry in entries if (line := self._line(entry))]
@@ -74,11 +75,10 @@ class CaseStory:
                 how = f"{self._called(entry.witness)}: {entry.rule!a}"
                 return CaseLine("objection", entry.step, "a witness objects", how, entry.attempt)
             case told.PaymentApproved():
-                self._approvals += 1
+                self._approvals[entry.attempt] += 1
             case told.PaymentMade():
                 return self._paid(entry)
             case told.CaseRewound():
-                self._approvals = 0
                 how = f"from step {entry.step}: {entry.reason}"
                 return CaseLine("rewind", "rewind", f"attempt {entry.attempt}", how, entry.attempt)
         return None
@@ -120,7 +120,8 @@ class CaseStory:
     def _paid(self, entry: told.PaymentMade) -> CaseLine:
         times = "once" if entry.amount_micro == self._case.paid_micro else f"in attempt {entry.attempt}"
         how = f"{entry.amount_micro:,} to {self._called(entry.to)}, {times}"
-        return CaseLine("payment", entry.step, self._agreeing(self._approvals), how, entry.attempt, job=entry.job)
+        agreeing = self._agreeing(self._approvals[entry.attempt])
+        return CaseLine("payment", entry.step, agreeing, how, entry.attempt, job=entry.job)
 
     def _agreeing(self, approvals: int) -> str:
         return f"{approvals} of {self._case.witnesses} witnesses agree"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from quorate.adapters.disk_folder import DiskFolder
@@ -11,10 +11,14 @@ from quorate.audit.files import LogFiles
 from quorate.clauses.entries import entry_of
 from quorate.client.client import Client
 from quorate.crypto.signing import Identity
+from quorate.model.anchor import Anchored
 from quorate.model.identity import KeyBundle
 from quorate.node.trust_folder import TrustFolder
 from quorate.ports import Clock, Store
 from quorate.texts.signed import Resolver
+
+LEAP_MS = 300_000
+"""Clocks that differ by more do not just drift."""
 
 
 class AgentTools:
@@ -32,14 +36,33 @@ class AgentTools:
         self.draw = client.proposer.draw
         self.resolve: Resolver = self._keys_of
         self.trust_folder = TrustFolder(folder.parents[1])
-        self._latest_ms = entry_of(self.journal.entry(self.journal.size - 1)).at_ms if self.journal.size else 0
+        self._latest_ms = self._last_entry_ms()
+        self._offset_ms = clock.now_ms() - clock.monotonic_ms()
         self.files = LogFiles(DiskFolder(folder / "files"))
 
     def _keys_of(self, did: str) -> Sequence[bytes | KeyBundle]:
         return self.trust_folder.trust().resolver(self.now_ms())(did)
 
     def now_ms(self) -> int:
-        """It never goes back, also not over a restart. After the clock is set back, it stands still for that long. So
-        nothing that has expired counts again."""
+        """Only `undo_leap` takes it back, and no restart. After the clock is set back, it stands still for that long.
+        So nothing that has expired counts again."""
         self._latest_ms = max(self._latest_ms, self.clock.now_ms())
         return self._latest_ms
+
+    def undo_leap(self, anchor_of: Callable[[int], Anchored | None]) -> bool:
+        """Takes the time back if the clock was wrong when it ran ahead, and says so. Two things prove that: the ledger
+        has anchored an entry long before its date, or less time has passed in this process than the clock has shown."""
+        now_ms, passed_ms = self.clock.now_ms(), self.clock.monotonic_ms()
+        if self._latest_ms - now_ms <= LEAP_MS:
+            return False
+        written_ms, anchor = self._last_entry_ms(), anchor_of(self.journal.size - 1)
+        is_refuted = anchor is not None and written_ms - anchor.time_ms > LEAP_MS
+        sure_ms = anchor.time_ms if anchor and is_refuted else max(written_ms, self._offset_ms + passed_ms)
+        if self._latest_ms - sure_ms <= LEAP_MS:
+            return False
+        self._latest_ms = max(now_ms, sure_ms)
+        self._offset_ms = self._latest_ms - passed_ms
+        return True
+
+    def _last_entry_ms(self) -> int:
+        return entry_of(self.journal.entry(self.journal.size - 1)).at_ms if self.journal.size else 0

@@ -98,7 +98,9 @@ class Witnessing:
 
     async def take_approval(self, envelope: bytes) -> Heard:
         witness, said, _, case = await self._heard(envelope, Approving)
-        if (run := _owed(case, said)) is None or witness in run.approvers:
+        if (run := _owed(case, said)) is None:
+            return Heard(await self._payer.take_late(case, said.attempt, witness, decode(said.receipt, Receipt)))
+        if witness in run.approvers:
             return Heard(is_new=False)
         await self._payer.take(case, run, witness, decode(said.receipt, Receipt))
         return Heard(is_new=True)

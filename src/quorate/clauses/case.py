@@ -23,6 +23,7 @@ from quorate.clauses.case_state import (
     CaseTick,
     Judged,
     Objected,
+    PaidLate,
     PlannedStep,
     Rewind,
     StepGivenUp,
@@ -124,6 +125,8 @@ def _handled(case: CaseState, event: CaseEvent) -> CaseChange:
             return _objected(case, event)
         case WitnessesCounted():
             return replace(case, witnesses=event.witnesses), ()
+        case PaidLate(approval, payment):
+            return replace(case, paid_micro=case.paid_micro + payment.amount_micro), (approval, payment)
         case Rewind():
             return _rewound(case, event)
     about = event.entry if isinstance(event, Judged | Voted) else event
@@ -288,6 +291,7 @@ def _rewound(case: CaseState, event: Rewind) -> CaseChange:
     fresh = CaseState(case.start, case.steps, case.late, case.priority, case.last_ms, case.due_ms, event.sealed)
     fresh = replace(fresh, attempt=case.attempt + 1, outputs=kept)
     fresh = replace(fresh, last_step=event.step, paid_micro=case.paid_micro, entries=case.entries)
+    fresh = replace(fresh, witnesses=case.witnesses)
     return fresh, (CaseRewound(**fresh.heading(event.step, case.last_ms), reason=event.reason),)
 
 

@@ -174,6 +174,13 @@ class WitnessesCounted(_Frozen, frozen=True):
     witnesses: int
 
 
+class PaidLate(_Frozen, frozen=True):
+    """The receipt of a transfer has come after its attempt was rewound or had ended."""
+
+    approval: PaymentApproved
+    payment: PaymentMade
+
+
 class Rewind(_Frozen, frozen=True):
     """The new attempt gets the private files `sealed`."""
 
@@ -195,5 +202,6 @@ CaseEvent: TypeAlias = (
     | PaymentApproved
     | PaymentMade
     | WitnessesCounted
+    | PaidLate
     | Rewind
 )

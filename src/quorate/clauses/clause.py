@@ -17,6 +17,8 @@ LATE = "late"
 """The name of the step in the table [late]."""
 SALT = ".salt"
 """The salt of the pinned file PATH lies beside it, in PATH.salt."""
+SEALED_SOURCE = "sealed"
+"""The source of a private file of the owner. It is no privacy tier."""
 
 
 class Trigger(msgspec.Struct, frozen=True, kw_only=True):
@@ -46,6 +48,10 @@ class Input(msgspec.Struct, frozen=True):
     def step(self) -> str:
         """The step whose output this is, if any."""
         return self.source.removeprefix("steps.") if self.source.startswith("steps.") else ""
+
+    @property
+    def is_sealed(self) -> bool:
+        return self.source == SEALED_SOURCE
 
 
 class Demand(msgspec.Struct, frozen=True):
@@ -128,7 +134,7 @@ class Clause(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def sealed_paths(self) -> tuple[str, ...]:
         """The owner's private files. The text has no plain digest of them, because that would confirm a guess."""
-        return tuple(sorted(self._paths("sealed")))
+        return tuple(sorted(self._paths(SEALED_SOURCE)))
 
     @property
     def pinned_paths(self) -> tuple[str, ...]:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from blake3 import blake3
 from msgspec.structs import replace
 
-from quorate.clauses.clause import Clause, Step
+from quorate.clauses.clause import SEALED_SOURCE, Clause, Step
 from quorate.clauses.entries import PaymentAsked
 from quorate.clauses.read import steps_read_by
 from quorate.errors import BadContract, InvalidField
@@ -117,7 +117,7 @@ def office_choice(clause: Clause) -> str:
         if clause.steps[-1].discloses != "inputs":
             return f"witnesses see neither the program nor the input of step {step.name}"
         for each in step.inputs:
-            if each.source == "sealed" and each.name in clause.unpinned_paths:
+            if each.source == SEALED_SOURCE and each.name in clause.unpinned_paths:
                 return f"step {step.name} does not pin {each.name}"
     return ""
 

@@ -9,7 +9,7 @@ from typing import Annotated, Literal
 import msgspec
 from msgspec import Meta
 
-from quorate.clauses.clause import LATE, Clause, Demand, Input, Step, Trigger
+from quorate.clauses.clause import LATE, SEALED_SOURCE, Clause, Demand, Input, Step, Trigger
 from quorate.clauses.entries import FileName, file_name
 from quorate.clauses.triggers import require_schedule
 from quorate.errors import BadText, InvalidField
@@ -313,7 +313,7 @@ class _Reader:
 
 def _pins(table: _StepTable, field: str) -> tuple[str, ...]:
     for path in table.pin or ():
-        if (table.input or {}).get(path) != "sealed":
+        if (table.input or {}).get(path) != SEALED_SOURCE:
             raise BadText(f"{path[:128]!r} is no sealed input of this step", field=f"{field}.pin", fix="leave it out")
     return table.pin or ()
 
@@ -346,7 +346,7 @@ def _require_sources(step: Step, before: Sequence[Step], field: str) -> None:
             raise BadText(f"{each.name[:128]!r} cannot name an input", field=f"{field}.input", limit="a path downwards")
         if each.source not in known:
             raise BadText(f"{each.source[:60]!r} is no source", field=f"{field}.input", limit=", ".join(known))
-        if not step.private and (each.source == "sealed" or (each.step and earlier[each.step].private)):
+        if not step.private and (each.is_sealed or (each.step and earlier[each.step].private)):
             said = f"{each.name} is private, and this step would publish it"
             raise BadText(said, field=f"{field}.input", fix="add private = true")
     for expression in filter(None, (step.go_on, step.amount, *step.values)):

@@ -219,6 +219,14 @@ class Witness:
                 if self._docket.owing.get(name) == index and not case.has_word_of(self.did):
                     self._say(f"pay {index}", await self._answer(case, index))
                 self._answered.add(index)
+        for (name, _), index in list(self._docket.unproven.items()):
+            if self._docket.owing.get(name) != index and index not in self._answered and self._is_due(f"late {index}"):
+                with self._trying(f"late {index}", name):
+                    asked = entry_of(self.history.entry(index))
+                    # The vote may have paid, although the case has gone on.
+                    if isinstance(asked, PaymentAsked) and self._approver.has_counted(asked):
+                        await self._approve(asked)
+                    self._answered.add(index)
 
     async def _answer(self, case: SeenCase, index: int) -> Deed:
         """A call that has begun is finished first, because the office needs its receipt also after the payment."""
@@ -239,11 +247,14 @@ class Witness:
             if (lack := cover.due_micro(payout) - cover.balance_micro) > 0:
                 raise _NotNow(Deed("waits", name, f"the cover lacks {lack:,} micro-credits"), AGAIN_MS_MAX)
             self.history.require_one()
-        receipt = encode(await self._approver.approve(asked))
-        said = Approving(log=self._charter.log_key, case=name, attempt=asked.attempt, step=asked.step, receipt=receipt)
-        await self._testify(witnesses.hand_in_approval, said)
+        await self._approve(asked)
         to = self._charter.clauses[case.start.clause].name_of(asked.to)
         return Deed("approved", name, f"{asked.amount_micro:,} to {to}")
+
+    async def _approve(self, asked: PaymentAsked) -> None:
+        receipt, key = encode(await self._approver.approve(asked)), self._charter.log_key
+        said = Approving(log=key, case=asked.case, attempt=asked.attempt, step=asked.step, receipt=receipt)
+        await self._testify(witnesses.hand_in_approval, said)
 
     def _case(self, name: str) -> SeenCase:
         entries = {index: entry_of(self.history.entry(index)) for index in self._docket.places[name]}

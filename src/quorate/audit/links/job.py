@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from quorate.audit.files import unsalted
 from quorate.audit.links.story import Story, VerifiedStep
-from quorate.clauses.clause import Input, Step
+from quorate.clauses.clause import SEALED_SOURCE, Input, Step
 from quorate.clauses.conditions import arguments_of, event_input, output_of, output_words
 from quorate.clauses.entries import FileName, StepInput, StepSubmitted, StepVoted, file_name
 from quorate.clauses.read import steps_read_by
@@ -24,7 +24,7 @@ from quorate.model.workspace import RUN_INPUT
 from quorate.receipt.exam import Exam, StepFailed, require
 from quorate.receipt.verify import check, check_result
 from quorate.texts.cel import Fault
-from quorate.verify.methods import method_of
+from quorate.verify.methods import method_named, method_of
 
 AGREEING_MIN = 3
 """The smallest quorum that a client chooses by itself."""
@@ -53,8 +53,8 @@ def check_receipt(story: Story, step: Step, vote: StepVoted) -> Exam:
     require(core.labels == labels, "the job has other labels than the clause")
     privacy = ("private" if step.private else "public", ())
     require((core.privacy_level, core.privacy) == privacy, f"the clause wants a {privacy[0]} job")
-    proof = exam.agreement.proof
-    is_quorum = proof.method == step.proof and method_of(proof).least >= AGREEING_MIN
+    method = method_of(exam.agreement.proof)
+    is_quorum = type(method) is method_named(step.proof) and method.least >= AGREEING_MIN
     require(step.kind == "call" or is_quorum, f"the clause wants a {step.proof} in which {AGREEING_MIN} or more agree")
     for operator in (exam.operators[member] for member in exam.asked if step.operators):
         require(operator in step.operators, f"a provider of {operator} has run it, whom the clause does not name")
@@ -143,7 +143,7 @@ def check_input(story: Story, step: Step, entry: StepSubmitted, exam: Exam) -> N
 
 
 def _input_words(story: Story, given: Input) -> str:
-    if given.source in ("file", "sealed"):
+    if given.source in ("file", SEALED_SOURCE):
         return f"{given.name} {'as signed' if given.name in story.clause.files else 'of the office'}"
     return f"{given.name} from {given.source}"
 
@@ -151,7 +151,7 @@ def _input_words(story: Story, given: Input) -> str:
 def _content(story: Story, given: Input, told: StepInput) -> bytes | None:
     """None if it is private and not disclosed."""
     content: bytes | None
-    if given.source == "sealed":
+    if given.is_sealed:
         require(told.salted, f"{given.name} has no salt")
         pinned = story.clause.files.get(given.name, told.digest)
         require(told.digest == pinned, f"{given.name} is not the file that the clause pins")

@@ -45,6 +45,8 @@ class CaseWalk:
 
     def __init__(self, story: Story, index: int) -> None:
         self.story, self.attempt, self.paid_micro = story, Attempt(), 0
+        self._unpaid: dict[int, Attempt] = {}
+        """The attempts that have asked for money, and have no payment yet. Its receipt may come at any later time."""
         self.trail = [story.records.entries[index]]
         self._steps, self._books, self._before, self._index = story.clause.steps, Rulebooks(story), index, index
 
@@ -57,8 +59,9 @@ class CaseWalk:
         require(entry.at_ms >= story.entries[self._before].at_ms, "it is dated before the entry that it follows")
         require(entry.labels == story.clause.labels(step), "its labels are not those of the clause")
         is_rewind = isinstance(entry, log.CaseRewound)
-        require(entry.attempt == self.attempt.number + is_rewind, "it is of another attempt: a rewind is missing")
-        require(is_rewind or not self.attempt.end, "it follows the end of the case")
+        if not (isinstance(entry, log.PaymentApproved | log.PaymentMade) and entry.attempt in self._unpaid):
+            require(entry.attempt == self.attempt.number + is_rewind, "it is of another attempt: a rewind is missing")
+            require(is_rewind or not self.attempt.end, "it follows the end of the case")
         name, check = _CHECKS[type(entry)]
         story.link = f"{step.name}: {name}" if step else name
         check(self, step, entry)
@@ -148,22 +151,25 @@ class CaseWalk:
             step.kind == "pay" and self.attempt.asked is None, "the clause has no such payment, or it is asked twice"
         )
         self.attempt.is_amount_shown = payment.check_asked(self.story, step, entry, self.trail)
-        self.attempt.asked = entry
+        self.attempt.asked, self._unpaid[entry.attempt] = entry, self.attempt
 
-    def _asked(self, step: Step) -> log.PaymentAsked:
-        self._require_turn(step)
-        if self.attempt.asked is None:
-            raise StepFailed("no payment was asked for")
-        return self.attempt.asked
+    def _asked(self, entry: log.PaymentApproved | log.PaymentMade) -> tuple[log.PaymentAsked, Attempt]:
+        attempt = self._unpaid.get(entry.attempt)
+        if attempt is None or attempt.asked is None or attempt.asked.step != entry.step:
+            raise StepFailed("no payment was asked for, or it was made already")
+        return attempt.asked, attempt
 
     def approved(self, step: Step, entry: log.PaymentApproved) -> None:
-        require(entry.witness not in self.attempt.approvals, "one witness is counted twice")
-        self.attempt.approvals[entry.witness] = payment.check_approval(self.story, self._asked(step), entry)
+        asked, attempt = self._asked(entry)
+        require(entry.witness not in attempt.approvals, "one witness is counted twice")
+        attempt.approvals[entry.witness] = payment.check_approval(self.story, asked, entry)
 
     def paid(self, step: Step, entry: log.PaymentMade) -> None:
-        payment.check_paid(self.story, self._asked(step), self.attempt.approvals, entry)
+        asked, attempt = self._asked(entry)
+        payment.check_paid(self.story, asked, attempt.approvals, entry)
         self.paid_micro += entry.amount_micro
-        self.attempt.place += 1
+        attempt.place += 1
+        del self._unpaid[entry.attempt]
 
     def rewound(self, step: Step, entry: log.CaseRewound) -> None:
         now, story = self.attempt, self.story
