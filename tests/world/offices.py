@@ -16,6 +16,7 @@ from tests.world.disks import SyncedStore
 from tests.world.guests import PROGRAM
 from tests.world.world import World
 
+from quorate.adapters.disk_folder import DiskFolder
 from quorate.agent.parts import Agent
 from quorate.agent.tools import AgentTools
 from quorate.clauses.clause import SALT
@@ -42,6 +43,7 @@ class Office(Clauses):
     """Has the keys of the world's first customer, and asks its agent like a client. `met` signs events."""
 
     agent_process: Agent
+    caller = OWNER
 
     def __init__(self, world: World, name: str = "main") -> None:
         self.world, self.name = world, name
@@ -66,7 +68,8 @@ class Office(Clauses):
         keys = world.customers[0].proposer.keyring.folder
         client = customer(world.nodes[0], self.owner, world.town.genesis, keys, self._dice)
         client.proposer.courier.allow_at_once(100)
-        self.agent_process = Agent(AgentTools(keys.parent / "agents" / self.name, client, self.store, self.clock))
+        folder = keys.parent / "agents" / self.name
+        self.agent_process = Agent(AgentTools(folder, client, self.store, self.clock, DiskFolder))
         self.life = Life(self.name)
         self._running = self.life.begin(self.agent_process.run(is_ready.set))
         await asyncio.wait([self._running, self.life.begin(is_ready.wait())], return_when=asyncio.FIRST_COMPLETED)
@@ -83,7 +86,9 @@ class Office(Clauses):
 
     async def ask(self, verb: Verb[Any, Any], question: Any) -> Any:  # type: ignore[override]
         if not self.life.over:
-            await asyncio.wait([asked := self.life.begin(verb.at_desk(self.agent_process.desks, OWNER, question))])  # type: ignore[arg-type]
+            await asyncio.wait(
+                [asked := self.life.begin(verb.at_desk(self.agent_process.desks, self.caller, question))]
+            )  # type: ignore[arg-type]
             if not asked.cancelled():
                 return asked.result()
         raise NoNetwork("the agent is down")

@@ -15,6 +15,7 @@ from tests.world.test_retention import COUNTER
 from tests.world.world import World, play
 
 from quorate.clauses import entries as told
+from quorate.client.audits import Audits
 from quorate.doors import verbs
 from quorate.doors.verbs import Verb
 from quorate.errors import (
@@ -81,7 +82,10 @@ def test_a_step_that_fails_or_says_no_starts_no_other() -> None:
         assert (broken.state, broken.reason) == ("failed", "step a: the program ended with nonzero exit")
         await office.enact(step("a", more='go_on = "output.mm > 1"') + step("b"), version=3)
         unread = await office.ended("unread")
-        assert (unread.state, unread.reason) == ("failed", "step a: `go_on` has no answer: output.mm is missing")
+        assert (unread.state, unread.reason) == (
+            "failed",
+            "step a: `go_on` has no answer: output.mm is missing; the output is not one JSON document",
+        )
         assert len(world.jobs.states) == 4
 
     play(story, providers=4)
@@ -361,6 +365,7 @@ def test_a_forecast_waits_for_its_time_and_its_end_starts_another_clause_once() 
         await office.wait((await office.rewind(high.case, "b", "once more")).case)
         (notice,) = (await office.cases("notice")).cases
         assert (notice.event_id, (await office.wait(notice.case)).state) == (high.case, "done")
+        assert (await Audits(office).rerun(notice.case)).digest, "the step reads an event that nobody has signed"
 
     play(story, providers=4)
 

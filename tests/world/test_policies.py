@@ -11,13 +11,15 @@ from functools import partial
 import pytest
 from tests.support.policy_texts import ANYTHING, STAYS, authority, policy_text, rule, signed_order, signed_policy
 from tests.world.customers import InnerDoor
-from tests.world.holding import job_of, now_ms
+from tests.world.holding import job_of, now_ms, operator
 from tests.world.offices import FILES, Office, step
 from tests.world.tenants import person, raw, restart
 from tests.world.test_contract_calls import KEEPER
+from tests.world.test_placing import owner, reverse
 from tests.world.world import World, play
 
 from quorate import Job
+from quorate.access.caller import OF_AGENT, ROLES, Caller
 from quorate.clauses.entries import StepJudged, StepSubmitted, TextPublished
 from quorate.client.credentials.cabinet import Cabinet
 from quorate.client.draft import Draft
@@ -25,10 +27,14 @@ from quorate.client.keyring import Keyring
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.vault import Vault
 from quorate.doors import verbs
-from quorate.doors.verbs.policies import adopt_policy
+from quorate.doors.verbs.audits import rerun_step
+from quorate.doors.verbs.credentials import add_credential_file
+from quorate.doors.verbs.policies import adopt_policy, check_policy, try_policy
 from quorate.errors import BadText, JobError, NotAllowed, PolicyRefused, QuorateError, QuotaReached
+from quorate.model.audit_views import RerunOrder
 from quorate.model.cause import labels_of
 from quorate.model.grant import did_of
+from quorate.model.policy_views import PolicyText, PolicyTrial
 from quorate.model.submission import Await
 from quorate.node.trust_folder import TrustFolder
 from quorate.policy.rulebook import Rulebook
@@ -53,10 +59,14 @@ async def members(world: World, draft: Draft) -> set[str]:
     return {world._names[entry.provider] for entry in (await client.receipt(job)).roster.entries}
 
 
-async def certified(world: World, regions: dict[str, str]) -> tuple[Cabinet, dict[str, str]]:
-    Keyring(world._folder / "ministry").begin(authority("ministry"), Vault.generate(os.urandom))
+def cabinet(world: World, name: str) -> Cabinet:
+    Keyring(world._folder / name).begin(authority(name), Vault.generate(os.urandom))
     issued_ms = min(now_ms(world), time.time_ns() // 1_000_000)  # the library refuses a date after its own today
-    ministry, ids = Cabinet(world._folder, "ministry", lambda: issued_ms), {}
+    return Cabinet(world._folder, name, lambda: issued_ms)
+
+
+async def certified(world: World, regions: dict[str, str]) -> tuple[Cabinet, dict[str, str]]:
+    ministry, ids = cabinet(world, "ministry"), {}
     world.nodes[0].role.presentations.folder = TrustFolder(world._folder)
     for name, region in regions.items():
         provider = world.computers[name].role
@@ -106,6 +116,36 @@ def test_every_way_to_buy_keeps_to_the_policy() -> None:
         assert (await client.run(call)).ok
 
     play(story, providers=4)
+
+
+@pytest.mark.parametrize("way", ["friend", "reserved"])
+def test_a_friend_or_a_reservation_gets_no_job_that_the_policy_keeps_from_it(way: str) -> None:
+    async def story(world: World) -> None:
+        client, not_there = world.customers[0], rule("not there", deny='job.purpose == "ads"', at="offer")
+        if way == "friend":
+            await operator(world, "p00").add_friend("node0", free=True)
+        else:
+            await client.reservations.add(now_ms(world) + 1_800_000, now_ms(world), 1)
+        await stand(world, ANYTHING, not_there)
+        assert (await client.run(job_of(b"abc", way))).paid_micro == 0
+        with pytest.raises(QuorateError, match="not there"):
+            await client.run(labelled(job_of(b"abc", way), purpose="ads"))
+        assert [one.state for one in await client.list()].count("completed") == 1
+
+    play(story, providers=1)
+
+
+def test_a_policy_can_keep_a_job_from_the_own_machine() -> None:
+    async def story(world: World) -> None:
+        client = owner(world)
+        await stand(world, ANYTHING, rule("no ads here", deny='job.here && job.purpose == "ads"'))
+        assert (await client.run(reverse(b"abc").build())).paid_micro == 0
+        with pytest.raises(PolicyRefused, match='rule "no ads here"'):
+            await client.run(labelled(reverse(b"abc").build(), purpose="ads"))
+        assert (await client.run(labelled(reverse(b"abc").away().build(), purpose="ads"))).paid_micro
+        assert len(await client.list()) == 2
+
+    play(story, providers=2, both=1)
 
 
 def test_the_client_gives_no_key_to_a_member_that_its_node_should_have_left_out() -> None:
@@ -203,6 +243,35 @@ def test_the_doors_ask_who_may_read_which_result() -> None:
     play(story, providers=1)
 
 
+def test_a_person_reads_a_result_only_while_a_trusted_issuer_vouches_for_that_person() -> None:
+    pytest.importorskip("openvc")
+
+    async def story(world: World) -> None:
+        ann, ben = await person(world, "ann", "clinic"), await person(world, "ben", "clinic")
+        anns, bens = (did_of(one.key.identity.node_id) for one in (ann, ben))
+        ministry, forger, doctor = cabinet(world, "ministry"), cabinet(world, "forger"), {"role": "doctor"}
+        world.nodes[0].role.node.policies.of_person = TrustFolder(world._folder).of_person
+        job = verbs.JobName((await ann.client.run(world.draft(b"abc", "trust"))).job)
+        doctors = rule("doctors", deny='!has(reader.proven.role) || reader.proven.role != "doctor"')
+        await stand(world, ANYTHING, doctors, head=f'issuers = ["{ministry.issuer().issuer}"]')
+
+        async def who_reads() -> list[bool]:
+            return [(await raw(one.door, verbs.result, job)).status == 200 for one in (ann, ben)]
+
+        forger.issue("person", bens, doctor)
+        ministry.issue("node", bens, doctor)
+        licence = ministry.issue("person", anns, doctor)
+        assert await who_reads() == [True, False]
+        (damaged := ministry.folder.path / "other.list").write_bytes(b"it may have a revocation")
+        assert await who_reads() == [False, False]
+        damaged.unlink()
+        ministry.revoke(licence.id)
+        with pytest.raises(NotAllowed, match='togo@1, rule "doctors"'):
+            await ann.door.ask(verbs.result, job)
+
+    play(story, providers=1)
+
+
 TWO_STEPS = step("flood") + step("loss", "steps.flood", "private = true")
 
 
@@ -237,6 +306,23 @@ def test_a_step_after_a_refused_one_never_starts_and_old_decisions_can_be_made_a
     play(story, providers=5)
 
 
+def test_a_policy_is_checked_and_tried_at_the_door_and_nothing_is_published() -> None:
+    async def story(world: World) -> None:
+        office, ads = await Office(world).start(), 'job.purpose == "ads"'
+        text = policy_text(ANYTHING, rule("ads", allow=ads), rule("no ads", deny=ads)).decode()
+        verdict = await office.ask(check_policy, PolicyText(text))
+        assert verdict.conflicts == ('"no ads" overrules "ads" wherever that applies',)
+        for purpose in ("ads", "floods"):
+            found = await office.ask(try_policy, PolicyTrial(text, (f"job.purpose={purpose}",)))
+            assert {one.allowed for one in found.places} == {purpose != "ads"}
+        assert [one.at for one in found.places] == ["start", "offer", "provider", "read"]
+        with pytest.raises(BadText, match="fails on a sample"):
+            await office.ask(check_policy, PolicyText(policy_text(rule("odd", deny='job.replicas > "3"')).decode()))
+        assert not office.entries(TextPublished)
+
+    play(story, providers=1)
+
+
 def test_a_step_waits_for_providers_and_for_its_quota_and_the_order_is_in_the_log() -> None:
     async def story(world: World) -> None:
         office = await Office(world).start()
@@ -266,5 +352,31 @@ def test_the_forks_of_a_clause_for_two_countries_live_side_by_side() -> None:
         await publish(office, ANYTHING, rule("not yet in BJ", deny='job.region == "BJ"'))
         ends = [await office.ended(region, region=region) for region in ("TG", "BJ")]
         assert [(one.clause, one.state) for one in ends] == [("flood@1", "done"), ("flood-bj@1", "denied")]
+
+    play(story, providers=4)
+
+
+def test_a_token_gets_nothing_through_the_agent_that_the_node_would_refuse_it() -> None:
+    async def story(world: World) -> None:
+        office = await Office(world).start()
+        await office.enact(TWO_STEPS)
+        await publish(office, ANYTHING, rule("only ann", deny='reader.name != "ann"'))
+        case = await office.ended("first")
+        assert case.lines[-1].what == "mm 143"
+        office.caller = Caller("ann", "token", OF_AGENT, None)
+        assert (await office.case(case.case)).lines == case.lines
+        office.caller = Caller("ben", "token", OF_AGENT, None)
+        hidden = '(reading it is refused by togo@1, rule "only ann")'
+        assert (await office.case(case.case)).lines[-1].what == hidden
+        with pytest.raises(NotAllowed, match="only ann"):
+            await office.ask(rerun_step, RerunOrder(case.case, "loss", 0, "once"))
+        assert hidden in [line.what for line in (await office.rewind(case.case, "loss", "to see it")).lines]
+        with pytest.raises(NotAllowed, match="only ann"):
+            await office.export(case.case, ["loss.output"])
+        with pytest.raises(NotAllowed, match="node:operate"):
+            await office.publish(signed_policy(policy_text(rule("never", deny="true"), name="lock")).to_bytes())
+        office.caller = Caller("ben", "token", ROLES["operator"], None)
+        with pytest.raises(NotAllowed, match="which keys a did:web has"):
+            await office.ask(add_credential_file, b' {"id": "did:web:insurer.example"}')
 
     play(story, providers=4)

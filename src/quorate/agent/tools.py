@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from quorate.adapters.disk_folder import DiskFolder
 from quorate.agent.journal import AgentJournal
 from quorate.audit.files import LogFiles
 from quorate.clauses.entries import entry_of
@@ -14,7 +13,7 @@ from quorate.crypto.signing import Identity
 from quorate.model.anchor import Anchored
 from quorate.model.identity import KeyBundle
 from quorate.node.trust_folder import TrustFolder
-from quorate.ports import Clock, Store
+from quorate.ports import Clock, Folder, Store
 from quorate.texts.signed import Resolver
 
 LEAP_MS = 300_000
@@ -25,7 +24,9 @@ class AgentTools:
     """`folder` is the agent's own. `client` has the keys of `owner`, and is the only way to jobs and ledger. Write to
     `store` through `journal` only."""
 
-    def __init__(self, folder: Path, client: Client, store: Store, clock: Clock) -> None:
+    def __init__(
+        self, folder: Path, client: Client, store: Store, clock: Clock, opened: Callable[[Path], Folder]
+    ) -> None:
         self.folder = folder
         self.client = client
         self.store = store
@@ -38,7 +39,8 @@ class AgentTools:
         self.trust_folder = TrustFolder(folder.parents[1])
         self._latest_ms = self._last_entry_ms()
         self._offset_ms = clock.now_ms() - clock.monotonic_ms()
-        self.files = LogFiles(DiskFolder(folder / "files"))
+        self.files = LogFiles(opened(folder / "files"))
+        self.own_files, self.log_folder = opened(folder), opened(folder / "log")
 
     def _keys_of(self, did: str) -> Sequence[bytes | KeyBundle]:
         return self.trust_folder.trust().resolver(self.now_ms())(did)

@@ -9,12 +9,11 @@ from typing import Any
 
 from quorate.access.caller import Caller, Scope
 from quorate.errors import NotAllowed
-from quorate.model.grant import did_of
 from quorate.model.policy_views import PolicyList, PolicyView
 from quorate.model.submission import Await
 from quorate.model.units import JobId
 from quorate.node.access.log import AccessLog
-from quorate.node.policies import ROW
+from quorate.node.policies import ROW, reader_facts
 from quorate.node.roles.requester.desk import JobDesk
 from quorate.node.shell import Shell
 from quorate.node.turn import in_turn
@@ -53,10 +52,9 @@ class PolicyDesk:
 
     async def reading(self, scope: Scope, caller: Caller, run: Callable[[Any], Awaitable[Any]], ask: Any) -> Any:
         """Runs a verb, if the policy lets the caller read the results that it names."""
-        if self._jobs is not None:
-            for job in _results_named(self._jobs, scope, ask):
-                account = did_of(caller.account) if caller.account else ""
-                reader = {"name": caller.name, "tenant": caller.tenant, "account": account, "via": caller.via}
+        if self._jobs is not None and (named := _results_named(self._jobs, scope, ask)):
+            reader = reader_facts(caller, self.book, self._node.policies.of_person, self._node.ports.clock.now_ms())
+            for job in named:
                 question = Question("read", job_facts(self._jobs.state(job).value.core), reader)
                 if not (decision := self._node.policies.asked(question, job, caller)).allowed:
                     raise NotAllowed(f"reading this result is {decision.line}", field="policy", fix="ask the operator")

@@ -25,7 +25,8 @@ _UNITS_MS = {"s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_8
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[+-]\d\d:\d\d)", re.ASCII)
 _LONG_KEY = re.compile(
-    rf"^[ \t\[]*(?:(?:[\w-]++|\"(?:[^\"\\\n]|\\.)*+\"|'[^'\n]*+')[ \t]*+\.[ \t]*+){{{DEPTH_MAX}}}", re.M
+    rf"(?:^[ \t\[]*+|[{{,][ \t]*+)(?:(?:[\w-]++|\"(?:[^\"\\\n]|\\.)*+\"|'[^'\n]*+')[ \t]*+\.[ \t]*+){{{DEPTH_MAX}}}",
+    re.M,
 )
 _T = TypeVar("_T")
 Refusal = type[QuorateError]
@@ -72,7 +73,18 @@ def typed(value: object, kind: type[_T], name: str, error: Refusal = BadText) ->
         said = said.replace("Object contains unknown field", "unknown key")
         said = said.replace("Object missing required field", "missing key")
         key = place.strip("`.")[:100]
-        raise error(said[0].lower() + said[1:200], field=f"{name}: {key}" if key else name) from None
+        said, fix = said[0].lower() + said[1:200], "" if key else _key_fix(said, value, kind)
+        raise error(said, field=f"{name}: {key}" if key else name, fix=fix) from None
+
+
+def _key_fix(said: str, value: object, kind: type) -> str:
+    """Names all keys at once, so that nobody has to find them one refusal at a time."""
+    if not (isinstance(value, Mapping) and isinstance(kind, type) and issubclass(kind, msgspec.Struct)):
+        return ""
+    fields = msgspec.structs.fields(kind)
+    if said.startswith("missing key"):
+        return "add " + ", ".join(one.encode_name for one in fields if one.required and one.encode_name not in value)
+    return "use only " + ", ".join(one.encode_name for one in fields) if said.startswith("unknown key") else ""
 
 
 def require_plain(value: object, depth: int = 0) -> None:
@@ -101,18 +113,26 @@ def span_ms(text: str, field: str, error: Refusal = BadText) -> int:
     return int(found[1]) * _UNITS_MS[found[2]]
 
 
+def ms_of(moment: datetime) -> int:
+    return (moment - _EPOCH) // timedelta(milliseconds=1)
+
+
+def moment_of(at_ms: int) -> datetime:
+    return _EPOCH + timedelta(milliseconds=at_ms)
+
+
 def time_ms(text: object, field: str, error: Refusal = BadText) -> int:
     """A time of RFC 3339. It must name its zone."""
     try:
         if isinstance(text, str) and _TIME.fullmatch(text):
-            return (datetime.fromisoformat(text).astimezone(UTC) - _EPOCH) // timedelta(milliseconds=1)
+            return ms_of(datetime.fromisoformat(text).astimezone(UTC))
     except (ValueError, OverflowError):
         pass
     raise error(f"{str(text)[:40]!r} is no time", field=field, fix="write it like 2030-06-01T06:00:00Z")
 
 
 def time_text(at_ms: int) -> str:
-    moment = _EPOCH + timedelta(milliseconds=at_ms)
+    moment = moment_of(at_ms)
     return moment.isoformat(timespec="milliseconds" if at_ms % 1000 else "seconds").replace("+00:00", "Z")
 
 

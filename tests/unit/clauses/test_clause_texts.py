@@ -62,9 +62,9 @@ def envelope(payload: bytes, sender: str = "met-office") -> bytes:
     ("old", "new", "said"),
     [
         ("version = 1", "version = " + "[" * 5000, "nested too deeply"),
-        ("needed = 2", "needed = 2\ncolour = 1", "unknown key `colour`"),
+        ("needed = 2", "needed = 2\ncolour = 1", "unknown key `colour`; fix: use only clause, version, "),
         ("private = true", "privat = true", r"step\[1\]: unknown key `privat`"),
-        ('risk = "flood"\n', "", "missing key `risk`"),
+        ('risk = "flood"\n', "", "missing key `risk`; fix: add risk$"),
         ("needed = 2", "needed = 4", "needed: is 4"),
         ("needed = 2", "needed = true", "needed: expected `int`"),
         ('"ministry"]', f'"{NAMES["office"]}"]', "twice"),
@@ -78,7 +78,8 @@ def envelope(payload: bytes, sender: str = "met-office") -> bytes:
         ('late = "2d"', 'every = "0 6 * * *"', "exactly one of"),
         ('keep = "10y"', 'keep = "1d"', "not longer than"),
         (ON_RAIN, 'every = "0 6 30 2 *"\nmissed = "last"\n', "no schedule"),
-        (ON_RAIN, 'every = "0 6 * * *"\n', "missing key `missed`"),
+        (ON_RAIN, 'every = "0 6 * * *"\n', "missing key `missed`; fix: add missed = "),
+        (ON_RAIN, 'every = "1m"\n', "is no schedule"),
         (ON_RAIN, 'after = "flood"\n', "never end"),
         ('run = "flood.py"', 'run = "flood.qasm"', "no known kind"),
         ('run = "flood.py"', 'run = "../flood.py"', "no known kind"),
@@ -98,7 +99,7 @@ def envelope(payload: bytes, sender: str = "met-office") -> bytes:
         (f'"loss.py" = "{"0" * 64}"\n', "", "loss.py has no digest"),
         ("# Pays", "# \u202ePays", "invisible character"),
     ],
-    ids=lambda value: ascii(value[:16]),
+    ids=lambda value: ascii(value[:12]),  # short of the first digit of an id, which differs in each process
 )
 def test_a_bad_text_is_refused_by_its_key(old: str, new: str, said: str) -> None:
     with pytest.raises(BadText, match=rf"^flood\.toml.*{said}"):

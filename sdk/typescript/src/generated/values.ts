@@ -4203,6 +4203,30 @@ export interface PolicyList {
 }
 
 /**
+ * The TOML text of a policy. It needs no signature.
+ */
+export interface PolicyText {
+  readonly text: string;
+}
+
+/**
+ * `facts` are words such as `job.purpose=flood`. Other facts are empty, false or 1.
+ */
+export interface PolicyTrial {
+  readonly text: string;
+  readonly facts: ReadonlyArray<string>;
+}
+
+/**
+ * Each of the `conflicts` names a deny that overrules an allow.
+ */
+export interface PolicyVerdict {
+  readonly policy: string;
+  readonly conflicts: ReadonlyArray<string>;
+  readonly warnings: ReadonlyArray<string>;
+}
+
+/**
  * A policy or an emergency order. `signers` of its `authorities` have signed. A policy without authorities is the
  * operator's own. `until_ms` is the end of an order.
  */
@@ -4736,6 +4760,17 @@ export interface TokenView {
   readonly expires_ms: bigint;
 }
 
+export interface TriedPlace {
+  readonly at: string;
+  readonly allowed: boolean;
+  readonly line: string;
+}
+
+export interface TriedPolicy {
+  readonly policy: string;
+  readonly places: ReadonlyArray<TriedPlace>;
+}
+
 /**
  * A validator. Without a seat its `power` is 0. `reached` says whether this node has a connection to it.
  */
@@ -5059,7 +5094,7 @@ export interface Verbs {
    */
   list_cases: { takes: { clause?: string; state?: "any" | "denied" | "done" | "failed" | "not met" | "open" | "owed" | "paid" | "stopped" | "waiting"; limit?: number }; gives: CaseList };
   /**
-   * The story of one case. It shows what sealed steps have found.
+   * The story of one case. It shows what sealed steps have found, if the policy lets the caller read that.
    */
   show_case: { takes: { case: string; changes?: number; wait_ms?: number }; gives: CaseView };
   /**
@@ -5109,7 +5144,8 @@ export interface Verbs {
    */
   check_credential: { takes: { body: CredentialCheck }; gives: CredentialView };
   /**
-   * Gives this machine a credential, a status list or a DID document.
+   * Gives this machine a credential, a status list or a DID document. Only the owner gives a DID document, because it
+   * has no signature and names the keys of an authority.
    */
   add_credential_file: { takes: { body: Uint8Array }; gives: CredentialFile };
   /**
@@ -5352,13 +5388,21 @@ export interface Verbs {
    */
   adopt_policy: { takes: { body: Uint8Array }; gives: PolicyView };
   /**
+   * Tries each rule on samples, and says where an allow and a deny meet. It publishes nothing.
+   */
+  check_policy: { takes: { body: PolicyText }; gives: PolicyVerdict };
+  /**
    * Which decisions of the log would change under the policy in this TOML text. It needs no signature.
    */
-  compare_policy: { takes: { body: Uint8Array }; gives: PolicyComparison };
+  compare_policy: { takes: { body: PolicyText }; gives: PolicyComparison };
   /**
    * What a policy needs to know to judge a job now: the offers with their credentials, and the use of the quota.
    */
   policy_facts: { takes: { body: FactsWanted }; gives: PolicyFacts };
+  /**
+   * What this policy alone would decide about these facts at each of its four places. It publishes nothing.
+   */
+  try_policy: { takes: { body: PolicyTrial }; gives: TriedPolicy };
   /**
    * A credential with some of its claims only. A provider of this machine names its own in its offers.
    */
@@ -5460,7 +5504,8 @@ export interface Verbs {
    */
   list_texts: { takes: {  }; gives: TextList };
   /**
-   * Lets a signed clause, policy or emergency order stand. A higher version replaces a lower one.
+   * Lets a signed clause, policy or emergency order stand. A higher version replaces a lower one. A policy or an order
+   * binds the whole node, so it needs the scope node:operate too.
    */
   publish_text: { takes: { body: TextOrder }; gives: TextView };
   /**

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from quorate.audit.links import job, payment
-from quorate.audit.links.decision import Permit, Rulebooks, check_decision, check_permit
+from quorate.audit.links.decision import Permit, Rulebooks, check_date, check_decision, check_permit
 from quorate.audit.links.story import Story
 from quorate.clauses import entries as log
 from quorate.clauses.approvals import Approval
@@ -108,6 +108,8 @@ class CaseWalk:
             job.check_program(story, step, exam.job.core)
             story.link = f"{step.name}: members"
             check_permit(story, permit, exam)
+            story.link = f"{step.name}: date"
+            check_date(story, permit, exam)
             story.link = f"{step.name}: input"
             job.check_input(story, step, submitted, exam)
             story.link = f"{step.name}: run"
@@ -115,7 +117,7 @@ class CaseWalk:
             job.check_output(story, step, entry, exam)
             self._go_on(step)
             return
-        vote = exam and exam.receipt.verdict.vote
+        vote = exam.receipt.verdict.vote if exam else None
         has_result = vote is not None and vote.status == "success"
         said = "the members agreed on a result, but the office has not used it" if has_result else "no result"
         story.found(f"{said}: {entry.reason}", is_shown=exam is not None and not has_result)
@@ -187,7 +189,8 @@ class CaseWalk:
             require(bool(now.objectors), "no witness has objected")
         elif now.halt:
             require(end == now.halt, f"the entries end the case as {now.halt}, not as {end}")
-        is_shown = end == "stopped" or bool(now.halt) or self._is_end_shown(end)
+        # Anybody can sign an objection. The zip does not say who the witnesses are, nor how many must object.
+        is_shown = end != "stopped" and (bool(now.halt) or self._is_end_shown(end))
         now.end = end
         self.story.found(end + (f": {entry.reason}" if entry.reason else ""), is_shown=is_shown)
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Annotated, TypeVar
 
 from cyclopts import Parameter
 
-from quorate.cli import foreground
+from quorate.cli import foreground, render
+from quorate.errors import NoNetwork
 
 if TYPE_CHECKING:
     from quorate.client.clauses import Clauses
@@ -25,7 +27,18 @@ def with_agent(agent: str, work: Callable[[Clauses], Awaitable[T]]) -> T:
         async with courier_for(home := home_folder()) as courier:
             return await work(Clauses(courier).of_agent(home, agent) if agent else Clauses(courier))
 
-    return foreground.run(inside)
+    try:
+        return foreground.run(inside)
+    except NoNetwork as fault:
+        if agent and fault.field == "agent":
+            raise NoNetwork(f"{agent} does not run", field="agent", fix=f"quorate agent up --agent {agent}") from None
+        raise
+
+
+def say_next(words: str) -> None:
+    """Only a person at a terminal gets it. Nothing is wrong, so the log of a script does not need it."""
+    if sys.stderr.isatty():
+        render.note(f"next: {words}")
 
 
 def start_if_needed(agent: str) -> None:
