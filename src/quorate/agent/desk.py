@@ -11,6 +11,7 @@ from quorate.access.caller import Caller, Scope
 from quorate.agent.cases import Cases
 from quorate.agent.findings import CaseFiles
 from quorate.agent.intake import Intake
+from quorate.agent.paying import Payer
 from quorate.agent.readers import withheld_from
 from quorate.agent.shelf import KeptText, TextShelf
 from quorate.agent.story import CaseStory, case_view, standing_of
@@ -35,8 +36,9 @@ CASES_IN_A_TURN = 500
 
 
 class AgentDesk:
-    def __init__(self, tools: AgentTools, shelf: TextShelf, cases: Cases, intake: Intake) -> None:
+    def __init__(self, tools: AgentTools, shelf: TextShelf, cases: Cases, intake: Intake, payer: Payer) -> None:
         self._tools, self._shelf, self._cases, self._intake = tools, shelf, cases, intake
+        self._payer = payer
 
     def state(self) -> AgentView:
         cases, tools = self._cases, self._tools
@@ -101,6 +103,7 @@ class AgentDesk:
             raise IdempotencyConflict(said, field="attempt", fix="look at it again: it may be rewound already")
         text, clause = self._shelf.by_digest[case.start.clause], self._shelf.clause(case.start.clause)
         CaseFiles(self._tools, clause, case).file(case.start.event)
+        self._payer.close_paid(case)
         return await self._told(caller, self._cases.tell(case.id, Rewind(order.step, order.reason, text.sealed)))
 
     async def _told(self, caller: Caller, case: CaseState) -> CaseView:

@@ -126,6 +126,9 @@ class Intake:
         if self._seen(clause, event) is None:
             self._begin(clause, event, event.payload, met=is_met(clause, event))
 
+    def forget_next_runs(self) -> None:
+        self._next_run_ms.clear()
+
     def start_due(self) -> None:
         """Starts the runs of schedules, and the cases that a fault of the disk has kept from following another."""
         for key, row in list(self._tools.store.scan(UNFOLLOWED)):

@@ -59,7 +59,7 @@ class Agent:
         witnessing = Witnessing(tools, self.shelf, self.cases, self.logbook, payer)
         self.desks: Desks = {
             AGENT_CREDENTIALS: CredentialDesk(tools),
-            AGENT: AgentDesk(tools, self.shelf, self.cases, self.intake),
+            AGENT: AgentDesk(tools, self.shelf, self.cases, self.intake, payer),
             AGENT_EXPORT: Exporter(tools, self.cases, self.logbook, witnessing, self.auditor),
             AGENT_POLICY: judge,
             LOG: self.logbook,
@@ -82,6 +82,9 @@ class Agent:
 
     async def _keep_time(self) -> None:
         while True:
+            if self.tools.undo_leap(self.logbook.anchored_at):
+                log.warning("the clock was far ahead; the agent follows it again")
+                self.intake.forget_next_runs()
             try:
                 self.intake.start_due()
             except WorldError as fault:

@@ -46,6 +46,8 @@ SMALL_BODY_MAX = MIB
 BODIES_BYTES_MAX = 256 * MIB
 APPROVALS_BYTES_MAX = 16 * MIB
 """A receipt is the only large body that a stranger may send. It has room of its own, so it locks nobody else out."""
+STRANGERS_BYTES_MAX = 128 * MIB
+"""For the large answers that strangers are still reading, such as the files of a log. One address gets half."""
 UPLOADS_BYTES_MAX = 4_096 * MIB
 BLOBS_READ_AT_ONCE = 4
 TENANT_QUESTIONS_MAX = 512
@@ -65,6 +67,7 @@ class Door:
         self._questions = bodies.SharedBytes(BODIES_BYTES_MAX, "body")
         self._approvals = bodies.SharedBytes(APPROVALS_BYTES_MAX, "approvals")
         self._answers = bodies.SharedBytes(max(BODIES_BYTES_MAX, 2 * self._blob_bytes_max), "answers")
+        self._public = bodies.SharedBytes(STRANGERS_BYTES_MAX, "answers")
         self._uploads = bodies.SharedBytes(UPLOADS_BYTES_MAX, "uploads")
         self._reading = asyncio.Semaphore(BLOBS_READ_AT_ONCE)
         self._asking = Counter[bytes]()
@@ -120,6 +123,8 @@ class Door:
             (self._answers.take if request.method == "GET" else self._answers.note)(
                 caller.party, len(answer.body), held
             )
+        elif len(answer.body) > bodies.SENT_BYTES and caller.via == "stranger":
+            self._public.take(_party(caller), len(answer.body), held)
         return answer
 
     @contextmanager
@@ -152,7 +157,7 @@ class Door:
         if not issubclass(verb.takes, Parameters):
             if (form := form_of(verb.takes, sends_json)).media:
                 room = self._approvals if verb is hand_in_approval else self._questions
-                body = await bodies.whole_body(request, _body_max(verb, sends_json), room, caller.party, held)
+                body = await bodies.whole_body(request, _body_max(verb, sends_json), room, _party(caller), held)
             ask = self._read(verb, caller, form.read, body)
         elif BODY in verb.takes.__struct_fields__:
             ask = verb.takes(**given, body=await self._bytes(verb, request, caller, held))
@@ -215,6 +220,11 @@ class Door:
             self._queries = self._queries or module.Queries(self._desks)
         answer: Response = await self._queries.answer(caller, await self._body(request, SMALL_BODY_MAX, caller, held))
         return answer
+
+
+def _party(caller: Caller) -> bytes:
+    """A stranger's name is its address."""
+    return caller.name.encode() if caller.via == "stranger" else caller.party
 
 
 def _pattern_of(path: str) -> re.Pattern[str]:

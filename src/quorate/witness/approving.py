@@ -39,6 +39,9 @@ class Approver:
         """Whether a call is under way or has counted."""
         return bool(self._call(asked).head)
 
+    def has_counted(self, asked: PaymentAsked) -> bool:
+        return bool(self._call(asked).job)
+
     async def approve(self, asked: PaymentAsked) -> Receipt:
         """The receipt of the vote. Raises the error of a try that failed, such as StateConflict. The next call of this
         method then tries again, on the newest head and under a new key."""

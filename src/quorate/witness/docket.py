@@ -13,6 +13,7 @@ from quorate.clauses.entries import (
     LogOpened,
     PaymentApproved,
     PaymentAsked,
+    PaymentMade,
     StepJudged,
     StepObjected,
     TextPublished,
@@ -40,12 +41,16 @@ class SeenCase(NamedTuple):
 
     def has_word_of(self, witness: str) -> bool:
         """Whether the log has an objection or an approval of this witness, in the last attempt."""
-        return any(isinstance(one, StepObjected | PaymentApproved) and one.witness == witness for one in self.present)
+        first, *later = self.present
+        assert isinstance(first, CaseStarted | CaseRewound)
+        words = (one for one in later if isinstance(one, StepObjected | PaymentApproved))
+        return any((one.witness, one.attempt) == (witness, first.attempt) for one in words)
 
 
 class CaseIndex:
     """It keeps only indexes. `texts` are those of entry 0 and of all texts. `envelopes` has the file of each text.
-    `owing` has the index of the entry in which a case asks for money."""
+    `owing` has the index of the entry in which a case asks for money. `unproven` has such an index for each
+    attempt whose transfer the log does not show, also after a rewind or an end."""
 
     def __init__(self, accepted: Collection[str]) -> None:
         self._accepted = accepted
@@ -55,6 +60,7 @@ class CaseIndex:
         self.places: dict[str, list[int]] = {}
         self.open: dict[str, None] = {}
         self.owing: dict[str, int] = {}
+        self.unproven: dict[tuple[str, int], int] = {}
 
     def take(self, data: bytes) -> str:
         """Takes the next entry. Says what is odd about it, if anything."""
@@ -84,4 +90,6 @@ class CaseIndex:
         if isinstance(entry, CaseEnded | CaseRewound):
             self.owing.pop(case, None)
         if isinstance(entry, PaymentAsked):
-            self.owing[case] = index
+            self.owing[case] = self.unproven[case, entry.attempt] = index
+        if isinstance(entry, PaymentMade):
+            self.unproven.pop((case, entry.attempt), None)
