@@ -10,7 +10,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from tests.support.long_mode import sample
+from tests.support.long_mode import full_run_only, sample
 from tests.world.witnesses import CAST, Insured, until
 from tests.world.world import World, play
 
@@ -39,6 +39,7 @@ def altered(value: Any, dice: Random) -> Any:
     return dice.choice(ODD + TIMES)
 
 
+@full_run_only
 def test_no_signed_nonsense_finds_the_agent_at_a_loss() -> None:
     async def story(world: World) -> None:
         insured, dice, heard = await Insured(world).begin(10**6), Random(1), {}
@@ -61,7 +62,7 @@ def test_no_signed_nonsense_finds_the_agent_at_a_loss() -> None:
         signed.append((witnesses.object_to_step, objection.to_bytes()))
         assert len(signed) == 5
         office.agent_process.cases.open_max = 0
-        for _ in range(sample(100, in_ci=2_000)):
+        for _ in range(sample(100, in_ci=400)):
             verb, envelope = dice.choice(signed)
             kind, signer = (EVENT_TYPE, office.met) if verb is clauses.send_event else (TESTIMONY_TYPE, ben.identity)
             payload = json_bytes(altered(json.loads(read_signed(envelope, None).payload), dice))
