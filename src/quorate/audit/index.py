@@ -146,8 +146,8 @@ class LogIndex:
 
     def _continues(self) -> bool:
         size, root = self._db.execute("SELECT size, root FROM head").fetchone() or (0, self._log.head(0).root)
-        self.size: int = size
-        return size <= len(self._log) and bool(self._log.head(size).root == root)
+        self.size = size
+        return bool(size <= len(self._log) and self._log.head(size).root == root)
 
 
 def entry_at(place: int, data: bytes) -> Entry:

@@ -72,7 +72,7 @@ def checked_anchor(proof: AnchorProof, genesis: Genesis, opened: LogOpened) -> A
     lineage, proven = Lineage(genesis, proof.handovers), proof.anchored
     verifier, stamps = Verifier(lineage.keys, lineage.network), {value_digest(stamp): stamp for stamp in proof.stamps}
     needed = {signed.stamp for signed in proven.checkpoints}
-    if (stamps.keys(), len(proof.stamps), len(proof.handovers)) != (needed, len(needed), last_era((proven,))):
+    if (set(stamps), len(proof.stamps), len(proof.handovers)) != (needed, len(needed), last_era((proven,))):
         raise BadSignature("has other stamps or handovers than it needs", field="anchor")
 
     def check(signed: Signed) -> None:

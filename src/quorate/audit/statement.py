@@ -47,4 +47,5 @@ def _link(start: CaseStarted, job: StepSubmitted, vote: StepVoted) -> bytes:
 
 
 def _file(name: str, sha256: str | None, **annotations: object) -> dict[str, object]:
-    return {"name": name, "digest": {"sha256": sha256}} | ({"annotations": annotations} if annotations else {})
+    named: dict[str, object] = {"name": name, "digest": {"sha256": sha256}}
+    return named | ({"annotations": annotations} if annotations else {})
