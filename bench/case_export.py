@@ -69,7 +69,8 @@ def main() -> None:
             "verify_cpu_s_goal_max": GOAL_S_MAX,
             "zip_bytes": (folder / "case.zip").stat().st_size,
         }
-    print(json.dumps({"figures": figures | (seal_ms() if find_spec("pqcrypto") else {}), "machine": facts(Path.cwd())}))
+    figures |= seal_ms() if find_spec("pqcrypto") else {}
+    print(json.dumps({"figures": figures, "machine": facts(Path.cwd()), "peers": {}}))
 
 
 if __name__ == "__main__":

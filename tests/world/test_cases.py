@@ -198,7 +198,7 @@ def test_two_agents_with_the_same_keys_and_many_kills_make_each_job_once() -> No
             await office.enact(step("a", more=PRIVATE) + step("b", "steps.a", PRIVATE) + step("c", "steps.b", PRIVATE))
 
         async def report(office: Office, number: int) -> str:
-            await asyncio.sleep(number * 0.4)
+            await asyncio.sleep(number * 0.18 * kills / events)  # events come for as long as the kills go on
             return await insist(office, f"ev-{number}")
 
         ends = asyncio.gather(*(report(office, number) for office in offices for number in range(events)))

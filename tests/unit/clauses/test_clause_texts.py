@@ -11,6 +11,7 @@ from tests.support.repository import ROOT
 
 from quorate.clauses.clause import Clause
 from quorate.clauses.conditions import amount_of, answer_words, goes_on, is_met, output_of
+from quorate.clauses.cover import event_key
 from quorate.clauses.events import checked_event, read_event, require_labels, signed_event
 from quorate.clauses.pinning import pinned
 from quorate.clauses.read import checked_clause, read_clause
@@ -215,6 +216,13 @@ def test_a_schedule_makes_up_what_the_clause_says(missed: str, made_up: str | No
     on_time, late = (due_event(clause, NOW_MS - 3 * DAY_MS, NOW_MS + after_ms) for after_ms in (0, HOUR_MS))
     assert (on_time and on_time.at_ms, late and late.id) == (NOW_MS, made_up)
     assert due_event(clause, NOW_MS, NOW_MS - DAY_MS) is None
+
+
+def test_two_schedules_that_are_due_at_once_are_two_events_for_a_cover() -> None:
+    daily = ON_RAIN, 'every = "0 6 * * *"\nmissed = "last"\n'
+    clauses = flood(*daily), flood(*daily, 'clause = "flood"', 'clause = "drought"')
+    events = [due_event(clause, NOW_MS - DAY_MS, NOW_MS) for clause in clauses]
+    assert len({event_key(event.source, event.id) for event in events if event}) == 2
 
 
 def test_the_end_of_a_case_tells_no_private_output() -> None:
