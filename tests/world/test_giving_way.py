@@ -17,7 +17,6 @@ from quorate.model.submission import Order
 from quorate.model.units import JobId
 from quorate.node.pacing import WATCHED_MS, Pacing
 from quorate.node.roles.requester.desk import JobDesk
-from quorate.node.turn import Turn
 
 
 @pytest.fixture(autouse=True)
@@ -49,11 +48,11 @@ def test_others_run_between_the_jobs_of_a_batch_and_it_still_begins_whole_or_not
 ) -> None:
     begin, calls, seen = JobDesk._begin, count(1), list[int]()
 
-    def failing(desk: JobDesk, order: Order, turn: Turn) -> JobId:
+    def failing(desk: JobDesk, order: Order, *rest: Any) -> JobId:
         if next(calls) == 4:
             raise InvalidField("refused late", field="job")
         asyncio.get_running_loop().call_soon(lambda: seen.append(len(desk._jobs.live)))
-        return begin(desk, order, turn)
+        return begin(desk, order, *rest)
 
     async def story(world: World) -> None:
         with pytest.raises(InvalidField, match="refused late"):

@@ -77,7 +77,7 @@ def test_refusals_come_before_the_network_is_asked(command: str, said: str, caps
 def test_each_option_of_a_job_changes_the_draft_or_is_refused_by_name() -> None:
     usual = call_of(OPTIONS, ["risk.py"]).draft
     texts = {"operators": "a,b,c", "allow": ("own-sequencer",), "region": ("eu",), "no_ray": True, "places": ("1",)}
-    texts |= {"range": ("debt=0,9000",), "name": "March"}
+    texts |= {"range": ("debt=0,9000",), "name": "March", "label": ("purpose=audit",)}
     elsewhere = ("privacy", "file", "arg", "secret", "entry", "categories", "decimal", "gpu_units")
     elsewhere += ("away",)  # a job on shares is always bought
     for name in (field.name for field in dataclasses.fields(OPTIONS) if field.name not in elsewhere):

@@ -74,8 +74,6 @@ def sign(
 ) -> int:
     """Sign an event, and send nothing. Anybody can then post the signed file to the office. It needs no network.
 
-    For example: curl --data-binary @rain.json.signed URL/v1/clause-events
-
     Parameters
     ----------
     file
@@ -93,7 +91,9 @@ def sign(
     if output.json:
         render.say_json({"file": str(out)})
     else:
-        render.say(f"wrote {out}; post it to /v1/clause-events at the office's node, or: quorate event send {out}")
+        from quorate.doors.verbs.clauses import send_event
+
+        render.say(f"wrote {out}; post it to {send_event.path} at the office's node, or: quorate event send {out}")
     return 0
 
 
