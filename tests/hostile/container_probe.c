@@ -67,12 +67,13 @@ int main(int count, char **words) {
     } else if (!strcmp(words[1], "spins")) {
         for (;;) {}
     } else if (!strcmp(words[1], "wakes")) {
-        timer_t timer;
+        /* On a busy machine the first timer may fire while the program waits for a core. A stop would then hold. */
+        timer_t timers[2];
         struct sigevent event = {.sigev_notify = SIGEV_SIGNAL, .sigev_signo = SIGCONT};
-        struct itimerspec soon = {{0, 0}, {0, 1000000}};
+        struct itimerspec delays[2] = {{{0, 0}, {0, 1000000}}, {{0, 0}, {0, 500000000}}};
         signal(SIGCONT, ignore);
-        timer_create(CLOCK_MONOTONIC, &event, &timer);
-        for (;;) timer_settime(timer, 0, &soon, 0);
+        for (int at = 0; at < 2; at++) timer_create(CLOCK_MONOTONIC, &event, &timers[at]);
+        for (int at = 1;; at = !at) timer_settime(timers[at], 0, &delays[at], 0);
     } else if (!strcmp(words[1], "sockets")) {
         while (socketpair(AF_UNIX, SOCK_STREAM, 0, pair) == 0) {}
         pause();
