@@ -109,7 +109,8 @@ def test_each_limit_holds(machine: Machine, script: str, limits: dict[str, int],
 @pytest.mark.parametrize("script", ["probe spins & probe spins", "probe wakes"])
 def test_all_processes_together_keep_to_their_share(machine: Machine, tmp_path: Path, script: str) -> None:
     """The second program wakes itself whenever it is stopped. It is ended long before its time limit."""
-    containers, seen_ms = Containers(tmp_path / "roots", 1, cpu_per_mille=50), [0]
+    # A busy machine gives a guest hardly a twentieth of a core. The second program can defy only a smaller share.
+    containers, seen_ms = Containers(tmp_path / "roots", 1, cpu_per_mille=50 if "&" in script else 10), [0]
 
     async def story() -> Execution:
         await containers.start()

@@ -23,6 +23,7 @@ from tests.support.sites import answer, homes, invitation, unused_address
 
 from quorate import Job, connect
 from quorate.access.caller import KNOWN, ROLES
+from quorate.agent.control import start_agent
 from quorate.client.address import courier_for
 from quorate.crypto.digests import blob_digest
 from quorate.doors.verbs import VERBS, access
@@ -270,6 +271,7 @@ def test_generated_requests_meet_nothing_undocumented(site: Site) -> None:
     from tests.support.generated_requests import Prober
 
     roles = {name: site.tokens[name] for name in ("stranger", "north-viewer", "north-manager", "south-submitter")}
+    start_agent(site.home)  # or the node would answer its verbs with 503
     prober = Prober(site.url, roles, list(site.jobs.values()))
     prober.probe(4 * LONG)
     assert not prober.faults, "\n".join(prober.faults[:10])

@@ -50,8 +50,7 @@ class Prober:
             schema.validate()
             for operation in (found.ok() for found in schema.get_all_operations()):
                 raw, cases = operation.definition.raw, []
-                can_be_wrong = "requestBody" in raw or any("pattern" in one["schema"] for one in raw["parameters"])
-                for mode in ("positive", "negative")[: 1 + can_be_wrong]:
+                for mode in ("positive", "negative")[: 1 + _can_be_wrong(raw)]:
                     cases += _drawn(fixed, operation.as_strategy(generation_mode=schemathesis.GenerationMode(mode)))
                 for case in cases:
                     self._send(raw["operationId"], case)
@@ -74,6 +73,13 @@ class Prober:
             case.validate_response(answer, checks=CHECKS)
         except FailureGroup as failures:
             self.faults.append(f"{title}: {failures.message[:1500]}")
+
+
+def _can_be_wrong(operation: Mapping[str, Any]) -> bool:
+    """No request breaks the schema of a verb that takes any bytes from anybody."""
+    media = set(operation.get("requestBody", {}).get("content", ()))
+    takes_all = media == {"application/octet-stream"} and not any(operation.get("security", ()))
+    return bool(media and not takes_all) or any("pattern" in one["schema"] for one in operation["parameters"])
 
 
 def _drawn(fixed: settings, strategy: Any) -> list[Any]:
