@@ -1,9 +1,8 @@
 """How much the tests do (ADR 0083).
 
 A plain `make test` takes small samples and skips the heavy scenarios. The full run leaves nothing out: `.ci/run`
-makes it, and so does QUORATE_LONG=1. QUORATE_LONG=N also draws N times as many random cases. `.ci/run` has only an
-hour, so it draws a part of the large samples. Part of the seeds are fresh in every run, and printed: QUORATE_SEED
-repeats a run with the same ones.
+makes it, and so does QUORATE_LONG=1. QUORATE_LONG=N also draws N times as many random cases. Part of the seeds are
+fresh in every run, and printed: QUORATE_SEED repeats a run with the same ones.
 """
 
 from __future__ import annotations
@@ -15,8 +14,6 @@ import pytest
 
 FULL = "QUORATE_LONG" in os.environ or os.environ.get("CI", "").lower() == "true"
 LONG = max(1, int(os.environ.get("QUORATE_LONG", "1")))
-WHOLE = "QUORATE_LONG" in os.environ
-LARGE_SAMPLE_MIN, CI_ONE_IN, CI_SEEDS_MAX = 200, 4, 3
 FRESH = int(os.environ.get("QUORATE_SEED", "0"))
 """A seed that nobody has seen before; `tests/conftest.py` draws it."""
 
@@ -30,11 +27,9 @@ def long_mode_only(test: Callable[..., None]) -> Callable[..., None] | None:
 
 def sample(usual: int, *, in_ci: int) -> int:
     """How many cases to draw, times the long mode. `in_ci` is the number of the full run."""
-    if FULL and not WHOLE and in_ci >= LARGE_SAMPLE_MIN:
-        return max(usual, in_ci // CI_ONE_IN)
     return LONG * (in_ci if FULL else usual)
 
 
 def seeds(count: int) -> list[int]:
     """1, 2, 3 ... and at the end the fresh one: `count` of them, times the long mode. A plain run has two at most."""
-    return [*range(1, sample(min(2, count), in_ci=count if WHOLE else min(count, CI_SEEDS_MAX))), FRESH]
+    return [*range(1, sample(min(2, count), in_ci=count)), FRESH]
