@@ -1,6 +1,6 @@
 """Write the four lock files: every package of every install, with the hashes of its files.
 
-    requirements.lock          what a user needs: the base install and the build backend
+    requirements.lock          what a user needs: the base install, the extra `credentials` and the build backend
     requirements-dev.lock      the above and what the tests and checks need
     requirements-shares.lock   the extra `shares`, which a checkout always installs
     requirements-guests.lock   large, so apart: compilers, libraries to compare with, schemas, Ray, an S3 server
@@ -41,6 +41,7 @@ def requirements_by_lock(project: dict[str, object]) -> dict[str, list[str]]:
     assert isinstance(table, dict)
     base = [*table["dependencies"], *build_system["requires"], *EDITABLE_INSTALL]
     extras = table["optional-dependencies"]
+    base += extras["credentials"]  # `quorate demo flood` needs it after `make setup`
     return {
         "requirements.lock": base,
         "requirements-dev.lock": [*base, *extras["dev"]],
