@@ -40,6 +40,7 @@
     │   ├── WideBottleneck        noise is asked for at a cut with more than 16 values
     │   ├── ConsumerTooSmall      the device class of the user's node is too low for the privacy tier
     │   ├── MissingTail           the result is activations, and the last layers are not on this device
+    │   ├── NotProvable           a function can reach an instruction that has no proof: names it and its line
     │   ├── UnknownFunction       the contract has no callable function of that name
     │   ├── WrongArguments        arguments of another count, kind or size than the function declares
     │   ├── FailedTests           tests of a contract that failed
@@ -105,11 +106,13 @@
     │   ├── LogForked             a log has shown two histories
     │   ├── BrokenLog             an entry of a log was edited, removed or moved: names the place
     │   ├── BadExport             the export of a case is altered, incomplete or too large: names the file
+    │   ├── BadProof              a proof does not hold, or is about something else: names what differs
     │   └── BadSeal               a ciphertext that does not open or is not committed to its key
     ├── JobError              the job ended without a result; the receipt says why
     │   ├── JobFailed  SessionFailed  NoEvidence  JobRejected  JobCancelled
     │   ├── StateConflict         another call was settled on the same head of a contract first
     │   ├── TransferRefused       a contract pays an id that no account has
+    │   ├── ProofTooLong          the run has more steps than the largest table of a proof
     │   ├── RerunDiffers          a repeated step gave another result: names the first difference
     │   └── MatchTimeout  TransferTimeout  RunTimeout  VerifyTimeout
     ├── WorldError            disk, network, clock, another process; trying again may help
@@ -351,6 +354,10 @@ class ConsumerTooSmall(UserError):
 
 
 class MissingTail(UserError):
+    pass
+
+
+class NotProvable(UserError):
     pass
 
 
@@ -710,6 +717,10 @@ class WrongResult(PeerError):
     pass
 
 
+class BadProof(PeerError):
+    pass
+
+
 class BadSeal(PeerError):
     pass
 
@@ -736,6 +747,10 @@ class SessionFailed(JobFailed):
 
 class JobStopped(JobError):
     """Its provider has stopped a stoppable job, or its reservation has ended."""
+
+
+class ProofTooLong(JobError):
+    pass
 
 
 class RerunDiffers(JobError):

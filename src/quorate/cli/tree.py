@@ -33,9 +33,9 @@ Exit codes:
    50-59    the job ended without a result; also 13-19
    60-69    disk, network, clock or another process
    70       a bug in this program
-   80-89    another party broke a rule
+   80-89    another party broke a rule; also 3-9
   130       interrupted by the user
-  194-254   you can fix it, or evidence was refused
+  193-254   you can fix it, or evidence was refused
   quorate errors lists all of them"""
 
 

@@ -12,9 +12,9 @@ Exit codes, in bands that say who is at fault:
     50-59    the job ended without a result; also 13-19
     60-69    disk, network, clock, another process; also 71-79
     70       a bug in this program
-    80-89    another party broke a rule
+    80-89    another party broke a rule; also 3-9
    130       interrupted by the user
-   194-254   the caller can fix it, or evidence was refused
+   193-254   the caller can fix it, or evidence was refused
 
 A code is never given to another class, even after its class is removed.
 """
@@ -95,6 +95,7 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.BadContract: ErrorCodes(45, 422),
     errors.BadTable: ErrorCodes(105, 422),
     errors.UnknownFunction: ErrorCodes(46, 404),
+    errors.NotProvable: ErrorCodes(193, 422),
     errors.WrongArguments: ErrorCodes(47, 422),
     errors.CompileError: ErrorCodes(48, 422),
     errors.OtherVersion: ErrorCodes(49, 422),
@@ -182,6 +183,7 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.NoEvidence: ErrorCodes(15, 410),
     errors.JobStopped: ErrorCodes(19, 410),
     errors.RerunDiffers: ErrorCodes(18, 409),
+    errors.ProofTooLong: ErrorCodes(16, 422),
     errors.JobRejected: ErrorCodes(52, 410),
     errors.JobCancelled: ErrorCodes(53, 410),
     errors.MatchTimeout: ErrorCodes(54, 410),
@@ -215,6 +217,7 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.BrokenLog: ErrorCodes(88, 422),
     errors.BadExport: ErrorCodes(89, 422),
     errors.BadSeal: ErrorCodes(84, 422),
+    errors.BadProof: ErrorCodes(3, 422),
 }
 
 _BY_NAME: Final = {kind.__name__: kind for kind in TABLE}

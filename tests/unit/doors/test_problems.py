@@ -25,12 +25,12 @@ def test_every_class_has_a_row_and_an_exit_code_of_its_own() -> None:
 @pytest.mark.parametrize("kind", sorted(every(QuorateError), key=lambda kind: kind.__name__))
 def test_codes_lie_in_the_band_of_whoever_is_at_fault(kind: type[QuorateError]) -> None:
     bands = {
-        errors.UserError: (*range(20, 50), *range(90, 126), *range(194, 255)),
+        errors.UserError: (*range(20, 50), *range(90, 126), *range(193, 255)),
         errors.JobError: (*range(50, 60), *range(13, 20)),
         errors.WorldError: (*range(60, 69), *range(71, 80)),
     }
-    bands |= {errors.PeerError: range(80, 90), MissingExtra: range(69, 70)}
-    band = next((band for parent, band in bands.items() if issubclass(kind, parent)), range(70, 71))
+    bands |= {errors.PeerError: (*range(80, 90), *range(3, 10)), MissingExtra: (69,)}
+    band = next((band for parent, band in bands.items() if issubclass(kind, parent)), (70,))
     assert problems.TABLE[kind].exit_code in band
     assert 400 <= problems.TABLE[kind].status < 600
 

@@ -1,0 +1,2 @@
+mod statement;
+pub use statement::*;

@@ -1,0 +1,57 @@
+"""What a STARK proves: this function of this program, called with these arguments, ended like this."""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal, TypeAlias
+
+import msgspec
+
+from quorate.model.codec import Part, Value
+from quorate.model.units import KIB, Bytes32, Count, Hash, Word
+
+PROOF_BYTES_MAX = 1536 * KIB
+ARGUMENT_BYTES_MAX = 1024 * KIB
+
+Cell: TypeAlias = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
+Rows: TypeAlias = Literal[256, 1024, 4096, 16_384, 65_536, 262_144]
+"""The class of a proof: the height of its longest table. One row is one step, and most instructions are one step."""
+
+
+class StarkArgument(Part, frozen=True):
+    """`value` is an int as 8 bytes, little-endian, or the bytes. A hidden argument has none, but shows its `size`."""
+
+    name: Word
+    kind: Literal["int", "bytes"]
+    size: Count
+    value: Annotated[bytes, msgspec.Meta(max_length=ARGUMENT_BYTES_MAX)] | None
+
+
+class StarkStatement(Value, frozen=True, tag="stark_statement"):
+    """`verifier` is the digest of the file that proves and verifies, `program` the address of the bytecode.
+
+    `trap` is 0 if the run ended well. With a hidden argument there is a `commitment`, and neither `pc` nor `cycles`:
+    they would tell which branches the run took. `purpose` says what the proof is for: a job, a clause or a challenge.
+    """
+
+    verifier: Hash
+    program: Hash
+    function: Word
+    arguments: Annotated[tuple[StarkArgument, ...], msgspec.Meta(max_length=16)]
+    commitment: Bytes32 | None
+    trap: Annotated[int, msgspec.Meta(ge=0, le=255)]
+    code: Cell
+    results: Annotated[tuple[Cell, ...], msgspec.Meta(max_length=16)]
+    pc: Annotated[int, msgspec.Meta(ge=0, le=65_535)] | None
+    cycles: Count | None
+    cycles_max: Count
+    purpose: Hash
+    nonce: Bytes32
+    rows: Rows
+    maturity: Literal["beta"]
+
+
+class StarkProof(Value, frozen=True, tag="stark_proof"):
+    """A proof file. The transcript of `proof` begins with the digest of the statement."""
+
+    statement: StarkStatement
+    proof: Annotated[bytes, msgspec.Meta(max_length=PROOF_BYTES_MAX)]
