@@ -21,7 +21,7 @@ from quorate.execute.models.task import ModelTask
 from quorate.execute.models.workers import PACKAGES, ModelWorker, require_packages
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.residents.workers import WorkerKey
-from quorate.execute.runtimes.shelf import cache_folder
+from quorate.execute.wasm.artefacts import cache_folder
 from quorate.model.codec import encode
 from quorate.model.tensors import Tensor, Tensors
 

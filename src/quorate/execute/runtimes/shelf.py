@@ -13,7 +13,7 @@ from typing import NamedTuple
 from quorate.errors import WorldError
 from quorate.execute.pool.child import PreparedFiles
 from quorate.execute.runtimes.published import FONTS, IMAGE, LIBRARY, PublishedRuntime, published, runtime_of
-from quorate.execute.wasm.artefacts import KEY_BYTES, ArtefactStore
+from quorate.execute.wasm.artefacts import KEY_BYTES, ArtefactStore, cache_folder
 from quorate.execute.wasm.machine_code import CODE
 from quorate.execute.wasm.settings import artefact_kind
 from quorate.model.runtime import Runtime
@@ -26,11 +26,6 @@ KEY_FILE = "artefact.key"
 class ArtefactName(NamedTuple):
     digest: Digest
     kind: str
-
-
-def cache_folder() -> Path:
-    """Where Quorate keeps what it has downloaded for this user."""
-    return Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "quorate").absolute()
 
 
 def parts_of(runtime: Runtime) -> dict[str, ArtefactName]:

@@ -22,8 +22,8 @@ from packaging.utils import canonicalize_name, parse_wheel_filename
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadScript, MissingPackage, TooLarge, WorldError
 from quorate.execute.runtimes.published import PublishedRuntime
-from quorate.execute.runtimes.shelf import cache_folder
 from quorate.execute.runtimes.wheels import run_pip
+from quorate.execute.wasm.artefacts import cache_folder
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.workspace import path_fault
 

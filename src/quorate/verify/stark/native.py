@@ -1,0 +1,46 @@
+"""The native prover of `make prover`. It is built from the sources of the shipped file, and makes the same proofs
+faster. It never verifies."""
+
+from __future__ import annotations
+
+import signal
+import subprocess
+import sys
+from pathlib import Path
+from typing import Final
+
+from quorate.verify.stark.limits import ProverLimits, watched
+from quorate.verify.stark.wire import Refused, fields_in, request_of, text_in
+
+PROGRAM: Final = Path(sys.executable).with_name("quorate-prover")
+_ABOUT: Final = ProverLimits(time_ms=10_000)
+_OUT_OF_MEMORY: Final = 3
+"""The exit code of `proofs/src/main.rs` at its limit of memory."""
+
+
+def is_built_from(sources: bytes, program: Path = PROGRAM) -> bool:
+    """False also if there is no such program, or if this processor cannot run it."""
+    try:
+        return program.exists() and fields_in(native_answer(request_of(["about"]), _ABOUT, program))[:1] == [sources]
+    except (OSError, Refused):
+        return False
+
+
+def native_answer(request: bytes, limits: ProverLimits, program: Path = PROGRAM) -> bytes:
+    """Raises Refused, RunTimeout or Interrupted. Secrets go through a pipe, where no other user sees them."""
+    pipe, said = subprocess.PIPE, list[bytes]()
+    with subprocess.Popen([program, str(limits.memory_bytes)], stdin=pipe, stdout=pipe, stderr=pipe) as process:
+
+        def work() -> bytes:
+            answer, complaint = process.communicate(request)
+            said.append(complaint)
+            return answer
+
+        answer = watched(work, process.kill, limits)
+    if process.returncode == _OUT_OF_MEMORY:
+        raise Refused("memory", "it has used up its memory")
+    if process.returncode == -signal.SIGKILL:
+        raise Refused("fault", "it was killed, perhaps because this machine has too little memory")
+    if process.returncode:
+        raise Refused("fault", text_in(said[0]) or f"it ended with code {process.returncode}")
+    return answer
