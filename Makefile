@@ -1,7 +1,7 @@
 # Every target prepares .venv by itself; nothing but python3 (3.11 or newer) and make is needed.
 # ARGS="..." is handed on: make test ARGS="-k receipt", make demo ARGS="--json"
 .POSIX:
-.PHONY: help setup demo test check bench sim vectors docs guests lock clean
+.PHONY: help setup demo test check bench sim vectors docs guests proofs prover lock clean
 
 PYTHON_IN_VENV = .venv/bin/python
 
@@ -15,6 +15,8 @@ help:
 	@echo 'make vectors  write all vectors, transcripts and generated tables anew, after a value has changed'
 	@echo 'make docs     write the generated pages, run every command of the documentation'
 	@echo 'make guests   rebuild the example guests (fetches a compiler and libraries, about 300 MB)'
+	@echo 'make proofs   rebuild the proof system stark.wasm (needs rustup); ARGS=--check only compares'
+	@echo 'make prover   build a native prover that makes the same proofs faster (needs rustup)'
 	@echo 'make lock     resolve the dependencies again'
 	@echo 'make clean    remove caches and build output; .venv stays'
 
@@ -59,10 +61,18 @@ guests:
 	@sh scripts/setup guests
 	@$(PYTHON_IN_VENV) examples/guests/build.py $(ARGS)
 
+proofs:
+	@sh scripts/setup base
+	@$(PYTHON_IN_VENV) scripts/proofs.py $(ARGS)
+
+prover:
+	@sh scripts/setup base
+	@$(PYTHON_IN_VENV) scripts/proofs.py --native
+
 lock:
 	@sh scripts/setup base
 	@$(PYTHON_IN_VENV) scripts/lock.py $(ARGS)
 
 clean:
-	rm -rf .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache build dist
+	rm -rf .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache build dist proofs/target
 	find . -name .venv -prune -o -name __pycache__ -type d -exec rm -rf {} +

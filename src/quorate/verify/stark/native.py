@@ -3,6 +3,8 @@ faster. It never verifies."""
 
 from __future__ import annotations
 
+import contextlib
+import resource
 import signal
 import subprocess
 import sys
@@ -14,8 +16,6 @@ from quorate.verify.stark.wire import Refused, fields_in, request_of, text_in
 
 PROGRAM: Final = Path(sys.executable).with_name("quorate-prover")
 _ABOUT: Final = ProverLimits(time_ms=10_000)
-_OUT_OF_MEMORY: Final = 3
-"""The exit code of `proofs/src/main.rs` at its limit of memory."""
 
 
 def is_built_from(sources: bytes, program: Path = PROGRAM) -> bool:
@@ -29,7 +29,10 @@ def is_built_from(sources: bytes, program: Path = PROGRAM) -> bool:
 def native_answer(request: bytes, limits: ProverLimits, program: Path = PROGRAM) -> bytes:
     """Raises Refused, RunTimeout or Interrupted. Secrets go through a pipe, where no other user sees them."""
     pipe, said = subprocess.PIPE, list[bytes]()
-    with subprocess.Popen([program, str(limits.memory_bytes)], stdin=pipe, stdout=pipe, stderr=pipe) as process:
+    with subprocess.Popen([program], stdin=pipe, stdout=pipe, stderr=pipe) as process:
+        with contextlib.suppress(ProcessLookupError, PermissionError, ValueError):  # it has ended, or has less already
+            resource.prlimit(process.pid, resource.RLIMIT_CORE, (0, 0))  # a dump would hold the secrets
+            resource.prlimit(process.pid, resource.RLIMIT_DATA, (limits.memory_bytes, limits.memory_bytes))
 
         def work() -> bytes:
             answer, complaint = process.communicate(request)
@@ -37,7 +40,7 @@ def native_answer(request: bytes, limits: ProverLimits, program: Path = PROGRAM)
             return answer
 
         answer = watched(work, process.kill, limits)
-    if process.returncode == _OUT_OF_MEMORY:
+    if process.returncode and b"memory allocation of" in said[0]:
         raise Refused("memory", "it has used up its memory")
     if process.returncode == -signal.SIGKILL:
         raise Refused("fault", "it was killed, perhaps because this machine has too little memory")

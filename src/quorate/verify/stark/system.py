@@ -145,8 +145,8 @@ class ProofSystem:
         return self._statement(program, call, terms, *_split(program, call, terms.hidden))
 
     def prove(self, program: bytes, call: Call, terms: ProofTerms, limits: ProverLimits = _WIDEST_LIMITS) -> StarkProof:
-        """A trap is proved like any other end. Raises like `statement`. At its limits it raises RunTimeout, Interrupted,
-        or UnsupportedMachine with the field `memory`. If the prover dies, it raises WorldError."""
+        """A trap is proved like any other end. Raises like `statement`. At its limits it raises RunTimeout,
+        Interrupted, or UnsupportedMachine with the field `memory`. A prover that dies is a WorldError."""
         arguments, secrets = _split(program, call, terms.hidden)
         statement = self._statement(program, call, terms, arguments, secrets)
         fields = ["prove", *wire.statement_fields(program, statement), value_digest(statement), *secrets.fields()]
