@@ -163,7 +163,7 @@ def outline(data: bytes) -> Outline:
         start, end = where.get(section, (0, 0))
         return Reader(data, start, end)
 
-    types = _types(reader(TYPE)) if TYPE in where else ()
+    types = types_of(reader(TYPE)) if TYPE in where else ()
     imports = _imports(reader(IMPORT), types) if IMPORT in where else ()
     imported = tuple(item.signature for item in imports if item.signature is not None)
     declared = _functions(reader(FUNCTION), types) if FUNCTION in where else ()
@@ -193,7 +193,7 @@ def _value_types(reader: Reader) -> tuple[str, ...]:
     return tuple(names)
 
 
-def _types(reader: Reader) -> tuple[FunctionType, ...]:
+def types_of(reader: Reader) -> tuple[FunctionType, ...]:
     types = []
     for _ in range(reader.count()):
         if reader.byte() != 0x60:

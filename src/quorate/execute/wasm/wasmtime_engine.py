@@ -145,6 +145,20 @@ def wat_to_wasm(text: str) -> bytes:
         raise MalformedModule(f"the text is not a module: {first}", field="module") from None
 
 
+def validate_alone(module: bytes) -> None:
+    """Checks a module that is not going to run here, so no guard applies. Raises MalformedModule."""
+    config = wasmtime.Config()
+    for name, value in settings.SETTINGS.items():
+        if name.startswith("wasm_"):
+            setattr(config, name, value)
+    config.parallel_compilation = False
+    with wasmtime.Engine(config) as engine:
+        try:
+            wasmtime.Module.validate(engine, module)
+        except wasmtime.WasmtimeError as fault:
+            raise _malformed(fault) from None
+
+
 class WasmtimeEngine:
     """Compiles modules and runs tasks. Not thread-safe: one guest at a time."""
 

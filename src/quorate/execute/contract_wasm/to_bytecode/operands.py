@@ -1,0 +1,154 @@
+"""The code of one function as it grows, and what is known about each cell of its operand stack.
+
+An i32 is any cell with the right low 32 bits. Each operand has bounds, so the mask is applied only where the high bits
+would matter, and no ADD or MUL can overflow. Between blocks, in locals and across calls an i32 is unsigned.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from quorate.execute.contract_wasm.to_bytecode.module import too_large
+from quorate.language.opcodes import CELL_MAX, CELL_MIN
+from quorate.language.verify import HEIGHT_MAX
+
+SIGN: Final = 1 << 31
+MASK: Final = (1 << 32) - 1
+CODE_BYTES_MAX: Final = 65_535
+TO_SIGNED: Final = (f"PUSH {SIGN}", "XOR", f"PUSH {SIGN}", "SUB")
+"""From an unsigned i32."""
+
+
+@dataclass
+class Operand:
+    """`lines` is the place in the code where this cell has just become the top of the stack. A conversion is added
+    there, so no cell ever has to be fetched from below. For a constant it is just the PUSH."""
+
+    lines: list[str]
+    low: int
+    high: int
+    constant: bool = False
+    wide: bool = False
+    """An i64. It is only ever moved."""
+
+    def within(self, low: int, high: int) -> bool:
+        return low <= self.low and self.high <= high
+
+    def replace(self, value: int) -> None:
+        """Makes a constant another one."""
+        self.lines[:] = [f"PUSH {value}"]
+        self.low = self.high = value
+
+    def convert(self, low: int, high: int, *lines: str) -> None:
+        self.lines += lines
+        self.low, self.high = low, high
+
+    def keep_bits(self, mask: int) -> None:
+        if self.constant:
+            self.replace(self.low & mask)
+        elif not self.within(0, mask):
+            self.convert(0, mask, f"PUSH {mask}", "AND")
+
+    def add(self, number: int) -> None:
+        if self.constant:
+            self.replace(self.low + number)
+        elif number:
+            self.convert(self.low + number, self.high + number, f"PUSH {number}", "ADD")
+
+    def unsigned(self) -> None:
+        if not self.wide:
+            self.keep_bits(MASK)
+
+    def biased(self, bits: int = 32) -> None:
+        """The low `bits` as a signed number, plus half their range. Such numbers compare like the signed ones."""
+        sign = 1 << (bits - 1)
+        if self.within(-sign, sign - 1):
+            self.add(sign)
+            return
+        self.keep_bits(2 * sign - 1)
+        if self.constant:
+            self.replace(self.low ^ sign)
+        else:
+            self.convert(0, 2 * sign - 1, f"PUSH {sign}", "XOR")
+
+    def signed(self, bits: int = 32) -> None:
+        sign = 1 << (bits - 1)
+        if not self.within(-sign, sign - 1):
+            self.biased(bits)
+            self.add(-sign)
+
+    def testable(self) -> None:
+        """Makes the cell zero exactly if the i32 is."""
+        if not self.within(-MASK, MASK):
+            self.unsigned()
+
+
+class Code:
+    """Lines of assembly, and the operand stack behind the last of them. Slots from `scratch` on are free for a
+    moment's use."""
+
+    def __init__(self, scratch: int) -> None:
+        self.parts: list[list[str]] = []
+        self.stack: list[Operand] = []
+        self.scratch = self.slots = scratch
+        self._labels = self._size = 0
+
+    def emit(self, *lines: str) -> None:
+        self._size += len(lines)
+        if self._size > 2 * CODE_BYTES_MAX:  # a line is a label or at least a byte; this only ends hopeless work early
+            raise too_large("bytes of code", CODE_BYTES_MAX)
+        self.parts.append(list(lines))
+
+    def label(self) -> str:
+        self._labels += 1
+        return f"l{self._labels}"
+
+    def push(self, low: int = 0, high: int = MASK, *, wide: bool = False) -> Operand:
+        """Notes the cell that the last line has left."""
+        if len(self.stack) == HEIGHT_MAX:
+            raise too_large("operands at once", HEIGHT_MAX)
+        self.parts.append([])
+        self.stack.append(Operand(self.parts[-1], *((CELL_MIN, CELL_MAX) if wide else (low, high)), wide=wide))
+        return self.stack[-1]
+
+    def push_constant(self, value: int, *, wide: bool = False) -> None:
+        operand = self.push(wide=wide)
+        operand.constant = True
+        operand.replace(value)
+
+    def take(self, count: int) -> list[Operand]:
+        taken = self.stack[len(self.stack) - count :]
+        del self.stack[len(self.stack) - count :]
+        return taken
+
+    def settle(self, count: int) -> None:
+        """Makes the top `count` operands unsigned."""
+        for operand in self.stack[len(self.stack) - count :]:
+            operand.unsigned()
+
+    def spill(self, count: int) -> list[str]:
+        """Moves the top `count` cells to scratch slots. Returns the lines that bring them back."""
+        self.slots = max(self.slots, self.scratch + count)
+        self.emit(*(f"STORE local {self.scratch + place}" for place in reversed(range(count))))
+        return [f"LOAD local {self.scratch + place}" for place in range(count)]
+
+    def arrive(self, count: int) -> None:
+        """Notes `count` unsigned cells that are on the stack already. Each must be on top once, see `Operand`."""
+        loads = self.spill(count - 1) if count > 1 else []
+        if count:
+            self.push()
+        for load in loads:
+            self.emit(load)
+            self.push()
+
+    def jump_if(self, condition: Operand, label: str, *, holds: bool) -> None:
+        """A test for zero just before the jump becomes part of it."""
+        condition.testable()
+        if self.parts[-1] is condition.lines and not condition.lines and self.parts[-2] == ["PUSH 0", "EQ"]:
+            self.parts[-2].clear()
+            holds = not holds
+        self.emit(f"{'JNZ' if holds else 'JZ'} {label}")
+
+    def lines(self) -> list[str]:
+        return [line for part in self.parts for line in part]
