@@ -20,7 +20,7 @@ EDGES = (0, 1, -1, 2, 3, 7, 8, 16, 63, 64, 255, 256, 2**31, -(2**31), 2**62, 2**
 PURE = [op for op, row in TABLE.items() if 0x02 <= op <= 0x35 and row.effect[0] != "b"]
 
 
-class _Writer:
+class FunctionWriter:
     """Writes one function; `height` follows the operand stack."""
 
     def __init__(self, random: Random, index: int, functions: list[tuple[int, int]], slots: int) -> None:
@@ -172,7 +172,7 @@ def source(seed: int) -> str:
         names = ", ".join(f"x{at}: int" for at in range(parameters))
         head = f"f{index}({names})" if index == 0 else f"f{index}/{parameters}"
         lines.append(f".func {head} -> {results} locals {slots}")
-        lines += _Writer(random, index, functions, slots).body(results)
+        lines += FunctionWriter(random, index, functions, slots).body(results)
     return "\n".join(lines)
 
 
