@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import re
 from collections.abc import Callable, Iterable, Mapping
@@ -35,7 +34,7 @@ from quorate.execute.containers.engine import Containers, WithContainers
 from quorate.execute.cpu_share import WHOLE_CORE, Governor
 from quorate.execute.engine import FULL, Engine
 from quorate.execute.functions.worker import FunctionWorker
-from quorate.execute.models.probe import lack_of_models, note_of_self_test
+from quorate.execute.models.probe import lack_in_turn, note_of_self_test
 from quorate.execute.models.task import RUNS_MODELS
 from quorate.execute.models.workers import ModelWorker
 from quorate.execute.parties.task import RUNS_PLANS
@@ -156,7 +155,7 @@ def _duty(config: NodeConfig, node: Shell) -> Duty:
     async def measure(started: Engine) -> Offer:
         now_ms = node.ports.clock.now_ms()
         offer = await measured_offer(config, node.network, node.node_id, started, seal_key.public, now_ms)
-        if lack := await asyncio.to_thread(lack_of_models, settings, note_of_self_test()):
+        if lack := await lack_in_turn(settings, note_of_self_test()):
             logging.getLogger("quorate.node").info("models are not offered: %s", lack)
         if governor is not None:
             governor.begin()

@@ -203,6 +203,14 @@ def test_the_self_test_is_noted_only_if_it_passes(tmp_path: Path, monkeypatch: p
     assert note.read_text() == "of another start of the machine"
 
 
+async def test_providers_that_start_together_test_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    probed, real = [], probe._probed
+    monkeypatch.setattr(probe, "_probed", lambda settings: probed.append(1) or real(settings))
+    lacks = await asyncio.gather(*(probe.lack_in_turn(SETTINGS, tmp_path / "cache" / "note") for _ in range(4)))
+    assert (lacks, probed) == ([""] * 4, [1])
+    assert await probe.lack_in_turn(SETTINGS, Path(os.devnull, "no folder", "note")) == ""
+
+
 def test_one_file_imports_onnxruntime() -> None:
     def imports(path: Path) -> set[str]:
         parts = list(ast.walk(ast.parse(path.read_text())))
