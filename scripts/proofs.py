@@ -31,7 +31,9 @@ TABLES = ROOT / "docs" / "spec" / "stark-tables.txt"
 SOUNDNESS_BITS_MIN = 100
 WASM_TARGET = "wasm32-unknown-unknown"
 WASM_FLAGS = ("-Ctarget-feature=+simd128",)
-_CRATES_HEAD = "# Every crate of the proof system: name, version, SHA-256. `make proofs ARGS=--relock` writes this list.\n"
+_CRATES_HEAD = (
+    "# Every crate of the proof system: name, version, SHA-256. `make proofs ARGS=--relock` writes this list.\n"
+)
 _STEERING = ("RUSTFLAGS", "RUSTC", "RUSTUP_TOOLCHAIN", "CARGO_PROFILE_", "CARGO_BUILD_RUST", "CARGO_INCREMENTAL")
 """Variables that begin like this would change the bytes."""
 

@@ -120,9 +120,9 @@ def test_a_vector_without_a_proof_is_refused_before_it_runs() -> None:
 
 
 def random_call(seed: int) -> tuple[bytes, Call]:
-    """A third of the calls have exactly the cycles that they need, or a few less."""
+    """A fifth of the calls have exactly the cycles that they need, or a few less."""
     program, call = provable_call(seed)
-    if seed % 3:
+    if seed % 5:
         return program, call
     cycles = reference_end(program, call)[-1] - Random(seed).choice((0, 0, 1, 1, 2, 3, 7))
     return program, msgspec.structs.replace(call, cycles_max=max(1, cycles))

@@ -41,17 +41,29 @@ class _ProvableWriter(FunctionWriter):
         self.lines += ["    LOAD local 0", "    XOR"]
         self.emit("STORE local 0", -1)
 
+    def slot(self) -> None:
+        """The last local counts the loops. Were it written over, most runs would never end."""
+        self.need(1)
+        self.emit(f"STORE local {self.random.randrange(self.slots - 1)}", -1)
+
+    def body(self, results: int) -> list[str]:
+        """The last result depends on all locals and on the places of `address`, so that a wrong value shows."""
+        *lines, last = super().body(results)
+        places = (at + step for at in (0, MEMORY // 2 - 8) for step in (0, 8, 16, 24))
+        loads = [*(f"LOAD local {slot}" for slot in range(self.slots)), *(f"PUSH {at}\nLOAD i64" for at in places)]
+        return [*lines, *(f"{load}\nXOR" for load in loads if results), last]
+
 
 def _source(random: Random, arguments: tuple[Argument, ...]) -> str:
     cells = sum(2 if isinstance(argument, bytes) else 1 for argument in arguments)
-    functions = [(cells, random.randint(0, 5))]
+    functions = [(cells, random.choice((0, 1, 1, 2, 3, 5)))]
     functions += [(random.randint(0, 3), random.randint(0, 3)) for _ in range(random.randint(0, 3))]
     data = random.randbytes(random.choice((1, 13, MEMORY // 2))).hex()
     lines = [f".memory {MEMORY + random.randint(-7, 7)}", f".cells {random.choice((48, 256, 1024))}"]
-    lines += [f".data 0x{data}", f".reserved {MEMORY // 2}", f".cycles {random.choice((200, 2_000, 2**63 - 1))}"]
+    lines += [f".data 0x{data}", f".reserved {MEMORY // 2}", f".cycles {random.choice((300, 2_000, 2**40, 2**63 - 1))}"]
     names = ", ".join(f"x{at}: {type(argument).__name__}" for at, argument in enumerate(arguments))
     for index, (parameters, results) in enumerate(functions):
-        slots = parameters + random.randint(1, 4)
+        slots = parameters + random.randint(2, 4)
         head = f"f0({names})" if index == 0 else f"f{index}/{parameters}"
         lines.append(f".func {head} -> {results} locals {slots}")
         if random.random() < 0.05:  # recursion to about the greatest depth, counted in the last bytes of the data
