@@ -26,7 +26,8 @@ def cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def file_of(answer: str = "i64.const 11", more: str = "", says: str = "a") -> bytes:
     """By default it answers `ok` and `says` to every request."""
-    text = f"""(module {more} (memory (export "memory") 1) (data (i32.const 0) "\\02\\00\\00\\00ok\\01\\00\\00\\00{says}")
+    text = f"""(module {more} (memory (export "memory") 1)
+        (data (i32.const 0) "\\02\\00\\00\\00ok\\01\\00\\00\\00{says}")
         (func (export "reserve") (param i32) (result i32) i32.const 64)
         (func $answer (export "answer") (result i64) {answer}))"""
     return bytes(wasmtime.wat2wasm(text))
