@@ -52,7 +52,6 @@ def _in_wasmtime(module: wasmtime.Module, function: str, arguments: Sequence[int
             assert isinstance(called, wasmtime.Func)
             results = called(store, *arguments)
         except wasmtime.Trap as trap:
-            assert trap.trap_code is not None
             return TRAPS[trap.trap_code]
     return () if results is None else (results,) if isinstance(results, int) else tuple(results)
 
@@ -181,7 +180,7 @@ class RandomModule:
 
     def text(self) -> str:
         functions = []
-        for self.callable in range(3):  # noqa: B020
+        for self.callable in range(3):
             body = self._inside(2, 3, 2)
             functions.append(f"(func (param i32 i32) (result i32 i32) (local{' i32' * (self.LOCALS - 2)}) {body})")
         data = "".join(f"\\{byte:02x}" for byte in self.draw.randbytes(40))
@@ -189,4 +188,5 @@ class RandomModule:
         return f"""(module (memory 1) (data (i32.const 3) "{data}")
             (global $g (mut i32) (i32.const {self.number()})) (global $fuel (mut i32) (i32.const 24))
             {" ".join(functions)}
-            (func (export "f") (param i32 i32) (result i32 i32 i32) local.get 0 local.get 1 call 2 global.get $g {seen}))"""
+            (func (export "f") (param i32 i32) (result i32 i32 i32)
+                local.get 0 local.get 1 call 2 global.get $g {seen}))"""

@@ -1,4 +1,4 @@
-"""The instructions that compute with i32. Each takes its operands from `Code` and leaves one with true bounds."""
+"""The instructions that compute with i32. Each takes its operands from the stack and leaves one with true bounds."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from quorate.execute.contract_wasm.to_bytecode.operands import MASK, SIGN, Code, Operand
+from quorate.execute.contract_wasm.to_bytecode.operands import MASK, SIGN, BoundedCell, GrowingCode
 from quorate.language.opcodes import CELL_MAX, CELL_MIN
 
 
-def _wrapping(op: str, combine: Callable[[int, int], int], code: Code) -> None:
+def _wrapping(op: str, combine: Callable[[int, int], int], code: GrowingCode) -> None:
     """Narrows the operands until the result fits a cell. An unsigned i32 times a signed one always does."""
     left, right = code.take(2)
 
@@ -26,7 +26,7 @@ def _wrapping(op: str, combine: Callable[[int, int], int], code: Code) -> None:
     code.push(min(corners()), max(corners()))
 
 
-def _bitwise(op: str, code: Code) -> None:
+def _bitwise(op: str, code: GrowingCode) -> None:
     operands = code.take(2)
     for operand in operands:
         if operand.constant:
@@ -40,7 +40,7 @@ def _bitwise(op: str, code: Code) -> None:
         code.push(0 if len(natural) == 2 else -(1 << bits), (1 << bits) - 1)
 
 
-def _shift_left(code: Code) -> None:
+def _shift_left(code: GrowingCode) -> None:
     value, count = code.stack[-2:]
     count.keep_bits(31)
     if count.constant:  # a product is one row of a proof, a shift about ten
@@ -53,7 +53,7 @@ def _shift_left(code: Code) -> None:
     code.push(0, value.high << count.high)
 
 
-def _shift_right(form: Callable[[Operand], None], code: Code) -> None:
+def _shift_right(form: Callable[[BoundedCell], None], code: GrowingCode) -> None:
     """SHR brings in zeros at bit 63. A negative cell has 32 ones above its i32, so they are what reaches the i32."""
     value, count = code.take(2)
     form(value)
@@ -65,7 +65,7 @@ def _shift_right(form: Callable[[Operand], None], code: Code) -> None:
         code.push(CELL_MIN, CELL_MAX)
 
 
-def _rotate_left(code: Code) -> None:
+def _rotate_left(code: GrowingCode) -> None:
     code.stack[-2].unsigned()
     _shift_left(code)
     code.take(1)
@@ -73,7 +73,7 @@ def _rotate_left(code: Code) -> None:
     code.push(0, CELL_MAX)
 
 
-def _rotate_right(code: Code) -> None:
+def _rotate_right(code: GrowingCode) -> None:
     count = code.stack[-1]
     count.keep_bits(31)
     if count.constant:
@@ -83,7 +83,7 @@ def _rotate_right(code: Code) -> None:
     _rotate_left(code)
 
 
-def _divide(op: str, form: Callable[[Operand], None], code: Code) -> None:
+def _divide(op: str, form: Callable[[BoundedCell], None], code: GrowingCode) -> None:
     left, right = code.take(2)
     form(left)
     form(right)
@@ -96,53 +96,53 @@ def _divide(op: str, form: Callable[[Operand], None], code: Code) -> None:
         code.push(-SIGN, SIGN - 1)
 
 
-def _compare(op: str, form: Callable[[Operand], None], code: Code) -> None:
+def _compare(op: str, form: Callable[[BoundedCell], None], code: GrowingCode) -> None:
     operands = code.take(2)
     both_signed = all(operand.within(-SIGN, SIGN - 1) for operand in operands)
-    if not (both_signed and (form is Operand.biased or op in ("EQ", "NEQ"))):
+    if not (both_signed and (form is BoundedCell.biased or op in ("EQ", "NEQ"))):
         for operand in operands:
             form(operand)
     code.emit(op)
     code.push(0, 1)
 
 
-def _is_zero(code: Code) -> None:
+def _is_zero(code: GrowingCode) -> None:
     code.take(1)[0].testable()
     code.emit("PUSH 0", "EQ")
     code.push(0, 1)
 
 
-def _count(routine: str, code: Code) -> None:
+def _count(routine: str, code: GrowingCode) -> None:
     code.take(1)[0].keep_bits(MASK)
     code.emit(f"CALL {routine}")
     code.push(0, 32)
 
 
-def _extend(bits: int, code: Code) -> None:
+def _extend(bits: int, code: GrowingCode) -> None:
     code.stack[-1].signed(bits)
 
 
 _ORDERS: Final = {"lt": "LT", "gt": "GT", "le": "LTE", "ge": "GTE"}
-ARITHMETIC: Final[dict[str, Callable[[Code], None]]] = {
+ARITHMETIC: Final[dict[str, Callable[[GrowingCode], None]]] = {
     "i32.add": partial(_wrapping, "ADD", operator.add),
     "i32.sub": partial(_wrapping, "SUB", operator.sub),
     "i32.mul": partial(_wrapping, "MUL", operator.mul),
-    "i32.div_s": partial(_divide, "DIV", Operand.signed),
-    "i32.div_u": partial(_divide, "DIV", Operand.unsigned),
-    "i32.rem_s": partial(_divide, "MOD", Operand.signed),
-    "i32.rem_u": partial(_divide, "MOD", Operand.unsigned),
+    "i32.div_s": partial(_divide, "DIV", BoundedCell.signed),
+    "i32.div_u": partial(_divide, "DIV", BoundedCell.unsigned),
+    "i32.rem_s": partial(_divide, "MOD", BoundedCell.signed),
+    "i32.rem_u": partial(_divide, "MOD", BoundedCell.unsigned),
     **{f"i32.{name}": partial(_bitwise, name.upper()) for name in ("and", "or", "xor")},
     "i32.shl": _shift_left,
-    "i32.shr_s": partial(_shift_right, Operand.signed),
-    "i32.shr_u": partial(_shift_right, Operand.unsigned),
+    "i32.shr_s": partial(_shift_right, BoundedCell.signed),
+    "i32.shr_u": partial(_shift_right, BoundedCell.unsigned),
     "i32.rotl": _rotate_left,
     "i32.rotr": _rotate_right,
     **{f"i32.{name}": partial(_count, name) for name in ("clz", "ctz", "popcnt")},
     "i32.eqz": _is_zero,
-    "i32.eq": partial(_compare, "EQ", Operand.unsigned),
-    "i32.ne": partial(_compare, "NEQ", Operand.unsigned),
-    **{f"i32.{name}_s": partial(_compare, op, Operand.biased) for name, op in _ORDERS.items()},
-    **{f"i32.{name}_u": partial(_compare, op, Operand.unsigned) for name, op in _ORDERS.items()},
+    "i32.eq": partial(_compare, "EQ", BoundedCell.unsigned),
+    "i32.ne": partial(_compare, "NEQ", BoundedCell.unsigned),
+    **{f"i32.{name}_s": partial(_compare, op, BoundedCell.biased) for name, op in _ORDERS.items()},
+    **{f"i32.{name}_u": partial(_compare, op, BoundedCell.unsigned) for name, op in _ORDERS.items()},
     "i32.extend8_s": partial(_extend, 8),
     "i32.extend16_s": partial(_extend, 16),
 }

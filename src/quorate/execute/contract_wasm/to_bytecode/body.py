@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from quorate.execute.contract_wasm.to_bytecode.arithmetic import ARITHMETIC
 from quorate.execute.contract_wasm.to_bytecode.memory import ACCESSES, USES_MEMORY
-from quorate.execute.contract_wasm.to_bytecode.module import SourceModule, printable, signed_number, too_large
+from quorate.execute.contract_wasm.to_bytecode.module import ValidModule, printable, signed_number, too_large
 from quorate.execute.contract_wasm.to_bytecode.names import NAMES, PREFIX
 from quorate.execute.wasm.sections import VALUE_TYPES, FunctionType, Reader
 from quorate.language.binary import FUNCTIONS_MAX, RESULTS_MAX
@@ -22,21 +22,22 @@ _INDICES: Final = {"br": 1, "br_if": 1, "call": 1, "global.get": 1, "global.set"
 _INDICES.update(dict.fromkeys(("memory.size", "memory.fill", *LOCAL_USES), 1) | dict.fromkeys(ACCESSES, 2))
 _TYPED_SELECT: Final = 0x1C
 _NO_RESULT: Final = -0x40
+_NO_IMPORTS: Final = "build the module without imports, or run it as a job with --proof quorum"
 
 
-class Instruction(NamedTuple):
+class WasmInstruction(NamedTuple):
     """`operands` are the immediates. Those of a block are the counts of its parameters and results."""
 
     name: str
     operands: tuple[int, ...]
 
 
-class Body(NamedTuple):
+class DecodedBody(NamedTuple):
     """`wide_locals` are those of type i64."""
 
     signature: FunctionType
     wide_locals: frozenset[int]
-    instructions: list[Instruction]
+    instructions: list[WasmInstruction]
 
 
 def _foreign(signature: FunctionType) -> bool:
@@ -44,7 +45,7 @@ def _foreign(signature: FunctionType) -> bool:
 
 
 class _Decoder:
-    def __init__(self, module: SourceModule, function: int, reader: Reader) -> None:
+    def __init__(self, module: ValidModule, function: int, reader: Reader) -> None:
         self.module, self.function, self.reader = module, function, reader
         self.signature = module.outline.functions[function]
         self.local_types = list(self.signature.params)
@@ -99,7 +100,7 @@ class _Decoder:
         if name in LOCAL_USES and self.local_types[operands[0]] not in ("i32", "i64"):
             self.type_faults.append(f"{name} of a local {self.local_types[operands[0]]}")
 
-    def body(self) -> Body:
+    def body(self) -> DecodedBody:
         instructions = []
         while self.reader.at < self.reader.end:
             code = self.reader.byte()
@@ -108,7 +109,7 @@ class _Decoder:
             name = NAMES.get(code, f"the instruction {code:#x}")
             operands = self._operands(code, name)
             self._check_target(name, operands)
-            instructions.append(Instruction(name, operands))
+            instructions.append(WasmInstruction(name, operands))
         # Types come last: the name of an instruction tells the author more.
         if _foreign(self.signature):
             self.type_faults.append(f"the type {printable(str(self.signature))}")
@@ -117,20 +118,19 @@ class _Decoder:
         if len(self.signature.results) > RESULTS_MAX:
             raise too_large("results of a function", RESULTS_MAX)
         used = {operands[0] for name, operands in instructions if name in LOCAL_USES}
-        return Body(self.signature, frozenset(one for one in used if self.local_types[one] == "i64"), instructions)
+        return DecodedBody(
+            self.signature, frozenset(one for one in used if self.local_types[one] == "i64"), instructions
+        )
 
 
-_NO_IMPORTS: Final = "build the module without imports, or run it as a job with --proof quorum"
-
-
-def _import_named(module: SourceModule, function: int) -> str:
+def _import_named(module: ValidModule, function: int) -> str:
     item = module.imported_functions[function]
     return f"the import {printable(f'{item.module}.{item.name}')}"
 
 
-def reached_bodies(module: SourceModule, roots: Iterable[int]) -> dict[int, Body]:
+def reached_bodies(module: ValidModule, roots: Iterable[int]) -> dict[int, DecodedBody]:
     """The functions `roots` and all that they call, by index. Raises NotProvable."""
-    bodies: dict[int, Body] = {}
+    bodies: dict[int, DecodedBody] = {}
     waiting, size_bytes = list(roots), 0
     for function in waiting:
         if function in bodies:

@@ -13,10 +13,10 @@ from typing import Final
 import msgspec
 
 from quorate.errors import BadContract, NotProvable, UnknownFunction
-from quorate.execute.contract_wasm.to_bytecode.body import Body, reached_bodies
+from quorate.execute.contract_wasm.to_bytecode.body import DecodedBody, reached_bodies
 from quorate.execute.contract_wasm.to_bytecode.function import function_label, function_lines
-from quorate.execute.contract_wasm.to_bytecode.memory import USES_MEMORY, WORD_BYTES, Layout, first_stores
-from quorate.execute.contract_wasm.to_bytecode.module import SourceModule, printable, too_large
+from quorate.execute.contract_wasm.to_bytecode.memory import USES_MEMORY, WORD_BYTES, MemoryPlaces, first_stores
+from quorate.execute.contract_wasm.to_bytecode.module import ValidModule, printable, too_large
 from quorate.execute.contract_wasm.to_bytecode.operands import CODE_BYTES_MAX, MASK, SIGN, TO_SIGNED
 from quorate.execute.contract_wasm.to_bytecode.routines import ROUTINES
 from quorate.execute.wasm.sections import MAGIC, FunctionType
@@ -38,7 +38,7 @@ def is_module(data: bytes) -> bool:
 def translate(module: bytes, function: str) -> bytes:
     """The binary of a contract whose only export is `function`. A call of it ends like that call of a fresh instance of
     the module. Raises NotProvable, UnknownFunction, TooLarge, NotWasm or MalformedModule."""
-    source = SourceModule(module)
+    source = ValidModule(module)
     entry = _exported(source, function)
     first = _initialisers(source, entry)
     bodies = reached_bodies(source, [entry, *first])
@@ -66,7 +66,7 @@ def _is_name(name: str) -> bool:
     return name.isascii() and binary.NAME.fullmatch(name.encode()) is not None
 
 
-def _exported(source: SourceModule, function: str) -> int:
+def _exported(source: ValidModule, function: str) -> int:
     exports = source.outline.exports
     if source.outline.function_named(function) is None:
         shown = ", ".join([printable(name) for name, (kind, _) in exports.items() if kind == "func"][:5])
@@ -82,7 +82,7 @@ def _exported(source: SourceModule, function: str) -> int:
     return exports[function][1]
 
 
-def _initialisers(source: SourceModule, entry: int) -> list[int]:
+def _initialisers(source: ValidModule, entry: int) -> list[int]:
     """What runs before the call, as in a job: the start function, then a reactor's `_initialize`."""
     first = [] if source.start is None else [source.start]
     if source.outline.function_named("_initialize") == FunctionType((), ()):
@@ -90,10 +90,10 @@ def _initialisers(source: SourceModule, entry: int) -> list[int]:
     return first
 
 
-def _layout(source: SourceModule, bodies: Iterable[Body]) -> Layout:
+def _layout(source: ValidModule, bodies: Iterable[DecodedBody]) -> MemoryPlaces:
     instructions = [instruction for body in bodies for instruction in body.instructions]
     written = sorted({operands[0] for name, operands in instructions if name == "global.set"})
-    layout = Layout(
+    layout = MemoryPlaces(
         {index: WORD_BYTES * place for place, index in enumerate(written)},
         source.memory_bytes if any(name in USES_MEMORY for name, _ in instructions) else 0,
     )
@@ -102,13 +102,13 @@ def _layout(source: SourceModule, bodies: Iterable[Body]) -> Layout:
     return layout
 
 
-def _parameter_names(source: SourceModule, entry: int, count: int) -> list[str]:
+def _parameter_names(source: ValidModule, entry: int, count: int) -> list[str]:
     known = source.local_names(entry)
     names = [known[place] if _is_name(known.get(place, "")) else f"p{place}" for place in range(count)]
     return names if len(set(names)) == count else [f"p{place}" for place in range(count)]
 
 
-def _entry_lines(source: SourceModule, layout: Layout, entry: int, first: list[int]) -> Iterator[str]:
+def _entry_lines(source: ValidModule, layout: MemoryPlaces, entry: int, first: list[int]) -> Iterator[str]:
     """The exported function. An argument that is no i32 is not wrapped: the statement would show one number, and the
     module would have seen another."""
     parameters, results = map(len, source.outline.functions[entry])

@@ -7,9 +7,9 @@ from typing import Final
 
 from quorate.execute.contract_wasm.to_bytecode import memory
 from quorate.execute.contract_wasm.to_bytecode.arithmetic import ARITHMETIC
-from quorate.execute.contract_wasm.to_bytecode.body import LOCAL_USES, OPENERS, Body
-from quorate.execute.contract_wasm.to_bytecode.module import SourceModule, too_large
-from quorate.execute.contract_wasm.to_bytecode.operands import Code
+from quorate.execute.contract_wasm.to_bytecode.body import LOCAL_USES, OPENERS, DecodedBody
+from quorate.execute.contract_wasm.to_bytecode.module import ValidModule, too_large
+from quorate.execute.contract_wasm.to_bytecode.operands import GrowingCode
 from quorate.execute.contract_wasm.to_bytecode.slots import slots_of
 from quorate.language.opcodes import LOCALS_MAX
 
@@ -37,14 +37,14 @@ class _Block:
 class _Translation:
     """The loader refuses code that nothing leads to, so none is written while `alive` is False."""
 
-    def __init__(self, module: SourceModule, layout: memory.Layout, body: Body) -> None:
+    def __init__(self, module: ValidModule, layout: memory.MemoryPlaces, body: DecodedBody) -> None:
         self.module, self.layout, self.body = module, layout, body
         self.slots = slots_of(body)
-        self.code = Code(max(self.slots.values(), default=-1) + 1)
+        self.code = GrowingCode(max(self.slots.values(), default=-1) + 1)
         self.blocks = [_Block(self.code.label(), 0, 0, len(body.signature.results))]
         self.alive = True
 
-    def run(self) -> Code:
+    def run(self) -> GrowingCode:
         skipped = 0
         for name, operands in self.body.instructions:
             if self.alive or (name in ("else", "end") and not skipped):
@@ -210,7 +210,7 @@ def function_label(function: int) -> str:
     return f"f{function}"
 
 
-def function_lines(module: SourceModule, layout: memory.Layout, function: int, body: Body) -> list[str]:
+def function_lines(module: ValidModule, layout: memory.MemoryPlaces, function: int, body: DecodedBody) -> list[str]:
     """The assembly of a function. Raises NotProvable if it does not fit a frame."""
     code = _Translation(module, layout, body).run()
     if code.slots > LOCALS_MAX:

@@ -10,8 +10,8 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from quorate.execute.contract_wasm.to_bytecode.module import PAGE_BYTES, SourceModule
-from quorate.execute.contract_wasm.to_bytecode.operands import MASK, Code
+from quorate.execute.contract_wasm.to_bytecode.module import PAGE_BYTES, ValidModule
+from quorate.execute.contract_wasm.to_bytecode.operands import MASK, GrowingCode
 
 WORD_BYTES: Final = 8
 _BITS: Final = {
@@ -24,7 +24,7 @@ USES_MEMORY: Final = ACCESSES | {"memory.size", "memory.copy", "memory.fill"}
 _NOT_ZERO: Final = re.compile(rb"[^\0]")
 
 
-class Layout(NamedTuple):
+class MemoryPlaces(NamedTuple):
     """`globals` has the address of each global that is written. `linear_bytes` is 0 if no code uses the memory."""
 
     globals: dict[int, int]
@@ -35,7 +35,7 @@ class Layout(NamedTuple):
         return WORD_BYTES * len(self.globals)
 
 
-def access(code: Code, layout: Layout, name: str, offset: int) -> None:
+def access(code: GrowingCode, layout: MemoryPlaces, name: str, offset: int) -> None:
     bits, stores = _BITS[name], "store" in name
     address = code.take(2 if stores else 1)[0]
     address.unsigned()
@@ -47,7 +47,7 @@ def access(code: Code, layout: Layout, name: str, offset: int) -> None:
             value.signed(bits)
 
 
-def whole_memory(code: Code, layout: Layout, name: str) -> None:
+def whole_memory(code: GrowingCode, layout: MemoryPlaces, name: str) -> None:
     """`memory.size`, `memory.copy` or `memory.fill`."""
     if name == "memory.size":
         code.push_constant(layout.linear_bytes // PAGE_BYTES)
@@ -62,7 +62,7 @@ def whole_memory(code: Code, layout: Layout, name: str) -> None:
     code.emit(f"CALL {name.removeprefix('memory.')}")
 
 
-def first_stores(module: SourceModule, layout: Layout) -> Iterator[str]:
+def first_stores(module: ValidModule, layout: MemoryPlaces) -> Iterator[str]:
     """Code that writes the globals and the data. A contract's own data lies at address 0, and compilers put theirs far
     above. Words of zero cost nothing."""
     image = bytearray(layout.base + layout.linear_bytes)

@@ -54,7 +54,7 @@ def _name_map(reader: Reader) -> dict[int, str]:
     return {reader.number(): reader.text() for _ in range(reader.count())}
 
 
-class SourceModule:
+class ValidModule:
     """A valid module. Raises TooLarge, NotWasm or MalformedModule."""
 
     def __init__(self, data: bytes) -> None:
@@ -151,7 +151,10 @@ class SourceModule:
         return {}
 
     def refusal(self, function: int, what: str, *, fix: str = WAY_OUT) -> NotProvable:
-        return NotProvable(f"{what} in {self.name_of(function)} has no proof", field="module", fix=fix)
+        name = self.name_of(function)
+        if "panic" in name and fix == WAY_OUT:  # Rust prepares the text of a panic with i64, unless nobody reads it
+            fix = "build it with no_std and -C lto, or run the module as a job with --proof quorum"
+        return NotProvable(f"{what} in {name} has no proof", field="module", fix=fix)
 
 
 def too_large(

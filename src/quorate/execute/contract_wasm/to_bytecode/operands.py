@@ -21,7 +21,7 @@ TO_SIGNED: Final = (f"PUSH {SIGN}", "XOR", f"PUSH {SIGN}", "SUB")
 
 
 @dataclass
-class Operand:
+class BoundedCell:
     """`lines` is the place in the code where this cell has just become the top of the stack. A conversion is added
     there, so no cell ever has to be fetched from below. For a constant it is just the PUSH."""
 
@@ -84,13 +84,13 @@ class Operand:
             self.unsigned()
 
 
-class Code:
+class GrowingCode:
     """Lines of assembly, and the operand stack behind the last of them. Slots from `scratch` on are free for a
     moment's use."""
 
     def __init__(self, scratch: int) -> None:
         self.parts: list[list[str]] = []
-        self.stack: list[Operand] = []
+        self.stack: list[BoundedCell] = []
         self.scratch = self.slots = scratch
         self._labels = self._size = 0
 
@@ -104,12 +104,12 @@ class Code:
         self._labels += 1
         return f"l{self._labels}"
 
-    def push(self, low: int = 0, high: int = MASK, *, wide: bool = False) -> Operand:
+    def push(self, low: int = 0, high: int = MASK, *, wide: bool = False) -> BoundedCell:
         """Notes the cell that the last line has left."""
         if len(self.stack) == HEIGHT_MAX:
             raise too_large("operands at once", HEIGHT_MAX)
         self.parts.append([])
-        self.stack.append(Operand(self.parts[-1], *((CELL_MIN, CELL_MAX) if wide else (low, high)), wide=wide))
+        self.stack.append(BoundedCell(self.parts[-1], *((CELL_MIN, CELL_MAX) if wide else (low, high)), wide=wide))
         return self.stack[-1]
 
     def push_constant(self, value: int, *, wide: bool = False) -> None:
@@ -117,7 +117,7 @@ class Code:
         operand.constant = True
         operand.replace(value)
 
-    def take(self, count: int) -> list[Operand]:
+    def take(self, count: int) -> list[BoundedCell]:
         taken = self.stack[len(self.stack) - count :]
         del self.stack[len(self.stack) - count :]
         return taken
@@ -134,7 +134,7 @@ class Code:
         return [f"LOAD local {self.scratch + place}" for place in range(count)]
 
     def arrive(self, count: int) -> None:
-        """Notes `count` unsigned cells that are on the stack already. Each must be on top once, see `Operand`."""
+        """Notes `count` unsigned cells that are on the stack already. Each must be on top once, see `BoundedCell`."""
         loads = self.spill(count - 1) if count > 1 else []
         if count:
             self.push()
@@ -142,7 +142,7 @@ class Code:
             self.emit(load)
             self.push()
 
-    def jump_if(self, condition: Operand, label: str, *, holds: bool) -> None:
+    def jump_if(self, condition: BoundedCell, label: str, *, holds: bool) -> None:
         """A test for zero just before the jump becomes part of it."""
         condition.testable()
         if self.parts[-1] is condition.lines and not condition.lines and self.parts[-2] == ["PUSH 0", "EQ"]:

@@ -40,7 +40,8 @@ _FILLING = ", ".join(
     _while_left(f"fill{size}", size, f"get 0, get 2, ADD, get 1, STORE {mode}") for size, mode in _SIZES
 )
 _HALVING = ", ".join(
-    f"get 0, PUSH {1 << (32 - bits)}, GTE, JNZ top{bits}, PUSH {bits}, ADD, get 0, PUSH {1 << bits}, MUL, set 0, top{bits}:"
+    f"get 0, PUSH {1 << (32 - bits)}, GTE, JNZ top{bits},"
+    f"PUSH {bits}, ADD, get 0, PUSH {1 << bits}, MUL, set 0, top{bits}:"
     for bits in (16, 8, 4, 2, 1)
 )
 _PLACE_OF_BIT = ", ".join(

@@ -9,7 +9,7 @@ import heapq
 from bisect import bisect_right
 from dataclasses import dataclass
 
-from quorate.execute.contract_wasm.to_bytecode.body import LOCAL_USES, OPENERS, Body
+from quorate.execute.contract_wasm.to_bytecode.body import LOCAL_USES, OPENERS, DecodedBody
 
 _ENTRY = -1
 
@@ -22,7 +22,7 @@ class _Span:
     end: int = 0
 
 
-def _uses(body: Body) -> dict[int, list[tuple[int, _Span, _Span | None]]]:
+def _uses(body: DecodedBody) -> dict[int, list[tuple[int, _Span, _Span | None]]]:
     """For each use of each local: its position, its innermost block, and the outermost loop that it is in and that
     began after the local's first use."""
     uses: dict[int, list[tuple[int, _Span, _Span | None]]] = {}
@@ -34,7 +34,8 @@ def _uses(body: Body) -> dict[int, list[tuple[int, _Span, _Span | None]]]:
                 loops.pop()
         if name in OPENERS or name == "else":
             blocks.append(_Span(at))
-            loops += blocks[-1:] * (name == "loop")
+        if name == "loop":
+            loops.append(blocks[-1])
         if name in LOCAL_USES:
             earlier = uses.setdefault(operands[0], [])
             later = bisect_right(loops, earlier[0][0], key=lambda loop: loop.start) if earlier else 0
@@ -42,10 +43,10 @@ def _uses(body: Body) -> dict[int, list[tuple[int, _Span, _Span | None]]]:
     return uses
 
 
-def _lives(body: Body) -> list[tuple[int, int, int]]:
+def _lives(body: DecodedBody) -> list[tuple[int, int, int]]:
     """For each local: the first position at which it needs its slot, the local, and the last such position."""
     parameters = len(body.signature.params)
-    lives = {local: (_ENTRY, _ENTRY) for local in range(parameters)}
+    lives = dict.fromkeys(range(parameters), (_ENTRY, _ENTRY))
     for local, uses in _uses(body).items():
         (first, block, _), last = uses[0], uses[-1][0]
         # A write comes before every later instruction of its block, on every path.
@@ -55,7 +56,7 @@ def _lives(body: Body) -> list[tuple[int, int, int]]:
     return sorted((first, local, last) for local, (first, last) in lives.items())
 
 
-def slots_of(body: Body) -> dict[int, int]:
+def slots_of(body: DecodedBody) -> dict[int, int]:
     """The slot of each parameter and used local. One that may be read before it is written gets a slot that is still
     zero."""
     slots: dict[int, int] = {}
