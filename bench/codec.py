@@ -78,7 +78,7 @@ def agreement() -> Agreement:
         proof=Proof(method="quorum", replicas=3, threshold=3, one_in=1), rounds=3, reserves=0,
         results=1, by_neighbourhood=False,
         attested=False,
-        timeouts=Timeouts(match_ms=30_000, transfer_ms=300_000, run_ms=30_000, verify_ms=60_000),
+        timeouts=Timeouts(match_ms=30_000, transfer_ms=300_000, run_ms=30_000, verify_ms=60_000, prove_ms=0),
         price_max_micro=5000, attempt_max_micro=1000, bond_micro=1000, engine="wasmtime 50.0.1",
         ledger_trust=LedgerTrust(kind="sequencer", signers=(HASH,)), audit_commitment=HASH,
         settle_by_ms=1_790_000_000_000,

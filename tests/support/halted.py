@@ -22,7 +22,7 @@ from quorate.model.evidence import Proven, Signed
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import Millis, NodeId
 
-CLOCKS = Timeouts(match_ms=2_000, transfer_ms=3_000, run_ms=4_000, verify_ms=5_000)
+CLOCKS = Timeouts(match_ms=2_000, transfer_ms=3_000, run_ms=4_000, verify_ms=5_000, prove_ms=0)
 """Four that differ, so that each shows which one ran."""
 LONG_RUN = msgspec.structs.replace(LIMITS, run_ms=60_000)
 """A run limit above the run clock, so that the clock comes first."""

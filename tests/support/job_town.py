@@ -69,7 +69,7 @@ CAPS = Caps(
     program_bytes=MIB,
     replicas=15,
 )
-TIMEOUTS = Timeouts(match_ms=30_000, transfer_ms=30_000, run_ms=10_000, verify_ms=30_000)
+TIMEOUTS = Timeouts(match_ms=30_000, transfer_ms=30_000, run_ms=10_000, verify_ms=30_000, prove_ms=0)
 PRICES = prices_of(base=100, mega_fuel=10, attempt=20)
 
 

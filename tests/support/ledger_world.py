@@ -54,7 +54,7 @@ LENT, GIFT, POCKET = MicroCredits(12_000), MicroCredits(7_000), MicroCredits(30)
 BOND = 5_000
 BALANCE = 10_000_000
 LIMITS = JobLimits(memory_bytes=1 << 20, fuel=10_000_000, run_ms=1_000, output_bytes=1 << 16)
-TIMEOUTS = Timeouts(match_ms=1_000, transfer_ms=1_000, run_ms=1_000, verify_ms=1_000)
+TIMEOUTS = Timeouts(match_ms=1_000, transfer_ms=1_000, run_ms=1_000, verify_ms=1_000, prove_ms=0)
 WINDOWS = Windows(commit_ms=2_000, reveal_ms=2_000, cancel_ms=2_000)
 AUDIT_SEED = b"\x07" * 32
 

@@ -17,6 +17,7 @@ const (
 	BadEvent             Kind = "BadEvent"
 	BadExport            Kind = "BadExport"
 	BadPlan              Kind = "BadPlan"
+	BadProof             Kind = "BadProof"
 	BadProposal          Kind = "BadProposal"
 	BadScript            Kind = "BadScript"
 	BadSeal              Kind = "BadSeal"
@@ -93,6 +94,7 @@ const (
 	NotDisputable        Kind = "NotDisputable"
 	NotFinished          Kind = "NotFinished"
 	NotOnShares          Kind = "NotOnShares"
+	NotProvable          Kind = "NotProvable"
 	NotServing           Kind = "NotServing"
 	NotSignedIn          Kind = "NotSignedIn"
 	NotWasm              Kind = "NotWasm"
@@ -111,6 +113,7 @@ const (
 	PeerError            Kind = "PeerError"
 	PolicyRefused        Kind = "PolicyRefused"
 	PortTaken            Kind = "PortTaken"
+	ProofTooLong         Kind = "ProofTooLong"
 	QueueFull            Kind = "QueueFull"
 	QuorateError         Kind = "QuorateError"
 	QuotaReached         Kind = "QuotaReached"
@@ -187,6 +190,7 @@ var families = map[Kind]Kind{
 	BadEvent:             UserError,
 	BadExport:            PeerError,
 	BadPlan:              UserError,
+	BadProof:             PeerError,
 	BadProposal:          UserError,
 	BadScript:            UserError,
 	BadSeal:              PeerError,
@@ -263,6 +267,7 @@ var families = map[Kind]Kind{
 	NotDisputable:        UserError,
 	NotFinished:          UserError,
 	NotOnShares:          UserError,
+	NotProvable:          UserError,
 	NotServing:           WorldError,
 	NotSignedIn:          UserError,
 	NotWasm:              UserError,
@@ -281,6 +286,7 @@ var families = map[Kind]Kind{
 	PeerError:            QuorateError,
 	PolicyRefused:        UserError,
 	PortTaken:            WorldError,
+	ProofTooLong:         JobError,
 	QueueFull:            WorldError,
 	QuotaReached:         UserError,
 	ReadableActivations:  UserError,

@@ -107,8 +107,8 @@ def jury_job(case: Case, parties: Parties, genesis: Genesis, budget_micro: int, 
     core, clocks = first.core, first.core.timeouts
     tier_ms = TIER_LIMITS.get(core.program.wasm_tier, (0, 0, DEFAULT_LIMITS.run_ms))[2]
     run_ms = Millis(max(core.limits.run_ms, min(tier_ms, genesis.caps.limits.run_ms)))
-    usual = (MATCH_MS, TRANSFER_MS, run_ms, VERIFY_MS)
-    given = (0, clocks.transfer_ms, clocks.run_ms, 0)
+    usual = (MATCH_MS, TRANSFER_MS, run_ms, VERIFY_MS, 0)
+    given = (0, clocks.transfer_ms, clocks.run_ms, 0, 0)
     copy = replace(
         without_wishes(core),
         requester=parties.requester,

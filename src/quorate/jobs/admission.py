@@ -20,6 +20,7 @@ from quorate.errors import (
 )
 from quorate.execute.kinds import kind_of
 from quorate.jobs.holding import require_holdable
+from quorate.market.fitting import require_showable
 from quorate.market.matching import term_ms
 from quorate.model.demands import OWN_SEQUENCER, operators_named
 from quorate.model.identity import POST_QUANTUM
@@ -63,7 +64,8 @@ def _available(job: Job, genesis: Genesis, now_ms: Millis) -> None:
     # Each dial refuses what it does not have.
     kind_of(core.program)
     tier_of(core)
-    method_of(core.proof)
+    if method_of(core.proof).is_proved and genesis.verifier is None:
+        raise _not_here(f"proof {core.proof.method}", "proof", "--proof quorum: the genesis names no verifier")
     if core.wrap_authority != "client":
         raise _not_here("wrapping by the requester's node", "wrap_authority", "wrap_authority client")
     if core.priority != NO_PRIORITY:
@@ -98,12 +100,24 @@ def _options(job: Job, genesis: Genesis, now_ms: Millis) -> None:
     kind = kind_of(core.program)
     kind.admit(core)
     require_honoured(core)
+    _require_proving(job)
     if core.data:
         kind.require_data_use(core.program, private=job.private)
     kind.require_use(core.resources, job.stored_bytes_most)
     sent_bytes = core.program.size_bytes + job.input_bytes + core.data_stored_bytes
     require_time_to_travel(core.resources, sent_bytes, core.timeouts.transfer_ms)
     _demands(job, genesis)
+
+
+def _require_proving(job: Job) -> None:
+    core = job.core
+    is_proved = method_of(core.proof).is_proved
+    if bool(core.timeouts.prove_ms) != is_proved:
+        fix = "give it at least 1 ms" if is_proved else "leave it out, or choose proof stark"
+        what = f"{core.timeouts.prove_ms} with proof {core.proof.method}"
+        raise ContradictoryOptions(what, field="prove_ms", fix=fix)
+    if is_proved:
+        require_showable(job)
 
 
 def require_consumer(core: JobCore, device_class: str) -> None:
@@ -118,6 +132,7 @@ def require_consumer(core: JobCore, device_class: str) -> None:
 def require_honoured(core: JobCore) -> None:
     """Refuses the options that the kind of program cannot honour. A quote does so too."""
     kind = kind_of(core.program)
+    method_of(core.proof).require_options(core)
     tier_of(core).public.require_options(core)
     if not tier_of(core).enclave and (method_of(core.proof).needs_enclave or core.demands.enclave_code):
         field = "enclave_code" if core.demands.enclave_code else "proof"

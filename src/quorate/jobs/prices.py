@@ -32,7 +32,7 @@ def fuel_least(core: JobCore) -> int:
 
 def price_least(prices: Prices, core: JobCore, meter: Meter) -> int:
     """The least that one member is paid. A function is billed for its input, and for its first second."""
-    return price(prices, fuel_least(core), min(1, meter.seconds_max), meter.input_bytes)
+    return price(prices, fuel_least(core), min(1, meter.seconds_max), meter.input_bytes, meter.is_proved)
 
 
 def price_range(core: JobCore, proof: Proof, offers: Sequence[Offer], meter: Meter) -> tuple[int, int]:

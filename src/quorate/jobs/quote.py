@@ -77,6 +77,7 @@ def quoted(
         odds_ppb, sentence = collusion(found.roster, terms, core.demands, colluders_per_mille)
         common["session"] = msgspec.structs.replace(session, odds_ppb=odds_ppb, sentence=sentence)
     least, most = price_range(core, terms.proof, listed, meter)
+    run_least, run_most = price_range(core, terms.proof, listed, msgspec.structs.replace(meter, is_proved=False))
     spend = spend_at_most(terms)
     return Quote(
         error="",
@@ -84,6 +85,8 @@ def quoted(
         needed_micro=0,
         least_micro=min(least, method_of(terms.proof).least * terms.price_max_micro),
         most_micro=min(most, method_of(terms.proof).places * terms.price_max_micro),
+        proving_least_micro=least - run_least,
+        proving_most_micro=most - run_most,
         attempts_micro=spend - method_of(terms.proof).places * terms.price_max_micro,
         bond_micro=terms.bond_micro,
         escrow_micro=escrow_micro(terms),
@@ -208,13 +211,11 @@ def _sentences(core: JobCore) -> tuple[str, ...]:
 def proof_dial(core: JobCore, proof: Proof) -> tuple[Setting, ...]:
     """Every proof method, for a proof as the agreement states it."""
     chosen = method_of(proof)
-    built = [
+    return tuple(
         Setting(name, "chosen", chosen.meaning) if method is type(chosen) else _instead(core, name)
         for name, method in methods.METHODS.items()
         if method.is_bought or method is type(chosen)
-    ]
-    planned = (Setting(name, "not built", text) for name, text in methods.PLANNED.items())
-    return (*built, *(row for row in planned if row.name not in methods.METHODS))
+    )
 
 
 def _instead(core: JobCore, name: ProofMethod) -> Setting:

@@ -68,7 +68,7 @@ def _commit_by(state: State, escrow: Escrow, ballots: Ballots, call: Incoming[Fo
     if is_over or (ballot and ballot.close):
         return soonest
     clocks = escrow.agreement.timeouts
-    return max(soonest, escrow.opened.time_ms + call.value.round * (clocks.transfer_ms + clocks.run_ms))
+    return max(soonest, escrow.opened.time_ms + call.value.round * clocks.until_commit_ms)
 
 
 def _at_stake(ballots: Ballots, posted: ForceRound | ForceCommit, member: NodeId) -> Ballots:

@@ -9,11 +9,16 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
+from quorate.errors import TooLarge, UserError
 from quorate.model.agreement import Agreement, Roster
+from quorate.model.codec import encode
+from quorate.model.contract import BYTECODE_BYTES_MAX
 from quorate.model.demands import Demands
+from quorate.model.dispute import JOB_BYTES_MAX
 from quorate.model.job import Job, JobCore
 from quorate.model.offer import ON_RAY, TIER_CLASSES, Offer, tiers_of
 from quorate.model.program import Program
+from quorate.model.transaction import PROVED_INPUT_BYTES_MAX
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 
@@ -53,6 +58,8 @@ def broken_terms(job: Job, terms: Agreement, roster: Roster) -> Misfit | None:
         return Misfit("terms", "proof", "the proof needs an enclave, and the job has none")
     if not method_of(terms.proof).is_bought:
         return Misfit("terms", "proof", "the job is for the requester's own node")
+    if method_of(terms.proof).is_proved and (why := _unprovable(job, terms)):
+        return Misfit("terms", "proof", why)
     if len(job.parts) != (terms.proof.replicas if tier.is_joint else 0):
         return Misfit("terms", "parts", f"the input has {len(job.parts)} parts")
     for entry in roster.entries if demands.operators or demands.shunned else ():
@@ -68,6 +75,27 @@ def broken_terms(job: Job, terms: Agreement, roster: Roster) -> Misfit | None:
     if len({home for _, home in homes}) < terms.proof.replicas:
         return Misfit("terms", "roster", f"the roster has fewer than {terms.proof.replicas} neighbourhoods")
     return None
+
+
+def _unprovable(job: Job, terms: Agreement) -> str:
+    """A member has to be able to show its proof to the ledger, and the ledger to take its bond."""
+    try:
+        method_of(terms.proof).require_options(job.core)
+        require_showable(job)
+    except UserError as fault:
+        return f"{fault.field} does not fit the proof"
+    return "a channel cannot pay for a proof" if terms.channel else ""
+
+
+def require_showable(job: Job) -> None:
+    """Raises TooLarge unless all that the ledger needs to check a proof of this job fits into a `CheckProof`."""
+    for name, size, most in (
+        ("program", job.core.program.size_bytes, BYTECODE_BYTES_MAX),
+        ("input", job.input_bytes, PROVED_INPUT_BYTES_MAX),
+        ("job", len(encode(job)), JOB_BYTES_MAX),
+    ):
+        if size > most:
+            raise TooLarge(f"{size} bytes", field=name, limit=f"{most} with proof stark", fix="choose --proof quorum")
 
 
 def unfit_for(offer: Offer, program: Program) -> str:
@@ -87,6 +115,11 @@ def lacks_function(core: JobCore, offer: Offer) -> str:
         return f"does not offer function {program.function}" if program.function else ""
     is_unfit = program.needs_one_build and not function.exact
     return f"says that results of {function.name} differ between machines" if is_unfit else ""
+
+
+def _proof(core: JobCore, offer: Offer) -> str:
+    is_lacking = method_of(core.proof).is_proved and not offer.prices.prove_micro
+    return f"does not offer proof {core.proof.method}" if is_lacking else ""
 
 
 def _size(core: JobCore, offer: Offer) -> str:
@@ -144,6 +177,7 @@ def _simulated(core: JobCore, offer: Offer) -> str:
 RULES: tuple[tuple[str, str, Callable[[JobCore, Offer], str]], ...] = (
     ("capability", "program", lambda core, offer: unfit_for(offer, core.program)),
     ("function", "program", lacks_function),
+    ("proof", "proof", _proof),
     ("size", "limits", _size),
     ("resources", "resources", _resources),
     ("region", "regions", _region),

@@ -8,6 +8,9 @@ The escrow holds enough for the worst case, so that everybody can be paid.
 
 A call of a function has the prices of that function. It also costs a sixtieth of `per_minute` for each second begun,
 and `per_mebibyte` for its input and its result, byte by byte. Each of the two amounts is rounded up.
+
+A proof costs the amount for the smallest class of table that has a row for each cycle of the run. The proof fixes the
+cycles, so a provider earns nothing by proving in a larger table than it needs.
 """
 
 from __future__ import annotations
@@ -23,7 +26,7 @@ from quorate.model.contract import Contract
 from quorate.model.demands import Timeouts
 from quorate.model.job import Job, JobCore
 from quorate.model.network import Genesis, Windows
-from quorate.model.offer import Offer, Prices
+from quorate.model.offer import PRICED_ROWS, Offer, Prices
 from quorate.model.units import AMOUNT_MAX, KIB, MIB, MicroCredits, Millis
 from quorate.verify.methods import method_of
 
@@ -31,11 +34,12 @@ MEGA_FUEL = 10**6
 
 
 class Meter(msgspec.Struct, frozen=True):
-    """The time and the bytes that a job can be billed for, whatever its members claim."""
+    """The time, the bytes and the proof that a job can be billed for, whatever its members claim."""
 
     seconds_max: int = 0
     input_bytes: int = 0
     result_bytes_max: int = 0
+    is_proved: bool = False
 
 
 NO_METER = Meter()
@@ -47,13 +51,14 @@ class Usage(NamedTuple):
     fuel: int
     seconds: int = 0
     size_bytes: int = 0
+    is_proved: bool = False
 
 
 def meter_of(job: Job) -> Meter:
     """Only calls of functions are billed by time and bytes."""
     core = job.core
     if not core.program.function:
-        return NO_METER
+        return Meter(is_proved=True) if method_of(core.proof).is_proved else NO_METER
     return Meter(-(-core.limits.run_ms // 1000), job.input_bytes, core.limits.output_bytes)
 
 
@@ -66,9 +71,13 @@ def prices_for(core: JobCore, offer: Offer) -> Prices:
 def in_tiers(prices: Prices, offer: Offer, privacy: Sequence[str]) -> Prices:
     for factor in offer.tiers:
         if factor.name in privacy:
-            raised = (-(-amount * factor.per_mille // 1000) for amount in msgspec.structs.astuple(prices))
-            prices = Prices(*(MicroCredits(min(amount, AMOUNT_MAX)) for amount in raised))
+            prices = times(prices, factor.per_mille, 1000)
     return prices
+
+
+def times(prices: Prices, part: int, whole: int) -> Prices:
+    """Each amount times the fraction, rounded up."""
+    return prices.scaled(lambda amount: min(-(-amount * part // whole), AMOUNT_MAX))
 
 
 def priced(core: JobCore, offer: Offer) -> Offer:
@@ -78,15 +87,24 @@ def priced(core: JobCore, offer: Offer) -> Offer:
     return msgspec.structs.replace(offer, prices=prices_for(core, offer), engine=offer.engine_for(core.program))
 
 
-def price(prices: Prices, fuel_bucket: int, seconds: int = 0, size_bytes: int = 0) -> MicroCredits:
+def price(
+    prices: Prices, fuel_bucket: int, seconds: int = 0, size_bytes: int = 0, is_proved: bool = False
+) -> MicroCredits:
     """The price of a run that used `fuel_bucket`. Each 10^6 of fuel begun counts."""
     metered = -(-prices.per_minute_micro * seconds // 60) + -(-prices.per_mebibyte_micro * size_bytes // MIB)
-    return MicroCredits(prices.base_micro + prices.per_mega_fuel_micro * -(-fuel_bucket // MEGA_FUEL) + metered)
+    run = prices.base_micro + prices.per_mega_fuel_micro * -(-fuel_bucket // MEGA_FUEL) + metered
+    return MicroCredits(run + (proof_price(prices, fuel_bucket) if is_proved else 0))
+
+
+def proof_price(prices: Prices, cycles: int) -> int:
+    """0 for a provider that does not prove."""
+    fitting = (amount for rows, amount in zip(PRICED_ROWS, prices.prove_micro, strict=False) if cycles <= rows)
+    return next(fitting, max(prices.prove_micro, default=0))
 
 
 def price_at_most(prices: Prices, fuel_limit: int, meter: Meter = NO_METER) -> MicroCredits:
     """The most that a run with these limits can cost."""
-    return price(prices, fuel_limit, meter.seconds_max, meter.input_bytes + meter.result_bytes_max)
+    return price(prices, fuel_limit, meter.seconds_max, meter.input_bytes + meter.result_bytes_max, meter.is_proved)
 
 
 def job_price_at_most(prices: Prices, job: Job) -> MicroCredits:
@@ -106,7 +124,8 @@ def billed(agreed: Sequence[ClaimBody], meter: Meter) -> Usage:
     """What each of the agreeing members is paid for. Seconds and sizes are no part of the vote either."""
     seconds = min(_middle(body.seconds for body in agreed), meter.seconds_max)
     result_bytes = min(_middle(body.result_bytes for body in agreed), meter.result_bytes_max)
-    return Usage(billed_fuel(agreed), seconds, meter.input_bytes + result_bytes)
+    is_proved = meter.is_proved and bool(agreed[0].evidence)
+    return Usage(billed_fuel(agreed), seconds, meter.input_bytes + result_bytes, is_proved)
 
 
 def _middle(amounts: Iterable[int]) -> int:
@@ -151,5 +170,5 @@ def term_ms_least(timeouts: Timeouts, runs: int, windows: Windows) -> Millis:
     """The shortest time that an escrow stays open: all clocks of each run in a row, and then the windows of a
     forced round. So no member runs out of time. `settle_by_ms` of an agreement must be at least this long after the
     block that opens the escrow."""
-    clocks = timeouts.transfer_ms + timeouts.run_ms + timeouts.verify_ms
+    clocks = timeouts.until_commit_ms + timeouts.verify_ms
     return Millis(runs * clocks + windows.commit_ms + windows.reveal_ms)

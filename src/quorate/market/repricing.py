@@ -11,8 +11,9 @@ from __future__ import annotations
 
 import msgspec
 
+from quorate.market.pricing import times
 from quorate.model.offer import Prices
-from quorate.model.units import AMOUNT_MAX, HOUR_MS, MicroCredits
+from quorate.model.units import HOUR_MS, MicroCredits
 
 FINE = 1000
 """A level is a price in thousandths of a micro-credit, so that an eighth of a small price is not rounded away."""
@@ -57,4 +58,4 @@ def prices_at(listed: Prices, level: int) -> Prices:
     own = listed.per_mega_fuel_micro * FINE
     if not own:
         return msgspec.structs.replace(listed, per_mega_fuel_micro=MicroCredits(-(-level // FINE)))
-    return Prices(*(MicroCredits(min(-(-one * level // own), AMOUNT_MAX)) for one in msgspec.structs.astuple(listed)))
+    return times(listed, level, own)

@@ -9,14 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from msgspec.structs import astuple, replace
+from msgspec.structs import replace
 
 from quorate.errors import AboveCapacity, InvalidField, ReservationInPast
-from quorate.market.pricing import MEGA_FUEL
+from quorate.market.pricing import MEGA_FUEL, times
 from quorate.model.buying import MACHINES_MAX, Hold
 from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.offer import Offer, Prices
-from quorate.model.units import DAY_MS, MicroCredits
+from quorate.model.units import DAY_MS
 
 STOPPABLE_PER_MILLE = 400
 """Of the standing prices."""
@@ -90,11 +90,8 @@ def for_nothing(standing: Offer) -> Offer:
 
 
 def _at_share(standing: Offer, per_mille: int) -> Offer:
-    def lowered(prices: Prices) -> Prices:
-        return Prices(*(MicroCredits(-(-one * per_mille // 1000)) for one in astuple(prices)))
-
-    functions = tuple(replace(one, prices=lowered(one.prices)) for one in standing.functions)
-    return replace(standing, prices=lowered(standing.prices), functions=functions)
+    functions = tuple(replace(one, prices=times(one.prices, per_mille, 1000)) for one in standing.functions)
+    return replace(standing, prices=times(standing.prices, per_mille, 1000), functions=functions)
 
 
 def minute_micro(standing: Prices) -> int:

@@ -44,8 +44,9 @@ class Vote(Part, frozen=True):
 class ClaimBody(Value, frozen=True, tag="claim_body"):
     """The content of a claim: the vote, the digests of the member's sealed result and log, the usage in buckets
     (memory, processor time, input and output), and the active jail layers. `evidence` is the digest of other evidence
-    for the claim, which is the final attestation of an enclave. It is empty unless the agreement is
-    attested. `seconds` are the seconds begun of a call of a function, by the member's clock, and 0 for other runs."""
+    for the claim, which is the final attestation of an enclave, or the file of a proof of the run. It is empty if
+    there is neither. `seconds` are the seconds begun of a call of a function, by the member's clock, and 0 for other
+    runs."""
 
     vote: Vote
     result_digest: Hash

@@ -122,6 +122,11 @@ class Contract(Value, frozen=True, tag="contract"):
             given=(),
         )
 
+    def applied(self, function: str) -> Program:
+        """The program of a job that runs `function` without a deployment. Its input is a `CallArguments`, and its
+        standard output a `CallOutcome`."""
+        return msgspec.structs.replace(self.called(function), profile="pure")
+
 
 class Deployment(Value, frozen=True, tag="deployment"):
     """Signed by `deployer`. `proof` is the proof method of every call. The owner chooses it and not the caller, because

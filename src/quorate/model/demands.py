@@ -14,7 +14,7 @@ from quorate.model.members import check_name
 from quorate.model.split import READABLE
 from quorate.model.units import COHORT_MAX, Measurement, Ms, Word
 
-ProofMethod = Literal["trust", "rerun", "quorum", "attestation", "spot", "own"]
+ProofMethod = Literal["trust", "rerun", "quorum", "attestation", "spot", "stark", "own"]
 """The registry of proof methods. Each name is a file in `verify/methods/`."""
 ONE_IN_MAX = 1_000_000
 OPERATORS_MAX = 64
@@ -49,18 +49,25 @@ class Proof(Part, frozen=True):
 
 class Timeouts(Part, frozen=True):
     """The time limit of each phase, in milliseconds: match (until the escrow is open), transfer (until a member has
-    everything and starts), run (the guest), verify (from the first commitment that counts to the verdict)."""
+    everything and starts), run (the guest), verify (from the first commitment that counts to the verdict), prove (from
+    the end of the run to its proof). `prove_ms` is 0 unless the proof method is `stark`."""
 
     match_ms: Ms
     transfer_ms: Ms
     run_ms: Ms
     verify_ms: Ms
+    prove_ms: Ms
 
     def __post_init__(self) -> None:
-        """Every field is at least 1."""
+        """Every field but `prove_ms` is at least 1."""
         for name in self.__struct_fields__:
-            if getattr(self, name) < 1:
+            if getattr(self, name) < 1 and name != "prove_ms":
                 raise InvalidField("zero", field=name, limit="at least 1 ms")
+
+    @property
+    def until_commit_ms(self) -> int:
+        """The longest time from an assignment to the member's commitment."""
+        return self.transfer_ms + self.run_ms + self.prove_ms
 
 
 class Demands(Part, frozen=True):

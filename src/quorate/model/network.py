@@ -28,7 +28,7 @@ from quorate.model.units import (
 )
 from quorate.model.validators import SeatKeys
 
-PROTOCOL_VERSION = 6
+PROTOCOL_VERSION = 7
 """The version of the protocol that this program speaks. Raise it with every change of a value or of a rule."""
 DRAW_BLOCKS_MAX = 1
 TERM_MS = 7 * DAY_MS
@@ -110,7 +110,8 @@ class Genesis(Value, frozen=True, tag="genesis"):
     `epoch_ms` is the length of an epoch for contracts. `seed` makes each genesis unique. `term_ms_max` is the longest
     term of an agreement; stake takes a day longer to come back. With `hubs`, nodes talk through some public nodes, and
     not each with each. After a payer has closed a channel, the payee has `channel_window_ms` to show a higher
-    voucher."""
+    voucher. `verifier` is the digest of the file with which the proofs of jobs are made and checked. A network without
+    one has no proof `stark`."""
 
     version: Count
     name: Word
@@ -128,6 +129,7 @@ class Genesis(Value, frozen=True, tag="genesis"):
     accounts: Annotated[tuple[GenesisAccount, ...], msgspec.Meta(max_length=4096)]
     joining: Joining
     hubs: bool
+    verifier: Hash | None
     term_ms_max: Annotated[int, msgspec.Meta(ge=1, le=TERM_MS_MAX)]
     channel_window_ms: Annotated[int, msgspec.Meta(ge=1, le=TERM_MS_MAX)]
     epoch_ms: Annotated[int, msgspec.Meta(ge=1, le=31_536_000_000)]

@@ -3,11 +3,13 @@ self-test when it starts (protocol message 1)."""
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
 from functools import cache
 from typing import Annotated, Final, Literal
 
 import msgspec
 
+from quorate.errors import InvalidField
 from quorate.model.buying import Hold
 from quorate.model.codec import Part, Value
 from quorate.model.program import FUNCTION, Program
@@ -28,6 +30,8 @@ RAY_WEAKENS = (
 Words = Annotated[tuple[Word, ...], msgspec.Meta(max_length=32)]
 FUNCTIONS_MAX = 16
 CREDENTIALS_MAX = 4
+PRICED_ROWS = (1024, 4096, 16_384, 65_536, 262_144)
+"""The classes of table that have a price. A smaller table costs as much as the first."""
 
 
 @cache
@@ -46,17 +50,37 @@ def enclave_classes(family: str) -> tuple[str, ...]:
 class Prices(Part, frozen=True):
     """Prices in micro-credits: for a run, for each 10^6 of fuel begun, and for a valid opening in a round without a
     quorum (protocol R6). A call of a function also costs its minutes, and the mebibytes of its input and result. What
-    does not apply is 0."""
+    does not apply is 0. `prove_micro` is the price of a proof for each class of table: 2^10, 2^12, 2^14, 2^16 and 2^18
+    rows. It is empty unless the provider has proved and verified in its self-test."""
 
     base_micro: Micro
     per_mega_fuel_micro: Micro
     attempt_micro: Micro
     per_minute_micro: Micro
     per_mebibyte_micro: Micro
+    prove_micro: Annotated[tuple[Micro, ...], msgspec.Meta(max_length=len(PRICED_ROWS))]
+
+    def __post_init__(self) -> None:
+        """`prove_micro` is empty, or has five amounts that never fall."""
+        amounts = self.prove_micro
+        if len(amounts) not in (0, len(PRICED_ROWS)) or tuple(sorted(amounts)) != amounts:
+            raise InvalidField(
+                str(list(amounts))[:80], field="prove_micro", limit=f"none, or {len(PRICED_ROWS)} that never fall"
+            )
+
+    def scaled(self, change: Callable[[int], int]) -> Prices:
+        """The prices with `change` applied to each amount."""
+        *plain, proofs = msgspec.structs.astuple(self)
+        base, mega_fuel, attempt, minute, mebibyte = map(change, plain)
+        return prices_of(base, mega_fuel, attempt, minute, mebibyte).proving(map(change, proofs))
+
+    def proving(self, amounts: Iterable[int]) -> Prices:
+        return msgspec.structs.replace(self, prove_micro=tuple(map(MicroCredits, amounts)))
 
 
 def prices_of(base: int = 0, mega_fuel: int = 0, attempt: int = 0, minute: int = 0, mebibyte: int = 0) -> Prices:
-    return Prices(*map(MicroCredits, (base, mega_fuel, attempt, minute, mebibyte)))
+    micro = MicroCredits
+    return Prices(micro(base), micro(mega_fuel), micro(attempt), micro(minute), micro(mebibyte), ())
 
 
 class FunctionOffer(Part, frozen=True):

@@ -17,6 +17,7 @@ from quorate.model.identity import KeyBundle
 from quorate.model.network import Genesis
 from quorate.model.program import ShownProgram
 from quorate.model.signature import Stamp
+from quorate.model.stark import StarkStatement
 from quorate.model.transaction import POSTED_RESULT_BYTES_MAX
 from quorate.model.trap import RunStatus
 from quorate.model.units import DIGEST_BYTES, MIB, Count, Hash, Job32, Micro, Node, Word
@@ -81,9 +82,10 @@ class Receipt(Value, frozen=True, tag="receipt"):
     bundles to verify it. It also lists every trust assumption, and every simulated part (first, so that no reader
     misses it). `outcome` is the agreed output of a contract call. It is empty for other jobs, or if the node has no
     copy. `handovers` lead from the genesis to the validators that signed its checkpoints. `program` is the plan of
-    members that compute together, and empty for other jobs. For a job in enclaves, `evidence` has that for the wrap
-    of each assignment, and then that for each opening. If a channel paid, `escrow` proves its opening, and `voucher`
-    stands in place of the settlement."""
+    members that compute together, or the bytecode of a proved run, and empty for other jobs. For a job in enclaves,
+    `evidence` has that for the wrap of each assignment, and then that for each opening. If a channel paid, `escrow`
+    proves its opening, and `voucher` stands in place of the settlement. `proved` is the statement of the accepted
+    claim's proof. The proof is a file beside the receipt, and the `evidence` of that claim is its digest."""
 
     size_max = 16 * MIB
     simulated: Annotated[tuple[Word, ...], Many]
@@ -100,6 +102,7 @@ class Receipt(Value, frozen=True, tag="receipt"):
     evidence: Annotated[tuple[MemberEvidence, ...], Many]
     deliveries: Annotated[tuple[Signed, ...], Many]
     verdict: Verdict
+    proved: StarkStatement | None
     outcome: Annotated[bytes, msgspec.Meta(max_length=POSTED_RESULT_BYTES_MAX)]
     settlement: Proven | None
     voucher: Signed | None

@@ -19,6 +19,7 @@ GivenWord = Literal["clock", "environment", "files", "random"]
 GIVEN: tuple[GivenWord, ...] = get_args(GivenWord)
 ShownProgram = Annotated[bytes, msgspec.Meta(max_length=PLAN_BYTES_MAX)]
 """The bytes of a program that others than its members have to check."""
+BYTECODE = "bytecode"
 RUNTIME = "runtime"
 """The kind of programs that providers install beforehand. An offer names each by the beginning of its digest."""
 CONTAINER = "container"
@@ -71,7 +72,7 @@ class Program(Value, frozen=True, tag="program"):
 
     @property
     def capabilities(self) -> tuple[str, ...]:
-        """The capabilities that an offer needs to run this program."""
+        """The capabilities that an offer needs to run this program. One machine runs all bytecode, deployed or not."""
         tier = () if self.wasm_tier == "none" else (f"tier:{self.wasm_tier}",)
-        which = {RUNTIME: self.digest.hex()[:16], CONTAINER: self.entry, FUNCTION: self.entry}
+        which = {RUNTIME: self.digest.hex()[:16], CONTAINER: self.entry, FUNCTION: self.entry, BYTECODE: "contract"}
         return (f"{self.kind}:{which.get(self.kind, self.profile)}", *tier, *((LINKED,) if self.dependencies else ()))

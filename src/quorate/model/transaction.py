@@ -11,14 +11,18 @@ from quorate.model.ask import BIDS_MAX, Ask
 from quorate.model.call import BALANCES_MAX, Balance, Id
 from quorate.model.claim import Opening
 from quorate.model.codec import Part, Value
-from quorate.model.contract import Deployment
+from quorate.model.contract import BYTECODE_BYTES_MAX, Deployment
+from quorate.model.dispute import JOB_BYTES_MAX
 from quorate.model.evidence import Signed
 from quorate.model.finding import KNOWN_MAX
 from quorate.model.identity import KeyBundle
 from quorate.model.offer import Prices
-from quorate.model.units import COHORT_MAX, ROUNDS_MAX, Bytes32, Count, Hash, Members, Micro, Ms, Node, Word
+from quorate.model.units import COHORT_MAX, KIB, ROUNDS_MAX, Bytes32, Count, Hash, Members, Micro, Ms, Node, Word
 
 POSTED_RESULT_BYTES_MAX = 256 << 10
+PROVED_INPUT_BYTES_MAX = 64 * KIB
+PROOF_FILE_BYTES_MAX = 1024 * KIB
+"""Input and proof of a job have to fit into one transaction, beside its program."""
 EVIDENCE_MAX = 8 * COHORT_MAX * ROUNDS_MAX
 Evidence = Annotated[tuple[Signed, ...], msgspec.Meta(max_length=EVIDENCE_MAX)]
 Openings = Annotated[tuple[Opening, ...], msgspec.Meta(max_length=COHORT_MAX * ROUNDS_MAX)]
@@ -207,6 +211,28 @@ class CloseForced(Value, frozen=True, tag="close_forced"):
 
     network: Hash
     agreement: Hash
+
+
+class ProofFiles(Part, frozen=True):
+    """What it takes to check a claim of a job with proof `stark`: the body of the job, its program, its input, and the
+    file that the claim names as its evidence. `proof` is empty for the claim that the run is too long."""
+
+    job: Annotated[bytes, msgspec.Meta(max_length=JOB_BYTES_MAX)]
+    program: Annotated[bytes, msgspec.Meta(max_length=BYTECODE_BYTES_MAX)]
+    input: Annotated[bytes, msgspec.Meta(max_length=PROVED_INPUT_BYTES_MAX)]
+    proof: Annotated[bytes, msgspec.Meta(max_length=PROOF_FILE_BYTES_MAX)]
+
+
+class CheckProof(Value, frozen=True, tag="check_proof"):
+    """Asks the ledger to check the claim of a member, once. The member sends it if its result is not acknowledged,
+    and the requester's side if the proof does not hold. `evidence` is the member's signed commitment. A claim that
+    holds counts as delivered. One that does not costs the member its bond."""
+
+    network: Hash
+    agreement: Hash
+    evidence: Annotated[tuple[Signed, ...], msgspec.Meta(min_length=1, max_length=1)]
+    opening: Opening
+    files: ProofFiles
 
 
 class Equivocation(Value, frozen=True, tag="equivocation"):

@@ -320,7 +320,8 @@ class WayLine(msgspec.Struct, frozen=True):
 
 class Quote(msgspec.Struct, frozen=True, kw_only=True):
     """`error` is empty if the job could be matched now. Otherwise amounts and odds are missing, and `needed_micro` may
-    say which budget would be enough. `is_here`: the user's own node runs the job. `checks` describes spot checks."""
+    say which budget would be enough. `is_here`: the user's own node runs the job. `checks` describes spot checks.
+    The two `proving` amounts are the part of `least_micro` and `most_micro` that pays for a proof of the run."""
 
     error: str
     detail: str
@@ -348,6 +349,8 @@ class Quote(msgspec.Struct, frozen=True, kw_only=True):
     is_here: bool = False
     checks: tuple[str, ...] = ()
     ways: tuple[WayLine, ...] = ()
+    proving_least_micro: int = 0
+    proving_most_micro: int = 0
 
 
 class DeploymentQuote(msgspec.Struct, frozen=True):

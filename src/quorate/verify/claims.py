@@ -14,7 +14,9 @@ from quorate.model.agreement import Agreement
 from quorate.model.assignment import Assignment
 from quorate.model.claim import Claim, ClaimBody, Commit, Opening
 from quorate.model.codec import encode
+from quorate.model.trap import RunStatus, is_votable
 from quorate.model.units import Digest, NodeId
+from quorate.verify.methods import method_of
 
 COMMIT_DOMAIN = "commit"
 
@@ -41,10 +43,19 @@ def claim_of(order: Assignment, assignment: Digest, body: ClaimBody, nonce: byte
     return Claim(Commit(**place, commit=commit), Opening(**place, body=body, nonce=nonce))  # type: ignore[arg-type]
 
 
+def needs_check(body: ClaimBody, terms: Agreement) -> bool:
+    """Whether the claim is a vote only once `verify.proved` has checked it."""
+    return method_of(terms.proof).is_proved and is_votable(body.vote.status)
+
+
+def needs_proof(body: ClaimBody, terms: Agreement) -> bool:
+    return needs_check(body, terms) and body.vote.status != RunStatus.PROOF_TOO_LONG
+
+
 def opens(opening: Opening, commitment: bytes, terms: Agreement) -> bool:
     """Whether `opening` matches `commitment`, for the member and assignment that the opening names. A claim must name
-    evidence if the agreement is attested. Otherwise it must not, because nobody would check it."""
-    if bool(opening.body.evidence) != terms.attested:
+    evidence if the agreement is attested, or if it `needs_proof`. Otherwise it must not: nobody would check it."""
+    if bool(opening.body.evidence) != (terms.attested or needs_proof(opening.body, terms)):
         return False
     found = commit_digest(opening.network, opening.assignment, opening.member, opening.body, opening.nonce)
     return found == commitment

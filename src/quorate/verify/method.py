@@ -10,6 +10,7 @@ from abc import ABC, abstractmethod
 from typing import ClassVar, Literal
 
 from quorate.model.demands import Proof
+from quorate.model.job import JobCore
 from quorate.model.network import Genesis
 from quorate.model.verdict import Verdict
 from quorate.verify.odds import Odds, odds
@@ -32,6 +33,8 @@ class Method(ABC):
     """One job in so many is checked, if the method has that option and the user does not choose."""
     is_checked_by_owner: ClassVar[bool] = False
     """Whether the client compares some results with answers that it knows (`client/spot.py`)."""
+    is_proved: ClassVar[bool] = False
+    """Whether a claim counts only with a proof of its run. Proving has its own clock and price."""
     is_bought: ClassVar[bool] = True
     """If not, the requester's node runs the job itself, and no agreement may name the method."""
 
@@ -47,6 +50,10 @@ class Method(ABC):
     def unfit_for_contracts(self) -> str:
         """Why the owner of a contract may not choose this proof for its calls, or an empty text."""
         return ""
+
+    def require_options(self, core: JobCore) -> None:
+        """Raises a UserError if the method cannot do what the job asks for."""
+        return
 
     # Rounds
 

@@ -325,7 +325,7 @@ REFUSED: dict[str, tuple[type[QuorateError], str, Callable[[Path], object]]] = {
         "threshold",
         lambda tmp: private().proof("quorum", threshold=4).replication(3).build(),
     ),
-    "a proof that is not built": (InvalidField, "proof", lambda tmp: private().proof("stark")),  # type: ignore[arg-type]
+    "a proof that is not built": (InvalidField, "proof", lambda tmp: private().proof("snark")),  # type: ignore[arg-type]
     "a tier that is none": (InvalidField, "tier", lambda tmp: private().tier("huge")),  # type: ignore[arg-type]
     "a tier and more than it": (
         ContradictoryOptions,

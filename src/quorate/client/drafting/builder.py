@@ -546,6 +546,7 @@ class Builder:
     def _clocks(self, limits: JobLimits, elements: int) -> Timeouts:
         run_ms = max(limits.run_ms, min(elements * limits.run_ms, ARRAY_RUN_MS))
         clocks = {"match_ms": MATCH_MS, "transfer_ms": TRANSFER_MS, "run_ms": run_ms, "verify_ms": VERIFY_MS}
+        clocks["prove_ms"] = 0
         clocks["transfer_ms"] += sum(use.size_bytes for use in self._rest.get("data", ())) // DATA_BYTES_PER_MS
         if buy := self._rest.get("buy"):
             clocks["match_ms"] += buy.answer_ms
@@ -555,7 +556,7 @@ class Builder:
 
 
 def _defaults(timeouts: Timeouts) -> dict[str, Any]:
-    attempt = timeouts.transfer_ms + timeouts.run_ms + timeouts.verify_ms
+    attempt = timeouts.until_commit_ms + timeouts.verify_ms
     return {
         "arguments": (),
         "input_media": "",

@@ -8,7 +8,7 @@ from __future__ import annotations
 from quorate.errors import InvalidField
 from quorate.execute.kind import ProgramKind
 from quorate.execute.kinds.container import ContainerKind
-from quorate.execute.kinds.contract import BytecodeContractKind, WasmContractKind
+from quorate.execute.kinds.contract import BytecodeContractKind, BytecodeFunctionKind, WasmContractKind
 from quorate.execute.kinds.function import FunctionKind
 from quorate.execute.kinds.model import ModelKind
 from quorate.execute.kinds.plan import PlanKind
@@ -21,6 +21,7 @@ from quorate.model.units import Digest
 KINDS: tuple[ProgramKind, ...] = (
     WasmKind(),
     BytecodeContractKind(),
+    BytecodeFunctionKind(),
     WasmContractKind(),
     RuntimeKind(),
     ContainerKind(),

@@ -9,9 +9,9 @@ from __future__ import annotations
 import msgspec
 
 from quorate.crypto.digests import blob_digest
-from quorate.errors import InvalidField
+from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.contracts.outcomes import arguments_value, balances_of, next_state, world_of
-from quorate.execute.engine import CONTRACT, Execution, Task
+from quorate.execute.engine import CONTRACT, PURE, Execution, Task
 from quorate.execute.kind import SELF_TEST_LIMITS, Guest, KnownProgram, ProgramKind
 from quorate.language.state import ContractState
 from quorate.model.call import CallOutcome, ContractCall
@@ -21,6 +21,7 @@ from quorate.model.job import JobCore
 from quorate.model.program import Program
 from quorate.model.trap import RunStatus
 from quorate.model.units import Digest, MicroCredits
+from quorate.model.workspace import RUN_INPUT
 
 CALL_OUTPUT_BYTES_MIN = 1024
 """The least output limit of a call: enough to say how it failed."""
@@ -50,6 +51,21 @@ CALLED = bytes.fromhex(
 )
 
 
+def empty_world() -> bytes:
+    """What a function sees that is not deployed: an empty state, and zero for every id, the epoch and its balance."""
+    state = ContractState()
+    call = ContractCall(
+        contract=Digest(bytes(32)),
+        state=Digest(state.key),
+        version=0,
+        epoch=0,
+        engine="",
+        deposit_micro=MicroCredits(0),
+        balances=balances_of({bytes(ID_BYTES): 0}),
+    )
+    return encode(world_of(call, bytes(ID_BYTES), state.encode()))
+
+
 class ContractKind(ProgramKind):
     """What both forms of contracts share. The function `run` of the contract `known` answers 42."""
 
@@ -64,16 +80,7 @@ class ContractKind(ProgramKind):
         return (LEDGER_SAYS,)
 
     def self_tests(self) -> tuple[KnownProgram, ...]:
-        word, state = f"{self.word}:{CONTRACT}", ContractState()
-        call = ContractCall(
-            contract=Digest(bytes(32)),
-            state=Digest(state.key),
-            version=0,
-            epoch=0,
-            engine="",
-            deposit_micro=MicroCredits(0),
-            balances=balances_of({bytes(ID_BYTES): 0}),
-        )
+        word = f"{self.word}:{CONTRACT}"
         task = Task(
             id=b"self-test " + word.encode(),
             module=self.known,
@@ -81,15 +88,13 @@ class ContractKind(ProgramKind):
             profile=CONTRACT,
             entry="run",
             stdin=encode(arguments_value(())),
-            world=encode(world_of(call, bytes(ID_BYTES), state.encode())),
+            world=empty_world(),
             limits=SELF_TEST_LIMITS,
         )
         return (KnownProgram(word, task, lambda output: decode(output, CallOutcome).results == (42,)),)
 
     def admit(self, core: JobCore) -> None:
-        if core.limits.output_bytes < CALL_OUTPUT_BYTES_MIN:
-            limit = f"at least {CALL_OUTPUT_BYTES_MIN} for a call"
-            raise InvalidField(str(core.limits.output_bytes), field="output_bytes", limit=limit)
+        _require_room_for_outcome(core)
 
     def blobs(self, core: JobCore) -> dict[str, Digest]:
         assert core.call is not None
@@ -114,6 +119,46 @@ class BytecodeContractKind(ContractKind):
     suffix = ".mhb"
     any_engine = True
     known = CALLED
+
+
+class BytecodeFunctionKind(ProgramKind):
+    """A function of bytecode that is not deployed. It runs like a call in the `empty_world`, and has no effect."""
+
+    word = "bytecode"
+    suffix = ".mhb"
+    profiles = (PURE,)
+    any_engine = True
+    is_judged = True
+
+    def is_bare(self, program: Program) -> bool:
+        return True
+
+    def self_tests(self) -> tuple[KnownProgram, ...]:
+        """That of bytecode contracts covers it."""
+        return ()
+
+    def admit(self, core: JobCore) -> None:
+        _require_room_for_outcome(core)
+
+    def require_options(self, core: JobCore) -> None:
+        for field, is_given in (
+            ("arguments", bool(core.arguments)),
+            ("elements", core.is_array),
+            ("dependencies", bool(core.program.dependencies)),
+            ("input_media", core.input_media == RUN_INPUT),
+        ):
+            if is_given:
+                fix = "leave it out: the input is the arguments of one call"
+                raise ContradictoryOptions("given to a function of bytecode", field=field, fix=fix)
+
+    def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
+        return msgspec.structs.replace(super().task(key, core, guest), profile=CONTRACT, world=empty_world())
+
+
+def _require_room_for_outcome(core: JobCore) -> None:
+    if core.limits.output_bytes < CALL_OUTPUT_BYTES_MIN:
+        limit = f"at least {CALL_OUTPUT_BYTES_MIN} for a call"
+        raise InvalidField(str(core.limits.output_bytes), field="output_bytes", limit=limit)
 
 
 class WasmContractKind(ContractKind):

@@ -49,10 +49,10 @@ def patience_ends(state: LeaseState) -> Millis:
     clocks, terms = state.terms.timeouts, state.terms
     wait = FORCE_AFTER_MS
     if state.stage == "committed":
-        wait += clocks.transfer_ms + clocks.run_ms
+        wait += clocks.until_commit_ms
     elif state.stage == "opened":
         left = terms.rounds - state.order.round
-        wait += clocks.verify_ms + left * (clocks.transfer_ms + clocks.run_ms + clocks.verify_ms)
+        wait += clocks.verify_ms + left * (clocks.until_commit_ms + clocks.verify_ms)
     return Millis(min(state.since_ms + wait, terms.settle_by_ms - FORCE_AFTER_MS))
 
 

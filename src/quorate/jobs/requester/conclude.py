@@ -76,6 +76,7 @@ def receipt(
         evidence=_evidence(state),
         deliveries=tuple(signed for signed in own if signed.noun == "delivery_ack"),
         verdict=verdict_of(state.terms, state.agreement_id, (), None, reexecuted=False),
+        proved=None,
         outcome=shown if state.value.core.effective_call else b"",
         program=shown if state.terms.is_joint else b"",
         settlement=state.settlement,

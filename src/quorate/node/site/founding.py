@@ -230,6 +230,7 @@ def _genesis(name: str, identities: dict[str, Identity], now: Millis, founding: 
             puzzle_bits=founding.puzzle_bits,
         ),
         hubs=founding.hubs,
+        verifier=None,
         term_ms_max=TERM_MS,
         created_ms=now,
         seed=os.urandom(32),

@@ -20,8 +20,6 @@ from quorate.verify.method import Method, ProofOption
 METHODS: Mapping[ProofMethod, type[Method]] = {
     name: import_module(f"{__name__}.{name}").METHOD for name in get_args(ProofMethod)
 }
-PLANNED = {"stark": "a succinct proof of the run"}
-"""A quote lists these as not built, until they are in `METHODS`."""
 
 DEFAULT_FOR_ONE: ProofMethod = "rerun"
 DEFAULT_FOR_SEVERAL: ProofMethod = "quorum"

@@ -43,7 +43,7 @@ class FunctionShelf:
     def add(self, name: str, prices: Prices) -> FunctionOffer:
         """Tests the function, and then sells it or changes its prices. Raises a UserError or WorldError."""
         for field, amount in msgspec.structs.asdict(prices).items():
-            if type(amount) is not int or not 0 <= amount <= AMOUNT_MAX:
+            if field != "prove_micro" and (type(amount) is not int or not 0 <= amount <= AMOUNT_MAX):
                 raise InvalidField(repr(amount), field=field, limit=f"0 to {AMOUNT_MAX}", fix="give a whole number")
         if len(names := {name, *(one.name for one in self.listed())}) > FUNCTIONS_MAX:
             fix = "quorate function remove NAME"

@@ -1,0 +1,65 @@
+"""Proof `stark`: one provider runs a function of a bytecode program, and proves the run (docs/adr/0133).
+
+Such a job is public: the statement of its proof has the arguments and the results. `verify/proved.py` says which
+statement proves which claim.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.errors import ContradictoryOptions, NotProvable
+from quorate.model.job import JobCore
+from quorate.model.program import BYTECODE
+from quorate.model.trap import RunStatus
+from quorate.model.verdict import Verdict
+from quorate.verify.method import Method
+from quorate.verify.odds import Odds, odds
+
+CYCLES_MAX: Final = 1 << 22
+"""The most fuel of a job. No run with more cycles fits into the largest table, so a client lowers its default."""
+PROVE_MS: Final = 300_000
+"""The usual `prove_ms`: enough for the largest table on a busy machine."""
+AT_HOME: Final = "quorate proof make --secret hides arguments, on your own machine"
+
+
+class Stark(Method):
+    summary = "one provider runs it and proves the run; the proof is checked; beta, not audited"
+    is_proved = True
+
+    def unfit_for_contracts(self) -> str:
+        return "a proof covers no state"
+
+    def require_options(self, core: JobCore) -> None:
+        program = core.program
+        if (program.kind, program.profile) != (BYTECODE, "pure"):
+            what = f"stark proves functions of bytecode, and this is {program.kind} of profile {program.profile}"
+            raise NotProvable(what, field="proof", fix="choose --proof quorum")
+        if core.privacy_level != "public" or core.privacy:
+            what = f"{','.join(core.privacy) or 'sealed'} with proof stark, whose statement shows the arguments"
+            raise ContradictoryOptions(what, field="privacy", limit="none", fix=f"leave it out; {AT_HOME}")
+        if core.buy and core.buy.hold.kind != "firm":
+            what = f"{core.buy.way} with proof stark: a run that was stopped has no proof"
+            raise ContradictoryOptions(what, field="buy", fix="leave it out")
+        if core.limits.fuel > CYCLES_MAX:
+            what, limit = f"{core.limits.fuel:,} cycles are more than the largest table holds", f"{CYCLES_MAX:,}"
+            raise NotProvable(what, field="fuel", limit=limit, fix="lower it, or choose --proof quorum")
+
+    def odds(self, pool: int, colluders: int, rounds: int) -> Odds:
+        """A liar can only waste its round."""
+        return Odds(wrong_ppb=0, stall_ppb=odds(pool, colluders, rounds, rounds, 1).wrong_ppb)
+
+    @property
+    def rule(self) -> str:
+        return "stark: 1 claim with a proof of its run"
+
+    def trusted(self, verdict: Verdict) -> str:
+        if verdict.vote and verdict.vote.status == RunStatus.PROOF_TOO_LONG:
+            return "Proof stark: the run is longer than the largest table, so it has no proof and no result."
+        return (
+            "Proof stark: one provider ran it, and its proof shows the result to whoever checks the proof's file. "
+            "Beta: the proof system has not been audited."
+        )
+
+
+METHOD = Stark
