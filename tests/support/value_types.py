@@ -30,6 +30,7 @@ from quorate.model.demands import Proof
 from quorate.model.identity import KeyBundle, Suite
 from quorate.model.job import ARRAY_FUEL_MAX, ARRAY_OUTPUT_BYTES_MAX, ELEMENTS_MAX, InputPart, Job, JobCore
 from quorate.model.network import Genesis
+from quorate.model.offer import PRICED_ROWS, Prices
 from quorate.model.owners import Consent, DataOwner, OwnersProposal
 from quorate.model.program import Program
 from quorate.model.signature import Signature
@@ -213,6 +214,10 @@ def _unbound(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
     return {name: 1 for name, value in made.items() if value == 0 and place.rsplit(".")[-1] in ("limits", "timeouts")}
 
 
+def _of_prices(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
+    return {"prove_micro": made["prove_micro"][:1] * len(PRICED_ROWS)}
+
+
 def _of_program(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
     profile, kind = ("command" if full else "pure"), "wasm"
     dependencies = tuple(sorted(made["dependencies"]))
@@ -334,6 +339,7 @@ BOUND: dict[type, Any] = {
     ContractCall: _of_call,
     CallArgument: _of_argument,
     CallOutcome: _of_outcome,
+    Prices: _of_prices,
     Program: _of_program,
     Proof: _of_proof,
     JobCore: _of_core,

@@ -676,6 +676,19 @@ type ChannelStanding struct {
 	EndsMs     int64 `json:"ends_ms"`
 }
 
+// Asks the ledger to check the claim of a member, once. The member sends it if its result is not acknowledged, and the
+// requester's side if the proof does not hold. `evidence` is the member's signed commitment. A claim that holds counts
+// as delivered. One that does not costs the member its bond.
+type CheckProof struct {
+	Network   Digest     `json:"network"`
+	Agreement Digest     `json:"agreement"`
+	Evidence  []Signed   `json:"evidence"`
+	Opening   Opening    `json:"opening"`
+	Files     ProofFiles `json:"files"`
+}
+
+func (CheckProof) ValueNoun() string { return "check_proof" }
+
 // The state of the ledger after `height` blocks: the log has `size` events and the Merkle root `root`, and `state` is
 // the digest of the state. The validators of `era` all sign the same bytes; a sequencer stays in era 0.
 type Checkpoint struct {
@@ -702,8 +715,8 @@ func (ChunkList) ValueNoun() string { return "chunk_list" }
 
 // The content of a claim: the vote, the digests of the member's sealed result and log, the usage in buckets (memory,
 // processor time, input and output), and the active jail layers. `evidence` is the digest of other evidence for the
-// claim, which is the final attestation of an enclave. It is empty unless the agreement is attested. `seconds` are the
-// seconds begun of a call of a function, by the member's clock, and 0 for other runs.
+// claim, which is the final attestation of an enclave, or the file of a proof of the run. It is empty if there is
+// neither. `seconds` are the seconds begun of a call of a function, by the member's clock, and 0 for other runs.
 type ClaimBody struct {
 	Vote              Vote     `json:"vote"`
 	ResultDigest      Digest   `json:"result_digest"`
@@ -1239,6 +1252,8 @@ func (Gathering) ValueNoun() string { return "gathering" }
 // length of an epoch for contracts. `seed` makes each genesis unique. `term_ms_max` is the longest term of an
 // agreement; stake takes a day longer to come back. With `hubs`, nodes talk through some public nodes, and not each
 // with each. After a payer has closed a channel, the payee has `channel_window_ms` to show a higher voucher.
+// `verifier` is the digest of the file with which the proofs of jobs are made and checked. A network without one has
+// no proof `stark`.
 type Genesis struct {
 	Version         int64            `json:"version"`
 	Name            string           `json:"name"`
@@ -1256,6 +1271,7 @@ type Genesis struct {
 	Accounts        []GenesisAccount `json:"accounts"`
 	Joining         Joining          `json:"joining"`
 	Hubs            bool             `json:"hubs"`
+	Verifier        *Digest          `json:"verifier"`
 	TermMsMax       int64            `json:"term_ms_max"`
 	ChannelWindowMs int64            `json:"channel_window_ms"`
 	EpochMs         int64            `json:"epoch_ms"`
@@ -2039,13 +2055,15 @@ func (Present) ValueNoun() string { return "present" }
 
 // Prices in micro-credits: for a run, for each 10^6 of fuel begun, and for a valid opening in a round without a quorum
 // (protocol R6). A call of a function also costs its minutes, and the mebibytes of its input and result. What does not
-// apply is 0.
+// apply is 0. `prove_micro` is the price of a proof for each class of table: 2^10, 2^12, 2^14, 2^16 and 2^18 rows. It
+// is empty unless the provider has proved and verified in its self-test.
 type Prices struct {
-	BaseMicro        int64 `json:"base_micro"`
-	PerMegaFuelMicro int64 `json:"per_mega_fuel_micro"`
-	AttemptMicro     int64 `json:"attempt_micro"`
-	PerMinuteMicro   int64 `json:"per_minute_micro"`
-	PerMebibyteMicro int64 `json:"per_mebibyte_micro"`
+	BaseMicro        int64   `json:"base_micro"`
+	PerMegaFuelMicro int64   `json:"per_mega_fuel_micro"`
+	AttemptMicro     int64   `json:"attempt_micro"`
+	PerMinuteMicro   int64   `json:"per_minute_micro"`
+	PerMebibyteMicro int64   `json:"per_mebibyte_micro"`
+	ProveMicro       []int64 `json:"prove_micro"`
 }
 
 // `kind` is a word of the registry in `execute/kinds/`, or of a newer one. `profile` is the set of imports that a WASM
@@ -2074,6 +2092,15 @@ type Proof struct {
 	Replicas  int64  `json:"replicas"`
 	Threshold int64  `json:"threshold"`
 	OneIn     int64  `json:"one_in"`
+}
+
+// What it takes to check a claim of a job with proof `stark`: the body of the job, its program, its input, and the
+// file that the claim names as its evidence. `proof` is empty for the claim that the run is too long.
+type ProofFiles struct {
+	Job     []byte `json:"job"`
+	Program []byte `json:"program"`
+	Input   []byte `json:"input"`
+	Proof   []byte `json:"proof"`
 }
 
 // `signature` is the proposer's, over the digest of the proposal.
@@ -2147,9 +2174,10 @@ func (QuoteRequest) ValueNoun() string { return "quote_request" }
 // to verify it. It also lists every trust assumption, and every simulated part (first, so that no reader misses it).
 // `outcome` is the agreed output of a contract call. It is empty for other jobs, or if the node has no copy.
 // `handovers` lead from the genesis to the validators that signed its checkpoints. `program` is the plan of members
-// that compute together, and empty for other jobs. For a job in enclaves, `evidence` has that for the wrap of each
-// assignment, and then that for each opening. If a channel paid, `escrow` proves its opening, and `voucher` stands in
-// place of the settlement.
+// that compute together, or the bytecode of a proved run, and empty for other jobs. For a job in enclaves, `evidence`
+// has that for the wrap of each assignment, and then that for each opening. If a channel paid, `escrow` proves its
+// opening, and `voucher` stands in place of the settlement. `proved` is the statement of the accepted claim's proof.
+// The proof is a file beside the receipt, and the `evidence` of that claim is its digest.
 type Receipt struct {
 	Simulated  []string         `json:"simulated"`
 	Trust      []string         `json:"trust"`
@@ -2165,6 +2193,7 @@ type Receipt struct {
 	Evidence   []MemberEvidence `json:"evidence"`
 	Deliveries []Signed         `json:"deliveries"`
 	Verdict    Verdict          `json:"verdict"`
+	Proved     *StarkStatement  `json:"proved"`
 	Outcome    []byte           `json:"outcome"`
 	Settlement *Proven          `json:"settlement"`
 	Voucher    *Signed          `json:"voucher"`
@@ -2579,6 +2608,45 @@ type StandingEntry struct {
 	Reputation    int64  `json:"reputation"`
 }
 
+// `value` is an int as 8 bytes, little-endian, or the bytes. A hidden argument has none, but shows its `size`.
+type StarkArgument struct {
+	Name  string  `json:"name"`
+	Kind  string  `json:"kind"`
+	Size  int64   `json:"size"`
+	Value *[]byte `json:"value"`
+}
+
+// A proof file. The transcript of `proof` begins with the digest of the statement.
+type StarkProof struct {
+	Statement StarkStatement `json:"statement"`
+	Proof     []byte         `json:"proof"`
+}
+
+func (StarkProof) ValueNoun() string { return "stark_proof" }
+
+// `verifier` is the digest of the file that proves and verifies, `program` the address of the bytecode. `trap` is 0 if
+// the run ended well. With a hidden argument there is a `commitment`, and neither `pc` nor `cycles`: they would tell
+// which branches the run took. `purpose` says what the proof is for: a job, a clause or a challenge.
+type StarkStatement struct {
+	Verifier   Digest          `json:"verifier"`
+	Program    Digest          `json:"program"`
+	Function   string          `json:"function"`
+	Arguments  []StarkArgument `json:"arguments"`
+	Commitment *Digest         `json:"commitment"`
+	Trap       int64           `json:"trap"`
+	Code       int64           `json:"code"`
+	Results    []int64         `json:"results"`
+	Pc         *int64          `json:"pc"`
+	Cycles     *int64          `json:"cycles"`
+	CyclesMax  int64           `json:"cycles_max"`
+	Purpose    Digest          `json:"purpose"`
+	Nonce      Digest          `json:"nonce"`
+	Rows       int64           `json:"rows"`
+	Maturity   string          `json:"maturity"`
+}
+
+func (StarkStatement) ValueNoun() string { return "stark_statement" }
+
 // The member has fetched and checked everything, and the guest runs. This ends the transfer clock and starts the run
 // clock.
 type Started struct {
@@ -2735,12 +2803,14 @@ type TierPrice struct {
 }
 
 // The time limit of each phase, in milliseconds: match (until the escrow is open), transfer (until a member has
-// everything and starts), run (the guest), verify (from the first commitment that counts to the verdict).
+// everything and starts), run (the guest), verify (from the first commitment that counts to the verdict), prove (from
+// the end of the run to its proof). `prove_ms` is 0 unless the proof method is `stark`.
 type Timeouts struct {
 	MatchMs    int64 `json:"match_ms"`
 	TransferMs int64 `json:"transfer_ms"`
 	RunMs      int64 `json:"run_ms"`
 	VerifyMs   int64 `json:"verify_ms"`
+	ProveMs    int64 `json:"prove_ms"`
 }
 
 // Moves money from the signer's free balance to `to`. `nonce` makes equal transfers distinct. After `expires_ms` the
@@ -3854,34 +3924,37 @@ type Quotas struct {
 }
 
 // `error` is empty if the job could be matched now. Otherwise amounts and odds are missing, and `needed_micro` may say
-// which budget would be enough. `is_here`: the user's own node runs the job. `checks` describes spot checks.
+// which budget would be enough. `is_here`: the user's own node runs the job. `checks` describes spot checks. The two
+// `proving` amounts are the part of `least_micro` and `most_micro` that pays for a proof of the run.
 type Quote struct {
-	Error         string        `json:"error"`
-	Detail        string        `json:"detail"`
-	NeededMicro   int64         `json:"needed_micro"`
-	LeastMicro    int64         `json:"least_micro"`
-	MostMicro     int64         `json:"most_micro"`
-	AttemptsMicro int64         `json:"attempts_micro"`
-	BondMicro     int64         `json:"bond_micro"`
-	EscrowMicro   int64         `json:"escrow_micro"`
-	BudgetMicro   int64         `json:"budget_micro"`
-	Replicas      int64         `json:"replicas"`
-	Elements      int64         `json:"elements"`
-	Needed        int64         `json:"needed"`
-	Rounds        int64         `json:"rounds"`
-	Reserves      int64         `json:"reserves"`
-	Engine        string        `json:"engine"`
-	Offers        []OfferLine   `json:"offers"`
-	WhoSees       []string      `json:"who_sees"`
-	Risk          *Risk         `json:"risk"`
-	Privacy       []TierLine    `json:"privacy"`
-	Proof         []Setting     `json:"proof"`
-	Sentences     []string      `json:"sentences"`
-	Removed       []string      `json:"removed"`
-	Session       *SessionQuote `json:"session"`
-	IsHere        bool          `json:"is_here"`
-	Checks        []string      `json:"checks"`
-	Ways          []WayLine     `json:"ways"`
+	Error             string        `json:"error"`
+	Detail            string        `json:"detail"`
+	NeededMicro       int64         `json:"needed_micro"`
+	LeastMicro        int64         `json:"least_micro"`
+	MostMicro         int64         `json:"most_micro"`
+	AttemptsMicro     int64         `json:"attempts_micro"`
+	BondMicro         int64         `json:"bond_micro"`
+	EscrowMicro       int64         `json:"escrow_micro"`
+	BudgetMicro       int64         `json:"budget_micro"`
+	Replicas          int64         `json:"replicas"`
+	Elements          int64         `json:"elements"`
+	Needed            int64         `json:"needed"`
+	Rounds            int64         `json:"rounds"`
+	Reserves          int64         `json:"reserves"`
+	Engine            string        `json:"engine"`
+	Offers            []OfferLine   `json:"offers"`
+	WhoSees           []string      `json:"who_sees"`
+	Risk              *Risk         `json:"risk"`
+	Privacy           []TierLine    `json:"privacy"`
+	Proof             []Setting     `json:"proof"`
+	Sentences         []string      `json:"sentences"`
+	Removed           []string      `json:"removed"`
+	Session           *SessionQuote `json:"session"`
+	IsHere            bool          `json:"is_here"`
+	Checks            []string      `json:"checks"`
+	Ways              []WayLine     `json:"ways"`
+	ProvingLeastMicro int64         `json:"proving_least_micro"`
+	ProvingMostMicro  int64         `json:"proving_most_micro"`
 }
 
 // A provider in the roster. Its chance in the draw goes by `weight`, which is its score times its free share. `drawn`
@@ -4280,6 +4353,7 @@ var Nouns = map[string]func() Value{
 	"channel_drawn":     func() Value { return new(ChannelDrawn) },
 	"channel_news":      func() Value { return new(ChannelNews) },
 	"channel_opened":    func() Value { return new(ChannelOpened) },
+	"check_proof":       func() Value { return new(CheckProof) },
 	"checkpoint":        func() Value { return new(Checkpoint) },
 	"chunk_list":        func() Value { return new(ChunkList) },
 	"claim_body":        func() Value { return new(ClaimBody) },
@@ -4393,6 +4467,8 @@ var Nouns = map[string]func() Value{
 	"slashed":           func() Value { return new(Slashed) },
 	"stamp":             func() Value { return new(Stamp) },
 	"standing":          func() Value { return new(Standing) },
+	"stark_proof":       func() Value { return new(StarkProof) },
+	"stark_statement":   func() Value { return new(StarkStatement) },
 	"started":           func() Value { return new(Started) },
 	"stopping":          func() Value { return new(Stopping) },
 	"submission":        func() Value { return new(Submission) },

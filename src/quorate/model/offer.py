@@ -13,6 +13,7 @@ from quorate.errors import InvalidField
 from quorate.model.buying import Hold
 from quorate.model.codec import Part, Value
 from quorate.model.program import FUNCTION, Program
+from quorate.model.stark import CLASSES
 from quorate.model.units import Count, FuelAmount, Hash, KeyBytes, Measurement, Micro, MicroCredits, Ms, Node, Word
 
 DeviceClass = Literal["Minimal", "Community", "Gateway", "Backbone", "Inference"]
@@ -30,7 +31,7 @@ RAY_WEAKENS = (
 Words = Annotated[tuple[Word, ...], msgspec.Meta(max_length=32)]
 FUNCTIONS_MAX = 16
 CREDENTIALS_MAX = 4
-PRICED_ROWS = (1024, 4096, 16_384, 65_536, 262_144)
+PRICED_ROWS = CLASSES[1:]
 """The classes of table that have a price. A smaller table costs as much as the first."""
 
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Literal, TypeAlias
+from typing import Annotated, Final, Literal, TypeAlias
 
 import msgspec
 
+from quorate.errors import InvalidField
 from quorate.model.codec import Part, Value
 from quorate.model.units import KIB, Bytes32, Count, Hash, Word
 
@@ -13,7 +14,8 @@ PROOF_BYTES_MAX = 1536 * KIB
 ARGUMENT_BYTES_MAX = 1024 * KIB
 
 Cell: TypeAlias = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
-Rows: TypeAlias = Literal[256, 1024, 4096, 16_384, 65_536, 262_144]
+CLASSES: Final = (256, 1024, 4096, 16_384, 65_536, 262_144)
+Rows: TypeAlias = Annotated[int, msgspec.Meta(ge=CLASSES[0], le=CLASSES[-1])]
 """The class of a proof: the height of its longest table. One row is one step, and most instructions are one step."""
 
 
@@ -48,6 +50,11 @@ class StarkStatement(Value, frozen=True, tag="stark_statement"):
     nonce: Bytes32
     rows: Rows
     maturity: Literal["beta"]
+
+    def __post_init__(self) -> None:
+        """`rows` is a power of four."""
+        if self.rows not in CLASSES:
+            raise InvalidField(str(self.rows), field="rows", limit=f"one of {', '.join(map(str, CLASSES))}")
 
 
 class StarkProof(Value, frozen=True, tag="stark_proof"):

@@ -225,12 +225,12 @@ class ProofFiles(Part, frozen=True):
 
 class CheckProof(Value, frozen=True, tag="check_proof"):
     """Asks the ledger to check the claim of a member, once. The member sends it if its result is not acknowledged,
-    and the requester's side if the proof does not hold. `evidence` is the member's signed commitment. A claim that
+    and the requester's side if the proof does not hold. `opening` opens its signed `commit`. A claim that
     holds counts as delivered. One that does not costs the member its bond."""
 
     network: Hash
     agreement: Hash
-    evidence: Annotated[tuple[Signed, ...], msgspec.Meta(min_length=1, max_length=1)]
+    commit: Signed
     opening: Opening
     files: ProofFiles
 

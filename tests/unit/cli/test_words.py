@@ -126,7 +126,7 @@ def test_a_quote_says_price_eyes_and_odds(town: Town, capsys: pytest.CaptureFixt
         "no result at all 75 %",
         "no price for shares: a wasm program needs its input in plaintext",
         "sealed 330 to 600 (chosen)",
-        "stark not built",
+        "stark not for this job",
         "the roster allows 1 round and 1 reserve",
         "micro-credits held until the job is settled",
     ):

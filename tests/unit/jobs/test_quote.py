@@ -93,9 +93,9 @@ def test_both_dials_are_shown_whole(town: Town) -> None:
     assert [row.name for row in found.privacy if row.state == "chosen"] == ["sealed"]
     assert len(found.privacy) == 8
     assert {row.name: row.state for row in found.proof} == {
-        "stark": "not for this job",
         **dict.fromkeys(("trust", "spot", *(name for name in METHODS if METHODS[name].is_bought)), "available"),
         "attestation": "not for this job",
+        "stark": "not for this job",
         "quorum": "chosen",
     }
 

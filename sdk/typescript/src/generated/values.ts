@@ -739,6 +739,20 @@ export interface ChannelStanding {
 }
 
 /**
+ * Asks the ledger to check the claim of a member, once. The member sends it if its result is not acknowledged, and the
+ * requester's side if the proof does not hold. `evidence` is the member's signed commitment. A claim that holds counts
+ * as delivered. One that does not costs the member its bond.
+ */
+export interface CheckProof {
+  readonly type: "check_proof";
+  readonly network: Uint8Array;
+  readonly agreement: Uint8Array;
+  readonly evidence: ReadonlyArray<Signed>;
+  readonly opening: Opening;
+  readonly files: ProofFiles;
+}
+
+/**
  * The state of the ledger after `height` blocks: the log has `size` events and the Merkle root `root`, and `state` is
  * the digest of the state. The validators of `era` all sign the same bytes; a sequencer stays in era 0.
  */
@@ -767,8 +781,8 @@ export interface ChunkList {
 /**
  * The content of a claim: the vote, the digests of the member's sealed result and log, the usage in buckets (memory,
  * processor time, input and output), and the active jail layers. `evidence` is the digest of other evidence for the
- * claim, which is the final attestation of an enclave. It is empty unless the agreement is attested. `seconds` are the
- * seconds begun of a call of a function, by the member's clock, and 0 for other runs.
+ * claim, which is the final attestation of an enclave, or the file of a proof of the run. It is empty if there is
+ * neither. `seconds` are the seconds begun of a call of a function, by the member's clock, and 0 for other runs.
  */
 export interface ClaimBody {
   readonly type: "claim_body";
@@ -1371,6 +1385,8 @@ export interface Gathering {
  * length of an epoch for contracts. `seed` makes each genesis unique. `term_ms_max` is the longest term of an
  * agreement; stake takes a day longer to come back. With `hubs`, nodes talk through some public nodes, and not each
  * with each. After a payer has closed a channel, the payee has `channel_window_ms` to show a higher voucher.
+ * `verifier` is the digest of the file with which the proofs of jobs are made and checked. A network without one has
+ * no proof `stark`.
  */
 export interface Genesis {
   readonly type: "genesis";
@@ -1390,6 +1406,7 @@ export interface Genesis {
   readonly accounts: ReadonlyArray<GenesisAccount>;
   readonly joining: Joining;
   readonly hubs: boolean;
+  readonly verifier: Uint8Array | null;
   readonly term_ms_max: number;
   readonly channel_window_ms: number;
   readonly epoch_ms: number;
@@ -2266,7 +2283,8 @@ export interface Present {
 /**
  * Prices in micro-credits: for a run, for each 10^6 of fuel begun, and for a valid opening in a round without a quorum
  * (protocol R6). A call of a function also costs its minutes, and the mebibytes of its input and result. What does not
- * apply is 0.
+ * apply is 0. `prove_micro` is the price of a proof for each class of table: 2^10, 2^12, 2^14, 2^16 and 2^18 rows. It
+ * is empty unless the provider has proved and verified in its self-test.
  */
 export interface Prices {
   readonly base_micro: bigint;
@@ -2274,6 +2292,7 @@ export interface Prices {
   readonly attempt_micro: bigint;
   readonly per_minute_micro: bigint;
   readonly per_mebibyte_micro: bigint;
+  readonly prove_micro: ReadonlyArray<bigint>;
 }
 
 /**
@@ -2301,10 +2320,21 @@ export interface Program {
  * means the network's share. A re-run or a spot check covers one job in `one_in`.
  */
 export interface Proof {
-  readonly method: "attestation" | "own" | "quorum" | "rerun" | "spot" | "trust";
+  readonly method: "attestation" | "own" | "quorum" | "rerun" | "spot" | "stark" | "trust";
   readonly replicas: number;
   readonly threshold: number;
   readonly one_in: number;
+}
+
+/**
+ * What it takes to check a claim of a job with proof `stark`: the body of the job, its program, its input, and the
+ * file that the claim names as its evidence. `proof` is empty for the claim that the run is too long.
+ */
+export interface ProofFiles {
+  readonly job: Uint8Array;
+  readonly program: Uint8Array;
+  readonly input: Uint8Array;
+  readonly proof: Uint8Array;
 }
 
 /**
@@ -2386,9 +2416,10 @@ export interface QuoteRequest {
  * to verify it. It also lists every trust assumption, and every simulated part (first, so that no reader misses it).
  * `outcome` is the agreed output of a contract call. It is empty for other jobs, or if the node has no copy.
  * `handovers` lead from the genesis to the validators that signed its checkpoints. `program` is the plan of members
- * that compute together, and empty for other jobs. For a job in enclaves, `evidence` has that for the wrap of each
- * assignment, and then that for each opening. If a channel paid, `escrow` proves its opening, and `voucher` stands in
- * place of the settlement.
+ * that compute together, or the bytecode of a proved run, and empty for other jobs. For a job in enclaves, `evidence`
+ * has that for the wrap of each assignment, and then that for each opening. If a channel paid, `escrow` proves its
+ * opening, and `voucher` stands in place of the settlement. `proved` is the statement of the accepted claim's proof.
+ * The proof is a file beside the receipt, and the `evidence` of that claim is its digest.
  */
 export interface Receipt {
   readonly type: "receipt";
@@ -2406,6 +2437,7 @@ export interface Receipt {
   readonly evidence: ReadonlyArray<MemberEvidence>;
   readonly deliveries: ReadonlyArray<Signed>;
   readonly verdict: Verdict;
+  readonly proved: StarkStatement | null;
   readonly outcome: Uint8Array;
   readonly settlement: Proven | null;
   readonly voucher: Signed | null;
@@ -2865,6 +2897,49 @@ export interface StandingEntry {
 }
 
 /**
+ * `value` is an int as 8 bytes, little-endian, or the bytes. A hidden argument has none, but shows its `size`.
+ */
+export interface StarkArgument {
+  readonly name: string;
+  readonly kind: "bytes" | "int";
+  readonly size: bigint;
+  readonly value: Uint8Array | null;
+}
+
+/**
+ * A proof file. The transcript of `proof` begins with the digest of the statement.
+ */
+export interface StarkProof {
+  readonly type: "stark_proof";
+  readonly statement: StarkStatement;
+  readonly proof: Uint8Array;
+}
+
+/**
+ * `verifier` is the digest of the file that proves and verifies, `program` the address of the bytecode. `trap` is 0 if
+ * the run ended well. With a hidden argument there is a `commitment`, and neither `pc` nor `cycles`: they would tell
+ * which branches the run took. `purpose` says what the proof is for: a job, a clause or a challenge.
+ */
+export interface StarkStatement {
+  readonly type: "stark_statement";
+  readonly verifier: Uint8Array;
+  readonly program: Uint8Array;
+  readonly function: string;
+  readonly arguments: ReadonlyArray<StarkArgument>;
+  readonly commitment: Uint8Array | null;
+  readonly trap: number;
+  readonly code: bigint;
+  readonly results: ReadonlyArray<bigint>;
+  readonly pc: number | null;
+  readonly cycles: bigint | null;
+  readonly cycles_max: bigint;
+  readonly purpose: Uint8Array;
+  readonly nonce: Uint8Array;
+  readonly rows: number;
+  readonly maturity: "beta";
+}
+
+/**
  * The member has fetched and checked everything, and the guest runs. This ends the transfer clock and starts the run
  * clock.
  */
@@ -3042,13 +3117,15 @@ export interface TierPrice {
 
 /**
  * The time limit of each phase, in milliseconds: match (until the escrow is open), transfer (until a member has
- * everything and starts), run (the guest), verify (from the first commitment that counts to the verdict).
+ * everything and starts), run (the guest), verify (from the first commitment that counts to the verdict), prove (from
+ * the end of the run to its proof). `prove_ms` is 0 unless the proof method is `stark`.
  */
 export interface Timeouts {
   readonly match_ms: bigint;
   readonly transfer_ms: bigint;
   readonly run_ms: bigint;
   readonly verify_ms: bigint;
+  readonly prove_ms: bigint;
 }
 
 /**
@@ -4349,7 +4426,8 @@ export interface Quotas {
 
 /**
  * `error` is empty if the job could be matched now. Otherwise amounts and odds are missing, and `needed_micro` may say
- * which budget would be enough. `is_here`: the user's own node runs the job. `checks` describes spot checks.
+ * which budget would be enough. `is_here`: the user's own node runs the job. `checks` describes spot checks. The two
+ * `proving` amounts are the part of `least_micro` and `most_micro` that pays for a proof of the run.
  */
 export interface Quote {
   readonly error: string;
@@ -4378,6 +4456,8 @@ export interface Quote {
   readonly is_here: boolean;
   readonly checks: ReadonlyArray<string>;
   readonly ways: ReadonlyArray<WayLine>;
+  readonly proving_least_micro: bigint;
+  readonly proving_most_micro: bigint;
 }
 
 /**
@@ -4848,6 +4928,7 @@ export interface Nouns {
   channel_drawn: ChannelDrawn;
   channel_news: ChannelNews;
   channel_opened: ChannelOpened;
+  check_proof: CheckProof;
   checkpoint: Checkpoint;
   chunk_list: ChunkList;
   claim_body: ClaimBody;
@@ -4961,6 +5042,8 @@ export interface Nouns {
   slashed: Slashed;
   stamp: Stamp;
   standing: Standing;
+  stark_proof: StarkProof;
+  stark_statement: StarkStatement;
   started: Started;
   stopping: Stopping;
   submission: Submission;

@@ -6,7 +6,7 @@ import os
 from collections.abc import Collection, Mapping
 from functools import cache, cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple, cast, get_args
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from quorate import errors
 from quorate.crypto.digests import blob_digest, value_digest
@@ -15,6 +15,7 @@ from quorate.language.arguments import place_arguments
 from quorate.language.host import Argument, Call
 from quorate.language.opcodes import Trap
 from quorate.language.verify import load
+from quorate.model import stark
 from quorate.model.stark import PROOF_BYTES_MAX, Rows, StarkArgument, StarkProof, StarkStatement
 from quorate.model.units import MIB, Digest
 from quorate.verify.stark import statements, wire
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
 
 FILE: Final = Path(__file__).with_name("stark.wasm")
 FILE_BYTES_MAX: Final = 2_000_000
-CLASSES: Final[tuple[Rows, ...]] = get_args(Rows)
+CLASSES: Final[tuple[Rows, ...]] = stark.CLASSES
 HIDDEN_ROWS_MAX: Final = 65_536
 SALT_BYTES: Final = 32
 VERIFY_FUEL: Final = 40_000_000_000
@@ -231,7 +232,7 @@ def traced_run_in(fields: list[bytes]) -> TracedRun:
     """Reads the answer to `run`."""
     (trap,), (code,), results, path, (steps,), (rows,) = map(wire.cells_in, fields)
     pc, cycles = path or (None, None)
-    return TracedRun(Trap(trap), code, results, pc, cycles, steps, cast(Rows, rows) if rows else None)
+    return TracedRun(Trap(trap), code, results, pc, cycles, steps, rows or None)
 
 
 class _Secrets(NamedTuple):
@@ -268,7 +269,7 @@ def _class_of(run: TracedRun, wanted: int | None, *, hidden: bool) -> Rows:
         raise errors.ProofTooLong(said, field="rows", limit=f"{classes[-1]} rows", fix=_SHORTER)
     if wanted is not None and wanted < run.rows:
         raise errors.ProofTooLong(f"the run needs {run.rows}", field="rows", limit=f"{wanted}", fix="allow more rows")
-    return cast(Rows, wanted or run.rows)
+    return wanted or run.rows
 
 
 def _failure(refusal: Refused, memory_bytes: int) -> errors.QuorateError:

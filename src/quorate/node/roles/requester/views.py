@@ -151,6 +151,7 @@ def receipt_here(state: JobState, node: Shell) -> Receipt:
         agreement=state.job,
         escrow=Proven(event=b"", index=0, path=(), checkpoints=(state.job,)),
         verdict=verdict,
+        proved=None,
         outcome=b"",
         settlement=None,
         bundles=(node.postbox.directory[state.job.signer],),
