@@ -677,12 +677,12 @@ type ChannelStanding struct {
 }
 
 // Asks the ledger to check the claim of a member, once. The member sends it if its result is not acknowledged, and the
-// requester's side if the proof does not hold. `evidence` is the member's signed commitment. A claim that holds counts
-// as delivered. One that does not costs the member its bond.
+// requester's side if the proof does not hold. `opening` opens its signed `commit`. A claim that holds counts as
+// delivered. One that does not costs the member its bond.
 type CheckProof struct {
 	Network   Digest     `json:"network"`
 	Agreement Digest     `json:"agreement"`
-	Evidence  []Signed   `json:"evidence"`
+	Commit    Signed     `json:"commit"`
 	Opening   Opening    `json:"opening"`
 	Files     ProofFiles `json:"files"`
 }

@@ -740,14 +740,14 @@ export interface ChannelStanding {
 
 /**
  * Asks the ledger to check the claim of a member, once. The member sends it if its result is not acknowledged, and the
- * requester's side if the proof does not hold. `evidence` is the member's signed commitment. A claim that holds counts
- * as delivered. One that does not costs the member its bond.
+ * requester's side if the proof does not hold. `opening` opens its signed `commit`. A claim that holds counts as
+ * delivered. One that does not costs the member its bond.
  */
 export interface CheckProof {
   readonly type: "check_proof";
   readonly network: Uint8Array;
   readonly agreement: Uint8Array;
-  readonly evidence: ReadonlyArray<Signed>;
+  readonly commit: Signed;
   readonly opening: Opening;
   readonly files: ProofFiles;
 }
