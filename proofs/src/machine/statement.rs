@@ -8,7 +8,7 @@ pub enum Value {
 }
 
 /// An argument as the verifier knows it. Of hidden bytes it knows the length.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Argument {
     Public(Value),
     HiddenInt,
