@@ -129,7 +129,8 @@ impl<'a> Machine<'a> {
             Operand::Constant(value) => Cell { value, time: 0 },
         };
         let (a, is_starved) = (self.used(self.frame + step.a), self.left < step.cost);
-        let mut done = Done { clock: self.clock, at, frame: self.frame, left: self.left, is_starved, a, b, ..Done::default() };
+        let mut done =
+            Done { clock: self.clock, at, frame: self.frame, left: self.left, is_starved, a, b, ..Done::default() };
         (done.result, done.flag) = self.act(step.action, a.value, b.value, &mut done.words);
         self.write(self.frame + step.a, done.result);
         self.clock += 1;

@@ -98,7 +98,9 @@ impl Action {
             Self::Move | Self::Quotient => return None,
             Self::Add => (Unit::Sums, [1, 0, 0, 0]),
             Self::Subtract => (Unit::Sums, [-1, 0, 0, 0]),
-            Self::Compare(Order([less, equal, greater])) => (Unit::Orders, [less, equal, greater, false].map(i64::from)),
+            Self::Compare(Order([less, equal, greater])) => {
+                (Unit::Orders, [less, equal, greater, false].map(i64::from))
+            }
             Self::Multiply => (Unit::Products, [1, 0, 0, 0]),
             Self::MultiplyHigh => (Unit::Products, [0; 4]),
             Self::Bits(which) => (Unit::Bits, [which as i64, 0, 0, 0]),

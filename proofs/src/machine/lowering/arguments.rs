@@ -12,7 +12,12 @@ type Hidden<'a> = (&'a String, &'a Argument, usize);
 type Layout = Vec<(String, Argument)>;
 
 /// Returns the hidden arguments in the order of their names, if there are any.
-pub fn place(writer: &mut Writer, program: &Program, export: &Export, given: &[Argument]) -> Result<Option<Layout>, Refusal> {
+pub fn place(
+    writer: &mut Writer,
+    program: &Program,
+    export: &Export,
+    given: &[Argument],
+) -> Result<Option<Layout>, Refusal> {
     if given.len() != export.parameters.len() {
         return Err(Refusal::Arguments);
     }

@@ -77,7 +77,10 @@ impl Access {
             let address = eighth + 32 * number(&a[1..3]) + (WORDS + which) as i64;
             let old = from_fn(|place| self.old[8 * which + place]);
             let new = from_fn(|place| *self.new.get(8 * which + place).unwrap_or(&self.old[15]));
-            table.port(&format!("word{which}"), Port { count: self.inside(), address, clock, time: self.times[which], old, new });
+            table.port(
+                &format!("word{which}"),
+                Port { count: self.inside(), address, clock, time: self.times[which], old, new },
+            );
         }
     }
 

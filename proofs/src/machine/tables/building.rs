@@ -128,7 +128,12 @@ impl Table {
     }
 
     /// Offers a message as often as a new column says.
-    pub(super) fn offer<M: Into<Poly>>(&mut self, name: &str, bus: &'static str, message: impl IntoIterator<Item = M>) -> Var {
+    pub(super) fn offer<M: Into<Poly>>(
+        &mut self,
+        name: &str,
+        bus: &'static str,
+        message: impl IntoIterator<Item = M>,
+    ) -> Var {
         let count = self.column(&format!("{name}_count"));
         self.say(Side::Offer, name, bus, count, message);
         count

@@ -40,7 +40,8 @@ fn through(layer: fn(&mut [F; 16]), state: &State) -> State {
 }
 
 fn permuted(table: &mut Table, cubes: &mut Vec<(Var, Linear)>, input: State) -> State {
-    let (external, internal) = (Layers::external_linear_layer::<F> as fn(&mut _), Layers::internal_linear_layer::<F> as _);
+    let (external, internal) =
+        (Layers::external_linear_layer::<F> as fn(&mut _), Layers::internal_linear_layer::<F> as _);
     let rounds = (INITIAL.iter().map(|constants| (&constants[..], external)))
         .chain(INTERNAL.chunks(1).map(|constant| (constant, internal)))
         .chain(FINAL.iter().map(|constants| (&constants[..], external)));
@@ -62,7 +63,8 @@ impl Hash {
         let [index, is_last, clock] = ["index", "is_last", "clock"].map(|name| table.column(name));
         let (cell, chain, mut cubes): (Word, [Var; 8], _) = (table.columns("c"), table.columns("chain"), vec![]);
         let output = permuted(table, &mut cubes, from_fn(|place| [cell, chain][place / 8][place % 8].into()));
-        let [start, end]: [[Var; 8]; 2] = ["start", "end"].map(|name| from_fn(|at| table.public(&format!("{name}{at}"))));
+        let [start, end]: [[Var; 8]; 2] =
+            ["start", "end"].map(|name| from_fn(|at| table.public(&format!("{name}{at}"))));
         for (place, chained) in output[8..].iter().enumerate() {
             table.zero_in(Rows::First, format!("first_chain{place}"), chain[place] - start[place]);
             table.becomes(&format!("chain{place}"), chain[place], chained.clone());

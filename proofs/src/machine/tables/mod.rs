@@ -31,8 +31,14 @@ const PROGRAM: usize = 7;
 const BYTES: usize = 8;
 const HASH: usize = 9;
 /// Each unit, and the table in which it works.
-const UNITS: [(Unit, usize); 6] =
-    [(Unit::Sums, 1), (Unit::Orders, 2), (Unit::Products, 3), (Unit::Bits, 4), (Unit::Access, ACCESS), (Unit::Hash, HASH)];
+const UNITS: [(Unit, usize); 6] = [
+    (Unit::Sums, 1),
+    (Unit::Orders, 2),
+    (Unit::Products, 3),
+    (Unit::Bits, 4),
+    (Unit::Access, ACCESS),
+    (Unit::Hash, HASH),
+];
 
 /// A table whose rows do work for the cpu, each by itself. A row of zeros keeps its rules.
 trait Worker {
@@ -113,7 +119,12 @@ pub fn setup(plan: &Plan, claim: &Claim) -> Result<Setup, Refusal> {
     let (columns, tables) = built(hidden, plan.memory);
     let mut heights = heights(claim.rows, hidden);
     heights[PROGRAM] = plan.steps.len().next_power_of_two().max(if hidden { HIDDEN_HEIGHT_MIN } else { 1 });
-    let place = |(table, height): (Table, usize)| Placed { fixed: F::zero_vec(height * table.fixed.len()), table, height, publics: vec![] };
+    let place = |(table, height): (Table, usize)| Placed {
+        fixed: F::zero_vec(height * table.fixed.len()),
+        table,
+        height,
+        publics: vec![],
+    };
     let mut tables: Vec<Placed> = tables.into_iter().zip(heights.iter().copied()).map(place).collect();
     for (at, mut row) in rows_of(&mut tables[PROGRAM].fixed, heights[PROGRAM]).enumerate() {
         let at = if at < plan.steps.len() { at } else { STOP };
@@ -137,7 +148,8 @@ pub fn setup(plan: &Plan, claim: &Claim) -> Result<Setup, Refusal> {
 pub fn traces(setup: &Setup, plan: &Plan, record: &Record) -> Vec<Trace> {
     let columns = built(setup.hidden, plan.memory).0;
     let height = |table: usize| setup.tables[table].height;
-    let mut traces: Vec<Trace> = setup.tables.iter().map(|it| F::zero_vec(it.height * it.table.columns.len())).collect();
+    let mut traces: Vec<Trace> =
+        setup.tables.iter().map(|it| F::zero_vec(it.height * it.table.columns.len())).collect();
     for (mut row, done) in rows_of(&mut traces[CPU], height(CPU)).zip(&record.done) {
         columns.cpu.fill(&mut row, &plan.steps[done.at], done);
     }

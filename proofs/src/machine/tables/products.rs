@@ -81,7 +81,10 @@ impl Worker for Products {
         let (low, high) = halves(a, b, signed == 1);
         let other = if signed == 1 { high } else { low };
         row.set_bytes(&self.other, other);
-        row.set_inverse(self.inverse, other.to_le_bytes().into_iter().map(|byte| i64::from(byte) + 255 * (c >> 63)).sum());
+        row.set_inverse(
+            self.inverse,
+            other.to_le_bytes().into_iter().map(|byte| i64::from(byte) + 255 * (c >> 63)).sum(),
+        );
         let [x, y] = [a, b].map(|cell| if signed == 1 { cell.into() } else { i128::from(cell as u64) }.to_le_bytes());
         let column = |k: usize| (0..=k).map(|i| i64::from(x[i]) * i64::from(y[k - i])).sum::<i64>();
         let mut carry = 0;

@@ -24,7 +24,7 @@ impl Sums {
         let (direction, clock, flag) = (table.column("direction"), table.column("clock"), table.column("flag"));
         let words @ [a, b, c] = ["a", "b", "c"].map(|name| table.columns(name));
         let signs = [table.sign("a", a), table.sign("b", b), table.sign("c", c)];
-        let carries @ [.., over] = table.columns("carry");
+        let carries @ [_, _, over] = table.columns("carry");
         let [x, y, z] = [0, 1, 2].map(|which| signed_chunks(words[which], signs[which]));
         let mut carried = Poly::default();
         for (place, carry) in carries.into_iter().enumerate() {
