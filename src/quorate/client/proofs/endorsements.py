@@ -1,0 +1,78 @@
+"""An endorsement is an issuer's signed word that a commitment holds true figures, and whose they are.
+
+A proof says nothing about that. The endorsement is a signed text like an event or a clause, and shows no value.
+"""
+
+from __future__ import annotations
+
+import secrets
+import time
+from pathlib import Path
+from typing import Annotated
+
+import msgspec
+from msgspec import Meta
+
+from quorate.adapters.keys import read_secret
+from quorate.client.proofs.openings import HexDigest, InputOpening
+from quorate.crypto.signing import Identity
+from quorate.errors import BadSignature, BadText, InvalidField, MissingKey
+from quorate.model.grant import did_of
+from quorate.model.identity import Suite
+from quorate.texts.signed import read_signed, sign, signers_of
+from quorate.texts.strict import json_bytes, read_json, time_ms, time_text, typed
+
+ENDORSEMENT_TYPE = "application/vnd.quorate.endorsement+json"
+ABOUT_CHARS_MAX = 200
+
+
+class Endorsement(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """`about` says whose figures these are. `time` is by the issuer's own clock."""
+
+    issuer: Annotated[str, Meta(max_length=100)]
+    commitment: HexDigest
+    about: Annotated[str, Meta(min_length=1, max_length=ABOUT_CHARS_MAX)]
+    time: str
+
+
+def endorse(opening: InputOpening, about: str, key: str | Path | None = None) -> bytes:
+    """Signs the commitment of `opening`. `key` is a file of `quorate proof key`; without it, your identity signs."""
+    if not (about.strip() and about.isprintable() and len(about) <= ABOUT_CHARS_MAX):
+        limit = f"one line of 1 to {ABOUT_CHARS_MAX} characters"
+        raise InvalidField("must say whose figures these are", field="about", limit=limit)
+    issuer = issuer_at(key)
+    said = Endorsement(did_of(issuer.node_id), opening.commitment, about, time_text(int(time.time()) * 1000))
+    return sign(ENDORSEMENT_TYPE, json_bytes(said), issuer).to_bytes()
+
+
+def read_endorsement(data: bytes) -> Endorsement:
+    """Checks that its issuer has signed it. Anybody can be an issuer. Raises BadText or BadSignature."""
+    text = read_signed(data, ENDORSEMENT_TYPE, "endorsement")
+    said = typed(read_json(text.payload, "endorsement"), Endorsement, "endorsement")
+    time_ms(said.time, "endorsement: time")
+    if not said.about.isprintable():
+        raise BadText("has a character that cannot be printed", field="endorsement: about")
+    if signers_of(text) != (said.issuer,):
+        raise BadSignature("is not signed by the issuer that it names", field="endorsement")
+    return said
+
+
+def new_issuer() -> Identity:
+    return Identity.generate(Suite.ED25519_ML_DSA_65, secrets.token_bytes)
+
+
+def issuer_at(key: str | Path | None) -> Identity:
+    """Raises MissingKey."""
+    try:
+        return _own_identity() if key is None else Identity.from_bytes(read_secret(Path(key)))
+    except MissingKey as lack:
+        if lack.field == "key":
+            lack.fix = f"make one with quorate proof key {key or 'issuer.key'}, and name it with --key"
+        raise
+
+
+def _own_identity() -> Identity:
+    from quorate.client.keyring import keyring_of
+    from quorate.node.config import home_folder
+
+    return keyring_of(home_folder()).identity()

@@ -1,0 +1,83 @@
+"""Turns what a user names as a program into the bytecode that a proof is about."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+
+from quorate.errors import BadContract, TooLarge, UnreadableFile
+from quorate.language.binary import MAGIC
+from quorate.language.verify import VerifiedContract, load
+from quorate.model.units import MIB
+
+if TYPE_CHECKING:
+    from quorate.language.compiler.program import Line
+
+FileOrBytes: TypeAlias = bytes | str | os.PathLike[str]
+PROGRAM_BYTES_MAX = 4 * MIB
+BYTECODE_SUFFIX = ".mhb"
+WASM_MAGIC = b"\0asm"
+
+
+class ProvableProgram(NamedTuple):
+    """`lines` leads from addresses to the source, if that is Python. `is_built` unless bytecode was given."""
+
+    binary: bytes
+    contract: VerifiedContract
+    lines: Mapping[int, Line] | None
+    is_built: bool
+
+
+def start_of(source: FileOrBytes, field: str, most: int) -> bytes:
+    """At most one byte more than `most`, so that the caller can tell what is too long."""
+    if isinstance(source, bytes):
+        return source[: most + 1]
+    try:
+        with open(source, "rb") as file:
+            return file.read(most + 1)
+    except OSError as fault:
+        raise UnreadableFile(f"{source}: {fault.strerror}", field=field, fix="name a file that you can read") from None
+
+
+def whole(source: FileOrBytes, field: str, most: int) -> bytes:
+    """Raises UnreadableFile or TooLarge."""
+    if len(data := start_of(source, field, most)) > most:
+        raise TooLarge(f"{name_of(source, 'it')} is too large", field=field, limit=f"{most:,} bytes")
+    return data
+
+
+def name_of(source: FileOrBytes, otherwise: str) -> str:
+    return otherwise if isinstance(source, bytes) else os.fspath(source)
+
+
+def program_of(source: FileOrBytes) -> ProvableProgram:
+    """Bytecode and WebAssembly are known by their first bytes, sources by the end of their names."""
+    data, path = whole(source, "program", PROGRAM_BYTES_MAX), Path(name_of(source, "program"))
+    if data.startswith(MAGIC):
+        return ProvableProgram(data, load(data), None, is_built=False)
+    binary, lines = _built(data, path)
+    return ProvableProgram(binary, load(binary), lines, is_built=True)
+
+
+def _built(data: bytes, path: Path) -> tuple[bytes, Mapping[int, Line] | None]:
+    """Each translator is loaded only if it is needed: a check of bytecode needs none."""
+    if path.suffix == ".py":
+        from quorate.language.compiler.program import compile_contract
+
+        compiled = compile_contract(_text(data, path), path.name)
+        return compiled.binary, compiled.lines
+    if path.suffix == ".mha":
+        from quorate.language.assembler import assemble
+
+        return assemble(_text(data, path)), None
+    limit = "a contract as .py, .mha or .mhb, or a module of i32 functions as .wasm or .wat"
+    raise BadContract(f"{path} is no program that has proofs", field="program", limit=limit)
+
+
+def _text(data: bytes, path: Path) -> str:
+    try:
+        return data.decode()
+    except UnicodeDecodeError:
+        raise BadContract(f"{path} is no text", field="program", fix="name the source of a contract") from None

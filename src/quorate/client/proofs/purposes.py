@@ -1,0 +1,48 @@
+"""What a proof is for. Purpose and nonce are part of its statement, so it holds for no other."""
+
+from __future__ import annotations
+
+import os
+import re
+
+from quorate.client.proofs.programs import FileOrBytes, name_of, whole
+from quorate.crypto.digests import digest
+from quorate.errors import ContradictoryOptions, InvalidField
+from quorate.model.units import Digest, digest_named
+
+NO_PURPOSE = digest("proof without a purpose")
+_DIGEST = re.compile(r"[0-9a-f]{64}")
+
+
+def purpose_of(challenge: str | None, clause: FileOrBytes | None, job: str | None = None) -> tuple[str, Digest] | None:
+    """The one that is given, with its name."""
+    given = [name for name, it in (("challenge", challenge), ("clause", clause), ("job", job)) if it is not None]
+    if len(given) > 1:
+        raise ContradictoryOptions("a proof has one purpose", field=given[1], fix=f"leave out {' or '.join(given)}")
+    if challenge is not None:
+        return "challenge", digest("proof challenge", _filled(challenge, "challenge"))
+    if clause is not None:
+        return "clause", _clause_digest(clause)
+    return None if job is None else ("job", digest_named(job, "job"))
+
+
+def nonce_of(text: str) -> bytes:
+    """64 hexadecimal digits are the nonce itself. Any other text stands for its digest."""
+    return bytes.fromhex(text) if _DIGEST.fullmatch(text) else digest("proof nonce", _filled(text, "nonce"))
+
+
+def _filled(text: str, field: str) -> bytes:
+    """An empty shell variable must not become a challenge that everybody knows."""
+    if not text:
+        raise InvalidField("is empty", field=field, fix="give a text, or leave it out")
+    return os.fsencode(text)
+
+
+def _clause_digest(clause: FileOrBytes) -> Digest:
+    """The digest by which agents and their logs name the clause: the SHA-256 of its text."""
+    if isinstance(clause, str) and _DIGEST.fullmatch(clause):
+        return digest_named(clause)
+    from quorate.clauses.read import read_clause
+    from quorate.texts.strict import TEXT_BYTES_MAX
+
+    return digest_named(read_clause(whole(clause, "clause", TEXT_BYTES_MAX), name_of(clause, "clause")).digest)
