@@ -16,8 +16,8 @@ ROW = 40
 @export
 def at_least(model: bytes, cases: bytes, bar: nat) -> bool:
     # The owner chooses the model's length. A shorter model would read its weights from the cases.
-    assert len(model) == ROW, 1
-    assert len(cases) % ROW == 0, 2
+    assert len(model) == ROW
+    assert len(cases) % ROW == 0
     right = 0
     for row in range(len(cases) // ROW):
         total = i64(address(model) + 32)

@@ -31,6 +31,7 @@ The parts, in the order in which a job passes them:
     guest/        what a script imports inside a job
     client/       the Python client
     shares.py     the names of `import quorate.shares as qs`
+    proofs.py     the names of `import quorate.proofs as qp`
     agent/        the process that runs the cases of clauses
     witness/      the process of an outsider that approves their payments
     dashboard/    the pages of `quorate dashboard`

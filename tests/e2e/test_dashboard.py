@@ -262,6 +262,7 @@ def test_a_receipt_is_checked_step_by_step(board: Dashboard, jobs: dict[str, str
     assert said(receipt).startswith("Valid ·")
     assert said(receipt, "ab" * 32).startswith("Step 1 does not hold")
     assert said(receipt[:-9]).startswith("Step 0 does not hold")
+    assert "his file is a proof" in said(b"\xa4\x61v\x01\x64type\x6bstark_proof")
 
 
 def test_the_report_of_an_enclave_is_checked(board: Dashboard) -> None:

@@ -29,8 +29,8 @@ class EvidenceOptions:
     """The public key of an Arm CCA platform that you trust, as JWK, PEM or DER. Repeat it for each."""
     at: Annotated[str, _REPORTS] = ""
     """Judge the report at this time, such as 2025-07-01 (default: now)."""
-    nonce: Annotated[str, _REPORTS] = ""
-    """What the report data must be, in hex. Zeros fill it up."""
+    nonce: Annotated[str | None, _REPORTS] = None
+    """What the report data must be, in hex. Zeros fill it up. For a proof: the --nonce that it was made with."""
     measurement: Annotated[tuple[str, ...], _REPORTS] = ()
     """The measurement that the enclave must have, in hex. Repeat it to accept several."""
     firmware: Annotated[tuple[str, ...], _REPORTS] = ()
@@ -42,7 +42,7 @@ class EvidenceOptions:
         from quorate.client.hardware import EvidenceQuestion
 
         files = self.certificates, self.collateral or b"", self.anchor
-        return EvidenceQuestion(*files, self.at, self.nonce, self.measurement, self.firmware, self.allow)
+        return EvidenceQuestion(*files, self.at, self.nonce or "", self.measurement, self.firmware, self.allow)
 
 
 NO_EVIDENCE = EvidenceOptions()

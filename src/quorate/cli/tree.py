@@ -168,7 +168,10 @@ app.command("quorate.cli.data:app", name="data", help="Send large files once, fo
 app.command("quorate.cli.contracts.commands:app", name="contract", help="Build, run, deploy and call contracts.")
 app.command("quorate.cli.dashboard:app", name="dashboard", help="See your jobs and the network in a browser.")
 app.command("quorate.cli.market.dispute:app", name="dispute", help="Have a public result judged by a jury.")
-app.command("quorate.cli.verify:app", name="verify", help="Verify a receipt or an enclave's report offline.")
+app.command(
+    "quorate.cli.proofs.commands:app", name="proof", help="Prove the result of a function, also with hidden inputs."
+)
+app.command("quorate.cli.verify:app", name="verify", help="Verify a receipt, a proof or an enclave's report offline.")
 app.command("quorate.cli.doctor:app", name="doctor", help="What is real, simulated or absent on this machine.")
 app.command("quorate.cli.errors:app", name="errors", help="Every error with its exit code and HTTP status.")
 

@@ -1,4 +1,4 @@
-"""`quorate verify`: checks a receipt, a case or an enclave's report, offline. It looks at the file to tell which."""
+"""`quorate verify`: checks a receipt, a proof, a case or an enclave's report, offline. The file tells which."""
 
 from __future__ import annotations
 
@@ -14,6 +14,8 @@ from quorate.cli import render
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.hardware import NO_EVIDENCE, EvidenceOptions, is_report, print_check
 from quorate.cli.help_pages import epilogue
+from quorate.cli.proofs.checking import NO_DEMANDS, ProofDemands, check_proof, print_proof_check
+from quorate.client.proofs.files import PROOF_FILE_BYTES_MAX, PROOF_SUFFIX, is_proof
 from quorate.doors import problems
 from quorate.model.units import Millis, digest_named
 
@@ -32,9 +34,10 @@ COLOURS = {"valid": "green", "valid_simulated": "yellow", "unauthenticated": "ye
 
 app = App(
     name="verify",
-    help="Verify a receipt, a case or an enclave's report offline.",
+    help="Verify a receipt, a proof, a case or an enclave's report offline.",
     help_epilogue=epilogue(
         "quorate verify receipt.json\nquorate verify receipt.json --network-id 4c1f...e0\n"
+        "quorate verify score.proof --program score.py --arg bar=700 --expect 1\n"
         "quorate verify case.zip --network-id 4c1f...e0 --log-key KEY\n"
         "quorate verify report.bin --certificates chain.pem",
         errors.UnreadableFile,
@@ -45,7 +48,8 @@ app = App(
         done="valid",
         others=(
             f"{problems.VALID_SIMULATED} valid, with simulated parts\n"
-            f"{problems.UNAUTHENTICATED} consistent, but nothing pins network or log; or the job ran on its own node\n"
+            f"{problems.UNAUTHENTICATED} consistent, but nothing pins network, log or program; "
+            "or the job ran on its own node\n"
             f"{problems.INVALID} invalid; of a report, the first line names the error"
         ),
     ),
@@ -59,6 +63,7 @@ def verify(
     network_id: str = "",
     log_key: str = "",
     archive_key: str = "",
+    demands: ProofDemands = NO_DEMANDS,
     evidence: EvidenceOptions = NO_EVIDENCE,
     output: OutputOptions = PLAIN,
 ) -> int:
@@ -67,6 +72,8 @@ def verify(
     No node is asked. The network id proves that the receipt is from the network you mean. Without it, `verify` can only
     say that the receipt is consistent with itself.
 
+    A proof is checked against the program that you name. Its maker chose all that you do not demand.
+
     The zip of a case is checked from its event to its payment. It needs the key of the office's log too.
 
     The file may also be the report of an enclave: AMD SEV-SNP, Intel TDX or SGX, NVIDIA H100, Arm CCA.
@@ -74,7 +81,7 @@ def verify(
     Parameters
     ----------
     file
-        The file that `quorate receipt` or `quorate case export` wrote, or a report.
+        The file that `quorate receipt`, `quorate proof make` or `quorate case export` wrote, or a report.
     network_id
         The id of the network, 64 hexadecimal characters (default: the network under QUORATE_HOME, if there is one).
     log_key
@@ -82,11 +89,15 @@ def verify(
     archive_key
         For a case: the SLH-DSA key that must have sealed it, 64 hexadecimal characters.
     """
-    if log_key or archive_key or _is_zip(file):
+    if log_key or archive_key or (file.suffix != PROOF_SUFFIX and _is_zip(file)):
+        _refuse(demands.given(), "is for a proof, not for a case")
         if evidence != NO_EVIDENCE:
             raise errors.ContradictoryOptions("a case is no report", field="file", fix="leave out the report's options")
         return _verify_case(file, network_id, log_key, archive_key, output)
-    data = _read(file)
+    data = _read_some(file, PROOF_FILE_BYTES_MAX + 1) if _is_proof_file(file, demands) else _read(file)
+    if is_proof(data) or _is_proof_file(file, demands):
+        return _verify_proof(data, file, demands, evidence, network_id, output)
+    _refuse(demands.given(), "is for a proof, not for a receipt")
     if is_report(data, evidence):
         if network_id:
             raise errors.ContradictoryOptions("a report belongs to no network", field="network-id", fix="leave it out")
@@ -100,6 +111,28 @@ def verify(
     else:
         print_report(report, source)
     return CODES[report.outcome]
+
+
+def _is_proof_file(path: Path, demands: ProofDemands) -> bool:
+    """Who asks about a proof must never hear that some other kind of file is valid."""
+    if path.suffix == PROOF_SUFFIX or (demands != NO_DEMANDS and path.suffix != ".json"):
+        return True
+    return path.is_file() and is_proof(_read_some(path, 32))
+
+
+def _verify_proof(
+    data: bytes, file: Path, demands: ProofDemands, evidence: EvidenceOptions, network_id: str, output: OutputOptions
+) -> int:
+    _refuse(["network-id"] if network_id else [], "a proof belongs to no network")
+    _refuse([name for name, it in vars(evidence).items() if it and name != "nonce"], "is for the report of an enclave")
+    check = check_proof(data, file, demands, evidence.nonce)
+    print_proof_check(check, COLOURS[check.outcome], output)
+    return CODES[check.outcome]
+
+
+def _refuse(options: list[str], why: str) -> None:
+    if options:
+        raise errors.ContradictoryOptions(why, field=options[0], fix="leave it out")
 
 
 def _is_zip(path: Path) -> bool:
@@ -167,9 +200,9 @@ def _read_some(path: Path, most: int) -> bytes:
         with path.open("rb") as file:
             return file.read(most)
     except OSError as fault:
-        raise errors.UnreadableFile(
-            f"{path}: {fault.strerror}", field="receipt", fix="quorate receipt JOB writes one"
-        ) from None
+        field, writer = ("proof", "proof make") if path.suffix == PROOF_SUFFIX else ("receipt", "receipt JOB")
+        said = f"{path}: {fault.strerror}"
+        raise errors.UnreadableFile(said, field=field, fix=f"quorate {writer} writes one") from None
 
 
 def _read(path: Path) -> bytes:

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from quorate.language.compiler.program import Line
 
 FileOrBytes: TypeAlias = bytes | str | os.PathLike[str]
-PROGRAM_BYTES_MAX = 4 * MIB
+PROGRAM_BYTES_MAX = 32 * MIB
 BYTECODE_SUFFIX = ".mhb"
 WASM_MAGIC = b"\0asm"
 
@@ -52,16 +52,17 @@ def name_of(source: FileOrBytes, otherwise: str) -> str:
     return otherwise if isinstance(source, bytes) else os.fspath(source)
 
 
-def program_of(source: FileOrBytes) -> ProvableProgram:
-    """Bytecode and WebAssembly are known by their first bytes, sources by the end of their names."""
+def program_of(source: FileOrBytes, function: str) -> ProvableProgram:
+    """Bytecode and WebAssembly are known by their first bytes, sources by the end of their names. Of a module, only
+    what `function` needs is translated."""
     data, path = whole(source, "program", PROGRAM_BYTES_MAX), Path(name_of(source, "program"))
     if data.startswith(MAGIC):
         return ProvableProgram(data, load(data), None, is_built=False)
-    binary, lines = _built(data, path)
+    binary, lines = _built(data, path, function)
     return ProvableProgram(binary, load(binary), lines, is_built=True)
 
 
-def _built(data: bytes, path: Path) -> tuple[bytes, Mapping[int, Line] | None]:
+def _built(data: bytes, path: Path, function: str) -> tuple[bytes, Mapping[int, Line] | None]:
     """Each translator is loaded only if it is needed: a check of bytecode needs none."""
     if path.suffix == ".py":
         from quorate.language.compiler.program import compile_contract
@@ -72,6 +73,11 @@ def _built(data: bytes, path: Path) -> tuple[bytes, Mapping[int, Line] | None]:
         from quorate.language.assembler import assemble
 
         return assemble(_text(data, path)), None
+    if data.startswith(WASM_MAGIC) or path.suffix == ".wat":
+        from quorate.client.drafting.sources import module_of
+        from quorate.execute.contract_wasm.to_bytecode.contract import translate
+
+        return translate(module_of(data, "program"), function), None
     limit = "a contract as .py, .mha or .mhb, or a module of i32 functions as .wasm or .wat"
     raise BadContract(f"{path} is no program that has proofs", field="program", limit=limit)
 

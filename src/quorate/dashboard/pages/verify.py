@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from quorate.client.hardware import FILE_BYTES_MAX, EvidenceQuestion
+from quorate.client.proofs.files import is_proof
 from quorate.dashboard.opening import checked
 from quorate.dashboard.page import Asking, Headline, Page, sentence
 from quorate.doors.verbs import digest_named
@@ -24,7 +25,9 @@ async def check_file(asking: Asking) -> Page:
         raise InvalidField("no file is chosen", field="receipt", fix="quorate receipt JOB writes one")
     named = asking.text("network").lower()
     network = digest_named(named, "network") if named else asking.client.parties.network
-    return _page(asking, await asyncio.to_thread(check_json, await files[0].read(JSON_BYTES_MAX + 1), network=network))
+    if is_proof(data := await files[0].read(JSON_BYTES_MAX + 1)):
+        raise InvalidField("this file is a proof", field="receipt", fix="quorate verify FILE --program PROGRAM")
+    return _page(asking, await asyncio.to_thread(check_json, data, network=network))
 
 
 async def check_report(asking: Asking) -> Page:

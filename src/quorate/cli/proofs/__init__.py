@@ -1,0 +1,1 @@
+"""`quorate proof`, and the part of `quorate verify` for proofs."""

@@ -1,0 +1,271 @@
+"""Checks a proof file against what its reader expects.
+
+The maker of a proof chooses all of its statement: program, function, arguments, limit. A proof that holds is thus worth
+only as much as the reader has compared. Where the reader has not named program, issuer or proof system, the outcome
+is `unauthenticated`, as for a receipt without the id of its network.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import islice
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Literal
+
+import msgspec
+
+from quorate import errors
+from quorate.client.proofs import programs
+from quorate.client.proofs.files import PROOF_FILE_BYTES_MAX
+from quorate.client.proofs.programs import BYTECODE_SUFFIX, FileOrBytes, name_of, start_of, whole
+from quorate.client.proofs.purposes import NO_PURPOSE, nonce_of, purpose_of
+from quorate.client.proofs.values import NamedValues, value_for
+from quorate.errors import BadProof
+from quorate.language.binary import address_of
+from quorate.language.opcodes import Trap
+from quorate.model.codec import decode
+from quorate.model.stark import StarkProof, StarkStatement
+from quorate.model.units import MIB, digest_named
+from quorate.verify.stark import statements
+from quorate.verify.stark.system import FILE_BYTES_MAX, ProofSystem, shipped
+
+if TYPE_CHECKING:
+    from quorate.client.proofs.endorsements import Endorsement
+
+_NEIGHBOURS_MAX = 256
+
+
+class Expected(msgspec.Struct, frozen=True, kw_only=True):
+    """What the reader demands. What is left out, the maker of the proof has chosen.
+
+    `result` is a number, several, or the name of a trap. `arguments` must be shown, with these values. `endorsement`
+    must be for the proof's commitment and signed by `issuer`; `about` is what it must say. `verifier` is the file of
+    another version of the proof system, and `verifier_id` its digest from somebody you trust.
+    """
+
+    function: str | None = None
+    arguments: NamedValues = {}
+    result: int | Sequence[int] | str | None = None
+    challenge: str | None = None
+    clause: FileOrBytes | None = None
+    job: str | None = None
+    nonce: str | None = None
+    commitment: str | None = None
+    endorsement: FileOrBytes | None = None
+    issuer: str | None = None
+    about: str | None = None
+    verifier: FileOrBytes | None = None
+    verifier_id: str | None = None
+
+
+class ProofCheck(msgspec.Struct, frozen=True):
+    """True only if `outcome` is valid. `differs` names the field that makes a proof invalid; such a proof has no
+    `statement`. `notes` belong to `line`: show both."""
+
+    outcome: Literal["valid", "unauthenticated", "invalid"]
+    line: str
+    notes: tuple[str, ...] = ()
+    differs: str = ""
+    statement: StarkStatement | None = None
+    endorsement: Endorsement | None = None
+
+    def __bool__(self) -> bool:
+        return self.outcome == "valid"
+
+    def __str__(self) -> str:
+        return "\n".join([self.line, *self.notes])
+
+    def to_dict(self) -> dict[str, Any]:
+        told = msgspec.structs.asdict(self)
+        return {**told, "statement": self.statement and plain_statement(self.statement)}
+
+
+def plain_statement(statement: StarkStatement) -> dict[str, Any]:
+    """For JSON. A hidden argument is None, and `trap` is a name or None."""
+    arguments = {argument.name: statements.value_of(argument) for argument in statement.arguments}
+    trap = Trap(statement.trap).name if statement.trap else None
+    return {**msgspec.structs.asdict(statement), "arguments": arguments, "trap": trap}
+
+
+def verify(proof: FileOrBytes, program: FileOrBytes | None = None, expected: Expected | None = None) -> ProofCheck:
+    """Whatever is wrong with `proof` makes it invalid. Only the reader's own mistakes are raised. Without `program`,
+    the bytecode is looked for beside the proof's file."""
+    folder = None if isinstance(proof, bytes) else Path(proof)
+    return check_bytes(start_of(proof, "proof", PROOF_FILE_BYTES_MAX), folder, program, expected or Expected())
+
+
+def check_bytes(data: bytes, path: Path | None, program: FileOrBytes | None, expected: Expected) -> ProofCheck:
+    """`path` is where `data` was read."""
+    if expected.endorsement is None and (expected.issuer, expected.about) != (None, None):
+        field = "about" if expected.issuer is None else "issuer"
+        raise errors.ContradictoryOptions("needs the endorsement", field=field, fix="add --endorsement FILE")
+    try:
+        return _Reading(_decoded(data), expected).check(path, program)
+    except BadProof as fault:
+        return ProofCheck("invalid", f"invalid: {fault}", differs=fault.field)
+
+
+def _decoded(data: bytes) -> StarkProof:
+    if len(data) > PROOF_FILE_BYTES_MAX:
+        raise BadProof("is too large for a proof", field="file", limit=f"{PROOF_FILE_BYTES_MAX:,} bytes")
+    try:
+        proof = decode(data, StarkProof)
+    except errors.MalformedBytes as fault:
+        said = ascii(f"{fault.field}: {fault.message}"[:120])[1:-1]  # it may quote the file
+        raise BadProof(f"is damaged, or no proof ({said})", field="file") from None
+    statements.require_canonical(proof.statement)
+    return proof
+
+
+class _Reading:
+    """One check. `doubts` says what the reader has not pinned."""
+
+    def __init__(self, proof: StarkProof, expected: Expected) -> None:
+        self.proof, self.statement, self.expected = proof, proof.statement, expected
+        self.doubts: list[str] = []
+        self.notes: list[str] = []
+
+    def check(self, path: Path | None, program: FileOrBytes | None) -> ProofCheck:
+        """The cheap comparisons come first, because they can name what differs."""
+        system = self._system()
+        if self.expected.function is not None:
+            statements.require_same(self.statement, function=self.expected.function)
+        binary = self._found(path) if program is None else self._named(program)
+        self._compare_arguments()
+        self._compare_result()
+        self._compare_purpose()
+        endorsement = self._endorsement()
+        system.verify(binary, self.proof)
+        notes = (*self.doubts, *self.notes, statements.BETA)
+        outcome: Literal["valid", "unauthenticated"] = "unauthenticated" if self.doubts else "valid"
+        line = f"{'consistent, unauthenticated' if self.doubts else 'valid'}: {statements.line_of(self.statement)}"
+        return ProofCheck(outcome, line, notes, statement=self.statement, endorsement=endorsement)
+
+    def _system(self) -> ProofSystem:
+        file, named, used = self.expected.verifier, self.expected.verifier_id, self.statement.verifier
+        system = shipped() if file is None else ProofSystem.of(whole(file, "verifier", FILE_BYTES_MAX))
+        if named is not None and digest_named(named, "verifier-id") != used:
+            raise BadProof(f"the proof was made with {used.hex()}, not with {named}", field="verifier")
+        if system.digest != used:
+            said = f"the proof names another version of the proof system, {used.hex()}; this is {system.digest.hex()}"
+            raise BadProof(said, field="verifier", fix="if you trust that version, name its file with --verifier")
+        if named is None and used != shipped().digest:
+            self.doubts.append(
+                f"proof system {used.hex()} is not this Quorate's, and may call anything valid; "
+                "accept it with --verifier-id, from somebody you trust"
+            )
+        return system
+
+    def _named(self, source: FileOrBytes) -> bytes:
+        try:
+            binary = programs.program_of(source, self.statement.function).binary
+        except (errors.UnknownFunction, errors.NotProvable) as fault:
+            raise BadProof(fault.message, field="function") from None
+        return self._same_program(binary, name_of(source, "yours"))
+
+    def _same_program(self, binary: bytes, name: str) -> bytes:
+        if address_of(binary) != self.statement.program:
+            said = (
+                f"the proof is for {self.statement.program.hex()[:16]}, and {name} is {address_of(binary).hex()[:16]}"
+            )
+            raise BadProof(said, field="program")
+        return binary
+
+    def _found(self, path: Path | None) -> bytes:
+        """The bytecode beside the proof. It may have come in the same mail."""
+        address, twin = self.statement.program, path.with_suffix(BYTECODE_SUFFIX) if path and path.name else None
+        others = islice(twin.parent.glob(f"*{BYTECODE_SUFFIX}"), _NEIGHBOURS_MAX) if twin else ()
+        files = [file for file in (twin, *sorted(others)) if file and file.is_file()]
+        file = next((file for file in files if address_of(_bytecode_in(file)) == address), twin)
+        if file not in files or file is None:
+            said = f"the proof is for the program {address.hex()}, which is not beside it"
+            raise errors.UnreadableFile(said, field="program", fix="name your copy with --program")
+        name = ascii(str(file))[1:-1]
+        self.doubts.append(
+            f"you named no program; this is about {name}, which the maker of the proof may have written; "
+            "name your own copy with --program"
+        )
+        return self._same_program(_bytecode_in(file), name)
+
+    def _compare_arguments(self) -> None:
+        stated = {argument.name: argument for argument in self.statement.arguments}
+        for name, given in self.expected.arguments.items():
+            if (found := stated.get(name)) is None:
+                raise BadProof(f"the proof has no argument {name[:80]!r}", field="arguments")
+            wanted = statements.argument_of(name, value_for(name, given, takes_bytes=found.kind == "bytes"))
+            if fault := statements.difference(
+                msgspec.structs.replace(self.statement, arguments=(found,)), arguments=(wanted,)
+            ):
+                raise fault
+
+    def _compare_result(self) -> None:
+        statement, wanted = self.statement, self.expected.result
+        if wanted is None:
+            return
+        if isinstance(wanted, str):
+            holds, said = statement.trap == _trap_named(wanted), wanted.upper()
+        else:
+            results = (int(wanted),) if isinstance(wanted, int) else tuple(wanted)
+            holds, said = not statement.trap and statement.results == results, ", ".join(map(str, results)) or "none"
+        if not holds:
+            raise BadProof(f"the file claims {statements.line_of(statement)}, and you expect {said}", field="output")
+        shown = [one.name for one in statement.arguments if one.value is not None]
+        if free := [name for name in shown if name not in self.expected.arguments]:
+            self.notes.append(f"the maker of the proof chose {', '.join(free)}; demand values with --arg")
+
+    def _compare_purpose(self) -> None:
+        statement, expected = self.statement, self.expected
+        if named := purpose_of(expected.challenge, expected.clause, expected.job):
+            if statement.purpose != named[1]:
+                made = "no job, clause or challenge" if statement.purpose == NO_PURPOSE else "another purpose"
+                raise BadProof(f"the proof was made for {made}, not for this {named[0]}", field=named[0])
+        elif statement.purpose != NO_PURPOSE:
+            self.notes.append("it was made for a job, clause or challenge, and you compared none")
+        if expected.nonce is not None:
+            statements.require_same(statement, nonce=nonce_of(expected.nonce))
+
+    def _endorsement(self) -> Endorsement | None:
+        commitment, expected = self.statement.commitment, self.expected
+        if expected.commitment is not None:
+            statements.require_same(self.statement, commitment=digest_named(expected.commitment, "commitment"))
+        if expected.endorsement is None:
+            self.notes += [statements.commitment_sentence(commitment)] if commitment else []
+            return None
+        said = _endorsement_for(expected.endorsement, expected)
+        statements.require_same(self.statement, commitment=bytes.fromhex(said.commitment))
+        if expected.issuer is None:
+            self.doubts.append("you named no issuer, and anybody can sign; name the one that you trust with --issuer")
+        self.notes += (
+            f"committed input {said.commitment}: the proof does not say that it is true; its issuer does",
+            f"endorsed by {said.issuer} at {said.time}, about: {said.about}",
+        )
+        return said
+
+
+def _endorsement_for(source: FileOrBytes, expected: Expected) -> Endorsement:
+    from quorate.client.proofs.endorsements import read_endorsement  # signatures are slow to load
+
+    try:
+        said = read_endorsement(start_of(source, "endorsement", MIB))
+    except (errors.BadText, errors.BadSignature) as fault:
+        raise BadProof(ascii(fault.message)[1:-1], field="endorsement") from None
+    if expected.issuer not in (None, said.issuer):
+        raise BadProof(f"the endorsement is signed by {said.issuer}, not by {expected.issuer}", field="issuer")
+    if expected.about not in (None, said.about):
+        raise BadProof(f"the endorsement is about {said.about!r}, not about {expected.about!r}", field="about")
+    return said
+
+
+def _bytecode_in(file: Path) -> bytes:
+    try:
+        return start_of(file, "program", 2 * MIB)
+    except errors.UnreadableFile:
+        return b""
+
+
+def _trap_named(name: str) -> Trap:
+    traps = {trap.name: trap for trap in Trap if 0 < trap <= statements.LAST_PROVABLE_TRAP}
+    if name.upper() not in traps:
+        limit = f"numbers with commas between them, or one of {', '.join(traps)}"
+        raise errors.InvalidField(f"{name[:40]!r} is no result", field="expect", limit=limit)
+    return traps[name.upper()]

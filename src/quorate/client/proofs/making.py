@@ -1,0 +1,123 @@
+"""Runs a function on this machine, and proves how it ended."""
+
+from __future__ import annotations
+
+import secrets
+
+import msgspec
+
+from quorate.client.proofs.openings import InputOpening
+from quorate.client.proofs.programs import FileOrBytes, ProvableProgram, program_of
+from quorate.client.proofs.purposes import NO_PURPOSE, nonce_of, purpose_of
+from quorate.client.proofs.values import NamedValues, value_for
+from quorate.errors import InvalidField, WrongArguments
+from quorate.language.binary import ArgumentKind, Export
+from quorate.language.host import Argument, Call
+from quorate.language.opcodes import CELL_MAX
+from quorate.model.codec import encode
+from quorate.model.stark import StarkProof, StarkStatement
+from quorate.verify.stark import statements
+from quorate.verify.stark.provable import export_of, require_provable
+from quorate.verify.stark.system import SALT_BYTES, Hidden, ProofTerms, shipped
+
+HIDDEN_ROWS_MIN = 1024
+"""The class tells roughly how long a run was. Short runs all get this one, whichever branches they take."""
+NONCE_BYTES = 32
+
+
+class ProofOptions(msgspec.Struct, frozen=True, kw_only=True):
+    """A proof is for a `challenge` of its reader, for a `clause` (its file or digest), or for nothing in particular.
+    Without `nonce` it gets a random one. `cycles` lowers the limit of the program. `rows` is the class."""
+
+    challenge: str | None = None
+    clause: FileOrBytes | None = None
+    nonce: str | None = None
+    cycles: int | None = None
+    rows: int | None = None
+
+
+class MadeProof(msgspec.Struct, frozen=True):
+    """`data` is the proof file. `program` is the bytecode that it is about."""
+
+    data: bytes
+    statement: StarkStatement
+    program: bytes
+
+    @property
+    def line(self) -> str:
+        return statements.line_of(self.statement)
+
+    @property
+    def notes(self) -> list[str]:
+        """What everybody who shows `line` must say too."""
+        return statements.sentences(self.statement)
+
+    def __repr__(self) -> str:
+        return f"<proved {'; '.join([self.line, *self.notes])}>"
+
+
+class PlannedProof(msgspec.Struct, frozen=True):
+    """A run that has ended and fits a class. Only the slow part is left."""
+
+    program: ProvableProgram
+    call: Call
+    terms: ProofTerms
+
+    def __repr__(self) -> str:
+        return "PlannedProof()"  # it holds the secrets
+
+    def prove(self) -> MadeProof:
+        proof: StarkProof = shipped().prove(self.program.binary, self.call, self.terms)
+        return MadeProof(encode(proof), proof.statement, self.program.binary)
+
+
+def make(
+    program: FileOrBytes,
+    function: str,
+    arguments: NamedValues | None = None,
+    hidden: NamedValues | InputOpening | None = None,
+    options: ProofOptions | None = None,
+) -> MadeProof:
+    """Proves how `function` ends; a trap is an end too. The proof shows `arguments`, and only a commitment to `hidden`.
+    Nobody can vouch for that commitment unless `hidden` is an opening. Raises NotProvable or ProofTooLong."""
+    return plan(program, function, arguments or {}, hidden or {}, options or ProofOptions()).prove()
+
+
+def plan(
+    source: FileOrBytes,
+    function: str,
+    arguments: NamedValues,
+    hidden: NamedValues | InputOpening,
+    options: ProofOptions,
+) -> PlannedProof:
+    """Finds every fault that can be found without proving."""
+    program = program_of(source, function)
+    require_provable(program.contract, function, program.lines)
+    binary = program.contract.binary
+    values, salt = (hidden.values, hidden.salt) if isinstance(hidden, InputOpening) else (hidden, None)
+    if options.cycles is not None and not 1 <= options.cycles <= CELL_MAX:
+        raise InvalidField(str(options.cycles), field="cycles", limit="1 to 2^63 - 1")
+    cycles = min(options.cycles or CELL_MAX, binary.max_cycles)
+    call = Call(function, _in_order(export_of(binary, function), arguments, values), cycles)
+    _, purpose = purpose_of(options.challenge, options.clause) or ("", NO_PURPOSE)
+    nonce = secrets.token_bytes(NONCE_BYTES) if options.nonce is None else nonce_of(options.nonce)
+    hiding = Hidden(tuple(values), salt or secrets.token_bytes(SALT_BYTES)) if values else None
+    terms = ProofTerms(purpose, nonce, hiding, options.rows)
+    rows: int = shipped().statement(program.binary, call, terms).rows
+    if hiding and options.rows is None:
+        rows = max(rows, HIDDEN_ROWS_MIN)
+    return PlannedProof(program, call, terms._replace(rows=rows))
+
+
+def _in_order(export: Export, shown: NamedValues, hidden: NamedValues) -> tuple[Argument, ...]:
+    kinds, given = dict(export.parameters), {**shown, **hidden}
+    takes = f"{export.name} takes {', '.join(kinds) or 'no argument'}"
+    if both := [name for name in shown if name in hidden]:
+        raise WrongArguments("is both shown and hidden", field=both[0][:80], fix="give it once")
+    if unknown := [name for name in given if name not in kinds]:
+        fix = "a proof hides all values of its commitment, so each needs a parameter" if unknown[0] in hidden else ""
+        raise WrongArguments(f"there is no parameter {unknown[0][:80]!r}", field="arguments", limit=takes, fix=fix)
+    if missing := [name for name in kinds if name not in given]:
+        fix = f"add --arg {missing[0]}=... or --secret {missing[0]}=..."
+        raise WrongArguments(f"{', '.join(missing)} missing", field="arguments", limit=takes, fix=fix)
+    return tuple(value_for(name, given[name], takes_bytes=kind is ArgumentKind.BYTES) for name, kind in kinds.items())

@@ -1,0 +1,66 @@
+"""Hidden values with the salt of their commitment. Whoever has this opening can read them, and prove with them."""
+
+from __future__ import annotations
+
+import secrets
+from typing import Annotated, TypeAlias
+
+import msgspec
+from msgspec import Meta
+
+from quorate.client.proofs.programs import FileOrBytes, name_of, whole
+from quorate.client.proofs.values import NamedValues, value_by_form
+from quorate.errors import BadCommitment, BadText, TooLarge
+from quorate.language.host import Argument
+from quorate.model.units import MIB
+from quorate.verify.stark.system import SALT_BYTES, shipped
+
+HexDigest: TypeAlias = Annotated[str, Meta(pattern=r"^[0-9a-f]{64}\Z")]
+OPENING_BYTES_MAX = 4 * MIB
+
+
+class _OpeningFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    commitment: HexDigest
+    salt: HexDigest
+    values: dict[str, int | str]
+
+
+class InputOpening(msgspec.Struct, frozen=True):
+    """`commitment` is in hexadecimal, and may be shown. `salt` is as secret as `values`: it would confirm a guess."""
+
+    commitment: str
+    salt: bytes
+    values: dict[str, Argument]
+
+    def __repr__(self) -> str:
+        return f"InputOpening(commitment={self.commitment!r})"
+
+    def plain_values(self) -> dict[str, int | str]:
+        return {name: it if isinstance(it, int) else f"0x{it.hex()}" for name, it in self.values.items()}
+
+    def to_bytes(self) -> bytes:
+        """JSON, so that its owner can read what was committed."""
+        data = msgspec.json.encode(_OpeningFile(self.commitment, self.salt.hex(), self.plain_values())) + b"\n"
+        if len(data) > OPENING_BYTES_MAX:
+            raise TooLarge(f"would have {len(data):,} bytes", field="opening", limit=f"{OPENING_BYTES_MAX:,} bytes")
+        return data
+
+
+def commit(values: NamedValues) -> InputOpening:
+    """Commits to values under the names of the parameters that will take them. No program is needed yet."""
+    typed, salt = {name: value_by_form(name, it) for name, it in values.items()}, secrets.token_bytes(SALT_BYTES)
+    return InputOpening(shipped().commit(typed, salt).hex(), salt, typed)
+
+
+def read_opening(source: FileOrBytes) -> InputOpening:
+    """Raises BadText, or BadCommitment if values and salt do not give the commitment."""
+    name = name_of(source, "it")
+    try:
+        file = msgspec.json.decode(whole(source, "opening", OPENING_BYTES_MAX), type=_OpeningFile)
+    except (msgspec.MsgspecError, ValueError, RecursionError):
+        raise BadText(f"{name} is no opening", field="opening", fix="quorate proof commit writes one") from None
+    values, salt = {key: value_by_form(key, it) for key, it in file.values.items()}, bytes.fromhex(file.salt)
+    if shipped().commit(values, salt).hex() != file.commitment:
+        said = f"the values and the salt of {name} do not give its commitment"
+        raise BadCommitment(said, field="opening", fix="use the file as its issuer wrote it")
+    return InputOpening(file.commitment, salt, values)

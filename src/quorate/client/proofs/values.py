@@ -1,0 +1,36 @@
+"""Arguments as users give them. No error here shows a value, because it may be a secret."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import TypeAlias
+
+from quorate.errors import WrongArguments
+from quorate.language.arguments import check_arguments
+from quorate.language.host import Argument
+
+NamedValues: TypeAlias = Mapping[str, int | bytes | str]
+"""A text is read as on the command line: a number for an int; for bytes, hexadecimal after 0x, or else the text."""
+_NUMBER = re.compile(r"-?[0-9]{1,19}")
+_HEX = re.compile(r"0x(?:[0-9a-fA-F]{2})*")
+
+
+def value_for(name: str, given: int | bytes | str, *, takes_bytes: bool) -> Argument:
+    """The value of a parameter of a known kind. Raises WrongArguments."""
+    if isinstance(given, str) and takes_bytes:
+        given = bytes.fromhex(given[2:]) if _HEX.fullmatch(given) else given.encode(errors="surrogateescape")
+    elif isinstance(given, str) and _NUMBER.fullmatch(given):
+        given = int(given)
+    if not takes_bytes and not isinstance(given, int):
+        raise WrongArguments("is no integer", field=name, limit="-2^63 to 2^63 - 1", fix="write only digits")
+    check_arguments(name, [(name, takes_bytes)], [given])  # type: ignore[list-item]
+    return given if isinstance(given, bytes) else int(given)
+
+
+def value_by_form(name: str, given: int | bytes | str) -> Argument:
+    """Where no program tells the kind. Other text is refused, or 90,000 would be committed as six letters."""
+    if isinstance(given, str) and not (_NUMBER.fullmatch(given) or _HEX.fullmatch(given)):
+        raise WrongArguments("is neither an integer nor bytes", field=name, fix="write digits, 0xHEX or @FILE")
+    takes_bytes = isinstance(given, bytes) or (isinstance(given, str) and given.startswith("0x"))
+    return value_for(name, given, takes_bytes=takes_bytes)

@@ -1,0 +1,29 @@
+"""Run a function once, and give anyone a proof of its result. It needs no network. Beta: not audited.
+
+    import quorate.proofs as qp
+
+    proof = qp.make("score.py", "at_least", {"years": 9, "bar": 700}, hidden={"income": 90000, "debts": 4000})
+    print(qp.verify(proof.data, "score.py", qp.Expected(arguments={"years": 9, "bar": 700}, result=1)))
+
+A proof does not say that a hidden input is true. Somebody has to vouch for its commitment: `commit`, then `endorse`.
+docs/proofs.md is the guide. The code is in `client/proofs/`.
+"""
+
+from quorate.client.proofs.checking import Expected, ProofCheck, verify
+from quorate.client.proofs.endorsements import Endorsement, endorse
+from quorate.client.proofs.making import MadeProof, ProofOptions, make
+from quorate.client.proofs.openings import InputOpening, commit, read_opening
+
+__all__ = [
+    "Endorsement",
+    "Expected",
+    "InputOpening",
+    "MadeProof",
+    "ProofCheck",
+    "ProofOptions",
+    "commit",
+    "endorse",
+    "make",
+    "read_opening",
+    "verify",
+]
