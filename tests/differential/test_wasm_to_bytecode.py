@@ -47,10 +47,27 @@ def test_the_bounds_of_a_result_hold_for_whoever_takes_it(name):
     """Masks are left out where bounds allow it. Each of these takers trusts another side of the bounds."""
     odd = f"(i32.sub (i32.const 0) {A})", f"(i32.mul {B} (i32.const -1))"
     takers = ("(i32.const 3) i32.div_u", "(i32.const 3) i32.div_s", "(i32.const 0x7fffffff) i32.mul", "i32.eqz")
-    for operands in ((A, B), odd):
+    for operands in ((A, B), odd, (A, "(i32.const 3)")):
         value = f"({name} {' '.join(operands[: 1 + (name in BINARY)])})"
         module, names = functions(" ".join(f"{value} {taker}" for taker in takers), results=len(takers))
         agreed(module, PAIRS if LONG > 1 else product((1, -1, 2**31 - 1, -(2**31)), repeat=2), names)
+
+
+def test_a_sum_that_has_wrapped_is_the_same_wherever_it_goes():
+    head = f"(func (param i32) (result i32) (i32.eqz {A}))"
+    total = f"(i32.add {A} (i32.const 1))"
+    ways = (
+        "i32.eqz",
+        "call 0",
+        "local.tee 1 i32.eqz",
+        "block (param i32) (result i32) i32.eqz end",
+        "block (param i32) (result i32) end i32.eqz",
+        "block (param i32) (result i32) br 0 end i32.eqz",
+        "if (result i32) i32.const 0 else i32.const 1 end",
+        "block (param i32) block (param i32) br_table 1 0 end i32.const 0 return end i32.const 1",
+    )
+    module, names = functions(*(f"{total} {way}" for way in ways), head=head)
+    assert agreed(module, [(-1, 0), (0, 0)], names) == [(1,), (0,)] * len(ways)
 
 
 def test_divisions_trap_like_webassembly():

@@ -19,7 +19,7 @@ from quorate.execute.contract_wasm.to_bytecode.memory import USES_MEMORY, WORD_B
 from quorate.execute.contract_wasm.to_bytecode.module import ValidModule, printable, too_large
 from quorate.execute.contract_wasm.to_bytecode.operands import CODE_BYTES_MAX, MASK, SIGN, TO_SIGNED
 from quorate.execute.contract_wasm.to_bytecode.routines import ROUTINES
-from quorate.execute.wasm.sections import MAGIC, FunctionType
+from quorate.execute.wasm.sections import FunctionType
 from quorate.language import assembler, binary, decoding
 from quorate.language.opcodes import TABLE, Immediate, Op
 
@@ -28,11 +28,6 @@ CYCLES_MAX: Final = 1_000_000
 NOT_AN_I32: Final = 1
 """The code of the ABORT that ends a call with an argument outside -2^31 to 2^31 - 1."""
 _LESS_CODE: Final = "build it with optimisation and with less data, or prove a smaller function"
-
-
-def is_module(data: bytes) -> bool:
-    """Whether the bytes begin like WebAssembly."""
-    return data.startswith(MAGIC[:4])
 
 
 def translate(module: bytes, function: str) -> bytes:
