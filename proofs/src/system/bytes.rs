@@ -4,7 +4,7 @@ use p3_field::integers::QuotientMap;
 use p3_field::{BasedVectorSpace, PrimeCharacteristicRing, PrimeField32};
 use p3_fri::{BatchMultiOpening, CommitPhaseMultiStep, FriProof};
 
-use super::shape::{Matrix, Shape};
+use super::shape::{Kind, Matrix, Shape};
 use super::trees::{Trees, opening_size};
 use super::{DEGREE, Digest, E, QUERIES};
 use crate::rules::F;
@@ -24,16 +24,17 @@ pub struct Proof {
     pub fri: Fri,
 }
 
-fn heights(matrices: &[Matrix]) -> Vec<usize> {
-    matrices.iter().map(|matrix| matrix.height).collect()
+fn tree_opening_size((kind, matrices): &(Kind, Vec<Matrix>), hidden: bool) -> usize {
+    let heights: Vec<usize> = matrices.iter().map(|matrix| matrix.height).collect();
+    if *kind == Kind::Fixed { 0 } else { opening_size(&heights, QUERIES, hidden) }
 }
 
 pub fn size(shape: &Shape) -> usize {
     let (element, hidden) = (4 * DEGREE, shape.hidden);
     let matrix = |matrix: &Matrix| matrix.width * (element * matrix.points + 4 * QUERIES);
-    let tree = |all: &[Matrix]| all.iter().map(matrix).sum::<usize>() + opening_size(&heights(all), QUERIES, hidden);
+    let tree = |tree: &(Kind, Vec<Matrix>)| tree.1.iter().map(matrix).sum::<usize>() + tree_opening_size(tree, hidden);
     let fold = |leaves, arity: usize| 32 + QUERIES * (arity - 1) * element + opening_size(&[leaves], QUERIES, hidden);
-    let trees: usize = shape.trees.iter().map(|(_, matrices)| tree(matrices)).sum();
+    let trees: usize = shape.trees.iter().map(tree).sum();
     let folds: usize = shape.folds.iter().map(|&(leaves, arity)| fold(leaves, arity)).sum();
     32 * (3 + usize::from(hidden)) + element * (shape.lookups.len() + (1 << shape.log_final)) + 4 + trees + folds
 }
@@ -104,10 +105,10 @@ impl Reader<'_> {
         items.iter().map(|item| one(self, item)).collect()
     }
 
-    fn tree(&mut self, matrices: &[Matrix], hidden: bool) -> Read<BatchMultiOpening<F, Trees>> {
-        let rows = |from: &mut Self| from.each(matrices, |from, matrix| from.many(matrix.width, Self::element));
+    fn tree(&mut self, tree: &(Kind, Vec<Matrix>), hidden: bool) -> Read<BatchMultiOpening<F, Trees>> {
+        let rows = |from: &mut Self| from.each(&tree.1, |from, matrix| from.many(matrix.width, Self::element));
         let opened_values = self.many(QUERIES, rows)?;
-        let opening_proof = self.bytes(opening_size(&heights(matrices), QUERIES, hidden))?;
+        let opening_proof = self.bytes(tree_opening_size(tree, hidden))?;
         Ok(BatchMultiOpening { opened_values, opening_proof })
     }
 
@@ -124,7 +125,7 @@ impl Reader<'_> {
             commit_phase_commits: self.many(shape.folds.len(), Self::array)?,
             final_poly: self.wide(1 << shape.log_final)?,
             query_pow_witness: self.element()?,
-            input_openings: self.each(&shape.trees, |from, (_, matrices)| from.tree(matrices, shape.hidden))?,
+            input_openings: self.each(&shape.trees, |from, tree| from.tree(tree, shape.hidden))?,
             commit_phase_openings: self.each(&shape.folds, |from, &fold| from.fold(fold, shape.hidden))?,
             batch_pow_witness: F::ZERO,
             commit_pow_witnesses: vec![F::ZERO; shape.folds.len()],

@@ -27,7 +27,7 @@ type Digest = [u8; 32];
 /// Coefficients of an element of `E`.
 const DEGREE: usize = 5;
 const LOG_BLOWUP: usize = 2;
-const QUERIES: usize = 88;
+const QUERIES: usize = 86;
 const WORK_BITS: usize = 16;
 const LOG_ARITY_MAX: usize = 3;
 

@@ -21,7 +21,7 @@ use super::air::Constraints;
 use super::bytes::{self, FoldTrees, Fri, Opened, Proof};
 use super::shape::{Kind, Shape};
 use super::transcript::Transcript;
-use super::trees::{Salts, Trees};
+use super::trees::{Kept, Salts, Trees};
 use super::{DEGREE, Digest, E, LOG_ARITY_MAX, LOG_BLOWUP, QUERIES, WORK_BITS, key};
 use crate::rules::{F, Setup, Trace};
 
@@ -41,7 +41,7 @@ trait Scheme:
     > + Clone
     + Sync
 {
-    fn with(shape: &Shape, salts: Salts, blinds: [u8; 32]) -> Self;
+    fn with(shape: &Shape, trees: Trees, blinds: [u8; 32]) -> Self;
     fn split(proof: Self::Proof) -> (Opened, Fri);
     fn join(blinds: Opened, fri: Fri) -> Self::Proof;
 }
@@ -60,8 +60,7 @@ pub fn parameters<T>(shape: &Shape, mmcs: T) -> FriParameters<T> {
 }
 
 impl Scheme for Plain {
-    fn with(shape: &Shape, _: Salts, _: [u8; 32]) -> Self {
-        let trees = Trees::new(Salts::None);
+    fn with(shape: &Shape, trees: Trees, _: [u8; 32]) -> Self {
         Self::new(Radix2DitParallel::default(), trees.clone(), parameters(shape, FoldTrees::new(trees)))
     }
 
@@ -75,8 +74,7 @@ impl Scheme for Plain {
 }
 
 impl Scheme for Hiding {
-    fn with(shape: &Shape, salts: Salts, blinds: [u8; 32]) -> Self {
-        let trees = Trees::new(salts);
+    fn with(shape: &Shape, trees: Trees, blinds: [u8; 32]) -> Self {
         let parameters = parameters(shape, FoldTrees::new(trees.clone()));
         Self::new(Radix2DitParallel::default(), trees, parameters, DEGREE, StdRng::from_seed(blinds))
     }
@@ -115,8 +113,9 @@ fn prove_with<S: Scheme>(
     fixed: Salts,
 ) -> Result<Vec<u8>, String> {
     let shape = Shape::of(setup)?;
-    let known = commit_fixed::<S>(setup, &shape, fixed)?;
-    let scheme = S::with(&shape, Salts::Secret(key("salts", seed, context)), key("blinds", seed, context));
+    let known = commit_fixed::<S>(setup, &shape, Trees::new(setup.hidden, fixed, None))?;
+    let trees = Trees::new(setup.hidden, Salts::Secret(key("salts", seed, context)), None);
+    let scheme = S::with(&shape, trees, key("blinds", seed, context));
     let config = Config::new(scheme, Transcript::new(&shape.header(setup, context)));
     let airs: Vec<_> = setup.tables.iter().map(Constraints::of).collect();
     let widths = setup.tables.iter().map(|placed| placed.table.columns.len());
@@ -130,10 +129,11 @@ fn prove_with<S: Scheme>(
 fn verify_with<S: Scheme>(setup: &Setup, context: &[u8; 32], proof: &[u8], fixed: Salts) -> Result<(), String> {
     let shape = Shape::of(setup)?;
     let proof = theirs::<S>(&shape, bytes::read(&shape, proof)?);
-    let known = commit_fixed::<S>(setup, &shape, fixed)?;
-    let config = Config::new(S::with(&shape, Salts::Public, [0; 32]), Transcript::new(&shape.header(setup, context)));
+    let trees = Trees::new(setup.hidden, fixed, Some(Kept::default()));
+    let known = commit_fixed::<S>(setup, &shape, trees.clone())?.common;
+    let config = Config::new(S::with(&shape, trees, [0; 32]), Transcript::new(&shape.header(setup, context)));
     let airs: Vec<_> = setup.tables.iter().map(Constraints::of).collect();
-    verify_batch(&config, &airs, &proof, &publics(setup), &known.common)
+    verify_batch(&config, &airs, &proof, &publics(setup), &known)
         .map_err(|fault| format!("the proof does not hold: {fault}"))
 }
 
@@ -142,8 +142,8 @@ fn publics(setup: &Setup) -> Vec<Vec<F>> {
 }
 
 /// Both sides build the tree of the fixed columns, so its root is never taken from a proof.
-fn commit_fixed<S: Scheme>(setup: &Setup, shape: &Shape, salts: Salts) -> Result<ProverData<Config<S>>, String> {
-    let scheme = S::with(shape, salts, [0; 32]);
+fn commit_fixed<S: Scheme>(setup: &Setup, shape: &Shape, trees: Trees) -> Result<ProverData<Config<S>>, String> {
+    let scheme = S::with(shape, trees.for_fixed(), [0; 32]);
     let (mut instances, mut matrix_to_instance, mut matrices) = (vec![None; setup.tables.len()], vec![], vec![]);
     for (place, placed) in setup.tables.iter().enumerate().filter(|(_, placed)| !placed.fixed.is_empty()) {
         let (width, degree_bits) = (placed.table.fixed.len(), shape.log_degrees[place]);

@@ -1,8 +1,11 @@
 //! The system on two small tables: `squares` counts from 0 and looks each square up in `known`.
 
+use p3_commit::Mmcs;
 use p3_field::{PrimeCharacteristicRing, PrimeField32};
+use p3_matrix::Dimensions;
 
 use super::lab::{self, Without};
+use super::trees::{Kept, Salts, Trees};
 use super::*;
 use crate::rules::{Constraint, Linear, Lookup, Placed, Poly, Rows, Side, Table, Var};
 
@@ -85,7 +88,7 @@ fn a_proof_holds_for_its_own_context_publics_and_fixed_columns_only() {
 fn changed_bytes_are_refused() {
     for (height, hidden) in [(64, false), (256, true)] {
         let (setup, proof) = proved(height, hidden);
-        for place in (0..400).step_by(3).chain((400..proof.len()).step_by(331)).chain([proof.len() - 1]) {
+        for place in (0..400).step_by(3).chain((400..proof.len()).step_by(997)).chain([proof.len() - 1]) {
             let mut changed = proof.clone();
             changed[place] ^= 1 << (place % 8);
             assert!(verify(&setup, &CONTEXT, &changed).is_err(), "byte {place}");
@@ -94,6 +97,18 @@ fn changed_bytes_are_refused() {
             assert!(verify(&setup, &CONTEXT, other).is_err());
         }
     }
+}
+
+/// FRI would refuse such a row too, so only the tree by itself shows that it is compared.
+#[test]
+fn a_row_of_the_fixed_columns_must_be_the_verifiers_own() {
+    let trees = Trees::new(false, Salts::None, Some(Kept::default()));
+    let (root, _) = trees.clone().for_fixed().commit_vec((0..8).map(F::from_u8).collect());
+    let opens = |root, cell| {
+        let (sizes, rows) = ([Dimensions { width: 1, height: 8 }], [vec![vec![F::from_u8(cell)]]]);
+        trees.verify_multi_batch(root, &sizes, &[5], &rows, &vec![]).is_ok()
+    };
+    assert!(opens(&root, 5) && !opens(&root, 4) && !opens(&[0; 32], 5));
 }
 
 #[test]

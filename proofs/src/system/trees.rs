@@ -1,10 +1,11 @@
 //! Merkle trees over matrices of several heights. An opening has a size that depends on the heights alone.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use p3_commit::{BatchOpening, BatchOpeningRef, Mmcs};
 use p3_field::PrimeField32;
+use p3_matrix::dense::RowMajorMatrix;
 use p3_matrix::{Dimensions, Matrix};
 use p3_maybe_rayon::prelude::*;
 
@@ -30,7 +31,13 @@ pub struct Trees {
     salts: Salts,
     /// Clones share the count, so that no two trees get the same salts.
     planted: Arc<AtomicU32>,
+    /// Set while the tree of the fixed columns is built. The verifier builds it too, so its opening needs no bytes.
+    is_fixed: bool,
+    /// Where the verifier keeps the root and the matrices of that tree.
+    kept: Option<Kept>,
 }
+
+pub type Kept = Arc<OnceLock<(Digest, Vec<RowMajorMatrix<F>>)>>;
 
 pub struct Tree<M> {
     matrices: Vec<M>,
@@ -38,6 +45,7 @@ pub struct Tree<M> {
     levels: Vec<Vec<Digest>>,
     salts: Salts,
     number: u32,
+    is_fixed: bool,
 }
 
 /// The numbers of nodes in the levels, from the leaves to the top.
@@ -55,6 +63,18 @@ pub fn opening_size(heights: &[usize], queries: usize, salted: bool) -> usize {
 
 fn push_row(input: &mut Vec<u8>, row: &[F]) {
     input.extend(row.iter().flat_map(|value| value.as_canonical_u32().to_le_bytes()));
+}
+
+fn rows_at<M: Matrix<F>>(matrices: &[M], leaf: usize) -> Vec<Vec<F>> {
+    let leaves = matrices.iter().map(Matrix::height).max().unwrap_or(1);
+    let row = |matrix: &M| matrix.row_slice(leaf / (leaves / matrix.height())).expect("a row").to_vec();
+    matrices.iter().map(row).collect()
+}
+
+fn copied(matrix: &impl Matrix<F>) -> RowMajorMatrix<F> {
+    let mut cells = Vec::with_capacity(matrix.height() * matrix.width());
+    matrix.rows().for_each(|row| cells.extend(row));
+    RowMajorMatrix::new(cells, matrix.width())
 }
 
 impl<M: Matrix<F>> Tree<M> {
@@ -100,19 +120,25 @@ impl<M: Matrix<F>> Tree<M> {
         }
     }
 
-    fn rows(&self, leaf: usize) -> Vec<Vec<F>> {
-        let place = |matrix: &M| leaf / (self.levels[0].len() / matrix.height());
-        self.matrices.iter().map(|matrix| matrix.row_slice(place(matrix)).expect("a row").to_vec()).collect()
-    }
-
     fn top(&self) -> &[u8] {
         self.levels[self.levels.len() - 1].as_flattened()
     }
 }
 
 impl Trees {
-    pub fn new(salts: Salts) -> Self {
-        Self { salts, planted: Arc::default() }
+    /// Only the verifier gives `kept`.
+    pub fn new(hidden: bool, salts: Salts, kept: Option<Kept>) -> Self {
+        Self { salts: if hidden { salts } else { Salts::None }, planted: Arc::default(), is_fixed: false, kept }
+    }
+
+    pub fn for_fixed(self) -> Self {
+        Self { is_fixed: true, ..self }
+    }
+
+    fn are_fixed_rows(&self, root: &Digest, leaves: &[usize], rows: &[Vec<impl AsRef<[F]>>]) -> bool {
+        let Some((own_root, matrices)) = self.kept.as_ref().and_then(|kept| kept.get()) else { return false };
+        let own = leaves.iter().flat_map(|&leaf| rows_at(matrices, leaf)).flatten();
+        own_root == root && own.eq(rows.iter().flatten().flat_map(AsRef::as_ref).copied())
     }
 
     fn salted(&self) -> bool {
@@ -152,11 +178,15 @@ impl Mmcs<F> for Trees {
     fn commit<M: Matrix<F>>(&self, matrices: Vec<M>) -> (Digest, Tree<M>) {
         let heights: Vec<usize> = matrices.iter().map(Matrix::height).collect();
         let number = self.planted.fetch_add(1, Ordering::Relaxed);
-        let mut tree = Tree { matrices, levels: vec![], salts: self.salts, number };
+        let mut tree = Tree { matrices, levels: vec![], salts: self.salts, number, is_fixed: self.is_fixed };
         for level in levels(&heights) {
             tree.levels.push(tree.level(level));
         }
-        (blake3::hash(tree.top()).into(), tree)
+        let root = blake3::hash(tree.top()).into();
+        if let Some(kept) = self.kept.as_ref().filter(|_| self.is_fixed) {
+            kept.get_or_init(|| (root, tree.matrices.iter().map(copied).collect()));
+        }
+        (root, tree)
     }
 
     fn get_matrices<'a, M: Matrix<F>>(&self, tree: &'a Tree<M>) -> Vec<&'a M> {
@@ -164,9 +194,12 @@ impl Mmcs<F> for Trees {
     }
 
     fn open_multi_batch<M: Matrix<F>>(&self, leaves: &[usize], tree: &Tree<M>) -> (Vec<Vec<Vec<F>>>, Vec<u8>) {
-        let mut opening = tree.top().to_vec();
-        leaves.iter().for_each(|&leaf| tree.push_path(&mut opening, leaf));
-        (leaves.iter().map(|&leaf| tree.rows(leaf)).collect(), opening)
+        let mut opening = vec![];
+        if !tree.is_fixed {
+            opening.extend(tree.top());
+            leaves.iter().for_each(|&leaf| tree.push_path(&mut opening, leaf));
+        }
+        (leaves.iter().map(|&leaf| rows_at(&tree.matrices, leaf)).collect(), opening)
     }
 
     fn verify_multi_batch<R: AsRef<[F]> + PartialEq>(
@@ -179,9 +212,15 @@ impl Mmcs<F> for Trees {
     ) -> Result<(), &'static str> {
         let heights: Vec<usize> = sizes.iter().map(|size| size.height).collect();
         let fit = |rows: &Vec<R>| rows.iter().map(|row| row.as_ref().len()).eq(sizes.iter().map(|size| size.width));
+        if rows.len() != leaves.len() || !rows.iter().all(fit) {
+            return Err("opened rows have the wrong shape");
+        }
+        if opening.is_empty() {
+            return self.are_fixed_rows(root, leaves, rows).then_some(()).ok_or("a row of the fixed columns is wrong");
+        }
         let size = |queries| opening_size(&heights, queries, self.salted());
-        if rows.len() != leaves.len() || !rows.iter().all(fit) || opening.len() != size(leaves.len()) {
-            return Err("an opening has the wrong shape");
+        if opening.len() != size(leaves.len()) {
+            return Err("an opening has the wrong length");
         }
         let (top, paths) = opening.split_at(size(0));
         if blake3::hash(top) != *root {
@@ -198,7 +237,7 @@ impl Mmcs<F> for Trees {
     }
 
     fn open_batch<M: Matrix<F>>(&self, leaf: usize, tree: &Tree<M>) -> BatchOpening<F, Self> {
-        BatchOpening::new(tree.rows(leaf), self.open_multi_batch(&[leaf], tree).1)
+        BatchOpening::new(rows_at(&tree.matrices, leaf), self.open_multi_batch(&[leaf], tree).1)
     }
 
     fn verify_batch(
