@@ -63,6 +63,8 @@ def times(x: Residues, y: Residues, out: Residues | None = None) -> Residues:
 
 
 def _broadcast(*arrays: Residues) -> list[Residues]:
+    if len({x.shape for x in arrays}) == 1:
+        return [*arrays]
     shape = np.broadcast(*arrays).shape
     return [x if x.shape == shape else np.broadcast_to(x, shape) for x in arrays]
 
@@ -79,7 +81,7 @@ def matmul(x: Residues, y: Residues) -> Residues:
 
 def dot(x: Residues, y: Residues) -> Residues:
     """The inner product of two vectors, as a vector of one element."""
-    if _kernels is numpy_kernels:  # limbs pay only for matrices
+    if _kernels is numpy_kernels and x.shape[1] > numpy_kernels.PRODUCTS_FEW:  # limbs pay only for matrices
         return total(times(x, y), 1)[:, None]
     return matmul(x[:, None], y[:, :, None])[:, 0]
 

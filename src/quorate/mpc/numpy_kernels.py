@@ -7,11 +7,16 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from itertools import product
+from operator import mul
 
 import numpy as np
 
 PIECE = 8192
 """Temporary arrays of this length stay in the processor's cache."""
+SHORT = 64
+"""Up to this length Python's integers are faster, because a product takes numpy some twenty calls."""
+PRODUCTS_FEW = 1024
+"""The same for all products of two matrices."""
 LIMB_BITS = 21
 TERMS_EXACT = 2048
 """So many products of two limbs add up to less than 2^53. Floats hold that exactly, so every BLAS gives the same."""
@@ -45,12 +50,21 @@ def _scaled(x: np.ndarray, factor: int, prime: int) -> np.ndarray:
 
 
 def times(x: np.ndarray, y: np.ndarray, out: np.ndarray, prime: int) -> None:
+    if len(out) <= SHORT:
+        out[:] = [each % prime for each in map(mul, x.tolist(), y.tolist())]
+        return
     for start in range(0, len(out), PIECE):
         piece = slice(start, start + PIECE)
         out[piece] = _reduced(_product(x[piece], y[piece], prime), prime)
 
 
 def combine(terms: Sequence[tuple[int, np.ndarray]], plus: int, out: np.ndarray, prime: int) -> None:
+    if len(out) <= SHORT:
+        sums = [plus] * len(out)
+        for factor, x in terms:
+            sums = [before + factor * each for before, each in zip(sums, x.tolist(), strict=True)]
+        out[:] = [each % prime for each in sums]
+        return
     for start in range(0, len(out), PIECE):
         total = plus
         for factor, x in terms:
@@ -94,6 +108,10 @@ def _tile(x: np.ndarray, y: np.ndarray, prime: int) -> np.ndarray:
 
 def gram(x: np.ndarray, y: np.ndarray, out: np.ndarray, prime: int) -> None:
     """The inner product of each row of x with each row of y."""
+    if out.size and out.size * x.shape[1] <= PRODUCTS_FEW:
+        others = y.tolist()
+        out[:] = [[sum(map(mul, one, other)) % prime for other in others] for one in x.tolist()]
+        return
     side = max(128, min(4 * PIECE // x.shape[1], PIECE // max(min(out.shape), 1)))
     for row, column in product(range(0, len(x), side), range(0, len(y), side)):
         out[row : row + side, column : column + side] = _tile(x[row : row + side], y[column : column + side], prime)

@@ -20,10 +20,13 @@ EDGES = [0, 1, 2, 6, 7, -1, -2, -6, -7, 2**30, 2**31 - 1, 2**31, 2**60, 2**60 - 
 SECRETS = np.array([[0, -1, 5], [2**120 - 1, 1 - 2**120, 2**63]], object)
 
 
-@pytest.fixture(params=["numpy", "numba"])
+@pytest.fixture(params=["numpy", "numpy for all lengths", "integers for all lengths", "numba"])
 def kernels(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(field, "_kernels", numpy_kernels)
-    assert request.param == "numpy" or field.accelerate()
+    if "all lengths" in request.param:
+        for limit in ("SHORT", "PRODUCTS_FEW"):
+            monkeypatch.setattr(numpy_kernels, limit, 0 if "numpy" in request.param else 1 << 30)
+    assert request.param != "numba" or field.accelerate()
 
 
 def lanes(integers: np.ndarray) -> np.ndarray:
