@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import platform
 import threading
+import weakref
 from typing import Any, Final
 
 import wasmtime
@@ -49,6 +50,8 @@ class Sandbox:
             if self._metered is None:
                 engine = _engine(_METERED)
                 self._metered = engine, wasmtime.Module.deserialize(engine, self._code(_METERED))
+                for part in self._metered:  # at the exit, wasmtime's library would be gone before them
+                    weakref.finalize(self, part.close)
         engine, module = self._metered
         with wasmtime.Store(engine) as store:
             store.set_fuel(fuel)
