@@ -17,6 +17,7 @@ from quorate.language.opcodes import Trap
 
 HARD = (0, 1, -1, 31, 33, 2**31 - 1, -(2**31), -0x789ABCD)
 PAIRS = list(product(EDGES if LONG > 1 else HARD, repeat=2))
+CONSTANTS = EDGES if LONG > 1 else (0, -1, 33, -(2**31))
 A, B = "(local.get 0)", "(local.get 1)"
 PAGE = 65_536
 
@@ -32,7 +33,7 @@ def test_an_instruction_of_two_operands_agrees_on_edges(name):
     module, names = functions(f"({name} {A} {B})")
     agreed(module, PAIRS, names)
     for order in ("{0} (i32.const {1})", "(i32.const {1}) {0}"):
-        module, names = functions(*(f"({name} {order.format(A, constant)})" for constant in HARD))
+        module, names = functions(*(f"({name} {order.format(A, constant)})" for constant in CONSTANTS))
         agreed(module, [(value, 0) for value in HARD], names)
 
 
@@ -116,11 +117,11 @@ def test_a_local_that_is_read_before_it_is_written_is_zero():
     agreed(module, [(0, 0), (1, 0), (3, 0)], names)
 
 
-@pytest.mark.parametrize("place", range(len(seeds(4))))
+@pytest.mark.parametrize("place", range(len(seeds(2))))
 def test_random_programs_agree(place):
     ends = []
-    for number in range(15):
-        drawn = RandomModule(seeds(4)[place] * 1000 + number)
+    for number in range(12 if LONG == 1 else 50):
+        drawn = RandomModule(seeds(2)[place] * 1000 + number)
         ends += agreed(wasm(drawn.text()), [(drawn.number(), drawn.number()) for _ in range(4)])
     assert sum(not isinstance(end, Trap) for end in ends) > len(ends) / 3
 

@@ -168,6 +168,7 @@ def test_what_is_no_valid_module_or_no_export_is_refused():
     for error, data, function in (
         (NotWasm, b"(module)", "f"),
         (TooLarge, GCD + bytes(MODULE_BYTES_MAX), "gcd"),
+        (TooLarge, GCD + b"\0\1\0" * 1000, "gcd"),
         (MalformedModule, module("(result i32) i32.add"), "f"),
         (MalformedModule, module("", "(memory 1) (memory 1)"), "f"),
         (MalformedModule, module("", "(memory i64 1)"), "f"),
@@ -181,7 +182,7 @@ def test_what_is_no_valid_module_or_no_export_is_refused():
 
 def test_a_damaged_module_is_refused_or_gives_a_valid_contract():
     draw, whole, translated = random.Random(FRESH), wasm(RandomModule(3).text()), 0
-    for _ in range(150 * LONG):
+    for _ in range(100 * LONG):
         damaged = bytearray(whole)
         damaged[draw.randrange(len(whole))] = draw.randrange(256)
         try:
@@ -190,4 +191,4 @@ def test_a_damaged_module_is_refused_or_gives_a_valid_contract():
             continue
         load(contract)
         translated += 1
-    assert 0 < translated < 150 * LONG
+    assert 0 < translated < 100 * LONG

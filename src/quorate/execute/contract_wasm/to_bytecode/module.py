@@ -14,6 +14,7 @@ from quorate.execute.wasm.wasmtime_engine import validate_alone
 from quorate.model.units import KIB, MIB
 
 MODULE_BYTES_MAX: Final = 4 * MIB
+SECTIONS_MAX: Final = 1_000
 PAGE_BYTES: Final = 64 * KIB
 WAY_OUT: Final = "use only i32, or run the module as a job with --proof quorum"
 _GLOBAL: Final = 6
@@ -50,6 +51,14 @@ def _constant(reader: Reader) -> int | None:
     return values[0] if len(values) == 1 else None
 
 
+def _parts(reader: Reader) -> Iterator[tuple[int, Reader]]:
+    """The id and contents of the first sections of a module, or of the first parts of its name section."""
+    for _ in range(SECTIONS_MAX + 1):
+        if reader.at < reader.end:
+            part, start = reader.byte(), reader.skip(reader.number())
+            yield part, Reader(reader.data, start, reader.at)
+
+
 def _name_map(reader: Reader) -> dict[int, str]:
     return {reader.number(): reader.text() for _ in range(reader.count())}
 
@@ -62,11 +71,16 @@ class ValidModule:
             limit = f"{MODULE_BYTES_MAX} bytes"
             raise TooLarge(f"{len(data)} bytes", field="module", limit=limit, fix="strip its debug information")
         self.data = data
+        if data.startswith(sections.MAGIC) and len(list(self._all_sections())) > SECTIONS_MAX:
+            raise TooLarge("too many sections", field="module", limit=str(SECTIONS_MAX), fix="strip its custom ones")
         self._sections = sections.sections_of(data)
         validate_alone(data)
         self.outline = sections.outline(data)
         self.imported_functions = [item for item in self.outline.imports if item.kind == "func"]
         self.memory_bytes = self.outline.memory_pages_min * PAGE_BYTES
+
+    def _all_sections(self) -> Iterator[tuple[int, Reader]]:
+        return _parts(Reader(self.data, len(sections.MAGIC), len(self.data)))
 
     def _items(self, section: int) -> Iterator[Reader]:
         """The reader of a section, once for each of its items."""
@@ -119,17 +133,11 @@ class ValidModule:
             yield address, self.data[start : reader.at]
 
     def _names(self, wanted: int) -> Reader:
-        """One part of the first name section. Raises MalformedModule if there is none."""
-        reader = Reader(self.data, len(sections.MAGIC), len(self.data))
-        while True:
-            section, start = reader.byte(), reader.skip(reader.number())
-            names = Reader(self.data, start, reader.at)
+        """One part of the first name section. Reading it raises MalformedModule if there is none."""
+        for section, names in self._all_sections():
             if section == 0 and names.text() == "name":
-                break
-        while True:
-            part, start = names.byte(), names.skip(names.number())
-            if part == wanted:
-                return Reader(self.data, start, names.at)
+                return next((reader for part, reader in _parts(names) if part == wanted), Reader(b"", 0, 0))
+        return Reader(b"", 0, 0)
 
     def name_of(self, function: int) -> str:
         """What to call a function in a refusal."""
