@@ -5,11 +5,13 @@
 
 use std::array::from_fn;
 
+use p3_field::{Field, PrimeCharacteristicRing};
+
 use super::Worker;
 use super::building::*;
 use crate::machine::running::{Done, replaced};
 use crate::machine::steps::{Unit, WORDS};
-use crate::rules::{Poly, Side, Table, Var};
+use crate::rules::{F, Poly, Side, Table, Var};
 
 pub struct Access {
     /// Whether it stores, and whether it is wider than 1, 2 and 4 bytes.
@@ -21,8 +23,6 @@ pub struct Access {
     far: Var,
     /// How far the address is from being another of these.
     gap: [Var; 3],
-    /// The lowest byte of the address without the offset, by eight.
-    eighth: Var,
     times: [Var; 2],
     old: [Var; 16],
     new: [Var; 15],
@@ -40,7 +40,6 @@ impl Access {
             beyond: table.bit("beyond"),
             far: table.bit("far"),
             gap: table.bytes("gap"),
-            eighth: table.byte("eighth"),
             times: table.columns("time"),
             old: table.columns("old"),
             new: table.columns("new"),
@@ -69,12 +68,13 @@ impl Access {
         table.say(Side::Take, "work", WORK, self.inside() + beyond + far, work.message());
     }
 
+    /// A wrong offset leaves a fraction of eight. In the field that is above 2^27, and no cell has such an address.
     fn cells(&self, table: &mut Table) {
-        let Self { clock, words: [a, ..], eighth, .. } = *self;
+        let Self { clock, words: [a, ..], .. } = *self;
         let offset: Poly = (0..8).map(|place| self.offsets[place] * place as i64).sum();
-        table.zero("offset", self.inside() * (a[0] - 8 * eighth) - offset);
+        let word = (number(&a[..3]) - offset) * F::from_u8(8).inverse();
         for which in 0..2 {
-            let address = eighth + 32 * number(&a[1..3]) + (WORDS + which) as i64;
+            let address = word.clone() + (WORDS + which) as i64;
             let old = from_fn(|place| self.old[8 * which + place]);
             let new = from_fn(|place| *self.new.get(8 * which + place).unwrap_or(&self.old[15]));
             table.port(
@@ -103,7 +103,6 @@ impl Access {
         let (address, found) = (done.a.value, done.result);
         let offset = (address % 8) as usize;
         row.set(self.offsets[offset], 1);
-        row.set(self.eighth, address % 256 / 8);
         let new = replaced(done.words, offset, found, if stores { done.b.value } else { found });
         for (which, word) in done.words.into_iter().enumerate() {
             row.set(self.times[which], word.time);
