@@ -104,11 +104,11 @@ def _lock(*, relock: bool) -> None:
 
 
 def _build(target: str, flags: tuple[str, ...], *what: str) -> Path:
-    """Returns the folder of the product. Messages of panics name source files, so each folder gets a fixed name."""
+    """Returns the folder of the product. Panics name source files, so each folder outside `proofs/` gets a name."""
     metadata = _metadata("--locked", "--all-features")
     folders = {str(Path(one["manifest_path"]).parents[1]): "crates" for one in metadata["packages"] if one["source"]}
     library = Path(_output("rustc", "--print=sysroot").strip(), "lib", "rustlib", "src", "rust")
-    folders = {str(CRATE): "proofs", **folders, str(library): f"/rustc/{_compiler()['commit-hash']}"}
+    folders[str(library)] = f"/rustc/{_compiler()['commit-hash']}"
     flags += tuple(f"--remap-path-prefix={folder}={name}" for folder, name in folders.items())
     command = ("cargo", "rustc", "--locked", "--profile=shipped", f"--target={target}", *what)
     _output(*command, CARGO_ENCODED_RUSTFLAGS="\x1f".join(flags), QUORATE_SOURCES=sources_digest())
