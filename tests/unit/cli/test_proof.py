@@ -165,7 +165,7 @@ def test_a_no_is_valid_unless_a_yes_is_demanded(run: Cli) -> None:
     assert run("verify", "low.proof", "--program", "score.py").out.endswith(f"bar=700) = 0\n{BETA}\n")
     assert run("verify", "low.proof", "--program", "score.py", "--expect", "1").code == 12
     done = run("verify", "low.proof", "--program", "score.py", "--expect", "0", "--arg", "income=1")
-    assert (done.code, "the maker of the proof chose debts, years, bar" in done.out) == (0, True)
+    assert (done.code, "the maker of the proof chose debts, years, bar; demand" in done.out) == (0, True)
 
 
 def test_a_proof_holds_under_no_other_clause_nonce_or_commitment(run: Cli) -> None:
@@ -286,6 +286,7 @@ def test_a_webassembly_function_is_proved(run: Cli) -> None:
     assert run("proof", "make", "m.wat", "twice", "--arg", "n=-21").out.startswith("proved    twice(n=-21) = -42\n")
     for program in ("m.wat", "m.mhb"):
         assert run("verify", "m.proof", "--program", program, "--expect", "-42").code == 0
+    assert "chose the function, n;" in run("verify", "m.proof", "--program", "m.wat", "--expect", "-42").out
     assert run("verify", "low.proof", "--program", "m.wat").out.startswith("invalid: function: ")
 
 
@@ -349,6 +350,7 @@ REFUSALS = [
     ((*MAKE, *SHOWN, *SECRETS, "--clause", "score.py"), errors.BadText, "score.py"),
     ((*MAKE, *SHOWN, *SECRETS, "--out", "score.py"), errors.InvalidField, "out"),
     ((*MAKE, *SHOWN, *SECRETS, "--out", "nowhere/a.proof"), errors.InvalidField, "folder"),
+    ((*MAKE, *SHOWN, *SECRETS, "--out", "/dev/stdout"), errors.InvalidField, "name a file"),
     (("proof", "commit", "ada", *SECRETS), errors.NameTaken, "never overwritten"),
     (COMMIT, errors.WrongArguments, "nothing to commit"),
     ((*COMMIT, "--secret", "income=77,777"), errors.WrongArguments, "neither an integer nor bytes"),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
@@ -134,9 +135,10 @@ def make(
 def _places(program: Path, out: Path | None, planned: PlannedProof, opening: Path | None) -> tuple[Path, Path | None]:
     """Where proof and bytecode go. A wrong place is refused before the slow part."""
     path = out or Path(f"{program.stem}.proof")
-    is_piped = path.exists() and not path.is_file()
-    bytecode = (Path() if is_piped else path.parent) / f"{program.stem}.mhb" if planned.program.is_built else None
+    bytecode = path.parent / f"{program.stem}.mhb" if planned.program.is_built else None
     require_place(path)
+    if path.exists() and (not path.is_file() or os.path.samestat(path.stat(), os.fstat(1))):
+        raise errors.InvalidField(f"{path} is a pipe, a device or the output", field="out", fix="name a file")
     if path.resolve() in [file.resolve() for file in (program, bytecode, opening) if file]:
         raise errors.InvalidField(f"{path} is program or opening", field="out", fix="name another file")
     if bytecode is not None:

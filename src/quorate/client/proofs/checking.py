@@ -118,12 +118,13 @@ def _decoded(data: bytes) -> StarkProof:
 
 
 class _Reading:
-    """One check. `doubts` says what the reader has not pinned."""
+    """One check. `doubts` says what the reader has not pinned, `chosen` what he has left to the maker."""
 
     def __init__(self, proof: StarkProof, expected: Expected) -> None:
         self.proof, self.statement, self.expected = proof, proof.statement, expected
         self.doubts: list[str] = []
         self.notes: list[str] = []
+        self.chosen: list[str] = []
 
     def check(self, path: Path | None, program: FileOrBytes | None) -> ProofCheck:
         """The cheap comparisons come first, because they can name what differs."""
@@ -158,10 +159,12 @@ class _Reading:
 
     def _named(self, source: FileOrBytes) -> bytes:
         try:
-            binary = programs.program_of(source, self.statement.function).binary
+            program = programs.program_of(source, self.statement.function)
         except (errors.UnknownFunction, errors.NotProvable) as fault:
             raise BadProof(fault.message, field="function") from None
-        return self._same_program(binary, name_of(source, "yours"))
+        if program.has_other_functions and self.expected.function is None:
+            self.chosen.append("the function")
+        return self._same_program(program.binary, name_of(source, "yours"))
 
     def _same_program(self, binary: bytes, name: str) -> bytes:
         if address_of(binary) != self.statement.program:
@@ -210,8 +213,9 @@ class _Reading:
         if not holds:
             raise BadProof(f"the file claims {statements.line_of(statement)}, and you expect {said}", field="output")
         shown = [one.name for one in statement.arguments if one.value is not None]
-        if free := [name for name in shown if name not in self.expected.arguments]:
-            self.notes.append(f"the maker of the proof chose {', '.join(free)}; demand values with --arg")
+        if free := [*self.chosen, *(name for name in shown if name not in self.expected.arguments)]:
+            options = "--function and --arg" if self.chosen else "--arg"
+            self.notes.append(f"the maker of the proof chose {', '.join(free)}; demand yours with {options}")
 
     def _compare_purpose(self) -> None:
         statement, expected = self.statement, self.expected

@@ -22,12 +22,14 @@ WASM_MAGIC = b"\0asm"
 
 
 class ProvableProgram(NamedTuple):
-    """`lines` leads from addresses to the source, if that is Python. `is_built` unless bytecode was given."""
+    """`lines` leads from addresses to the source, if that is Python. `is_built` unless bytecode was given.
+    A module counts as having other functions."""
 
     binary: bytes
     contract: VerifiedContract
     lines: Mapping[int, Line] | None
     is_built: bool
+    has_other_functions: bool
 
 
 def start_of(source: FileOrBytes, field: str, most: int) -> bytes:
@@ -57,9 +59,17 @@ def program_of(source: FileOrBytes, function: str) -> ProvableProgram:
     what `function` needs is translated."""
     data, path = whole(source, "program", PROGRAM_BYTES_MAX), Path(name_of(source, "program"))
     if data.startswith(MAGIC):
-        return ProvableProgram(data, load(data), None, is_built=False)
-    binary, lines = _built(data, path, function)
-    return ProvableProgram(binary, load(binary), lines, is_built=True)
+        binary, lines = data, None
+    else:
+        binary, lines = _built(data, path, function)
+    contract = load(binary)
+    return ProvableProgram(
+        binary, contract, lines, binary != data, _is_module(data, path) or len(contract.binary.exports) > 1
+    )
+
+
+def _is_module(data: bytes, path: Path) -> bool:
+    return data.startswith(WASM_MAGIC) or (path.suffix == ".wat" and not data.startswith(MAGIC))
 
 
 def _built(data: bytes, path: Path, function: str) -> tuple[bytes, Mapping[int, Line] | None]:
@@ -73,7 +83,7 @@ def _built(data: bytes, path: Path, function: str) -> tuple[bytes, Mapping[int, 
         from quorate.language.assembler import assemble
 
         return assemble(_text(data, path)), None
-    if data.startswith(WASM_MAGIC) or path.suffix == ".wat":
+    if _is_module(data, path):
         from quorate.client.drafting.sources import module_of
         from quorate.execute.contract_wasm.to_bytecode.contract import translate
 
