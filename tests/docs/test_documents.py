@@ -34,6 +34,7 @@ from tests.support.runtimes import runtimes_visible
 from tests.support.sites import homes
 
 from quorate.errors import NoNetwork
+from quorate.execute.wasm.artefacts import cache_folder
 from quorate.node.site import control
 
 RUN_BY_CI = frozenset({"make test", "make check", ".ci/run"})
@@ -64,11 +65,16 @@ def environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[dic
     """A user with the `quorate` command on the path and an empty home. A network that an example started, and did not
     stop because it failed, is stopped."""
     monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}")
+    compiled = cache_folder() / "proofs"
     monkeypatch.setenv("HOME", str(tmp_path / "home"))
     monkeypatch.setenv("QUORATE_HOME", str(tmp_path / "q"))
     monkeypatch.setenv("COLUMNS", "120")
     monkeypatch.delenv("CI", raising=False)
     (tmp_path / "home").mkdir()
+    if cache_folder().is_relative_to(tmp_path):  # compiling the proof system again would cost each guide 5 s
+        compiled.mkdir(mode=0o700, parents=True, exist_ok=True)
+        cache_folder().mkdir(parents=True)
+        (cache_folder() / "proofs").symlink_to(compiled)
     with homes() as folder:
         folder.chmod(0o755)
         monkeypatch.setenv("TMPDIR", str(folder))

@@ -36,7 +36,7 @@ class ProofDemands:
     clause: Annotated[str | None, _PROOFS] = None
     """The file or the digest of the clause that the proof must be for."""
     job: Annotated[str | None, _PROOFS] = None
-    """The receipt of the job that the proof must be for."""
+    """The whole id of the job that the proof must be for."""
     commitment: Annotated[str | None, _PROOFS] = None
     """The commitment that the hidden values must have, in hex."""
     endorsement: Annotated[Path | None, _PROOFS] = None
