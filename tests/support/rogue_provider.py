@@ -30,7 +30,8 @@ from quorate.model.trap import RunStatus
 from quorate.model.units import NodeId
 from quorate.node import wiring
 from quorate.node.config import NodeConfig
-from quorate.node.roles.provider.role import Duty, Provider
+from quorate.node.roles.provider.duty import Duty
+from quorate.node.roles.provider.role import Provider
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 

@@ -3,15 +3,35 @@
 from __future__ import annotations
 
 import msgspec
+from tests.support.proved_jobs import PROGRAM, claim_of
 
 from quorate.execute.contracts.engines import CallRequest, reference_engine
 from quorate.execute.contracts.outcomes import arguments_of, context_of, ended, state_of
-from quorate.execute.engine import Execution, Task
+from quorate.execute.engine import Execution, Limits, Task
+from quorate.execute.kinds.contract import empty_world
 from quorate.language.host import Call
 from quorate.model.call import CallWorld
 from quorate.model.codec import decode
+from quorate.model.job import Job
+from quorate.model.trap import RunStatus
+from quorate.model.units import Digest
 
 INTERPRETER = reference_engine()
+
+
+def applied_tag(job: Job, given: bytes) -> Digest:
+    """What an honest member votes for in a job of `proved_jobs.PROGRAM`."""
+    program, limits = job.core.program, Limits(fuel=job.core.limits.fuel)
+    task = Task(
+        id=b"",
+        module=PROGRAM,
+        digest=program.digest,
+        entry=program.entry,
+        stdin=given,
+        world=empty_world(),
+        limits=limits,
+    )
+    return claim_of(called(task, Execution(status=RunStatus.SUCCESS))).body.vote.tag
 
 
 def called(task: Task, execution: Execution) -> Execution:

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from typing import Any
 
 import msgspec
+from tests.world.callees import applied_tag
 from tests.world.guests import honest_tag
 
 from quorate.crypto.digests import value_digest
@@ -187,7 +188,10 @@ class Jobs:
         called = state.value.core.call is not None  # whose outcome depends on more than the input
         if state.value.core.buy and verdict.vote.status == "stopped":
             return
-        if not (state.value.private or called) and given is not None and verdict.vote.tag != honest_tag(given):
+        if given is not None and proof.method == "stark":
+            is_right = verdict.vote.status == "proof_too_long" or verdict.vote.tag == applied_tag(state.value, given)
+            must(is_right, "a proved result is right, whoever proves it")
+        elif not (state.value.private or called) and given is not None and verdict.vote.tag != honest_tag(given):
             self.found_wrong(state)
 
     def found_wrong(self, state: JobState) -> None:

@@ -270,6 +270,7 @@ KINDS: dict[str, type[Liar]] = {
     "refusal": Refusal,
     "silence": Silence,
     "false_failure": FalseFailure,
+    "false_too_long": Liar,
     "false_lateness": FalseLateness,
     "withheld_opening": Withholder,
     "hasty": Hasty,

@@ -15,6 +15,7 @@ from tests.world.engines import Engines, WorldEngine
 from tests.world.genesis import Promise, draw_seed, genesis_of, seat_keys
 from tests.world.guests import Guests
 from tests.world.parties import ThreadParties
+from tests.world.provers import OF_LIARS, WorldProver
 from tests.world.weather import Weather
 
 from quorate.crypto.digests import value_digest
@@ -26,11 +27,13 @@ from quorate.model.offer import Offer
 from quorate.model.units import NodeId
 from quorate.node.role import Role
 from quorate.node.roles.ledger.pace import USUAL_PACE, HistoryPace
-from quorate.node.roles.provider.role import Duty, Provider
+from quorate.node.roles.provider.duty import Duty
+from quorate.node.roles.provider.role import Provider
 from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.sequencer import Sequencer
 from quorate.node.roles.validator.role import Validator
 from quorate.node.shell import Ports, Shell
+from quorate.verify.stark.system import shipped
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -41,7 +44,9 @@ class Cast:
     providers too. `pace` is that of the sequencer. `roles` gives nodes one more role, by their names. With
     `validators`, the genesis names so many (`v0`) in place of the sequencer. With `shares`, providers run plans. With
     `enclaves`, they have simulated enclaves, whose code is in `packages` by their names, or else the installed one.
-    With `models`, they offer models and splits, which their pretended engines run like any guest."""
+    With `models`, they offer models and splits, which their pretended engines run like any guest. With
+    `proofs`, the genesis names the shipped verifier and providers prove; `provers` has special ones by their names.
+    The `suspects` may lose a bond although they are of no kind of liar."""
 
     providers: int = 6
     nodes: int = 1
@@ -54,6 +59,9 @@ class Cast:
     shares: bool = False
     enclaves: bool = False
     models: bool = False
+    proofs: bool = False
+    provers: Mapping[str, type[WorldProver]] = field(default_factory=dict)
+    suspects: tuple[str, ...] = ()
     uptime_per_mille: int = 0
     packages: Mapping[str, Path] = field(default_factory=dict)
     pace: HistoryPace = USUAL_PACE
@@ -89,6 +97,8 @@ class Town:
         operators = {name: self._operator(number) for number, name in enumerate(self.offering)}
         self.genesis = genesis_of(self.identities, operators, cast.draw_blocks)
         self.genesis = replace(self.genesis, joining=replace(self.genesis.joining, puzzle_bits=cast.puzzle_bits))
+        self.genesis = replace(self.genesis, verifier=shipped().digest if cast.proofs else None)
+        self.provers: dict[str, WorldProver] = {}
         self.network = value_digest(self.genesis)
         # The draw does not know about places: the first providers lie, and the last nodes.
         self.ways = dict(zip(self.providers, _each(cast.members), strict=False))
@@ -115,6 +125,7 @@ class Town:
     def liars(self) -> frozenset[NodeId]:
         """Whoever does not keep to the protocol, and the customers of such nodes."""
         lying = {*self.ways, *(name.replace("node", "customer") for name in self.ways), *self.strangers}
+        lying.update(self.cast.suspects)
         return frozenset(self.identities[name].node_id for name in lying & set(self.identities))
 
     def node(self, name: str, ports: Ports) -> Shell:
@@ -154,7 +165,10 @@ class Town:
             return with_models(offer) if self.cast.models else offer
 
         launcher = launcher_in_world(self.weather, ports, self.cast.packages.get(name)) if self.cast.enclaves else None
-        return Duty(engine, seal_key, measure, None, ThreadParties() if self.cast.shares else None, launcher)
+        if self.cast.proofs:
+            self.provers[name] = (self.cast.provers.get(name) or OF_LIARS.get(self.ways.get(name, ""), WorldProver))()
+        parties = ThreadParties() if self.cast.shares else None
+        return Duty(engine, seal_key, measure, None, parties, launcher, prover=self.provers.get(name))
 
 
 @cache

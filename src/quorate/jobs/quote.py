@@ -198,7 +198,7 @@ def _sentences(core: JobCore) -> tuple[str, ...]:
     tier = tier_of(core)
     readers = method_of(core.proof).further_readers if tier.wraps_keys else ""
     return (
-        tier.words.dispute,
+        method_of(core.proof).penalty or tier.words.dispute,
         readers,
         machine(core),
         OPERATORS,

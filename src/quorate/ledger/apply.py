@@ -25,6 +25,7 @@ from quorate.ledger import (
     escrow,
     force,
     panels,
+    proofs,
     registry,
     roll,
     seats,
@@ -48,6 +49,7 @@ from quorate.model.ticket import BuyTicket, RedeemTicket, SignTicket, TicketKey
 from quorate.model.transaction import (
     CallRoll,
     Cancel,
+    CheckProof,
     CloseForced,
     Deploy,
     DepositStake,
@@ -86,6 +88,7 @@ RULES: dict[type[Value], Rule[Any]] = {
     ForceCommit: force.force_commit,
     ForceReveal: force.force_reveal,
     CloseForced: closing.close_forced,
+    CheckProof: proofs.check_proof,
     Equivocation: slashing.punish_equivocation,
     DrawPanel: panels.draw_panel,
     CallRoll: roll.call_roll,

@@ -20,6 +20,7 @@ from quorate.model.ticket import BuyTicket, RedeemTicket, SignTicket, TicketKey
 from quorate.model.transaction import (
     CallRoll,
     Cancel,
+    CheckProof,
     CloseForced,
     Deploy,
     DepositStake,
@@ -61,6 +62,7 @@ Transaction: TypeAlias = (
     | ForceCommit
     | ForceReveal
     | CloseForced
+    | CheckProof
     | Equivocation
     | DrawPanel
     | CallRoll

@@ -172,6 +172,8 @@ def _check_terms(state: State, now: int, asked: _Asked) -> None:
     ):
         refuse_if(value > getattr(genesis.caps, name), Status.ABOVE_CAP, f"{name} {getattr(genesis.caps, name)}")
     refuse_if(agreement.proof != checked_method(core.proof).agreed(genesis), Status.TERMS_MISMATCH, "proof")
+    is_uncheckable = method_of(core.proof).is_proved and genesis.verifier is None
+    refuse_if(is_uncheckable, Status.TERMS_MISMATCH, "the genesis names no verifier")
     refuse_if(bool(agreement.channel), Status.TERMS_MISMATCH, "a channel pays for it")
     refuse_if(agreement.timeouts != core.timeouts, Status.TERMS_MISMATCH, "timeouts")
     refuse_if(agreement.bond_micro != genesis.bond_micro, Status.TERMS_MISMATCH, f"bond_micro {genesis.bond_micro}")
@@ -281,6 +283,8 @@ def _check_offers(record: RosterRecord, asked: _Asked) -> None:
     refuse_if(
         limits.memory_bytes > record.memory_bytes_max, Status.OFFER_TOO_SMALL, f"memory {record.memory_bytes_max}"
     )
+    is_lacking = method_of(agreement.proof).is_proved and not all(prices.prove_micro for prices in record.tariffs)
+    refuse_if(is_lacking, Status.DEMANDS_UNMET, "an offer lacks the proof")
     dearest = max(job_price_at_most(prices, asked.job) for prices in record.tariffs)
     refuse_if(agreement.price_max_micro < dearest, Status.PRICE_BELOW_OFFER, f"price {dearest}")
     attempt = max(prices.attempt_micro for prices in record.tariffs)

@@ -33,6 +33,9 @@ FREE_ANCHORS = Quota("free_anchors", 64, "anchors of an account without credits"
 """Enough for one log. Accounts that register themselves have no credits, and cost nothing."""
 UNRUN_JOBS = Quota("unrun_jobs", 10_000, "jobs that no provider has run")
 """Counted when the escrow opens, and given back if the settlement names a provider that worked for the job."""
+ACCUSATIONS = Quota("accusations", 16, "reports of false proofs of one provider")
+OWN_PROOFS = Quota("own_proofs", 64, "checks of a provider's own proofs")
+"""Both are counted for the provider, because only providers need an admission and a stake."""
 
 
 def used_up(state: State, quota: Quota, owner: NodeId | Digest) -> bool:

@@ -29,12 +29,14 @@ from quorate.market.pricing import attempt_pay, billed, member_pay
 from quorate.model.claim import Opening, Vote
 from quorate.model.evidence import Signed
 from quorate.model.settlement import CallSettled, Payment, ReputationEvent, Settlement
-from quorate.model.units import COHORT_MAX, MicroCredits, Millis, NodeId
+from quorate.model.units import COHORT_MAX, Digest, MicroCredits, Millis, NodeId
 from quorate.model.verdict import Tally, Verdict
+from quorate.verify.claims import needs_check
 from quorate.verify.methods import method_of
 from quorate.verify.verdicts import contradictory, tally, verdict_of, vote_of
 
 SettleCause = Literal["settle", "cancel", "expire", "force"]
+Received = frozenset[tuple[int, Digest]]
 
 
 class Due(NamedTuple):
@@ -73,9 +75,11 @@ def counted(terms: JudgedTerms, ballot: Ballot) -> tuple[tuple[NodeId, ...], int
     return tuple(seat.member for seat in ballot.seats if seat.signed)[:width], width
 
 
-def tallied(terms: JudgedTerms, ballot: Ballot) -> Tally:
+def tallied(terms: JudgedTerms, ballot: Ballot, received: Received = frozenset()) -> Tally:
     """Counts the round. If there is neither a closing nor an opening, all members that were asked count as silent."""
-    openings = {seat.member: seat.opening for seat in ballot.seats if seat.opening}
+    openings = {
+        seat.member: seat.opening for seat in ballot.seats if seat.opening and _counts(terms, seat.opening, received)
+    }
     if ballot.close or openings:
         members, width = counted(terms, ballot)
         return tally(ballot.number, members, openings, terms.agreement.proof, width)
@@ -83,6 +87,13 @@ def tallied(terms: JudgedTerms, ballot: Ballot) -> Tally:
     return Tally(
         round=ballot.number, outcome="short", agreed=(), dissented=(), failed=(), silent=tuple(asked)[:COHORT_MAX]
     )
+
+
+def _counts(terms: JudgedTerms, opening: Opening, received: Received) -> bool:
+    """A claim that needs a proof is no vote until the requester's node has acknowledged it, or the ledger has checked
+    it."""
+    is_checked = opening.member in terms.proved or (opening.round, opening.body.result_digest) in received
+    return is_checked or not needs_check(opening.body, terms.agreement)
 
 
 class Examined(NamedTuple):
@@ -102,7 +113,7 @@ def judged(terms: JudgedTerms, ballots: Ballots, pay_commits: bool = False) -> J
     vote: Vote | None = None
     paid = reexecuted = divided = False
     for ballot in ballots.rounds:
-        ended = tallied(terms, ballot)
+        ended = tallied(terms, ballot, ballots.received)
         tallies.append(ended)
         members, width = counted(terms, ballot)
         votes = [vote_of(seat.opening) for seat in ballot.seats if seat.opening and seat.member in members]
@@ -119,7 +130,7 @@ def judged(terms: JudgedTerms, ballots: Ballots, pay_commits: bool = False) -> J
             reputation += [ReputationEvent(member, "agreed") for member in ended.agreed]
             reputation += [ReputationEvent(member, "dissented") for member in ended.dissented]
         else:
-            owed = tuple(_attempts(ballot, pay_commits))
+            owed = tuple(member for member in _attempts(ballot, pay_commits) if member not in terms.refuted)
             dues += [_attempt(terms, member) for member in owed]
             reputation += [ReputationEvent(member, "attempted") for member in owed]
         if ended.outcome == "accepted":
@@ -149,6 +160,8 @@ def _delivered(terms: JudgedTerms, ballots: Ballots, ballot: Ballot, ended: Tall
     may_post = not terms.agreement.is_joint or (ballot.close is not None and not ended.failed)
     agreed = [seat for seat in ballot.seats if seat.member in ended.agreed and seat.opening]
     results = ((seat.opening.body.result_digest, seat.delivered and may_post) for seat in agreed if seat.opening)
+    if not set(terms.proved).isdisjoint(ended.agreed):  # the statement of a proof gives the result
+        return 1
     return len({digest for digest, posted in results if posted or (ballot.number, digest) in ballots.received})
 
 

@@ -124,6 +124,9 @@ class Status(StrEnum):
     OPENING_MISMATCH = "opening_mismatch"
     NOT_EQUIVOCATION = "not_equivocation"
     ALREADY_SLASHED = "already_slashed"
+    NOTHING_TO_CHECK = "nothing_to_check"
+    ALREADY_CHECKED = "already_checked"
+    FILES_MISMATCH = "files_mismatch"
     BAD_SIGNATURE = "bad_signature"
 
     # what the evidence amounts to

@@ -8,6 +8,7 @@ from typing import TypeAlias
 
 import msgspec
 
+from quorate.model.claim import ClaimBody, Opening
 from quorate.model.codec import Value
 from quorate.model.units import Digest, NodeId
 
@@ -48,8 +49,22 @@ class Run(msgspec.Struct, frozen=True):
     """Unwrap the key, check the commitments, run the guest in the jail, seal the result and save it."""
 
 
+class Prove(msgspec.Struct, frozen=True):
+    """Prove the run that ended with the claim `ran`. The answer is an event."""
+
+    ran: ClaimBody
+
+
+class Verify(msgspec.Struct, frozen=True):
+    """Fetch the proof that this claim names, and check it. The answer is an event, unless the proof does not come.
+    With `is_kept`, the member has sent it before."""
+
+    opening: Opening
+    is_kept: bool = False
+
+
 class Stop(msgspec.Struct, frozen=True):
-    """End the guest's process."""
+    """End the process of the guest or of its prover."""
 
 
 class Keep(msgspec.Struct, frozen=True):
@@ -68,4 +83,4 @@ class Bill(msgspec.Struct, frozen=True):
     amount_micro: int
 
 
-Effect: TypeAlias = Send | Post | FindOffers | Fetch | Check | Run | Stop | Keep | Cover | Bill
+Effect: TypeAlias = Send | Post | FindOffers | Fetch | Check | Run | Prove | Verify | Stop | Keep | Cover | Bill

@@ -74,8 +74,8 @@ class Absent(Value, frozen=True, tag="absent"):
 
 
 class Slashed(Value, frozen=True, tag="slashed"):
-    """Ledger event: `offender` signed two contradictory statements about one agreement and loses its bond (protocol
-    R8)."""
+    """Ledger event: `offender` signed two contradictory statements about one agreement (protocol R8), or a claim
+    whose proof does not hold. It loses its bond."""
 
     network: Hash
     agreement: Hash

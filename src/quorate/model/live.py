@@ -15,7 +15,7 @@ from quorate.model.units import KIB, Count, Hash
 
 StreamName = Literal["stdout", "stderr"]
 STREAMS: tuple[StreamName, ...] = get_args(StreamName)
-WorkStage = Literal["fetching", "preparing", "running", "withholding"]
+WorkStage = Literal["fetching", "preparing", "running", "withholding", "proving"]
 """`preparing`: the member compiles the program, or waits for a free worker. `withholding`: the guest runs, but the
 member shows neither log nor progress, because the requester has left too much work unpaid."""
 PULSE_MS = 1_000

@@ -51,6 +51,7 @@ WHY = {
     "received": "sent by {other}",
     "bond": "from the bond of {other}",
     "refuted": "a jury of {count} refuted your result",
+    "false proof": "your proof did not hold",
     "withheld": "you did not open your commitment",
     "equivocated": "you signed two statements that contradict each other",
     "absent": "you missed {count} hour(s) more than you promised",

@@ -134,8 +134,8 @@ class JobView(msgspec.Struct, frozen=True):
 
 
 class MemberPulse(msgspec.Struct, frozen=True):
-    """One member of the present round. `stage` is asked, fetching, preparing, running, withholding, done, or silent
-    after three missing signs of life. `cpu_ms` and `progress` are those of its last pulse."""
+    """One member of the present round. `stage` is asked, fetching, preparing, running, withholding, proving, done, or
+    silent after three missing signs of life. `cpu_ms` and `progress` are those of its last pulse."""
 
     node: str
     stage: str

@@ -85,6 +85,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     base_micro: int = BASE_MICRO
     per_mega_fuel_micro: int = MEGA_FUEL_MICRO
     attempt_micro: int = 20
+    prove_micro: tuple[Count, ...] = (1_000, 2_000, 6_000, 20_000, 80_000)
+    """The price of a proof of 2^10, 2^12, 2^14, 2^16 and 2^18 rows. Without them, a provider makes no proofs."""
     tier_per_mille: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)] = 1000
     """A job on shares, or of another named privacy tier, costs so many thousandths of these prices."""
     uptime_per_mille: Annotated[int, msgspec.Meta(ge=0, le=1000)] = 0

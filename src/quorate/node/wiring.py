@@ -47,7 +47,7 @@ from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.model.consensus import Voter
 from quorate.model.endpoints import parse_endpoint
 from quorate.model.network import Genesis
-from quorate.model.offer import RAY_WEAKENS, SIM_ENCLAVE, Offer, enclave_classes, tiers_of
+from quorate.model.offer import RAY_WEAKENS, SIM_ENCLAVE, Offer, enclave_classes, prices_of, tiers_of
 from quorate.model.profiles import no_profile_on_ray, profile_named
 from quorate.node.addresses import host_towards
 from quorate.node.admission.renewal import Papers
@@ -56,9 +56,11 @@ from quorate.node.config import BUCKET_KEY, NodeConfig, load_genesis
 from quorate.node.role import Role
 from quorate.node.roles.authority.role import AuthorityRole, Office
 from quorate.node.roles.ledger.pace import USUAL_PACE
+from quorate.node.roles.provider.duty import Duty
 from quorate.node.roles.provider.functions import FunctionShelf, SoldFunctions
 from quorate.node.roles.provider.memory import within_caps
-from quorate.node.roles.provider.role import Duty, Provider
+from quorate.node.roles.provider.prover import ProverProcesses
+from quorate.node.roles.provider.role import Provider
 from quorate.node.roles.provider.selftest import measured_offer
 from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.sequencer import Sequencer
@@ -165,7 +167,17 @@ def _duty(config: NodeConfig, node: Shell) -> Duty:
         )
 
     papers = TrustFolder(Path(config.home))
-    return Duty(engine, seal_key, measure, runtimes, JailedParties(settings), enclave, sold, papers)
+    return Duty(
+        engine, seal_key, measure, runtimes, JailedParties(settings), enclave, sold, papers, _prover(config, node)
+    )
+
+
+def _prover(config: NodeConfig, node: Shell) -> ProverProcesses | None:
+    """A proof needs the memory and the speed of a whole machine. Its self-test fails with another verifier."""
+    if node.genesis.verifier is None or config.device_profile or "full" not in tiers_of(config.device_class):
+        return None
+    prices = prices_of().proving(config.prove_micro).prove_micro
+    return ProverProcesses(node.genesis.verifier, prices) if prices else None
 
 
 def _enclave(config: NodeConfig, node: Shell, settings: PoolSettings, runtimes: RuntimeShelf) -> Launcher | None:

@@ -93,7 +93,9 @@ def check_job(exam: Exam) -> str:
     kind_of(core.program)  # this reader cannot say what an unknown kind leaves to trust
     tier_of(core).public.verify(job)
     session = tier_of(core).public.session(core, exam.receipt.program)
-    require(session is not None or not exam.receipt.program, "it shows a program that nothing checks")
+    is_proved = method_of(core.proof).is_proved
+    require(is_proved or exam.receipt.proved is None, "it shows a statement that nothing checks")
+    require(session is not None or is_proved or not exam.receipt.program, "it shows a program that nothing checks")
     return f"{' '.join(core.privacy) or core.privacy_level} job {exam.job_id.hex()} of {short(core.requester)}"
 
 

@@ -99,7 +99,7 @@ def trust_list(receipt: Receipt) -> tuple[str, ...]:
         words.asked.format(asked=len(exam.asked), drawn=len(exam.offers)),
         method_of(exam.agreement.proof).trusted(receipt.verdict),
         *root_lines(exam),
-        words.dispute,
+        method_of(exam.agreement.proof).penalty or words.dispute,
         jury.LEDGER_SAYS if core.disputes else "",
         OPERATORS,
         *((CHOSEN, VOUCHED) if exam.agreement.channel else (AUCTION if core.buy and core.buy.is_auction else WEIGHTS,)),

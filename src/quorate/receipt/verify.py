@@ -15,18 +15,20 @@
     12 settlement  in the ledger's log, and recomputed
     13 trust       the trust list is whole
     14 simulated   every simulated part is named
+    15 proof       only with proof stark: the statement is that of job and claim, and the proof's file holds
 
 If a channel paid, step 7 checks its opening and step 12 the voucher (`channel.py`).
 
 The first step that fails ends the check, and the receipt is `invalid`. Without a network id from the reader, or before
 the settlement, a receipt is at best `unauthenticated`: it is consistent, but nothing outside of it confirms its ledger.
+So is one whose proof is not at hand.
 The receipt of a job that ran on the requester's own node is `unauthenticated` too. No step is tried on it.
 Registrations and revocations are those at the checkpoint that the report names.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, Literal, NamedTuple
 
 import msgspec
@@ -42,6 +44,7 @@ from quorate.receipt.channel import CHOSE, UNPAID, is_paid
 from quorate.receipt.enclaves import advisories
 from quorate.receipt.exam import Exam, StepFailed, require
 from quorate.receipt.jury import finding
+from quorate.receipt.proofs import NOT_AT_HAND, SEAL, check_proof, proof_digest
 from quorate.receipt.rounds import check_ballots, check_delivery, check_members, check_verdict
 from quorate.receipt.session import session_lines
 from quorate.receipt.settlement import PENDING, check_settlement
@@ -77,7 +80,8 @@ class StepResult(msgspec.Struct, frozen=True):
 class ReceiptCheck(msgspec.Struct, frozen=True, kw_only=True):
     """The result of a check. `step` is the number of the step that failed, or -1. Show `line` first. `accepted` says
     whether the job has a result, by this receipt or by the word of the ledger. `given` is what the program
-    could use beside its input. `session` has the lines of `trust` about members that computed together."""
+    could use beside its input. `session` has the lines of `trust` about members that computed together.
+    `seal` is `stark` if this check has verified a proof of the run. `proof` is the digest of that proof's file."""
 
     outcome: Finding
     step: int
@@ -95,6 +99,8 @@ class ReceiptCheck(msgspec.Struct, frozen=True, kw_only=True):
     simulated: tuple[str, ...] = ()
     trust: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
+    seal: str = ""
+    proof: str = ""
 
     def to_dict(self) -> dict[str, Any]:
         plain: dict[str, Any] = msgspec.to_builtins(self)
@@ -108,6 +114,14 @@ class Pins(NamedTuple):
     checkpoint: Checkpoint | None = None
 
 
+class ProofAtHand(NamedTuple):
+    """The file of the receipt's proof. `verifier` is the file of its proof system, if that is not the shipped one."""
+
+    file: bytes | None = None
+    verifier: bytes | None = None
+
+
+NO_PROOF = ProofAtHand()
 ReceiptStep = Callable[[Exam, Pins], str]
 STEPS: tuple[tuple[str, ReceiptStep], ...] = (
     ("form", lambda exam, pins: check_form(exam)),
@@ -134,18 +148,26 @@ def check(
     network: Digest | None,
     checkpoint: Checkpoint | None = None,
     now_ms: Millis | None = None,
+    proof: ProofAtHand = NO_PROOF,
 ) -> ReceiptCheck:
     """The report on `receipt`. A bad receipt gives a report too, not an exception. Pass a `checkpoint` that you trust
     to detect a ledger with two histories. With `now_ms`, the report notes a receipt from the future."""
     if receipt.verdict.rule == (own := method_of(OWN)).rule:
         return ReceiptCheck(outcome="unauthenticated", step=-1, line=own.trusted(receipt.verdict), steps=(), network="")
     exam, pins, steps = Exam(receipt), Pins(network, checkpoint), []
-    for number, (name, step) in enumerate(STEPS):
+    for number, (name, step) in enumerate(_steps(exam, proof)):
         holds, sentence = _held(step, exam, pins)
         steps.append(StepResult(number, name, holds, sentence))
         if not holds:
             return _invalid(number, f"step {number}, {name}: {sentence}", tuple(steps), receipt.simulated)
     return _consistent(exam, pins, tuple(steps), now_ms)
+
+
+def _steps(exam: Exam, proof: ProofAtHand) -> Iterator[tuple[str, ReceiptStep]]:
+    """The agreement is read only after its own step."""
+    yield from STEPS
+    if method_of(exam.agreement.proof).is_proved or proof.file is not None:
+        yield "proof", lambda exam, pins: check_proof(exam, *proof)
 
 
 def _held(step: ReceiptStep, exam: Exam, pins: Pins) -> tuple[bool, str]:
@@ -173,8 +195,14 @@ def _consistent(exam: Exam, pins: Pins, steps: tuple[StepResult, ...], now_ms: M
     result = _as_ruled(exam, steps[10].sentence) + finding(exam)
     through = bool(exam.agreement.channel)
     settled = is_paid(exam) if through else settlement is not None
-    if pins.network is None or not settled:
+    proof, lacks_proof = proof_digest(exam.receipt), steps[-1].sentence.startswith(NOT_AT_HAND)
+    if proof and not lacks_proof:
+        result = f"{steps[-1].sentence}; seal {SEAL}, beta"
+    if lacks_proof:
         outcome: Finding = "unauthenticated"
+        line = f"consistent, unauthenticated: {steps[-1].sentence}"
+    elif pins.network is None or not settled:
+        outcome = "unauthenticated"
         unpaid = UNPAID if through else PENDING
         line = f"consistent, unauthenticated: {UNPINNED if pins.network is None else unpaid}; it says: {result}"
     else:
@@ -197,6 +225,8 @@ def _consistent(exam: Exam, pins: Pins, steps: tuple[StepResult, ...], now_ms: M
         session=session_lines(exam),
         simulated=simulated,
         trust=exam.receipt.trust,
+        seal=SEAL if proof and not lacks_proof else "",
+        proof=proof.hex() if proof else "",
         notes=(*_notes(exam, now_ms), *advisories(exam)),
     )
 
@@ -322,6 +352,7 @@ def check_json(
     network: Digest | None,
     checkpoint: Checkpoint | None = None,
     now_ms: Millis | None = None,
+    proof: ProofAtHand = NO_PROOF,
 ) -> ReceiptCheck:
     """The report on a receipt file. Bytes that are not a receipt fail step 0. Raises OtherVersion for a receipt that
     this program cannot judge."""
@@ -329,4 +360,4 @@ def check_json(
         receipt = from_json(data)
     except MalformedBytes as fault:
         return _invalid(0, f"step 0, form: {fault}", (StepResult(0, "form", False, str(fault)),))
-    return check(receipt, network=network, checkpoint=checkpoint, now_ms=now_ms)
+    return check(receipt, network=network, checkpoint=checkpoint, now_ms=now_ms, proof=proof)

@@ -35,6 +35,8 @@ class Method(ABC):
     """Whether the client compares some results with answers that it knows (`client/spot.py`)."""
     is_proved: ClassVar[bool] = False
     """Whether a claim counts only with a proof of its run. Proving has its own clock and price."""
+    penalty: ClassVar[str] = ""
+    """What a wrong result costs, if the method and not the privacy tier decides that."""
     is_bought: ClassVar[bool] = True
     """If not, the requester's node runs the job itself, and no agreement may name the method."""
 

@@ -24,8 +24,18 @@ from quorate.jobs.member.statements import cancel_ack, claim, valid_openings
 from quorate.model.effects import Effect, Post, Send
 from quorate.model.evidence import Signed
 from quorate.model.ledger_events import WindowsOpened
-from quorate.model.transaction import Cancel, CloseForced, ForceCommit, ForceReveal, ForceRound, Settle
+from quorate.model.transaction import (
+    Cancel,
+    CheckProof,
+    CloseForced,
+    ForceCommit,
+    ForceReveal,
+    ForceRound,
+    ProofFiles,
+    Settle,
+)
 from quorate.model.units import Millis
+from quorate.verify.claims import needs_check
 
 RETRY_MS = 5_000
 MARGIN_MS = 250
@@ -67,7 +77,7 @@ def tick(state: LeaseState, event: LeaseTick, now: Millis) -> LeaseStep:
     if not state.forced and _can_settle(state):
         return _next(state, "settle", now + FORCE_AFTER_MS), (_settle(state),)
     if state.forced == "reveal":
-        return _next(state, "close", state.close_due_ms or now + RETRY_MS), (_reveal(state),)
+        return _next(state, "close", state.close_due_ms or now + RETRY_MS), (*_proof(state), _reveal(state))
     if state.forced == "close":
         close = CloseForced(network=state.order.network, agreement=state.agreement_id)
         return _next(state, "close", now + RETRY_MS), (_reveal(state), Post(close))
@@ -150,7 +160,7 @@ def resume(state: LeaseState) -> tuple[Effect, ...]:
     """Posts again, after a restart, every transaction that may have been lost on its way to the ledger."""
     if state.commit is None or state.forced not in REVEALING:
         return ()
-    return (_commit(state), _reveal(state)) if state.forced == "close" else (_commit(state),)
+    return (_commit(state), *_proof(state), _reveal(state)) if state.forced == "close" else (_commit(state),)
 
 
 def _ask(state: LeaseState, now: Millis) -> LeaseStep:
@@ -206,6 +216,15 @@ def _reveal(state: LeaseState) -> Post:
             result=b"",
         )
     )
+
+
+def _proof(state: LeaseState) -> tuple[Post, ...]:
+    """Has the ledger check a claim that needs a proof. The shell adds the files."""
+    opening = claim(state).opening
+    if state.commit is None or not needs_check(opening.body, state.terms):
+        return ()
+    files = ProofFiles(b"", b"", b"", b"")
+    return (Post(CheckProof(opening.network, opening.agreement, state.commit, opening, files)),)
 
 
 def _can_settle(state: LeaseState) -> bool:

@@ -5,6 +5,9 @@
                                               └─ CancelOrder ─▶ stopping ─▶ done        ▼
     (cheated or stalled: ForceRound to the ledger)          done ◀──Settlement── delivered
 
+If the job's method needs a proof, `proving` comes between `running` and `committed`. It has its own clock. A member
+without a proof refuses, so that another one takes its place.
+
 A member has one lease per agreement, because it is asked in one round only. Its answers depend only on the saved state.
 So a repeated message gets the same bytes, and a restarted member continues from its last saved state (R4). The
 commitment is sent only after body and nonce are saved. After the lease is done, a member that was paid still sends its
@@ -32,6 +35,8 @@ from quorate.jobs.member.state import (
     LeaseTick,
     Lingering,
     OwnCommit,
+    ProofFailed,
+    Proved,
     Ran,
     Running,
     Stopped,
@@ -53,12 +58,13 @@ from quorate.jobs.member.statements import (
 from quorate.model.assignment import Assignment, CancelOrder
 from quorate.model.claim import DeliveryAck, Opening, RoundAbort, RoundClose
 from quorate.model.codec import decode
-from quorate.model.effects import Check, Effect, Fetch, Post, Run, Send, Stop
+from quorate.model.effects import Check, Effect, Fetch, Post, Prove, Run, Send, Stop
 from quorate.model.evidence import Signed
 from quorate.model.ledger_events import WindowsOpened
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import Equivocation
 from quorate.model.units import Millis
+from quorate.verify.claims import needs_check
 from quorate.verify.methods import method_of
 from quorate.verify.verdicts import count_openings, vote_of
 
@@ -86,7 +92,8 @@ __all__ = [
 
 LeaseHandler: TypeAlias = Callable[[LeaseState, Any, Millis], LeaseStep]
 
-AT_WORK = ("new", "fetching", "running", "stopping")
+UNFINISHED = ("new", "fetching", "running", "proving")
+AT_WORK = (*UNFINISHED, "stopping")
 BALLOT = ("committed", "opened", "delivered")
 OPENINGS_MAX = 64
 RUNS_MAX = 2
@@ -106,20 +113,22 @@ def step(state: LeaseState, event: LeaseEvent, now: Millis) -> LeaseStep:
 
 
 def must_save(before: LeaseState, after: LeaseState) -> bool:
-    """Whether the change has to survive a crash. Fetching and running can start again, and others send their openings
-    again. The lease itself is saved from the start: the ledger may open windows before the member commits, and without
-    the lease the member would not know that its bond is at stake."""
+    """Whether the change has to survive a crash. Work can start again, and others send their openings again. The lease
+    itself is saved from the start: the ledger may open windows before the member commits, and without the lease
+    the member would not know that its bond is at stake."""
     return _kept(before) != _kept(after)
 
 
 def _kept(state: LeaseState) -> tuple[object, ...]:
-    stage = "new" if state.stage in ("fetching", "running") else "opened" if state.stage == "delivered" else state.stage
+    stage = "new" if state.stage in UNFINISHED else "opened" if state.stage == "delivered" else state.stage
     # The member signs its commitment again each time it sends it.
     return (stage, state.runs, state.refusal, state.close, state.delivery_ack, state.forced, state.force_due_ms)
 
 
 def deadline(state: LeaseState) -> Millis | None:
     """When the next `LeaseTick` is due, if no other event comes first."""
+    if state.stage == "proving":
+        return Millis(state.since_ms + state.terms.timeouts.prove_ms)
     if state.stage not in BALLOT:
         return None
     return state.terms.settle_by_ms if state.terms.channel else forcing.due(state)
@@ -182,6 +191,28 @@ def _unopenable(state: LeaseState, event: Unopenable, now: Millis) -> LeaseStep:
 
 
 def _ran(state: LeaseState, event: Ran, now: Millis) -> LeaseStep:
+    if not needs_check(event.body, state.terms):
+        return _commit(state, event, now)
+    state, effects = (state, ()) if state.started else _running(state, Running(), now)
+    return _to(state, "proving", now), (*effects, Prove(event.body))
+
+
+def _proved(state: LeaseState, event: Proved, now: Millis) -> LeaseStep:
+    return _commit(state, Ran(event.body, event.nonce), now)
+
+
+def _proof_failed(state: LeaseState, event: ProofFailed, now: Millis) -> LeaseStep:
+    return _refuse(state, event.reason, now)
+
+
+def _proving_tick(state: LeaseState, event: LeaseTick, now: Millis) -> LeaseStep:
+    if now < state.since_ms + state.terms.timeouts.prove_ms:
+        return state, ()
+    state, effects = _refuse(state, "proof_out_of_time", now)
+    return state, (*effects, Stop())
+
+
+def _commit(state: LeaseState, event: Ran, now: Millis) -> LeaseStep:
     state = _to(state, "committed", now, body=event.body, nonce=event.nonce, final=event.final)
     # Without an escrow, the acknowledgement is the member's signature under the agreement.
     state, signature = _lingering(state, Lingering(), now) if state.terms.channel else (state, ())
@@ -223,13 +254,13 @@ def _present_answer(state: LeaseState) -> tuple[Effect, ...]:
         return (ack(state),)
     if state.body is not None and (state.stage in BALLOT or _paid(state)):
         return (Send(state.node, claim(state).commit),)
-    if state.stage == "running" and state.started:
+    if state.stage in ("running", "proving") and state.started:
         return ack(state), started(state)
     return () if state.stage == "new" else (ack(state),)
 
 
 def _ordered_to_stop(state: LeaseState, now: Millis) -> LeaseStep:
-    if state.stage in ("running", "fetching", "new"):
+    if state.stage in UNFINISHED:
         return _to(state, "stopping", now), (Stop(),)
     return state, (cancel_ack(state),)
 
@@ -319,7 +350,7 @@ def _deliver_if_accepted(state: LeaseState, now: Millis) -> LeaseStep:
 
 
 def _settled(state: LeaseState, event: Settled, now: Millis) -> LeaseStep:
-    stop: tuple[Effect, ...] = (Stop(),) if state.stage in ("running", "fetching") else ()
+    stop: tuple[Effect, ...] = (Stop(),) if state.stage in ("running", "proving", "fetching") else ()
     return _to(state, "done", now, settlement=event.proof, force_due_ms=Millis(0)), stop
 
 
@@ -332,9 +363,9 @@ def _ledger_refused(state: LeaseState, event: TransactionRefused, now: Millis) -
 def _restarted(state: LeaseState, event: Restarted, now: Millis) -> LeaseStep:
     """Continues from the saved state: repeats messages, and starts unfinished work again. But if the process ended
     twice while it ran this job, the job may be the cause, so it is refused."""
-    if state.stage in ("new", "fetching", "running") and state.runs >= RUNS_MAX:
+    if state.stage in UNFINISHED and state.runs >= RUNS_MAX:
         return _refuse(state, f"this provider's process ended {RUNS_MAX} times while it ran the job", now)
-    if state.stage in ("new", "fetching", "running"):
+    if state.stage in UNFINISHED:
         return _to(state, "new", now, started=False, acked=False), (Check(),)
     if state.stage == "stopping":
         return state, (Stop(),)
@@ -360,6 +391,9 @@ TABLE: dict[tuple[LeaseStage, type[LeaseEvent]], LeaseHandler] = {
     ("running", Running): _running,
     ("running", Ran): _ran,
     ("running", Unopenable): _unopenable,
+    ("proving", Proved): _proved,
+    ("proving", ProofFailed): _proof_failed,
+    ("proving", LeaseTick): _proving_tick,
     ("stopping", Stopped): _stopped,
     ("stopping", Received): _stop_again,
     ("committed", Received): _in_ballot,
@@ -374,6 +408,7 @@ TABLE: dict[tuple[LeaseStage, type[LeaseEvent]], LeaseHandler] = {
     ("new", WindowsOpened): forcing.windows,
     ("fetching", WindowsOpened): forcing.windows,
     ("running", WindowsOpened): forcing.windows,
+    ("proving", WindowsOpened): forcing.windows,
     ("stopping", WindowsOpened): forcing.cancelled,
     ("done", WindowsOpened): forcing.cancelled,
     ("committed", WindowsOpened): forcing.windows,

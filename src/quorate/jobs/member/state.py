@@ -23,7 +23,7 @@ from quorate.model.ledger_events import WindowsOpened
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.verify.methods import method_of
 
-LeaseStage = Literal["new", "fetching", "running", "stopping", "committed", "opened", "delivered", "done"]
+LeaseStage = Literal["new", "fetching", "running", "proving", "stopping", "committed", "opened", "delivered", "done"]
 LeaseStep: TypeAlias = "tuple[LeaseState, tuple[Effect, ...]]"
 
 
@@ -142,6 +142,19 @@ class Ran(msgspec.Struct, frozen=True):
     final: MemberEvidence | None = None
 
 
+class Proved(msgspec.Struct, frozen=True):
+    """The claim names its proof, or says that the run is too long for one. Proof and result are saved."""
+
+    body: ClaimBody
+    nonce: bytes
+
+
+class ProofFailed(msgspec.Struct, frozen=True):
+    """The prover has ended without a proof."""
+
+    reason: str
+
+
 class Unopenable(msgspec.Struct, frozen=True):
     """The input does not match its commitments (R3). It cannot be shown who is at fault."""
 
@@ -172,6 +185,8 @@ LeaseEvent: TypeAlias = (
     | Lingering
     | Running
     | Ran
+    | Proved
+    | ProofFailed
     | Unopenable
     | Stopped
     | Received

@@ -47,6 +47,7 @@ ADVICE = {
     "TransferTimeout": "raise transfer_ms",
     "RunTimeout": "raise run_ms",
     "VerifyTimeout": "raise verify_ms",
+    "ProofTooLong": "prove a shorter run, or choose --proof quorum",
     "JobFailed": "quorate explain shows why",
     "SessionFailed": "run it again; quorate shares blame shows who lied",
     "JobStopped": "let the program call quorate.save, or use --buy now",
@@ -82,7 +83,19 @@ def _round_deadline(state: JobState) -> Millis:
     if waiting:
         return Millis(max(waiting) + state.value.core.timeouts.transfer_ms)
     last = max((slot.started_ms for slot in live), default=state.stage_ms)
-    return Millis(last + state.value.core.timeouts.run_ms + 2 * RUN_GRACE_MS)
+    return Millis(last + state.value.core.timeouts.run_ms + state.value.core.timeouts.prove_ms + 2 * RUN_GRACE_MS)
+
+
+def work_ends(state: JobState, slot: Slot) -> int:
+    """When a member that has started must have committed, but for the grace."""
+    return slot.started_ms + state.value.core.run_ms_most + state.value.core.timeouts.prove_ms
+
+
+def opening_ends(state: JobState) -> int:
+    """When the round goes on without the openings that are missing. A proof has to be fetched and checked, so it gets
+    most of the verify clock."""
+    is_checking = any(slot.unchecked for slot in state.current.slots)
+    return state.current.closed_ms + max(OPEN_MS, is_checking * state.terms.timeouts.verify_ms * 3 // 4)
 
 
 def patience_ends(state: JobState) -> Millis:

@@ -54,8 +54,8 @@ def receipt(
     shown: bytes = b"",
 ) -> Receipt:
     """`offers` has the signed offers of the drawn members at least. `own` has the signed `own_statements(state)`.
-    `shown` is the agreed output of a call, or the plan of a session. `keys` may have more than needed. Raises
-    NotFinished if there is nothing to show yet."""
+    `shown` is the agreed output of a call, the plan of a session, or a proved program. `keys` may have more than
+    needed. Raises NotFinished if there is nothing to show yet."""
     if state.agreement_signed is None or state.roster is None or state.escrow is None or not state.ended_ms:
         raise NotFinished(
             "a receipt exists only after the job has ended, and only if money was reserved for it",
@@ -76,9 +76,9 @@ def receipt(
         evidence=_evidence(state),
         deliveries=tuple(signed for signed in own if signed.noun == "delivery_ack"),
         verdict=verdict_of(state.terms, state.agreement_id, (), None, reexecuted=False),
-        proved=None,
+        proved=state.proved.statement if state.proved else None,
         outcome=shown if state.value.core.effective_call else b"",
-        program=shown if state.terms.is_joint else b"",
+        program=shown if state.terms.is_joint or state.proved else b"",
         settlement=state.settlement,
         voucher=next((signed for signed in own if signed.noun == "voucher"), None),
         bundles=(),

@@ -133,6 +133,7 @@ def stop_tick(state: JobState, heard: Mapping[NodeId, Millis], now: Millis) -> J
 NO_PANEL = "too few of the contract's members agreed; the ledger replaces those that stay silent, so call again later"
 """A call has one round: only the ledger replaces its members."""
 NO_QUORUM = "too few providers returned the same result in time, and no others are left to try"
+NO_PROOF = "no provider gave a proof that holds in time, and nothing weaker is used instead"
 
 
 def reject(state: JobState, now: Millis) -> JobStep:
@@ -144,7 +145,8 @@ def reject(state: JobState, now: Millis) -> JobStep:
         return _conclude(note(state, now, why), now)
     if vouchers.may_move(state):
         return vouchers.moved(state, now)
-    reason = NO_PANEL if state.value.core.effective_call else NO_QUORUM + _commonest_refusal(state)
+    lacking = NO_PROOF if method_of(state.terms.proof).is_proved else NO_QUORUM
+    reason = NO_PANEL if state.value.core.effective_call else lacking + _commonest_refusal(state)
     state = replace(state, ending="rejected", error="JobRejected", detail=reason, verdict=_verdict(state))
     return _conclude(note(state, now, f"rejected: {reason}"), now)
 

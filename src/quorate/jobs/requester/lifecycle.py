@@ -13,7 +13,7 @@
 Rules of this file: no await, no socket, no clock, no randomness, no signing. Time is `now`, and messages to send are
 effects. Repeated and late messages change nothing. An event without a row for the present stage is ignored, since peers
 may send anything at any time. `rounds.py` has the rounds, `endings.py` the ends of a job, `here.py` the jobs that the
-node runs itself, and `vouchers.py` what differs if a channel pays.
+node runs itself, `vouchers.py` what differs if a channel pays, and `proofs.py` the claims that need a proof.
 """
 
 from __future__ import annotations
@@ -22,11 +22,12 @@ from collections.abc import Callable
 from typing import TypeAlias
 
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
-from quorate.jobs.requester import attesting, endings, goodbyes, here, rounds, stops, vouchers
+from quorate.jobs.requester import attesting, endings, goodbyes, here, proofs, rounds, stops, vouchers
 from quorate.jobs.requester.clocks import phase_deadline
 from quorate.jobs.requester.state import (
     CancelAsked,
     Covered,
+    Held,
     JobEvent,
     JobState,
     JobStep,
@@ -34,6 +35,7 @@ from quorate.jobs.requester.state import (
     Opened,
     OwnRunEnded,
     Paid,
+    Refuted,
     Returned,
     Stage,
     Stored,
@@ -52,6 +54,7 @@ from quorate.model.evidence import Signed
 from quorate.model.holding import Stopping
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import JobId, Millis
+from quorate.verify.claims import needs_check
 
 JobHandler: TypeAlias = Callable[[JobState, JobEvent, Millis], JobStep]
 
@@ -221,8 +224,9 @@ def _restart(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     if state.stage == "escrow":
         return state, _open(state)
     if state.stage == "settling":
-        return state, (*endings.settling_posts(state), *endings.missing_logs(state))
-    return rounds.resume(state, now)
+        return state, (*endings.settling_posts(state), *endings.missing_logs(state), *proofs.resume(state))
+    state, effects = rounds.resume(state, now)
+    return state, (*effects, *proofs.resume(state))
 
 
 def _abandon(state: JobState, event: JobEvent, now: Millis) -> JobStep:
@@ -284,7 +288,19 @@ def _received(state: JobState, event: JobEvent, now: Millis) -> JobStep:
         and not attesting.is_vouched_for(state, event.sender, event.value)
     ):
         return state, ()
+    if isinstance(event.value, Opening) and needs_check(event.value.body, state.terms):
+        return proofs.opened(state, event.sender, event.value, now)
     return rounds.received(state, event, now)
+
+
+def _held(state: JobState, event: JobEvent, now: Millis) -> JobStep:
+    assert isinstance(event, Held)
+    return proofs.held(state, event, now)
+
+
+def _refuted(state: JobState, event: JobEvent, now: Millis) -> JobStep:
+    assert isinstance(event, Refuted)
+    return proofs.refuted(state, event, now)
 
 
 def _stored(state: JobState, event: JobEvent, now: Millis) -> JobStep:
@@ -346,6 +362,7 @@ TABLE: dict[tuple[Stage, type[JobEvent]], JobHandler] = {
     ("wraps", Restarted): _restart,
     ("wraps", Settled): _settled,
     ("round", Received): _received,
+    ("round", Refuted): _refuted,
     ("round", Tick): _round_tick,
     ("round", Returned): _returned,
     ("round", CancelAsked): _cancel,
@@ -353,6 +370,8 @@ TABLE: dict[tuple[Stage, type[JobEvent]], JobHandler] = {
     ("round", Settled): _settled,
     ("opening", Received): _received,
     ("opening", Stored): _stored,
+    ("opening", Held): _held,
+    ("opening", Refuted): _refuted,
     ("opening", Tick): _round_tick,
     ("opening", Returned): _returned,
     ("opening", CancelAsked): _cancel,
@@ -365,6 +384,7 @@ TABLE: dict[tuple[Stage, type[JobEvent]], JobHandler] = {
     ("delivering", Restarted): _restart,
     ("delivering", Settled): _settled,
     ("stopping", Received): _received,
+    ("stopping", Refuted): _refuted,
     ("stopping", Tick): _round_tick,
     ("stopping", Returned): _returned,
     ("stopping", Restarted): _restart,
@@ -373,6 +393,7 @@ TABLE: dict[tuple[Stage, type[JobEvent]], JobHandler] = {
     ("here", CancelAsked): here.cancel,
     ("here", Restarted): here.restart,
     ("settling", Settled): _settled,
+    ("settling", Refuted): _refuted,
     ("settling", Paid): vouchers.paid,
     ("settling", Restarted): _restart,
     ("settling", Tick): _settle_again,

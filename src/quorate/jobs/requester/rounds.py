@@ -17,7 +17,6 @@ from quorate.crypto.digests import remembered_digest
 from quorate.jobs.events import Received
 from quorate.jobs.requester import endings, reserves
 from quorate.jobs.requester.clocks import (
-    OPEN_MS,
     PROBE_MS,
     PROBES_WITHOUT_WORDS,
     QUIET_MS,
@@ -26,7 +25,9 @@ from quorate.jobs.requester.clocks import (
     SILENCE_MS,
     STOP_PROBE_MS,
     open_grace_ms,
+    opening_ends,
     patience_ends,
+    work_ends,
 )
 from quorate.jobs.requester.state import (
     Arrival,
@@ -41,15 +42,13 @@ from quorate.jobs.requester.state import (
     with_round,
     with_slot,
 )
-from quorate.jobs.requester.statements import assignment, cancel_order, openings
+from quorate.jobs.requester.statements import assignment, cancel_order, openings, opens_place
 from quorate.model.assignment import Ack, Brief, CancelAck, Started
 from quorate.model.claim import Commit, Delivery, Opening, RoundAbort, RoundClose
-from quorate.model.codec import decode
 from quorate.model.effects import Effect, Fetch, Keep, Post, Send
 from quorate.model.transaction import CallRoll, Equivocation
 from quorate.model.trap import common_failure
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.verify.claims import opens
 from quorate.verify.methods import method_of
 from quorate.verify.verdicts import count_openings, tally, vote_of
 
@@ -90,7 +89,7 @@ def received(state: JobState, event: Received, now: Millis) -> JobStep:
     if isinstance(value, CancelAck):
         return endings.stopped(state, event, value, now)
     if isinstance(value, Delivery):
-        return _delivery(state, event.sender, value, now)
+        return delivery(state, event.sender, value, now)
     if (
         not isinstance(value, (Ack, Started, Commit, Opening))
         or not state.rounds
@@ -259,14 +258,15 @@ def _fill(state: JobState, now: Millis) -> JobStep:
 
 
 def _opened(state: JobState, slot: Slot, opening: Opening, now: Millis) -> JobStep:
-    current = state.current
     if state.stage not in ("opening", "delivering") or slot.commit is None or slot.opening is not None:
         return state, ()
-    own = (opening.network, opening.member) == (state.terms.network, slot.member)
-    bound = own and opening.assignment == decode(slot.commit.body, Commit).assignment
-    if not bound or not opens(opening, slot.commitment, state.terms):
+    if not opens_place(state, slot, opening):
         return note(state, now, f"{slot.member.hex()[:8]} sent an opening that does not open its commitment"), ()
-    state = with_round(state, with_slot(current, msgspec.structs.replace(slot, opening=opening, opened_ms=now)))
+    return with_opening(state, slot, opening, now)
+
+
+def with_opening(state: JobState, slot: Slot, opening: Opening, now: Millis) -> JobStep:
+    state = with_round(state, with_slot(state.current, msgspec.structs.replace(slot, opening=opening, opened_ms=now)))
     return _decide(state, now) if state.stage == "opening" else (_counted_late(state), ())
 
 
@@ -307,13 +307,14 @@ def _without_quorum(state: JobState, now: Millis) -> JobStep:
     failures = {opening.body.vote.status for opening in opened.values() if vote_of(opening) is None}
     ended = current.tally
     assert ended is not None
-    if opened and len(ended.failed) == len(opened) and (failure := common_failure(failures)):
+    is_short = method_of(state.terms.proof).is_proved  # a run with so few cycles fails only by the fault of its machine
+    if opened and not is_short and len(ended.failed) == len(opened) and (failure := common_failure(failures)):
         return endings.fail_all(state, failure, now)
     state = note(state, now, f"round {current.number} ended without a quorum ({ended.outcome})")
     return start(state, now)
 
 
-def _delivery(state: JobState, sender: NodeId, value: Delivery, now: Millis) -> JobStep:
+def delivery(state: JobState, sender: NodeId, value: Delivery, now: Millis) -> JobStep:
     if state.stage not in ("opening", "delivering") or value.agreement != state.agreement_id or value.member != sender:
         return state, ()
     opening = openings(state.current).get(sender) if state.rounds else None
@@ -370,7 +371,7 @@ def _lost(state: JobState, slot: Slot, heard: Mapping[NodeId, Millis], now: Mill
     last_ms = slot.last_heard(heard)
     if now > last_ms + _silence_borne(state, last_ms):
         return _silence_of(slot)
-    if slot.started_ms and now > slot.started_ms + state.value.core.run_ms_most + RUN_GRACE_MS:
+    if slot.started_ms and now > work_ends(state, slot) + RUN_GRACE_MS:
         return "run clock"
     # If nobody can take the place, the member keeps it until the clock of the whole round ends the job.
     if (
@@ -385,7 +386,7 @@ def _lost(state: JobState, slot: Slot, heard: Mapping[NodeId, Millis], now: Mill
 def _opening_tick(state: JobState, now: Millis) -> JobStep:
     if state.decided_ms:
         return _decide(state, now)
-    return end_opening(state, now) if now >= state.current.closed_ms + OPEN_MS else (state, ())
+    return end_opening(state, now) if now >= opening_ends(state) else (state, ())
 
 
 def end_opening(state: JobState, now: Millis) -> JobStep:
@@ -417,7 +418,7 @@ def _probe(state: JobState, heard: Mapping[NodeId, Millis], now: Millis) -> JobS
 def _is_at_work(state: JobState, slot: Slot, heard: Mapping[NodeId, Millis], now: Millis) -> bool:
     """Whether the member has said that it works, and may still do so. After its run limit it must have committed, and
     its signs of life end when it has. Then the letter was lost, and it is asked again before it loses its place."""
-    over = slot.started_ms and now > slot.started_ms + state.value.core.run_ms_most
+    over = slot.started_ms and now > work_ends(state, slot)
     return slot.ack is not None and slot.commit is None and not over and now < slot.last_heard(heard) + PROBE_MS
 
 
@@ -466,7 +467,7 @@ def next_probe(state: JobState) -> Millis:
     if state.stage == "round":
         due = min(due, patience_ends(state))
     if state.stage == "opening":
-        due = min(due, state.current.closed_ms + OPEN_MS)
+        due = min(due, opening_ends(state))
         due = min(due, state.decided_ms + open_grace_ms(state)) if state.decided_ms else due
     return Millis(due)
 

@@ -25,6 +25,9 @@ from quorate.model.job import Job
 from quorate.model.offer import Offer
 from quorate.model.outcome import Ending, ending_of
 from quorate.model.settlement import Payment, Settlement
+from quorate.model.stark import StarkStatement
+from quorate.model.transaction import ProofFiles
+from quorate.model.trap import RunStatus
 from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.verdict import Tally, Verdict
 from quorate.privacy.tiers import tier_of
@@ -40,7 +43,8 @@ class Slot(msgspec.Struct, frozen=True, kw_only=True):
     """One place of a round, and its member. `gone` says why the member lost the place (unreached, silent, refused ...);
     it is empty while the member holds it. `came_back`: the member was away and its clocks have started again, which
     happens once. `reported`: the ledger was told that the member contradicted itself, which also happens once. An
-    enclave last gave good evidence at `vouched_ms`, and has left so many challenges `unanswered` since."""
+    enclave last gave good evidence at `vouched_ms`, and has left so many challenges `unanswered` since. An opening that
+    needs a proof is `unchecked` until its `statement` is proved. It stays so if it is `refuted`."""
 
     member: NodeId
     assigned_ms: Millis
@@ -62,6 +66,9 @@ class Slot(msgspec.Struct, frozen=True, kw_only=True):
     challenged_ms: Millis = Millis(0)
     unanswered: int = 0
     final: MemberEvidence | None = None
+    unchecked: Opening | None = None
+    refuted: bool = False
+    statement: StarkStatement | None = None
 
     def last_heard(self, heard: Mapping[NodeId, Millis]) -> Millis:
         """The last sign of life of the member. `heard` has the time of each peer's last message of any kind."""
@@ -174,6 +181,8 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
         """The name of the job's error and its reason. Both are empty if nothing went wrong."""
         if self.accepted and self.accepted.status == "stopped":
             return "JobStopped", "its provider has stopped it, and it has saved"
+        if self.accepted and self.accepted.status == RunStatus.PROOF_TOO_LONG:
+            return "ProofTooLong", "the run does not fit the largest table; the run is paid, the proof is not"
         if self.accepted and self.state == "failed":
             return "JobFailed", f"the program ended with {self.accepted.status.replace('_', ' ')}"
         return self.error, self.detail
@@ -210,6 +219,12 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
         if self.voucher and self.offer:
             return _as_settlement(self, self.voucher, self.offer.provider)
         return decode(self.settlement.event, Settlement) if self.settlement else None
+
+    @property
+    def proved(self) -> Slot | None:
+        """The place whose proof has held, once its result is accepted."""
+        slots = self.current.slots if self.rounds and self.acknowledged else ()
+        return next((slot for slot in slots if slot.statement), None)
 
     def operator_of(self, member: NodeId) -> str:
         """Empty if the roster does not have this member."""
@@ -330,6 +345,23 @@ class Stored(msgspec.Struct, frozen=True):
     digests: tuple[Digest, ...]
 
 
+class Held(msgspec.Struct, frozen=True):
+    """The claim holds, and names these bytes. Without a `statement`, the run is too long for a proof."""
+
+    opening: Opening
+    statement: StarkStatement | None
+    result: bytes
+    log: bytes
+
+
+class Refuted(msgspec.Struct, frozen=True):
+    """The claim does not hold, as anybody can see from the `files`."""
+
+    opening: Opening
+    files: ProofFiles
+    reason: str
+
+
 class OwnRunEnded(msgspec.Struct, frozen=True):
     """The node's own run has ended. Without a `body`, it was stopped, or `refusal` says why it could not begin."""
 
@@ -366,6 +398,8 @@ JobEvent: TypeAlias = (
     | Wrapped
     | Received
     | Stored
+    | Held
+    | Refuted
     | OwnRunEnded
     | CancelAsked
     | Tick

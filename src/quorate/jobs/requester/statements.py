@@ -6,11 +6,12 @@ from __future__ import annotations
 from functools import lru_cache
 
 from quorate.crypto.digests import digest
-from quorate.jobs.requester.state import JobState, Round, cohort_salt
+from quorate.jobs.requester.state import JobState, Round, Slot, cohort_salt
 from quorate.model.assignment import Assignment, CancelOrder
-from quorate.model.claim import DeliveryAck, Opening
-from quorate.model.codec import Value
+from quorate.model.claim import Commit, DeliveryAck, Opening
+from quorate.model.codec import Value, decode
 from quorate.model.units import Digest, NodeId
+from quorate.verify.claims import opens
 
 
 def assignment(state: JobState, current: Round, member: NodeId) -> Assignment:
@@ -38,6 +39,14 @@ def openings(current: Round) -> dict[NodeId, Opening]:
     listed = current.close.members if current.close else ()
     found = {slot.member: slot.opening for slot in current.slots if slot.opening is not None}
     return {member: found[member] for member in listed if member in found}
+
+
+def opens_place(state: JobState, slot: Slot, opening: Opening) -> bool:
+    """Whether `opening` opens the commitment of the member in this place."""
+    if slot.commit is None or (opening.network, opening.member) != (state.terms.network, slot.member):
+        return False
+    is_bound = opening.assignment == decode(slot.commit.body, Commit).assignment
+    return is_bound and opens(opening, slot.commitment, state.terms)
 
 
 def delivery_ack(state: JobState, result: Digest) -> DeliveryAck:

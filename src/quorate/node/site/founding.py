@@ -186,6 +186,8 @@ def _with_validator(genesis: Genesis, keys: SeatKeys) -> Genesis:
 
 
 def _genesis(name: str, identities: dict[str, Identity], now: Millis, founding: Founding) -> Genesis:
+    from quorate.verify.stark.system import shipped  # only a founder needs it
+
     accounts = [
         GenesisAccount(
             bundle=identity.bundle,
@@ -230,7 +232,7 @@ def _genesis(name: str, identities: dict[str, Identity], now: Millis, founding: 
             puzzle_bits=founding.puzzle_bits,
         ),
         hubs=founding.hubs,
-        verifier=None,
+        verifier=shipped().digest,
         term_ms_max=TERM_MS,
         created_ms=now,
         seed=os.urandom(32),

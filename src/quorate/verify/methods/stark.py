@@ -26,6 +26,7 @@ AT_HOME: Final = "quorate proof make --secret hides arguments, on your own machi
 class Stark(Method):
     summary = "one provider runs it and proves the run; the proof is checked; beta, not audited"
     is_proved = True
+    penalty = "A proof that does not hold is never a vote, and costs its provider the bond."
 
     def unfit_for_contracts(self) -> str:
         return "a proof covers no state"

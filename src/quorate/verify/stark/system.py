@@ -136,10 +136,10 @@ class ProofSystem:
                 raise errors.WrongArguments(f"{name!r} cannot name a parameter", field="hidden", limit="32 letters")
         return self._ask("commit", *wire.secret_fields(values, _of_32_bytes("salt", salt)))[0]
 
-    def run(self, program: bytes, call: Call, hidden: Hidden | None = None) -> TracedRun:
+    def run(self, program: bytes, call: Call, hidden: Hidden | None = None, *, fuel: int = _RUN_FUEL) -> TracedRun:
         """Runs the tracer, and proves nothing. Raises BadContract, UnknownFunction, WrongArguments or NotProvable, and
         ProofTooLong if the tracer gives up."""
-        return self._run(program, call, *_split(program, call, hidden))
+        return self._run(program, call, *_split(program, call, hidden), fuel)
 
     def statement(self, program: bytes, call: Call, terms: ProofTerms) -> StarkStatement:
         """What `prove` would prove. Raises like `run`, and ProofTooLong if the run does not fit."""
@@ -165,7 +165,7 @@ class ProofSystem:
 
         return native.native_answer(request, limits)
 
-    def verify(self, program: bytes, proof: StarkProof) -> None:
+    def verify(self, program: bytes, proof: StarkProof, fuel: int = VERIFY_FUEL) -> None:
         """Raises BadProof unless `proof` proves its statement about `program`. Whether that is the statement that the
         caller wants, is for him to check: `statements.require_same`. The answer is the same on every machine; one
         that lacks the memory raises UnsupportedMachine."""
@@ -184,20 +184,22 @@ class ProofSystem:
             raise errors.BadProof(fault.message, field=field) from None
         fields = ["verify", *wire.statement_fields(program, statement), value_digest(statement), proof.proof]
         try:
-            wire.fields_in(self.sandbox.metered(wire.request_of(fields), VERIFY_FUEL, VERIFY_MEMORY_BYTES)[0])
+            wire.fields_in(self.sandbox.metered(wire.request_of(fields), fuel, VERIFY_MEMORY_BYTES)[0])
         except Refused as refusal:
             field, said = _REFUTATIONS.get(refusal.name, ("proof", f"it does not hold ({refusal.detail})"))
             raise errors.BadProof(said, field=field) from None
 
-    def _ask(self, *fields: Field) -> list[bytes]:
+    def _ask(self, *fields: Field, fuel: int = _RUN_FUEL) -> list[bytes]:
         try:
-            return wire.fields_in(self.sandbox.metered(wire.request_of(fields), _RUN_FUEL, _RUN_MEMORY_BYTES)[0])
+            return wire.fields_in(self.sandbox.metered(wire.request_of(fields), fuel, _RUN_MEMORY_BYTES)[0])
         except Refused as refusal:
             raise _failure(refusal, _RUN_MEMORY_BYTES) from None
 
-    def _run(self, program: bytes, call: Call, arguments: tuple[StarkArgument, ...], secrets: _Secrets) -> TracedRun:
+    def _run(
+        self, program: bytes, call: Call, arguments: tuple[StarkArgument, ...], secrets: _Secrets, fuel: int = _RUN_FUEL
+    ) -> TracedRun:
         asked = wire.call_fields(program, call.function, arguments, call.cycles_max)
-        return traced_run_in(self._ask("run", *asked, *secrets.fields()))
+        return traced_run_in(self._ask("run", *asked, *secrets.fields(), fuel=fuel))
 
     def _statement(
         self, program: bytes, call: Call, terms: ProofTerms, arguments: tuple[StarkArgument, ...], secrets: _Secrets

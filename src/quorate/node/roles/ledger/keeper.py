@@ -113,6 +113,10 @@ class Brought(NamedTuple):
 class LedgerKeeper(Role, ABC):
     def __init__(self, node: Shell, pace: HistoryPace) -> None:
         self.node = node
+        if node.genesis.verifier is not None:  # with another file, this ledger could judge a proof otherwise
+            from quorate.verify.proved import system_named
+
+            system_named(node.genesis.verifier)
         self._unsaved: dict[int, tuple[Final, ...]] = {}
         """The rows for the archive that are still in the state, by the height of their block."""
         self.pace = pace

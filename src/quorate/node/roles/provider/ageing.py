@@ -8,7 +8,9 @@ from __future__ import annotations
 
 from quorate.execute.kinds import blobs_of
 from quorate.jobs.member.lease import LeaseState
+from quorate.model.units import Digest
 from quorate.node.host import Ageing, Needs
+from quorate.verify.claims import needs_proof
 
 
 def _needs(state: LeaseState) -> Needs:
@@ -16,10 +18,11 @@ def _needs(state: LeaseState) -> Needs:
         return Needs()  # its brief may be anything
     brief = state.context
     made = (state.body.result_digest, state.body.log_digest) if state.body else ()
+    proof = (Digest(state.body.evidence),) if state.body and needs_proof(state.body, state.terms) else ()
     later = filter(None, (state.commit, state.close, state.delivery_ack))
     statements = (state.assignment, brief.job, brief.agreement, *brief.escrow.checkpoints, *later)
     given = (digest for _, digest in blobs_of(state.job))
-    return Needs((*given, *made), statements)
+    return Needs((*given, *made, *proof), statements)
 
 
 def _remains(state: LeaseState) -> bytes:

@@ -81,6 +81,7 @@ class Pulses:
         seen = self._glimpse(state.agreement_id)
         fetches = state.stage in ("new", "fetching") or self._awaits_data(state.agreement_id)
         stage: WorkStage = "running" if seen else "fetching" if fetches else "preparing"
+        stage = "proving" if state.stage == "proving" else stage
         if seen and self._unpaid.is_too_much(state.job.core.requester, self._node.now()):
             stage, seen = "withholding", Glimpse(seen.cpu_ms)
         seen = seen or Glimpse()

@@ -6,20 +6,17 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any
 
 import msgspec
 
 from quorate.crypto.digests import blob_digest, body_digest
 from quorate.crypto.keepsakes import open_keepsake, seal_keepsake
-from quorate.crypto.wrapping import SealKey
 from quorate.errors import WorldError
 from quorate.execute.arrays import Arrays
-from quorate.execute.engine import Engine
-from quorate.execute.parties.task import RUNS_PLANS, PartyWorkers
-from quorate.execute.runtimes.shelf import RuntimeShelf
+from quorate.execute.parties.task import RUNS_PLANS
 from quorate.jobs.member import lease
 from quorate.jobs.member.lease import LeaseEvent, LeaseState
 from quorate.jobs.member.state import LeaseStage, brief_of
@@ -39,7 +36,7 @@ from quorate.model.claim import (
 )
 from quorate.model.codec import Value, decode, encode, noun
 from quorate.model.dataset import DataUse
-from quorate.model.effects import Bill, Check, Effect, Fetch, Post, Run, Send, Stop
+from quorate.model.effects import Bill, Check, Effect, Fetch, Post, Prove, Run, Send, Stop
 from quorate.model.enclave import EnclaveChallenge
 from quorate.model.evidence import Proven, Signed
 from quorate.model.leaving import Obligations
@@ -51,6 +48,7 @@ from quorate.model.transaction import (
     POSTED_RESULT_BYTES_MAX,
     Answer,
     AskOffer,
+    CheckProof,
     ForceCommit,
     ForceReveal,
     ForceRound,
@@ -65,11 +63,12 @@ from quorate.node.retention.heads import hold_head_after, hold_until_newer_head
 from quorate.node.role import LetterReader, Role, RoleCondition
 from quorate.node.roles.provider.briefs import Briefs, HeldBrief
 from quorate.node.roles.provider.checking import policy_refusal, refusal_of
+from quorate.node.roles.provider.duty import Duty
 from quorate.node.roles.provider.enclave import EnclaveHost
-from quorate.node.roles.provider.functions import SoldFunctions
 from quorate.node.roles.provider.held import HeldBlobs
 from quorate.node.roles.provider.lease_kind import LEASE
 from quorate.node.roles.provider.promise import Promise
+from quorate.node.roles.provider.proving import Proving
 from quorate.node.roles.provider.pulses import Pulses
 from quorate.node.roles.provider.runs import Ended, Runs, named
 from quorate.node.roles.provider.selling.answers import Answers
@@ -82,30 +81,12 @@ from quorate.node.roles.provider.stages import LeaseSpans
 from quorate.node.rows import pack
 from quorate.node.shell import Shell
 from quorate.node.telemetry.meters import by_stage
-from quorate.node.trust_folder import TrustFolder
 from quorate.node.turn import Turn
 from quorate.ports import Row
-
-if TYPE_CHECKING:
-    from quorate.enclave.launcher import Launcher
 
 log = logging.getLogger("quorate.node")
 
 RUNTIMES_LOOK_S = 0.5
-
-
-class Duty(NamedTuple):
-    """What only a provider has: an engine for guests, the private key that opens their inputs, and `measure`, which
-    makes the offer from a self-test. `runtimes` has those that the operator installs. `parties` compute on shares."""
-
-    engine: Engine
-    seal_key: SealKey
-    measure: Callable[[Engine], Awaitable[Offer]]
-    runtimes: RuntimeShelf | None = None
-    parties: PartyWorkers | None = None
-    enclave: Launcher | None = None
-    functions: SoldFunctions | None = None
-    credentials: TrustFolder | None = None
 
 
 class Provider(Role):
@@ -115,15 +96,17 @@ class Provider(Role):
 
     def __init__(self, node: Shell, duty: Duty) -> None:
         self.node = node
-        self.engine, self._seal_key, self._measure, self._runtimes, self._parties, launcher, self._sold, papers = duty
-        self._showing = Showing(node, papers) if papers else None
-        self.enclave = EnclaveHost(node, launcher) if launcher else None
+        self.engine, self._seal_key, self._measure, self._runtimes, self._parties = duty[:5]
+        self._sold = duty.functions
+        self._showing = Showing(node, duty.credentials) if duty.credentials else None
+        self.enclave = EnclaveHost(node, duty.enclave) if duty.enclave else None
         self.promise: Promise
         self.runs: Runs
         self.held = HeldBlobs(node)
         self.earning = Earning(node, lambda: self.leases, self._closed, lambda state: self.pulses.paid(state))
         self._spans = LeaseSpans(node)
         self.leases = Machines(node, LEASE, self._carry_out, self._changed)
+        self.proving = Proving(node, self.held, duty.prover, self.leases.step)
         node.telemetry.read["quorate_leases_open"] = lambda: by_stage(LeaseStage, self.leases.live.values())
         node.telemetry.read["quorate_workers"] = lambda: self.promise.offer.slots
         self.prices = OwnPrices(node, self._busy, lambda prices, turn: self.promise.offer_prices(prices, turn))
@@ -150,7 +133,9 @@ class Provider(Role):
             measured = msgspec.structs.replace(measured, functions=await self._sold.survey())
         if self._showing is not None:
             measured = msgspec.structs.replace(measured, credentials=await self._showing.digests())
-        self.promise = Promise(self.node, self.prices.open(measured), self._installed(measured))
+        self.promise = Promise(
+            self.node, self.prices.open(measured, self.proving.known_prices()), self._installed(measured)
+        )
         arrays = Arrays(self.engine, self.promise.offer.slots)
         self.runs = Runs(self.node, self.held, arrays, self._seal_key, self._tell)
         self.runs.enclave = self.enclave
@@ -158,6 +143,8 @@ class Provider(Role):
 
     def restore(self, turn: Turn) -> None:
         self.promise.begin(turn)
+        if not self.promise.offer.prices.prove_micro:
+            self.node.spawn(self.proving.test(self.prices.add_proofs))
         if self.enclave is not None:
             self.node.spawn(self.enclave.serve())
         if self._runtimes is not None:
@@ -182,10 +169,11 @@ class Provider(Role):
 
     async def close(self) -> None:
         """Stops the guests. Runs that this ends do not count as crashes of their jobs."""
-        running = ((key, state) for key, state in self.leases.live.items() if state.stage == "running")
+        running = ((key, state) for key, state in self.leases.live.items() if state.stage in ("running", "proving"))
         uncounted = ((key, msgspec.structs.replace(state, runs=state.runs - 1)) for key, state in running)
         with contextlib.suppress(WorldError):
             await self.node.ports.store.save([Row(LEASE.noun, key, pack(state)) for key, state in uncounted])
+        await self.proving.close()
         await self.engine.close()
         if self.enclave is not None:
             await self.enclave.launcher.close()
@@ -327,6 +315,8 @@ class Provider(Role):
                 self._fetch(key, effect, turn)
             elif isinstance(effect, Run):
                 self._begin_run(key, turn)
+            elif isinstance(effect, Prove):
+                self.proving.begin(self.leases.live[key], effect.ran, turn)
             elif isinstance(effect, Bill):
                 self.earning.bill(key, effect.amount_micro, turn)
             elif isinstance(effect, Stop):
@@ -365,6 +355,8 @@ class Provider(Role):
         transaction = effect.transaction
         if isinstance(transaction, ForceReveal):
             turn.after.append(lambda: self._post_result(key, transaction))
+        elif isinstance(transaction, CheckProof):
+            turn.after.append(partial(self.proving.show, self.leases.live[key], transaction, self._post_later))
         elif isinstance(transaction, ForceRound | ForceCommit):
             sealed = seal_keepsake(self._seal_key, encode(claim(self.leases.live[key]).opening), key)
             self.node.transactions.post(
@@ -466,6 +458,7 @@ class Provider(Role):
 
     async def _stop(self, key: bytes) -> None:
         await self.runs.cancel(key)
+        await self.proving.cancel(key)
         self._tell(key, lease.Stopped())
 
     # The ledger

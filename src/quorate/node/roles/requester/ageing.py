@@ -31,16 +31,21 @@ def delivered(state: JobState) -> tuple[Digest, ...]:
 
 
 def outputs_of(state: JobState) -> tuple[Digest, ...]:
-    """The results and logs that members have handed over."""
+    """The results and logs that members have handed over, and the proof of the result."""
     slots = state.current.slots if state.rounds and state.agreement and state.terms.is_joint else ()
     logs = (slot.opening.body.log_digest for slot in slots if slot.opening)
-    return (*delivered(state), *logs)
+    return (*delivered(state), *logs, *_proof(state))
+
+
+def _proof(state: JobState) -> tuple[Digest, ...]:
+    return (Digest(state.proved.opening.body.evidence),) if state.proved and state.proved.opening else ()
 
 
 def _needs(state: JobState) -> Needs:
     given = (digest for _, digest in blobs_of(state.value))
     named = (digest for arrival in state.arrivals for digest in (arrival.result_digest, arrival.log_digest))
-    return Needs((*given, *named, *outputs_of(state)), state.cancel_acks)
+    unchecked = (slot.unchecked.body.evidence for past in state.rounds for slot in past.slots if slot.unchecked)
+    return Needs((*given, *named, *outputs_of(state), *map(Digest, filter(None, unchecked))), state.cancel_acks)
 
 
 def _receipt_needs(trade: Trade, state: JobState) -> Needs:
@@ -50,7 +55,7 @@ def _receipt_needs(trade: Trade, state: JobState) -> Needs:
         with contextlib.suppress(NoNetwork):  # the ledger names the offers of a call, and one may not have come yet
             statements.append(trade.signed_offer(offer))
     outcomes = [arrival.result_digest for arrival in state.arrivals] if state.value.core.effective_call else []
-    plans = [state.value.core.program.digest] if state.value.parts else []
+    plans = [state.value.core.program.digest, *_proof(state)] if state.value.parts or state.proved else []
     return Needs(outcomes + plans, statements, [(ANSWER_ROWS if state.ask else "offer", offer) for offer in offers])
 
 

@@ -336,6 +336,8 @@ class JobDesk:
         if _is_here(core):
             return views.receipt_here(state, self._node)
         shown = await (self._requester.contracts.agreed_output(state) if core.effective_call else self._plan(core))
+        if state.proved:
+            shown = await self.blobs.get(core.program.digest) or b""
         return views.receipt(state, self._node, self._requester.trade, shown)
 
     async def _plan(self, core: JobCore) -> bytes:

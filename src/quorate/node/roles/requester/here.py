@@ -28,7 +28,8 @@ from quorate.model.views import LivePart, LiveView, MemberPulse
 from quorate.node.complaints import ends_node
 from quorate.node.host import Machines
 from quorate.node.roles.provider.data import DataUnavailable, MemberData, wanted_set
-from quorate.node.roles.provider.role import Duty, Provider
+from quorate.node.roles.provider.duty import Duty
+from quorate.node.roles.provider.role import Provider
 from quorate.node.roles.provider.runs import named
 from quorate.node.roles.provider.selling.holds import NoSlot
 from quorate.node.shell import Shell

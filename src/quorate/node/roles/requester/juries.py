@@ -17,7 +17,7 @@ from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import EMPTY_BLOB, body_digest, digest
 from quorate.execute.kinds import blobs_of
 from quorate.jobs.requester.state import JobState, Matched, Unmatched
-from quorate.ledger.jury import INEXACT, LONG, PRIVATE, STOPPABLE, beyond_juries
+from quorate.ledger.jury import INEXACT, LONG, PRIVATE, PROVED, STOPPABLE, beyond_juries
 from quorate.ledger.state import RETAIN_MS
 from quorate.ledger.status import Status
 from quorate.mail.postbox import Letter
@@ -44,6 +44,7 @@ BEYOND = {
     PRIVATE: ("it is private, and a jury would have to read its input", "public jobs", "use a quorum for private jobs"),
     INEXACT: ("honest machines may get other results for its kind of program", "WebAssembly, Python, contracts", ""),
     STOPPABLE: ("its provider was free to stop it, so it has no single right result", "jobs that run to their end", ""),
+    PROVED: ("its proof decides, and no jury", "jobs without proof stark", "check its receipt with its proof"),
     LONG: ("its arguments are too long for the ledger to keep", f"a job of {JOB_BYTES_MAX:,} bytes", "send files"),
 }
 CHANNEL = "it was paid through a channel, so the ledger never saw its result and holds no bond for it"

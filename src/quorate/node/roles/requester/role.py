@@ -34,7 +34,7 @@ from quorate.model.assignment import Ack, Brief, CancelAck, CancelOrder, Started
 from quorate.model.claim import Commit, Delivery, Opening
 from quorate.model.codec import Value, decode, noun
 from quorate.model.dispute import Refuted
-from quorate.model.effects import Bill, Cover, Effect, Fetch, FindOffers, Keep, Post, Run, Send, Stop
+from quorate.model.effects import Bill, Cover, Effect, Fetch, FindOffers, Keep, Post, Run, Send, Stop, Verify
 from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Hello, Proven, Signed
 from quorate.model.holding import Stopping
@@ -70,6 +70,7 @@ from quorate.node.roles.requester.lending import Lending
 from quorate.node.roles.requester.live import LiveJobs
 from quorate.node.roles.requester.parcels import Parcels
 from quorate.node.roles.requester.policing import Policing
+from quorate.node.roles.requester.verifying import Verifying
 from quorate.node.roles.requester.waiting import Waiting
 from quorate.node.shell import Shell
 from quorate.node.telemetry.meters import by_stage
@@ -124,6 +125,7 @@ class Requester(Role):
         self.asks = Asks(node, self._match_again)  # before the jobs, so that it is restored before them
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
         self.here = OwnWorkers(node, self.jobs, device_class)
+        self.verifying = Verifying(node, self.jobs.step, self.jobs.live.__contains__)
         self.marks = SpotMarks(node, self.experience)
         self.reservations = ReservationDesk(node, self.paying, self.trade, self.finder, self.offers, self.asks)
         self.paying.is_taken = self.reservations.uses
@@ -294,6 +296,8 @@ class Requester(Role):
                 self.paying.carry_out(self.jobs.live[key], effect, turn)
             elif isinstance(effect, Run | Stop):
                 self.here.carry_out(key, effect)
+            elif isinstance(effect, Verify):
+                self.verifying.begin(self.jobs.live[key], effect)
             elif isinstance(effect, Keep):
                 turn.blobs.append(effect.data)
                 kept.add(blob_digest(effect.data))

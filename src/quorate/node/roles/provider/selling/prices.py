@@ -40,12 +40,16 @@ class OwnPrices:
         self._samples = self._busy_sum = 0
         self._next_sample = node.alarm("price", self._sample)
 
-    def open(self, measured: Offer) -> Offer:
-        """The first offer of this start. `measured` has the prices of the configuration."""
-        self._listed, row = measured.prices, self._node.ports.store.load(*ROW)
+    def open(self, measured: Offer, proofs: tuple[int, ...] = ()) -> Offer:
+        """The first offer of this start. `measured` and `proofs` have the prices of the configuration."""
+        self._listed, row = measured.prices.proving(proofs), self._node.ports.store.load(*ROW)
         self._saved = unpack(row, _Saved) if row else _Saved(first_tariff(measured.prices))
         self._plan()
         return msgspec.structs.replace(measured, prices=self._standing)
+
+    def add_proofs(self, proofs: tuple[int, ...], turn: Turn) -> None:
+        self._listed = self._listed.proving(proofs)
+        self._offer(self._standing, turn)
 
     @property
     def _standing(self) -> Prices:

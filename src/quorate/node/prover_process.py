@@ -1,0 +1,85 @@
+"""The process that makes one proof for a provider. It reads an order, writes the answer, and ends.
+
+It also ends when its input is closed, so it never outlives its node. The program of a stranger is only data here: the
+proof system interprets it inside WebAssembly.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import sys
+import threading
+from pathlib import Path
+
+import msgspec
+
+from quorate.errors import BadProof, QuorateError, UnsupportedMachine
+from quorate.execute.kinds.contract import CALLED
+from quorate.language.host import Call
+from quorate.model.claim import ClaimBody
+from quorate.model.transaction import ProofFiles
+from quorate.model.units import Digest, NodeId
+from quorate.verify.proved import ProvedClaim, proved, system_named
+from quorate.verify.stark.limits import ProverLimits
+from quorate.verify.stark.system import ProofSystem, ProofTerms
+
+LENGTH_BYTES = 4
+NICENESS = 10
+"""The node's signs of life come first."""
+
+
+class ProofOrder(msgspec.Struct, frozen=True):
+    """`work` has the files of a job, its member and the claim of the run. Without it, the order is the self-test."""
+
+    verifier: Digest
+    memory_bytes: int
+    work: tuple[ProofFiles, NodeId, ClaimBody] | None
+
+
+def answer_in(data: bytes) -> ProvedClaim | str:
+    """The claim, or why there is none. A self-test that has passed answers with an empty text."""
+    found: ProvedClaim | str = msgspec.msgpack.decode(data, type=ProvedClaim | str)
+    return found
+
+
+def answer_to(order: ProofOrder) -> ProvedClaim | str:
+    limits = ProverLimits(memory_bytes=order.memory_bytes)
+    try:
+        system = system_named(order.verifier)
+        return _self_test(system, limits) if order.work is None else proved(system, *order.work, limits)
+    except UnsupportedMachine:
+        return "proof_out_of_memory"
+    except QuorateError as fault:
+        return f"{type(fault).__name__} {fault.field}: {fault.message}"[:100]
+
+
+def _self_test(system: ProofSystem, limits: ProverLimits) -> str:
+    proof = system.prove(CALLED, Call("run"), ProofTerms(Digest(bytes(32)), bytes(32)), limits)
+    system.verify(CALLED, proof)
+    with contextlib.suppress(BadProof):
+        other = msgspec.structs.replace(proof.statement, results=(43,))
+        system.verify(CALLED, msgspec.structs.replace(proof, statement=other))
+        return "a false proof has passed"
+    return "" if proof.statement.results == (42,) else "a known run has another result"
+
+
+def _end_with_node() -> None:
+    while os.read(0, 1):
+        pass
+    os.killpg(0, signal.SIGKILL)
+
+
+def main() -> None:
+    os.nice(NICENESS)
+    with contextlib.suppress(OSError):  # if memory runs out, the kernel ends this process first
+        Path("/proc/self/oom_score_adj").write_text("1000")
+    size = int.from_bytes(sys.stdin.buffer.read(LENGTH_BYTES))
+    order = msgspec.msgpack.decode(sys.stdin.buffer.read(size), type=ProofOrder)
+    threading.Thread(target=_end_with_node, daemon=True).start()
+    sys.stdout.buffer.write(msgspec.msgpack.encode(answer_to(order)))
+
+
+if __name__ == "__main__":
+    main()

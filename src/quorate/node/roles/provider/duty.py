@@ -1,0 +1,33 @@
+"""What only a provider has."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, NamedTuple
+
+from quorate.crypto.wrapping import SealKey
+from quorate.execute.engine import Engine
+from quorate.execute.parties.task import PartyWorkers
+from quorate.execute.runtimes.shelf import RuntimeShelf
+from quorate.model.offer import Offer
+from quorate.node.roles.provider.functions import SoldFunctions
+from quorate.node.roles.provider.proving import Prover
+from quorate.node.trust_folder import TrustFolder
+
+if TYPE_CHECKING:
+    from quorate.enclave.launcher import Launcher
+
+
+class Duty(NamedTuple):
+    """An engine for guests, the private key that opens their inputs, and `measure`, which makes the offer from a
+    self-test. `runtimes` has those that the operator installs. `parties` compute on shares."""
+
+    engine: Engine
+    seal_key: SealKey
+    measure: Callable[[Engine], Awaitable[Offer]]
+    runtimes: RuntimeShelf | None = None
+    parties: PartyWorkers | None = None
+    enclave: Launcher | None = None
+    functions: SoldFunctions | None = None
+    credentials: TrustFolder | None = None
+    prover: Prover | None = None

@@ -1,0 +1,75 @@
+"""Carries out the effect `Verify`: fetches the proof of a claim, and checks it beside the loop."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+
+from quorate.errors import UnsupportedMachine
+from quorate.jobs.requester.state import Held, JobEvent, JobState, Refuted
+from quorate.model.effects import Verify
+from quorate.model.transaction import PROOF_FILE_BYTES_MAX, ProofFiles
+from quorate.model.units import Digest
+from quorate.node.shell import Shell
+from quorate.node.turn import Turn
+
+AT_ONCE = 2
+"""The other threads of the node stay free for its disk."""
+
+
+class Verifying:
+    """`step` passes an event to a job. `is_open` says whether a job is still under way."""
+
+    def __init__(
+        self, node: Shell, step: Callable[[bytes, JobEvent, Turn], object], is_open: Callable[[bytes], bool]
+    ) -> None:
+        self._node = node
+        self._step = step
+        self._is_open = is_open
+        self._places = asyncio.Semaphore(AT_ONCE)
+        self._under_way: set[tuple[bytes, bytes]] = set()
+
+    def begin(self, state: JobState, wish: Verify) -> None:
+        """A member repeats its opening while it waits."""
+        if (key := (state.job_id, wish.opening.member)) not in self._under_way:
+            self._under_way.add(key)
+            self._node.errand(wish.opening.member, self._verify(state, wish))
+
+    async def _verify(self, state: JobState, wish: Verify) -> None:
+        try:
+            event = await self._judged(state, wish)
+        except UnsupportedMachine as fault:  # this says nothing about the proof
+            self._node.complaints.note(state.job_id, fault)
+            return
+        finally:
+            self._under_way.discard((state.job_id, wish.opening.member))
+        if event is not None:
+            self._node.put(lambda turn: self._step(state.job_id, event, turn))
+
+    async def _judged(self, state: JobState, wish: Verify) -> Held | Refuted | None:
+        from quorate.verify.proved import checked, proof_in, system_named  # most nodes never need the verifier
+
+        opening, job, blobs = wish.opening, state.value, self._node.ports.blobs
+        proof = await self._proof(state, wish) if opening.body.evidence else b""
+        program, given = await blobs.get(job.core.program.digest), await blobs.get(job.input_digest)
+        if proof is None or program is None or given is None:
+            return None
+        files, system = ProofFiles(state.job.body, program, given, proof), system_named(self._node.genesis.verifier)
+        async with self._places:
+            found = await asyncio.to_thread(checked, system, files, opening.member, opening.body)
+        if not isinstance(found, str):
+            return Held(opening, proof_in(proof).statement if proof else None, *found)
+        # A report publishes the bytes. A liar could name those of another job, which this node has and it has not.
+        is_its_own = wish.is_kept or not proof or await self._is_sent(wish)
+        return Refuted(opening, files, found) if is_its_own else None
+
+    async def _is_sent(self, wish: Verify) -> bool:
+        return await self._node.fetcher.is_sent_by(Digest(wish.opening.body.evidence), wish.opening.member)
+
+    async def _proof(self, state: JobState, wish: Verify) -> bytes | None:
+        """None if it does not come, or is larger than the ledger would look at."""
+        digest = Digest(wish.opening.body.evidence)
+        await self._node.fetcher.bring((digest,), (wish.opening.member,), wanted=partial(self._is_open, state.job_id))
+        proof = await self._node.ports.blobs.get(digest)
+        return proof if proof is not None and len(proof) <= PROOF_FILE_BYTES_MAX else None

@@ -1,0 +1,228 @@
+"""Jobs with proof stark in a world. Its checks add: money is conserved, and no honest party loses a bond."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import pytest
+from tests.support.proved_jobs import PRICES, TOO_MANY, proved_draft
+from tests.world import provers
+from tests.world.genesis import BOND_MICRO, STAKE_MICRO
+from tests.world.world import World, play
+
+from quorate.errors import JobRejected
+from quorate.jobs.requester.state import JobState
+from quorate.model.call import CallOutcome
+from quorate.model.codec import decode
+from quorate.model.units import JobId, NodeId
+from quorate.receipt.proofs import proof_digest
+from quorate.receipt.verify import ProofAtHand, check
+
+
+def state_of(world: World, job: str) -> JobState:
+    return world.computers["node0"].desk.state(JobId(bytes.fromhex(job)))
+
+
+def paid(world: World, job: str) -> list[tuple[NodeId, str, int]]:
+    payments = world.money.settlements[state_of(world, job).agreement_id].payments
+    return [(one.account, one.reason, one.amount_micro) for one in payments if one.reason != "refund"]
+
+
+def name_of(world: World, member: NodeId) -> str:
+    return next(name for name, computer in world.computers.items() if computer.node_id == member)
+
+
+def run_price(world: World, member: NodeId) -> int:
+    return 100 + world.town.offering.index(name_of(world, member)) + 3
+
+
+async def results(world: World, job: str) -> tuple[int, ...]:
+    return decode(await world.result(job), CallOutcome).results
+
+
+async def proving(world: World) -> str:
+    """The name of the first provider that proves."""
+    while not (names := [name for name, prover in world.town.provers.items() if prover.at_work]):
+        await asyncio.sleep(0.1)
+    return names[0]
+
+
+def one_job(n: int = 21, function: str = "double", **cast: Any) -> tuple[World, str]:
+    """One job, until all has ended."""
+
+    async def story(world: World) -> None:
+        await world.submit(proved_draft(n, function))
+        await asyncio.sleep(1)
+
+    world = play(story, proofs=True, **{"providers": 3} | cast)
+    (job,) = world.submitted
+    return world, job
+
+
+def first_place() -> str:
+    """The provider that `one_job` asks first. The draw does not depend on who lies."""
+    world, job = one_job()
+    return name_of(world, state_of(world, job).rounds[0].slots[0].member)
+
+
+def test_one_provider_proves_and_is_paid_and_the_receipt_needs_the_proof() -> None:
+    async def story(world: World) -> None:
+        job, client = await world.submit(proved_draft(21)), world.customers[0]
+        assert await results(world, job) == (42,)
+        await asyncio.sleep(1)
+        (slot,) = state_of(world, job).current.slots
+        assert paid(world, job) == [(slot.member, "price", run_price(world, slot.member) + PRICES[0])]
+        receipt, network = await client.receipt(job), world.town.network
+        digest = proof_digest(receipt)
+        assert digest is not None
+        proof = ProofAtHand(await world.computers["node0"].node.ports.blobs.get(digest))
+        with_file, without = check(receipt, network=network, proof=proof), check(receipt, network=network)
+        assert (with_file.outcome, with_file.seal) == ("valid", "stark")
+        assert with_file.line == "valid: proved: double(n=21) = 42; seal stark, beta"
+        assert (without.outcome, without.seal) == ("unauthenticated", "")
+        assert f"proof not at hand: file {digest.hex()}" in without.line
+
+    world = play(story, providers=3, proofs=True)
+    assert sum(prover.begun for prover in world.town.provers.values()) == 1
+    assert not world.statements.counts["check_proof"]
+
+
+def test_a_trap_is_a_proved_result() -> None:
+    world, job = one_job(2**62)
+    state = state_of(world, job)
+    assert state.fault == ("JobFailed", "the program ended with integer overflow")
+    assert state.proved is not None
+    assert paid(world, job)[0][2] == run_price(world, state.proved.member) + PRICES[0]
+
+
+def test_a_run_that_is_too_long_pays_the_run_and_has_no_result() -> None:
+    async def story(world: World) -> None:
+        job = await world.submit(proved_draft(TOO_MANY, "thirds"))
+        await asyncio.sleep(20)
+        state = state_of(world, job)
+        assert (state.state, state.fault[0], state.proved) == ("failed", "ProofTooLong", None)
+        (slot,) = state.current.slots
+        assert paid(world, job) == [(slot.member, "price", run_price(world, slot.member))]
+        report = check(await world.customers[0].receipt(job), network=world.town.network)
+        assert (report.outcome, report.seal, report.steps[-1].sentence) == (
+            "valid",
+            "",
+            "no result, so nothing is proved",
+        )
+
+    play(story, providers=3, proofs=True)
+
+
+@pytest.mark.parametrize("lie", ["wrong_byte", "false_too_long", "hasty_winner", "sore_loser"])
+def test_liars_lose_their_bonds_earn_nothing_and_the_job_takes_nothing_weaker(lie: str) -> None:
+    async def story(world: World) -> None:
+        job = await world.submit(proved_draft(21))
+        with pytest.raises(JobRejected, match="no provider gave a proof that holds"):
+            await world.result(job)
+
+    world = play(story, providers=2, proofs=True, members={lie: 2})
+    (job,) = world.submitted
+    assert paid(world, job) == []
+    assert {member for _, member in world.money.slashed} == world.town.liars()
+    for liar in world.town.liars():
+        assert world.money.state.accounts[liar].stake_micro == STAKE_MICRO - BOND_MICRO
+
+
+@pytest.mark.parametrize(
+    ("prover", "rounds", "trace"),
+    [
+        (provers.OtherResult, 2, "its proof does not hold (proof: it does not hold"),
+        (provers.KeepsProof, 2, "round 1 ended without a quorum"),
+        (provers.SaysFailure, 2, "round 1 ended without a quorum"),
+        (provers.Dies, 1, "lost its place: refused: proof_out_of_memory"),
+        (provers.NeverEnds, 1, "lost its place: refused: proof_out_of_time"),
+    ],
+    ids=lambda value: getattr(value, "__name__", ""),
+)
+def test_another_provider_proves_in_place_of_one_that_does_not(prover: Any, rounds: int, trace: str) -> None:
+    first = first_place()
+    is_liar = prover is provers.OtherResult
+    world, job = one_job(provers={first: prover}, suspects=(first,) * is_liar)
+    state = state_of(world, job)
+    assert (state.state, len(state.rounds)) == ("completed", rounds)
+    assert any(trace in note.text for note in state.notes)
+    assert state.proved is not None
+    assert [name_of(world, member) != first for member, reason, _ in paid(world, job) if reason == "price"] == [True]
+    assert len(world.money.slashed) == is_liar
+    assert not world.town.provers[first].at_work
+
+
+def test_a_provider_that_is_killed_proves_again_or_is_replaced() -> None:
+    async def story(world: World) -> None:
+        for away_s, is_replaced in ((1, False), (30, True)):
+            job = await world.submit(proved_draft(away_s))
+            computer = world.computers[await proving(world)]
+            await asyncio.sleep(2)
+            await computer.kill()
+            await asyncio.sleep(away_s)
+            await computer.start()
+            assert await results(world, job) == (2 * away_s,)
+            proved = state_of(world, job).proved
+            assert proved is not None
+            assert (proved.member != computer.node_id) == is_replaced
+            await asyncio.sleep(30)
+
+    play(story, providers=3, proofs=True)
+
+
+def test_a_node_that_is_killed_checks_the_proof_after_its_restart() -> None:
+    async def story(world: World) -> None:
+        job, node = await world.submit(proved_draft(21)), world.computers["node0"]
+        while not world.statements.counts["opening"]:
+            await asyncio.sleep(0.0005)
+        await node.kill()
+        await node.start()
+        assert state_of(world, job).stage == "opening"
+        assert await results(world, job) == (42,)
+
+    play(story, providers=3, proofs=True)
+
+
+def test_a_cancellation_stops_the_prover() -> None:
+    async def story(world: World) -> None:
+        job = await world.submit(proved_draft(21))
+        name = await proving(world)
+        await world.customers[0].cancel(job)
+        assert not world.town.provers[name].at_work
+
+    world = play(story, providers=3, proofs=True)
+    assert [reason for _, reason, _ in paid(world, *world.submitted)] == ["attempt"]
+
+
+@pytest.mark.parametrize("cheat", ["never_acknowledges", "closes_its_eyes"])
+def test_the_ledger_pays_for_a_good_proof_that_the_requester_ignores(cheat: str) -> None:
+    world, job = one_job(requesters={cheat: 1}, providers=1)
+    member = world.computers["p00"].node_id
+    assert paid(world, job) == [(member, "price", run_price(world, member) + PRICES[0])]
+    assert world.money.state.escrows[state_of(world, job).agreement_id].terms.proved == (member,)
+
+
+def test_a_liar_that_forces_its_round_alone_is_refuted_by_its_own_proof() -> None:
+    world, job = one_job(requesters={"closes_its_eyes": 1}, members={"wrong_byte": 1}, providers=1)
+    assert paid(world, job) == []
+    assert world.money.slashed == {(state_of(world, job).agreement_id, world.computers["p00"].node_id)}
+
+
+def test_validators_agree_on_a_false_proof() -> None:
+    world, _ = one_job(members={"wrong_byte": 1}, providers=1, validators=4)
+    assert len(world.money.slashed) == 1
+
+
+def test_an_offer_names_the_price_only_after_the_self_test_has_passed() -> None:
+    async def story(world: World) -> None:
+        early = await world.customers[0].quote(proved_draft(21))
+        assert early.error == "CohortTooLarge"
+        assert [line.endswith("does not offer proof stark") for line in early.removed] == [True, True]
+        await asyncio.sleep(120)
+        late = await world.customers[0].quote(proved_draft(21))
+        assert [line.provider for line in late.offers] == [world.computers["p00"].node_id.hex()]
+        assert (late.proving_least_micro, late.proving_most_micro) == (PRICES[0], PRICES[-1])
+        assert (late.least_micro, late.risk and late.risk.wrong_ppb) == (103 + PRICES[0], 0)
+
+    play(story, providers=2, proofs=True, provers={"p00": provers.TestsLate, "p01": provers.FailsTest})
