@@ -2550,7 +2550,8 @@ type SignedConsent struct {
 	Signature []byte    `json:"signature"`
 }
 
-// Ledger event: `offender` signed two contradictory statements about one agreement and loses its bond (protocol R8).
+// Ledger event: `offender` signed two contradictory statements about one agreement (protocol R8), or a claim whose
+// proof does not hold. It loses its bond.
 type Slashed struct {
 	Network    Digest            `json:"network"`
 	Agreement  Digest            `json:"agreement"`
@@ -3600,8 +3601,8 @@ type Member struct {
 	Holds bool   `json:"holds"`
 }
 
-// One member of the present round. `stage` is asked, fetching, preparing, running, withholding, done, or silent after
-// three missing signs of life. `cpu_ms` and `progress` are those of its last pulse.
+// One member of the present round. `stage` is asked, fetching, preparing, running, withholding, proving, done, or
+// silent after three missing signs of life. `cpu_ms` and `progress` are those of its last pulse.
 type MemberPulse struct {
 	Node     string `json:"node"`
 	Stage    string `json:"stage"`

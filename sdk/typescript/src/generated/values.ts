@@ -2391,7 +2391,7 @@ export interface Proven {
 export interface Pulse {
   readonly type: "pulse";
   readonly agreement: Uint8Array;
-  readonly stage: "fetching" | "preparing" | "running" | "withholding";
+  readonly stage: "fetching" | "preparing" | "proving" | "running" | "withholding";
   readonly cpu_ms: bigint;
   readonly progress: Uint8Array;
   readonly stdout_bytes: bigint;
@@ -2832,7 +2832,8 @@ export interface SignedConsent {
 }
 
 /**
- * Ledger event: `offender` signed two contradictory statements about one agreement and loses its bond (protocol R8).
+ * Ledger event: `offender` signed two contradictory statements about one agreement (protocol R8), or a claim whose
+ * proof does not hold. It loses its bond.
  */
 export interface Slashed {
   readonly type: "slashed";
@@ -4046,8 +4047,8 @@ export interface Member {
 }
 
 /**
- * One member of the present round. `stage` is asked, fetching, preparing, running, withholding, done, or silent after
- * three missing signs of life. `cpu_ms` and `progress` are those of its last pulse.
+ * One member of the present round. `stage` is asked, fetching, preparing, running, withholding, proving, done, or
+ * silent after three missing signs of life. `cpu_ms` and `progress` are those of its last pulse.
  */
 export interface MemberPulse {
   readonly node: string;
