@@ -299,7 +299,7 @@ ADVERSARIES = (
 )
 
 
-@lru_cache(maxsize=len(SEEDS))
+@lru_cache(maxsize=2 * len(SEEDS))
 def _cases(name: str, seed: int) -> dict[str, list[Case]]:
     """Jobs of each method in a small world with this adversary, each as it ended."""
     adversary = next(item for item in ADVERSARIES if item.name == name)

@@ -6,15 +6,7 @@ import pytest
 from tests.world.adversaries import ADVERSARIES, METHODS, PAGE, SEEDS, Adversary, cases, outcome, page_with_tables
 
 
-@pytest.mark.parametrize("adversary", ADVERSARIES, ids=lambda adversary: adversary.name)
-def test_cell(adversary: Adversary) -> None:
-    """Those of one adversary, who meets all methods in one world. `outcome` is `caught` or `not caught` only if the
-    adversary had its chance, so a cell cannot be true in vain."""
-    for method in METHODS:
-        found, reached = outcome(adversary, method)
-        assert found == adversary.cells[method], f"{method}: {sum(reached)} of {len(reached)} goals reached"
-
-
+# This test comes first, so that the first two cells find its worlds in the cache.
 @pytest.mark.parametrize("adversary", [ADVERSARIES[0], ADVERSARIES[1]], ids=lambda adversary: adversary.name)
 def test_a_rerun_catches_exactly_the_claims_it_re_executes(adversary: Adversary) -> None:
     """A lie is accepted if and only if liars alone were asked: one, or two who tell the same lie."""
@@ -30,6 +22,15 @@ def test_a_rerun_catches_exactly_the_claims_it_re_executes(adversary: Adversary)
         if len(seen) == 2:
             break
     assert seen == {True, False}
+
+
+@pytest.mark.parametrize("adversary", ADVERSARIES, ids=lambda adversary: adversary.name)
+def test_cell(adversary: Adversary) -> None:
+    """Those of one adversary, who meets all methods in one world. `outcome` is `caught` or `not caught` only if the
+    adversary had its chance, so a cell cannot be true in vain."""
+    for method in METHODS:
+        found, reached = outcome(adversary, method)
+        assert found == adversary.cells[method], f"{method}: {sum(reached)} of {len(reached)} goals reached"
 
 
 def test_the_page_shows_the_tables() -> None:
