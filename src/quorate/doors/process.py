@@ -12,6 +12,9 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
+if __name__ == "__main__":
+    gc.disable()  # until the node stands: loading makes no garbage, and the search for some takes a tenth of its time
+
 import uvloop
 
 from quorate.crypto import ristretto
@@ -49,6 +52,7 @@ async def serve(config: NodeConfig, change: NodeChange | None = None) -> int:
     # There is almost no cyclic garbage here. Searching for it often would cost more than the jobs themselves.
     gc.freeze()
     gc.set_threshold(50_000, 20, 20)
+    gc.enable()
     await start(config, node)
     desks = {**desks_of(node), **({BACKUPS: BackupShelf(config, node, stop.set)} if config.name == "node" else {})}
     if "requester" in desks:

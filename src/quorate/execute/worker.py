@@ -23,6 +23,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
+if __name__ == "__main__":
+    gc.disable()  # while it loads; one search afterwards is enough
+
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadContract, InvalidField, QuorateError, UserError
 from quorate.execute import frames, jail
@@ -343,6 +346,7 @@ def main() -> None:
             worker.adopt(digest, files)
         gc.collect()
         gc.freeze()
+        gc.enable()
         held = jail.apply(jail.JailPolicy(data_bytes=setup.data_bytes, parent=setup.parent, niceness=setup.niceness))
     except (QuorateError, OSError, ValueError) as fault:
         send(frames.Unfit(str(fault)))
