@@ -45,7 +45,8 @@ class BuildRefused(Exception):
 def sources_digest(crate: Path = CRATE) -> str:
     """The digest of all that the file is built from. The file holds it, so a test sees a change without a build."""
     named = [crate / name for name in ("Cargo.toml", "crates.txt", "rust-toolchain.toml")]
-    files = {path.relative_to(crate).as_posix(): path for path in (*named, *(crate / "src").rglob("*.rs"))}
+    named += (path for path in (crate / "src").rglob("*.rs") if path.name != "tests.rs")
+    files = {path.relative_to(crate).as_posix(): path for path in named}
     parts = (part for name in sorted(files) for part in (name.encode(), files[name].read_bytes()))
     return digest("proof system sources", " ".join(WASM_FLAGS).encode(), *parts).hex()
 

@@ -17,7 +17,7 @@ from tests.support.proof_lab import SALT, TERMS, ask
 from tests.support.provable_programs import provable_call
 from tests.support.repository import ROOT
 
-from quorate.errors import NotProvable
+from quorate.errors import NotProvable, WrongArguments
 from quorate.execute.contracts.vectors import SELF_ID, SENDER, Json, request_of
 from quorate.language import reference
 from quorate.language.host import Call, Context
@@ -59,11 +59,13 @@ def provable_runs() -> list[Vector]:
 
 def traced(program: bytes, call: Call) -> TracedRun | str:
     """The tracer's own answer or refusal: the checks of the Python side would hide a gap in its loader."""
-    arguments = [argument_of("any", value) for value in call.arguments]
     try:
+        arguments = [argument_of("any", value) for value in call.arguments]
         return traced_run_in(ask("run", *wire.call_fields(program, call.function, arguments, call.cycles_max), SALT, 0))
     except wire.Refused as refusal:
         return refusal.name
+    except WrongArguments:  # a request has no form for a number that is no cell
+        return "arguments"
 
 
 def end_of(run: TracedRun | StarkStatement | str) -> object:

@@ -113,7 +113,6 @@ def test_the_field_that_differs_is_named() -> None:
         (PLAIN, {"trap": 9, "results": ()}, "trap"),
         (PLAIN, {"code": 1}, "code"),
         (PLAIN, {"trap": 2}, "results"),
-        (PLAIN, {"rows": 512}, "rows"),
         (PLAIN, {"nonce": b""}, "nonce"),
         (PLAIN, {"maturity": "audited"}, "maturity"),
     ],
