@@ -116,6 +116,18 @@ def _build(target: str, flags: tuple[str, ...], *what: str) -> Path:
     return Path(metadata["target_directory"], target, "shipped")
 
 
+def _without_names(module: bytes) -> bytes:
+    """Drops the custom sections. The file in Cargo's folder keeps the names of its functions, for a profiler."""
+    kept, at = [module[:8]], 8
+    while at < len(module):
+        last = next(place for place in range(at + 1, len(module)) if module[place] < 0x80)
+        end = last + 1 + sum((byte & 0x7F) << 7 * place for place, byte in enumerate(module[at + 1 : last + 1]))
+        if module[at]:
+            kept.append(module[at:end])
+        at = end
+    return b"".join(kept)
+
+
 def require_fit_to_ship(system: ProofSystem, bits_min: int = SOUNDNESS_BITS_MIN) -> int:
     """Returns the proven soundness of the weakest class."""
     if len(system.file) > FILE_BYTES_MAX:
@@ -131,8 +143,8 @@ def require_fit_to_ship(system: ProofSystem, bits_min: int = SOUNDNESS_BITS_MIN)
 
 
 def _shipped_file(*, check: bool) -> str:
-    built = _build(WASM_TARGET, WASM_FLAGS, "--lib", "--crate-type=cdylib") / "quorate_proofs.wasm"
-    system = ProofSystem(built.read_bytes())
+    folder = _build(WASM_TARGET, WASM_FLAGS, "--lib", "--crate-type=cdylib", "--", "-Cstrip=debuginfo")
+    system = ProofSystem(_without_names((folder / "quorate_proofs.wasm").read_bytes()))
     bits = require_fit_to_ship(system)
     for path, content in ((FILE, system.file), (TABLES, system.tables().encode())):
         if not check:
