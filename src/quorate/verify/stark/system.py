@@ -94,8 +94,9 @@ class ProofSystem:
 
     @classmethod
     def of(cls, file: bytes) -> ProofSystem:
-        """Any file is safe to run. But a stranger's file may call every proof valid, so take its digest from a source
-        that you trust, such as the genesis. Raises TooLarge or NotWasm."""
+        """Any file runs without imports and within limits, but compiling it has no limit of time. A stranger's file may
+        also call every proof valid. So take its digest from a source that you trust, such as the genesis.
+        Raises TooLarge or NotWasm."""
         if len(file) > FILE_BYTES_MAX:
             raise errors.TooLarge(f"{len(file)} bytes", field="verifier", limit=f"{FILE_BYTES_MAX} bytes")
         if not file.startswith(b"\0asm"):
