@@ -9,8 +9,8 @@ from math import prod
 from blake3 import blake3
 
 from quorate.model.stark import StarkArgument
-from support.stark.second.field import P, require
-from support.stark.second.tables import Constraint, tables_of_the_machine
+from tests.support.stark.second.field import P, require
+from tests.support.stark.second.tables import Constraint, tables_of_the_machine
 
 
 def _by_name(arguments: Sequence[StarkArgument]) -> list[StarkArgument]:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import numpy as np
 
-from support.stark.second import field
-from support.stark.second.field import ONE, SHIFT, Array, P, dot, points, powers, require, times
-from support.stark.second.layout import Layout, Matrix, Round
-from support.stark.second.merkle import check_opening
-from support.stark.second.reading import Proof, shape_of_round
-from support.stark.second.transcript import Challenges
+from tests.support.stark.second import field
+from tests.support.stark.second.field import ONE, SHIFT, Array, P, dot, points, powers, require, times
+from tests.support.stark.second.layout import Layout, Matrix, Round
+from tests.support.stark.second.merkle import check_opening
+from tests.support.stark.second.reading import Proof, shape_of_round
+from tests.support.stark.second.transcript import Challenges
 
 
 def reduced(

@@ -6,8 +6,8 @@ from typing import Final
 
 from quorate.language.decoding import Instruction
 from quorate.language.verify import VerifiedContract
-from support.stark.second.field import Invalid
-from support.stark.second.steps import (
+from tests.support.stark.second.field import Invalid
+from tests.support.stark.second.steps import (
     LINK,
     NOWHERE,
     POWER,

@@ -6,10 +6,10 @@ from dataclasses import replace
 from functools import cache
 from typing import Final, NamedTuple
 
-from support.stark.second.field import P, require
-from support.stark.second.tables import Lookup, Placed, Setup, Table, form_in
+from tests.support.stark.second.field import P, require
+from tests.support.stark.second.tables import Lookup, Placed, Setup, Table, form_in
 
-QUERIES: Final = 88
+QUERIES: Final = 86
 _MASK_TABLE: Final = Table("mask")
 _MASK: Final = Lookup("mask", "offer", "mask", form_in("mask_count"), (form_in("mask_message"),))
 

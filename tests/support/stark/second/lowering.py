@@ -12,11 +12,11 @@ from quorate.language.binary import Export
 from quorate.language.decoding import Instruction
 from quorate.language.verify import VerifiedContract, load
 from quorate.model.stark import StarkArgument, StarkStatement
-from support.stark.second.commitment import elements_of, start_of
-from support.stark.second.field import Array, Invalid, P, require
-from support.stark.second.instructions import ABORTED, FIRST, OK, Site
-from support.stark.second.steps import LINK, NOWHERE, POWER, Constant, End, Label, Step, T, Target, nothing
-from support.stark.second.tables import Placed, Setup, tables_of_the_machine
+from tests.support.stark.second.commitment import elements_of, start_of
+from tests.support.stark.second.field import Array, Invalid, P, require
+from tests.support.stark.second.instructions import ABORTED, FIRST, OK, Site
+from tests.support.stark.second.steps import LINK, NOWHERE, POWER, Constant, End, Label, Step, T, Target, nothing
+from tests.support.stark.second.tables import Placed, Setup, tables_of_the_machine
 
 _MEMORY: Final = 4096
 _STEPS_MAX: Final = 2**18

@@ -8,8 +8,8 @@ from typing import Final, NamedTuple
 import numpy as np
 from blake3 import blake3
 
-from support.stark.second.field import Array, require, written
-from support.stark.second.layout import QUERIES
+from tests.support.stark.second.field import Array, require, written
+from tests.support.stark.second.layout import QUERIES
 
 NODE: Final = 32
 

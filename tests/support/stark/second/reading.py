@@ -7,9 +7,9 @@ from typing import NamedTuple
 
 import numpy as np
 
-from support.stark.second.field import Array, P, require
-from support.stark.second.layout import QUERIES, Layout, Matrix, Round
-from support.stark.second.merkle import NODE, Opening, Shape
+from tests.support.stark.second.field import Array, P, require
+from tests.support.stark.second.layout import QUERIES, Layout, Matrix, Round
+from tests.support.stark.second.merkle import NODE, Opening, Shape
 
 
 class Region(NamedTuple):
@@ -59,7 +59,8 @@ def _parts(layout: Layout) -> Iterator[tuple[str, int, bool]]:
     opened += [(f"round {at}", 5 * (one.arity - 1), shape_of_round(layout, one)) for at, one in enumerate(layout.rounds)]
     for name, width, shape in opened:
         yield f"rows of {name}", 4 * QUERIES * width, True
-        yield from ((f"top of {name}", shape.top_bytes, False), (f"paths of {name}", shape.paths_bytes, False))
+        if name != "fixed":
+            yield from ((f"top of {name}", shape.top_bytes, False), (f"paths of {name}", shape.paths_bytes, False))
 
 
 def regions_of(layout: Layout) -> list[Region]:
@@ -81,12 +82,15 @@ def _split(elements: Array, widths: list[int], axis: int) -> list[Array]:
     return np.split(elements, np.cumsum(widths)[:-1], axis)
 
 
-def read(layout: Layout, data: bytes, fixed_root: bytes | None) -> Proof:
+def read(layout: Layout, data: bytes, fixed_root: bytes) -> Proof:
     regions = regions_of(layout)
     require(len(data) == sum(region.size for region in regions), "length")
     part = {region.name: data[region.start : region.start + region.size] for region in regions}
-    if fixed_root is not None:
-        part["root of fixed"] = fixed_root
+    part["root of fixed"] = fixed_root
+
+    def opening(name: str) -> Opening:
+        return Opening(part[f"top of {name}"], part[f"paths of {name}"])
+
     values, rows = {}, {}
     for tree, matrices in layout.trees.items():
         said = _split(_elements(part[f"values of {tree}"], -1, 5), [one.points * one.width for one in matrices], 0)
@@ -102,7 +106,7 @@ def read(layout: Layout, data: bytes, fixed_root: bytes | None) -> Proof:
         final=_elements(part["final polynomial"], -1, 5),
         witness=_elements(part["witness"], 1),
         rows=rows,
-        openings={tree: Opening(part[f"top of {tree}"], part[f"paths of {tree}"]) for tree in layout.trees},
+        openings={tree: opening(tree) for tree in layout.trees if tree != "fixed"},
         siblings=[_elements(part[f"rows of {name}"], QUERIES, -1, 5) for name in rounds],
-        round_openings=[Opening(part[f"top of {name}"], part[f"paths of {name}"]) for name in rounds],
+        round_openings=[opening(name) for name in rounds],
     )

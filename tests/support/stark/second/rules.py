@@ -7,10 +7,10 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from support.stark.second.field import ONE, Array, P, dot, generator, inverse, joined, power, powers, require, times
-from support.stark.second.layout import Layout, Matrix
-from support.stark.second.tables import Form, Table
-from support.stark.second.transcript import Challenges
+from tests.support.stark.second.field import ONE, Array, P, dot, generator, inverse, joined, power, powers, require, times
+from tests.support.stark.second.layout import Layout, Matrix
+from tests.support.stark.second.tables import Form, Table
+from tests.support.stark.second.transcript import Challenges
 
 _ROWS: Final = ("all", "first", "last", "step")
 _ZERO_FORM: Final[Form] = ()

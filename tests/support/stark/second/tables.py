@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 from functools import cache, cached_property
-from pathlib import Path
 from typing import Final, NamedTuple, TypeAlias
 
-from support.stark.second.field import Array, P
+from tests.support.repository import ROOT
+from tests.support.stark.second.field import Array, P
 
-PAGE: Final = Path(__file__).parents[4] / "docs" / "spec" / "stark-tables.txt"
+PAGE: Final = ROOT / "docs" / "spec" / "stark-tables.txt"
 
 Form: TypeAlias = tuple[tuple[str, int], ...]
 """Variables as they are written, with their factors. The constant term has the variable ""."""

@@ -8,9 +8,9 @@ from typing import NamedTuple
 import numpy as np
 from blake3 import blake3
 
-from support.stark.second.field import Array, P, written
-from support.stark.second.layout import QUERIES, Layout
-from support.stark.second.reading import Proof
+from tests.support.stark.second.field import Array, P, written
+from tests.support.stark.second.layout import QUERIES, Layout
+from tests.support.stark.second.reading import Proof
 
 
 class Transcript:
@@ -77,7 +77,7 @@ def begun(layout: Layout, context: bytes, main_root: bytes, fixed_root: bytes) -
 
 def challenges_of(layout: Layout, context: bytes, proof: Proof) -> Challenges:
     roots = proof.roots
-    transcript = begun(layout, context, roots["main"], roots.get("fixed", b""))
+    transcript = begun(layout, context, roots["main"], roots["fixed"])
     alpha, beta = transcript.answer(), transcript.element()
     lambda_ = transcript.answer(roots["lookups"], written(proof.sums))
     z = transcript.answer(roots["quotient"], roots.get("random", b""))

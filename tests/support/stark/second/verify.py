@@ -14,18 +14,18 @@ import numpy as np
 
 from quorate.crypto.digests import value_digest
 from quorate.model.stark import StarkProof, StarkStatement
-from support.stark.second import merkle
-from support.stark.second.field import Array, Invalid, P, extension, interpolated, require
-from support.stark.second.fri import check_fri
-from support.stark.second.layout import Layout
-from support.stark.second.lowering import setup_of
-from support.stark.second.reading import read, shape_of_tree
-from support.stark.second.rules import Rules
-from support.stark.second.transcript import challenges_of
+from tests.support.stark.second import merkle
+from tests.support.stark.second.field import Array, Invalid, P, extension, interpolated, require
+from tests.support.stark.second.fri import check_fri
+from tests.support.stark.second.layout import Layout
+from tests.support.stark.second.lowering import setup_of
+from tests.support.stark.second.reading import read, shape_of_tree
+from tests.support.stark.second.rules import Rules
+from tests.support.stark.second.transcript import challenges_of
 
 
 class Prepared(NamedTuple):
-    """What a verifier knows before it reads the proof. `fixed` has the coefficients of the fixed columns, by table."""
+    """What a verifier knows before it reads the proof. `fixed` has the extensions of the fixed columns."""
 
     layout: Layout
     fixed: list[Array]
@@ -39,22 +39,24 @@ def prepared(program: bytes, statement: StarkStatement) -> Prepared:
         if placed.fixed is not None:
             cells = np.zeros((layout.degree(placed), placed.fixed.shape[1]), np.int64)
             cells[:: 2 if layout.hidden else 1] = placed.fixed
-            fixed.append(interpolated(cells))
-    top = merkle.built(shape_of_tree(layout, "fixed"), [extension(columns) for columns in fixed])[-1]
+            fixed.append(extension(interpolated(cells)))
+    top = merkle.built(shape_of_tree(layout, "fixed"), fixed)[-1]
     return Prepared(layout, fixed, merkle.root_of(b"".join(top)))
 
 
 def check(program: bytes, claimed: StarkProof, verifier: bytes) -> None:
     """Raises Invalid. `verifier` is the digest of the file that the pages describe."""
     require(claimed.statement.verifier == verifier, "verifier")
-    layout, _, fixed_root = prepared(program, claimed.statement)
+    layout, fixed, fixed_root = prepared(program, claimed.statement)
     proof = read(layout, claimed.proof, fixed_root)
     drawn = challenges_of(layout, value_digest(claimed.statement), proof)
     require(drawn.has_work, "work")
-    for tree, matrices in layout.trees.items():
-        shape, rows = shape_of_tree(layout, tree), [proof.rows[matrix] for matrix in matrices]
+    for matrix, own in zip(layout.trees["fixed"], fixed, strict=True):
+        require((proof.rows[matrix] == own[drawn.queries // (layout.greatest // matrix.height)]).all(), "rows of fixed")
+    for tree, opening in proof.openings.items():
+        shape, rows = shape_of_tree(layout, tree), [proof.rows[matrix] for matrix in layout.trees[tree]]
         leaves = drawn.queries // (layout.greatest // shape.levels[0])
-        merkle.check_opening(tree, shape, proof.roots[tree], proof.openings[tree], leaves, rows)
+        merkle.check_opening(tree, shape, proof.roots[tree], opening, leaves, rows)
     check_fri(layout, drawn, proof)
     require(not (proof.sums.sum(0) % P).any(), "sums")
     Rules(layout, drawn, proof.values, proof.sums).check()
