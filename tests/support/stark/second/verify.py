@@ -57,9 +57,9 @@ def check(program: bytes, claimed: StarkProof, verifier: bytes) -> None:
         shape, rows = shape_of_tree(layout, tree), [proof.rows[matrix] for matrix in layout.trees[tree]]
         leaves = drawn.queries // (layout.greatest // shape.levels[0])
         merkle.check_opening(tree, shape, proof.roots[tree], opening, leaves, rows)
-    check_fri(layout, drawn, proof)
     require(not (proof.sums.sum(0) % P).any(), "sums")
     Rules(layout, drawn, proof.values, proof.sums).check()
+    check_fri(layout, drawn, proof)
 
 
 def failed_check(program: bytes, claimed: StarkProof, verifier: bytes) -> str | None:
