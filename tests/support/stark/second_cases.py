@@ -12,9 +12,10 @@ from msgspec.structs import replace
 from quorate.errors import ProofTooLong
 from quorate.language.assembler import assemble
 from quorate.language.host import Call
+from quorate.language.opcodes import TABLE
 from quorate.model.stark import CLASSES, StarkArgument, StarkProof, StarkStatement
 from tests.support.proof_lab import Case
-from tests.support.random_contracts import EDGES, MEMORY, FunctionWriter
+from tests.support.random_contracts import EDGES, MEMORY, PURE, FunctionWriter
 from tests.support.stark.second.field import P
 from tests.support.stark.second.reading import Region
 
@@ -57,6 +58,16 @@ def random_case(seed: int, *, hidden: bool, rows_max: int = 1024) -> Case:
         if case.statement.rows <= rows_max:
             break
     return case
+
+
+def with_every_instruction(memory: int) -> bytes:
+    """`f(x)` has each instruction that can be proved. It calls itself, so it is lowered twice."""
+    widths = ("u8", "u16", "u32", "i64", "local 1")
+    accesses = [f"PUSH 0\nLOAD {mode}\nPUSH 1\nSTORE {mode}" + "\nPOP\nPOP" * (" " in mode) for mode in widths]
+    pure = ["MSIZE\n" * TABLE[op].pops + op.name + "\nPOP" * TABLE[op].pushes for op in PURE]
+    ends = ["PUSH 1\nJZ a\nHALT\na:\nPUSH 1\nJNZ b\nPUSH 1\nABORT\nb:\nPUSH 1\nCALL h\nCALL f\nJMP c\nc:\nRET"]
+    others = [".func unused/0 -> 0\nRET", ".func h/0 -> 0 locals 2\nPUSH 1\nPUSH 2\nABORT"]
+    return assemble("\n".join([f".memory {memory}\n.func f(x: int) -> 2 locals 3", *accesses, *pure, *ends, *others]))
 
 
 def flipped(data: bytes, bit: int) -> bytes:

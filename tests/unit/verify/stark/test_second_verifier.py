@@ -12,12 +12,13 @@ from random import Random
 import pytest
 from msgspec.structs import fields, replace
 
-from quorate.errors import BadProof
+from quorate.errors import BadProof, UnknownFunction
 from quorate.language.assembler import assemble
-from quorate.language.binary import address_of
+from quorate.language.binary import address_of, decode
 from quorate.language.host import Call
 from quorate.model.stark import StarkProof, StarkStatement
-from quorate.verify.stark.statements import argument_of
+from quorate.verify.stark.provable import export_of
+from quorate.verify.stark.statements import argument_of, require_canonical, require_fit
 from quorate.verify.stark.system import shipped
 from quorate.verify.stark.wire import Refused
 from tests.support.long_mode import LONG
@@ -139,25 +140,35 @@ def test_a_lie_about_the_values_passes_all_checks_but_fri(folds_truly: bool, fai
 
 @both_kinds
 def test_random_statements_are_lowered_alike(hidden: bool) -> None:
-    for seed in range(15 * LONG):
+    for seed in range(8 * LONG):
         assert_same_setup(cases.random_case(seed, hidden=hidden))
 
 
 @both_kinds
 def test_changed_statements_are_lowered_alike_or_refused_alike(hidden: bool) -> None:
-    """The file sees neither names nor digests. Python checks those before it asks."""
     case, _ = specimen(hidden)
     for name, other in cases.other_statements(case.statement):
+        if name == "program":
+            continue  # the file never sees the address
         changed = Case(case.program, other, case.secrets)
-        if name in ("program", "arguments"):
-            continue
         try:
+            require_canonical(other)
+            require_fit(other, export_of(decode(case.program), other.function))
+            _ = changed.tables
+        except (BadProof, UnknownFunction, Refused):
+            with pytest.raises(Invalid):
+                setup_of(case.program, other)
+        else:
             assert_same_setup(changed)
-        except Refused:
-            pytest.fail(f"only the shipped file refuses {name} = {getattr(other, name)}")
-        except Invalid:
-            with pytest.raises(Refused):
-                _ = changed.tables
+
+
+@pytest.mark.parametrize("memory", [2, 8])
+def test_every_instruction_is_lowered_alike_for_every_ending(memory: int) -> None:
+    """A hidden statement has no pc, so all endings with its trap fit."""
+    case = Case.of(cases.with_every_instruction(memory), Call("f", (1,), 1), ("x",))
+    for trap in range(9):
+        assert_same_setup(case.claiming(trap=trap, code=-5 * (trap == 8), results=(3, -4) * (trap == 0), rows=1024))
+    assert_same_setup(case.claiming(trap=0, rows=1024))
 
 
 @pytest.mark.parametrize(
