@@ -8,16 +8,16 @@ from random import Random
 from typing import Any, Final
 
 from msgspec.structs import replace
+from tests.support.proof_lab import Case
+from tests.support.random_contracts import EDGES, MEMORY, PURE, FunctionWriter
+from tests.support.stark.second.field import P
+from tests.support.stark.second.reading import Region
 
 from quorate.errors import ProofTooLong
 from quorate.language.assembler import assemble
 from quorate.language.host import Call
 from quorate.language.opcodes import TABLE
 from quorate.model.stark import CLASSES, StarkArgument, StarkProof, StarkStatement
-from tests.support.proof_lab import Case
-from tests.support.random_contracts import EDGES, MEMORY, PURE, FunctionWriter
-from tests.support.stark.second.field import P
-from tests.support.stark.second.reading import Region
 
 _NAMES: Final = ("b", "a", "Z", "_c", "ab")
 """Their order by bytes is neither this one nor that of the alphabet."""
@@ -123,7 +123,7 @@ def other_statements(statement: StarkStatement) -> Iterator[tuple[str, StarkStat
         "pc": [None, (statement.pc or 0) + 1],
         "cycles": [None, (statement.cycles or 0) + 1, (statement.cycles or 0) + P, statement.cycles_max + 1],
         "cycles_max": [0, statement.cycles_max + 1, 2**63 - 1],
-        "rows": [rows for rows in CLASSES if rows <= 4096 or statement.commitment and rows == CLASSES[-1]],
+        "rows": [rows for rows in CLASSES if rows <= 4096 or (statement.commitment and rows == CLASSES[-1])],
     }
     for name, values in others.items():
         yield from ((name, replace(statement, **{name: it})) for it in values if it != getattr(statement, name))

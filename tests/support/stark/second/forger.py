@@ -10,9 +10,6 @@ from itertools import count
 
 import numpy as np
 from blake3 import blake3
-
-from quorate.crypto.digests import value_digest
-from quorate.model.stark import StarkProof, StarkStatement
 from tests.support.stark.second import merkle
 from tests.support.stark.second.field import Array, P, inverse, power, times, written
 from tests.support.stark.second.fri import folded, reduced
@@ -21,6 +18,9 @@ from tests.support.stark.second.reading import regions_of, shape_of_round, shape
 from tests.support.stark.second.rules import Rules
 from tests.support.stark.second.transcript import Challenges, begun
 from tests.support.stark.second.verify import prepared
+
+from quorate.crypto.digests import value_digest
+from quorate.model.stark import StarkProof, StarkStatement
 
 
 class _Forger:

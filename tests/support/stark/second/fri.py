@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import numpy as np
-
 from tests.support.stark.second import field
 from tests.support.stark.second.field import ONE, SHIFT, Array, P, dot, points, powers, require, times
 from tests.support.stark.second.layout import Layout, Matrix, Round

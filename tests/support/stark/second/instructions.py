@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.language.decoding import Instruction
-from quorate.language.verify import VerifiedContract
 from tests.support.stark.second.field import Invalid
 from tests.support.stark.second.steps import (
     LINK,
@@ -23,6 +21,9 @@ from tests.support.stark.second.steps import (
     nothing,
     skip,
 )
+
+from quorate.language.decoding import Instruction
+from quorate.language.verify import VerifiedContract
 
 OK, OUT_OF_CYCLES, OVERFLOW, DIVISION_BY_ZERO, SHIFT_RANGE, MEMORY_RANGE, CALL_DEPTH, STACK_OVERFLOW, ABORTED = range(9)
 FIRST: Final = -1

@@ -6,17 +6,17 @@ from typing import Final
 
 import numpy as np
 from blake3 import blake3
+from tests.support.stark.second.commitment import elements_of, start_of
+from tests.support.stark.second.field import Array, Invalid, P, require
+from tests.support.stark.second.instructions import ABORTED, FIRST, OK, Site
+from tests.support.stark.second.steps import LINK, NOWHERE, POWER, Constant, End, Label, Step, T, Target, nothing
+from tests.support.stark.second.tables import Placed, Setup, tables_of_the_machine
 
 from quorate.errors import BadContract
 from quorate.language.binary import Export
 from quorate.language.decoding import Instruction
 from quorate.language.verify import VerifiedContract, load
 from quorate.model.stark import StarkArgument, StarkStatement
-from tests.support.stark.second.commitment import elements_of, start_of
-from tests.support.stark.second.field import Array, Invalid, P, require
-from tests.support.stark.second.instructions import ABORTED, FIRST, OK, Site
-from tests.support.stark.second.steps import LINK, NOWHERE, POWER, Constant, End, Label, Step, T, Target, nothing
-from tests.support.stark.second.tables import Placed, Setup, tables_of_the_machine
 
 _MEMORY: Final = 4096
 _STEPS_MAX: Final = 2**18
@@ -129,10 +129,12 @@ def _require_arguments(export: Export, arguments: tuple[StarkArgument, ...]) -> 
     require([(one.name, one.kind) for one in arguments] == declared, "arguments", "they are not the parameters")
     for one in arguments:
         require(one.kind == "bytes" or one.size == 8, "arguments", "an int has 8 bytes")
+        require(one.size <= 2**20, "arguments", "too many bytes")
         require(one.value is None or len(one.value) == one.size, "arguments", "a size is not that of its value")
 
 
 def _require_claim(statement: StarkStatement, *, hidden: bool) -> None:
+    require(statement.cycles_max > 0, "claim", "no cycles to begin with")
     require(statement.trap <= ABORTED, "claim", "no such trap")
     require(statement.code == 0 or statement.trap == ABORTED, "claim", "a code without ABORTED")
     require(not statement.results or statement.trap == OK, "claim", "results with a trap")

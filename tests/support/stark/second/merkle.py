@@ -7,7 +7,6 @@ from typing import Final, NamedTuple
 
 import numpy as np
 from blake3 import blake3
-
 from tests.support.stark.second.field import Array, require, written
 from tests.support.stark.second.layout import QUERIES
 

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 import numpy as np
-
 from tests.support.stark.second.field import Array, P, require
 from tests.support.stark.second.layout import QUERIES, Layout, Matrix, Round
 from tests.support.stark.second.merkle import NODE, Opening, Shape
@@ -56,7 +55,9 @@ def _parts(layout: Layout) -> Iterator[tuple[str, int, bool]]:
         (tree, sum(one.width for one in matrices), shape_of_tree(layout, tree))
         for tree, matrices in layout.trees.items()
     ]
-    opened += [(f"round {at}", 5 * (one.arity - 1), shape_of_round(layout, one)) for at, one in enumerate(layout.rounds)]
+    opened += [
+        (f"round {at}", 5 * (one.arity - 1), shape_of_round(layout, one)) for at, one in enumerate(layout.rounds)
+    ]
     for name, width, shape in opened:
         yield f"rows of {name}", 4 * QUERIES * width, True
         if name != "fixed":

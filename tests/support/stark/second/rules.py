@@ -6,8 +6,19 @@ from functools import cache, reduce
 from typing import Final, NamedTuple
 
 import numpy as np
-
-from tests.support.stark.second.field import ONE, Array, P, dot, generator, inverse, joined, power, powers, require, times
+from tests.support.stark.second.field import (
+    ONE,
+    Array,
+    P,
+    dot,
+    generator,
+    inverse,
+    joined,
+    power,
+    powers,
+    require,
+    times,
+)
 from tests.support.stark.second.layout import Layout, Matrix
 from tests.support.stark.second.tables import Form, Table
 from tests.support.stark.second.transcript import Challenges

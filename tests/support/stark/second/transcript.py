@@ -7,7 +7,6 @@ from typing import NamedTuple
 
 import numpy as np
 from blake3 import blake3
-
 from tests.support.stark.second.field import Array, P, written
 from tests.support.stark.second.layout import QUERIES, Layout
 from tests.support.stark.second.reading import Proof

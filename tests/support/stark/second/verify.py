@@ -11,9 +11,6 @@ from functools import lru_cache
 from typing import NamedTuple
 
 import numpy as np
-
-from quorate.crypto.digests import value_digest
-from quorate.model.stark import StarkProof, StarkStatement
 from tests.support.stark.second import merkle
 from tests.support.stark.second.field import Array, Invalid, P, extension, interpolated, require
 from tests.support.stark.second.fri import check_fri
@@ -22,6 +19,9 @@ from tests.support.stark.second.lowering import setup_of
 from tests.support.stark.second.reading import read, shape_of_tree
 from tests.support.stark.second.rules import Rules
 from tests.support.stark.second.transcript import challenges_of
+
+from quorate.crypto.digests import value_digest
+from quorate.model.stark import StarkProof, StarkStatement
 
 
 class Prepared(NamedTuple):

@@ -11,6 +11,15 @@ from random import Random
 
 import pytest
 from msgspec.structs import fields, replace
+from tests.support.long_mode import LONG
+from tests.support.proof_lab import SALT, Case
+from tests.support.stark import second_cases as cases
+from tests.support.stark.second.commitment import commitment_of
+from tests.support.stark.second.field import Invalid, written
+from tests.support.stark.second.forger import forged
+from tests.support.stark.second.lowering import setup_of
+from tests.support.stark.second.reading import Region, regions_of
+from tests.support.stark.second.verify import failed_check, prepared
 
 from quorate.errors import BadProof, UnknownFunction
 from quorate.language.assembler import assemble
@@ -21,15 +30,6 @@ from quorate.verify.stark.provable import export_of
 from quorate.verify.stark.statements import argument_of, require_canonical, require_fit
 from quorate.verify.stark.system import shipped
 from quorate.verify.stark.wire import Refused
-from tests.support.long_mode import LONG
-from tests.support.proof_lab import SALT, Case
-from tests.support.stark import second_cases as cases
-from tests.support.stark.second.commitment import commitment_of
-from tests.support.stark.second.field import Invalid, written
-from tests.support.stark.second.forger import forged
-from tests.support.stark.second.lowering import setup_of
-from tests.support.stark.second.reading import Region, regions_of
-from tests.support.stark.second.verify import failed_check, prepared
 
 SOURCE = """
 .memory 64
