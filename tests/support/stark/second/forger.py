@@ -1,7 +1,7 @@
 """A forger that has no run at all, and lies about the values at z. Only FRI stands in its way.
 
-A changed proof never gets so far: its transcript changes, and the work or the paths give it away. This forger commits to
-columns of zeros, and then says the values of the quotients that make the rules hold.
+A changed proof never gets so far: its transcript changes, and the work or the paths give it away. This forger commits
+to columns of zeros, and then says the values of the quotients that make the rules hold.
 """
 
 from __future__ import annotations

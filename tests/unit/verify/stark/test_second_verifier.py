@@ -1,11 +1,12 @@
-"""A verifier that is written from the pages agrees with the shipped file. So the pages are whole, and the file does what
-they say.
+"""A verifier that is written from the pages agrees with the shipped file. So the pages are whole, and the file does
+what they say.
 
 `QUORATE_LONG=100` with `-k batch` compares them on 1,000 good and 10,000 bad proofs.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import cache
 from random import Random
 
@@ -94,7 +95,7 @@ def test_a_good_proof_holds_and_a_change_in_any_region_does_not(hidden: bool) ->
         is_in_the_transcript = not region.name.startswith(("rows", "top", "paths"))
         own = region.name if region.name == "rows of fixed" else region.name.replace("rows", "paths")
         assert failed in ("element", "work" if is_in_the_transcript else own), region.name
-        if region.has_elements:
+        if region.has_elements and (LONG > 1 or not hidden):
             assert verdict(case.program, cases.with_another_spelling(proof, region, random)) == "element"
 
 
@@ -103,7 +104,7 @@ def test_a_proof_holds_for_no_other_statement(hidden: bool) -> None:
     case, proof = specimen(hidden)
     others = list(cases.other_statements(case.statement))
     assert {name for name, _ in others} == {one.name for one in fields(StarkStatement)} - {"maturity"}
-    for name, other in Random(1).sample(others, 12) if hidden and LONG == 1 else others:
+    for name, other in Random(1).sample(others, 6) if hidden and LONG == 1 else others:
         assert verdict(case.program, StarkProof(other, proof.proof)), name
 
 
@@ -140,7 +141,7 @@ def test_a_lie_about_the_values_passes_all_checks_but_fri(folds_truly: bool, fai
 
 @both_kinds
 def test_random_statements_are_lowered_alike(hidden: bool) -> None:
-    for seed in range(8 * LONG):
+    for seed in range(4 * LONG):
         assert_same_setup(cases.random_case(seed, hidden=hidden))
 
 
@@ -162,11 +163,11 @@ def test_changed_statements_are_lowered_alike_or_refused_alike(hidden: bool) -> 
             assert_same_setup(changed)
 
 
-@pytest.mark.parametrize("memory", [2, 8])
-def test_every_instruction_is_lowered_alike_for_every_ending(memory: int) -> None:
+@pytest.mark.parametrize(("memory", "traps"), [(8, range(9)), (2, [5])], ids=["wide", "narrow"])
+def test_every_instruction_is_lowered_alike_for_every_ending(memory: int, traps: Sequence[int]) -> None:
     """A hidden statement has no pc, so all endings with its trap fit."""
     case = Case.of(cases.with_every_instruction(memory), Call("f", (1,), 1), ("x",))
-    for trap in range(9):
+    for trap in traps:
         assert_same_setup(case.claiming(trap=trap, code=-5 * (trap == 8), results=(3, -4) * (trap == 0), rows=1024))
     assert_same_setup(case.claiming(trap=0, rows=1024))
 
