@@ -33,7 +33,7 @@ from quorate.verify.stark.system import shipped
 
 EXAMPLES = ROOT / "examples" / "proofs"
 TRITON, TRITON_VERSION = ROOT / "build" / "bench-triton", "9.0.1"
-TRITON_TURNS, OUR_TURNS = 1200, 4000
+TRITON_TURNS, OUR_TURNS = 1200, 5400
 """Both loops nearly fill their tables: 2^14 rows of Triton's, 2^16 of ours."""
 SQUARES = """
 from mhr import export
@@ -63,10 +63,12 @@ GOALS = {
 
 
 def planned(case: str, folder: Path) -> PlannedProof:
-    if case in ("tiny", "squares"):
+    if case in ("tiny", "squares", "largest", "largest_hidden"):
         (folder / "squares.py").write_text(SQUARES)
-        turns, rows = (1, None) if case == "tiny" else (OUR_TURNS, 65_536)
-        return plan(folder / "squares.py", "squares", {"n": turns}, {}, ProofOptions(rows=rows))
+        turns = {"n": 1 if case == "tiny" else OUR_TURNS}
+        arguments = ({}, turns) if case == "largest_hidden" else (turns, {})
+        rows = {"tiny": None, "largest": 262_144}.get(case, 65_536)
+        return plan(folder / "squares.py", "squares", *arguments, ProofOptions(rows=rows))
     invent = runpy.run_path(str(EXAMPLES / "invent.py"))
     model, shown = {"model": invent["model"]()}, {"cases": invent["cases"](), "bar": 90}
     arguments = (shown, model) if case == "accuracy_hidden" else (shown | model, {})
@@ -163,10 +165,11 @@ def measured(folder: Path) -> dict[str, Any]:
     for case in ("accuracy", "accuracy_hidden", "squares"):
         found = answer_of(sys.executable, __file__, "--prove", case, "shipped", folder)
         figures |= {f"{case}_{name}": figure for name, figure in found.items()}
+    for case in ("largest", "largest_hidden"):  # both provers make proofs of one size, so the faster one will do
+        found = answer_of(sys.executable, __file__, "--prove", case, "native", folder)
+        figures[f"{case}_proof_kib"] = found["proof_kib"]
     return figures | {
         "verify_65536_rows_ms": figures.pop("squares_verify_ms"),
-        "largest_proof_kib": max(figures["accuracy_proof_kib"], figures["squares_proof_kib"]),
-        "largest_hidden_proof_kib": figures["accuracy_hidden_proof_kib"],
         "soundness_bits": min(one.bits for one in system.soundness()),
         "shipped_file_mb": round(len(system.file) / 10**6, 2),
     }

@@ -10,16 +10,16 @@ docs/proofs.md is the guide. The code is in `client/proofs/`.
 """
 
 from quorate.client.proofs.checking import Expected, ProofCheck, verify
-from quorate.client.proofs.endorsements import Endorsement, endorse
+from quorate.client.proofs.endorsements import ProofEndorsement, endorse
 from quorate.client.proofs.making import MadeProof, ProofOptions, make
-from quorate.client.proofs.openings import InputOpening, commit, read_opening
+from quorate.client.proofs.openings import ProofOpening, commit, read_opening
 
 __all__ = [
-    "Endorsement",
     "Expected",
-    "InputOpening",
     "MadeProof",
     "ProofCheck",
+    "ProofEndorsement",
+    "ProofOpening",
     "ProofOptions",
     "commit",
     "endorse",

@@ -48,22 +48,21 @@ app = App(
     help="Prove the result of a function on this machine, also with hidden inputs. Beta: not audited.",
     help_epilogue=epilogue(f"{MAKE}\nquorate verify score.proof --program score.mhb", errors.NotProvable),
 )
-
-
-@app.command(
-    help_epilogue=epilogue(
-        f"{MAKE}\nquorate proof make score.py at_least --opening ada.opening \\\n"
-        "    --arg years=9 --arg bar=700 --challenge loan-4711",
-        errors.UnreadableFile,
-        errors.BadContract,
-        errors.CompileError,
-        errors.NotProvable,
-        errors.UnknownFunction,
-        errors.WrongArguments,
-        errors.ProofTooLong,
-        done="proved, also if the function trapped",
-    )
+MAKE_PAGE = epilogue(
+    f"{MAKE}\nquorate proof make score.py at_least --opening ada.opening \\\n"
+    "    --arg years=9 --arg bar=700 --challenge loan-4711",
+    errors.UnreadableFile,
+    errors.BadContract,
+    errors.CompileError,
+    errors.NotProvable,
+    errors.UnknownFunction,
+    errors.WrongArguments,
+    errors.ProofTooLong,
+    done="proved, also if the function trapped",
 )
+
+
+@app.command(help_epilogue=MAKE_PAGE)
 def make(
     program: Path,
     function: str,

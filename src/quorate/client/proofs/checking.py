@@ -30,7 +30,7 @@ from quorate.verify.stark import statements
 from quorate.verify.stark.system import FILE_BYTES_MAX, ProofSystem, shipped
 
 if TYPE_CHECKING:
-    from quorate.client.proofs.endorsements import Endorsement
+    from quorate.client.proofs.endorsements import ProofEndorsement
 
 _NEIGHBOURS_MAX = 256
 
@@ -67,7 +67,7 @@ class ProofCheck(msgspec.Struct, frozen=True):
     notes: tuple[str, ...] = ()
     differs: str = ""
     statement: StarkStatement | None = None
-    endorsement: Endorsement | None = None
+    endorsement: ProofEndorsement | None = None
 
     def __bool__(self) -> bool:
         return self.outcome == "valid"
@@ -228,7 +228,7 @@ class _Reading:
         if expected.nonce is not None:
             statements.require_same(statement, nonce=nonce_of(expected.nonce))
 
-    def _endorsement(self) -> Endorsement | None:
+    def _endorsement(self) -> ProofEndorsement | None:
         commitment, expected = self.statement.commitment, self.expected
         if expected.commitment is not None:
             statements.require_same(self.statement, commitment=digest_named(expected.commitment, "commitment"))
@@ -246,7 +246,7 @@ class _Reading:
         return said
 
 
-def _endorsement_for(source: FileOrBytes, expected: Expected) -> Endorsement:
+def _endorsement_for(source: FileOrBytes, expected: Expected) -> ProofEndorsement:
     from quorate.client.proofs.endorsements import read_endorsement  # signatures are slow to load
 
     try:

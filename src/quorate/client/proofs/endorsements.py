@@ -14,7 +14,7 @@ import msgspec
 from msgspec import Meta
 
 from quorate.adapters.keys import read_secret
-from quorate.client.proofs.openings import HexDigest, InputOpening
+from quorate.client.proofs.openings import HexOf32Bytes, ProofOpening
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, BadText, InvalidField, MissingKey
 from quorate.model.grant import did_of
@@ -26,29 +26,29 @@ ENDORSEMENT_TYPE = "application/vnd.quorate.endorsement+json"
 ABOUT_CHARS_MAX = 200
 
 
-class Endorsement(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class ProofEndorsement(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """`about` says whose figures these are. `time` is by the issuer's own clock."""
 
     issuer: Annotated[str, Meta(max_length=100)]
-    commitment: HexDigest
+    commitment: HexOf32Bytes
     about: Annotated[str, Meta(min_length=1, max_length=ABOUT_CHARS_MAX)]
     time: str
 
 
-def endorse(opening: InputOpening, about: str, key: str | Path | None = None) -> bytes:
+def endorse(opening: ProofOpening, about: str, key: str | Path | None = None) -> bytes:
     """Signs the commitment of `opening`. `key` is a file of `quorate proof key`; without it, your identity signs."""
     if not (about.strip() and about.isprintable() and len(about) <= ABOUT_CHARS_MAX):
         limit = f"one line of 1 to {ABOUT_CHARS_MAX} characters"
         raise InvalidField("must say whose figures these are", field="about", limit=limit)
     issuer = issuer_at(key)
-    said = Endorsement(did_of(issuer.node_id), opening.commitment, about, time_text(int(time.time()) * 1000))
+    said = ProofEndorsement(did_of(issuer.node_id), opening.commitment, about, time_text(int(time.time()) * 1000))
     return sign(ENDORSEMENT_TYPE, json_bytes(said), issuer).to_bytes()
 
 
-def read_endorsement(data: bytes) -> Endorsement:
+def read_endorsement(data: bytes) -> ProofEndorsement:
     """Checks that its issuer has signed it. Anybody can be an issuer. Raises BadText or BadSignature."""
     text = read_signed(data, ENDORSEMENT_TYPE, "endorsement")
-    said = typed(read_json(text.payload, "endorsement"), Endorsement, "endorsement")
+    said = typed(read_json(text.payload, "endorsement"), ProofEndorsement, "endorsement")
     time_ms(said.time, "endorsement: time")
     if not said.about.isprintable():
         raise BadText("has a character that cannot be printed", field="endorsement: about")

@@ -6,7 +6,7 @@ import secrets
 
 import msgspec
 
-from quorate.client.proofs.openings import InputOpening
+from quorate.client.proofs.openings import ProofOpening
 from quorate.client.proofs.programs import FileOrBytes, ProvableProgram, program_of
 from quorate.client.proofs.purposes import NO_PURPOSE, nonce_of, purpose_of
 from quorate.client.proofs.values import NamedValues, value_for
@@ -75,7 +75,7 @@ def make(
     program: FileOrBytes,
     function: str,
     arguments: NamedValues | None = None,
-    hidden: NamedValues | InputOpening | None = None,
+    hidden: NamedValues | ProofOpening | None = None,
     options: ProofOptions | None = None,
 ) -> MadeProof:
     """Proves how `function` ends; a trap is an end too. The proof shows `arguments`, and only a commitment to `hidden`.
@@ -87,14 +87,14 @@ def plan(
     source: FileOrBytes,
     function: str,
     arguments: NamedValues,
-    hidden: NamedValues | InputOpening,
+    hidden: NamedValues | ProofOpening,
     options: ProofOptions,
 ) -> PlannedProof:
     """Finds every fault that can be found without proving."""
     program = program_of(source, function)
     require_provable(program.contract, function, program.lines)
     binary = program.contract.binary
-    values, salt = (hidden.values, hidden.salt) if isinstance(hidden, InputOpening) else (hidden, None)
+    values, salt = (hidden.values, hidden.salt) if isinstance(hidden, ProofOpening) else (hidden, None)
     if options.cycles is not None and not 1 <= options.cycles <= CELL_MAX:
         raise InvalidField(str(options.cycles), field="cycles", limit="1 to 2^63 - 1")
     cycles = min(options.cycles or CELL_MAX, binary.max_cycles)

@@ -15,17 +15,17 @@ from quorate.language.host import Argument
 from quorate.model.units import MIB
 from quorate.verify.stark.system import SALT_BYTES, shipped
 
-HexDigest: TypeAlias = Annotated[str, Meta(pattern=r"^[0-9a-f]{64}\Z")]
+HexOf32Bytes: TypeAlias = Annotated[str, Meta(pattern=r"^[0-9a-f]{64}\Z")]
 OPENING_BYTES_MAX = 4 * MIB
 
 
 class _OpeningFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    commitment: HexDigest
-    salt: HexDigest
+    commitment: HexOf32Bytes
+    salt: HexOf32Bytes
     values: dict[str, int | str]
 
 
-class InputOpening(msgspec.Struct, frozen=True):
+class ProofOpening(msgspec.Struct, frozen=True):
     """`commitment` is in hexadecimal, and may be shown. `salt` is as secret as `values`: it would confirm a guess."""
 
     commitment: str
@@ -33,7 +33,7 @@ class InputOpening(msgspec.Struct, frozen=True):
     values: dict[str, Argument]
 
     def __repr__(self) -> str:
-        return f"InputOpening(commitment={self.commitment!r})"
+        return f"ProofOpening(commitment={self.commitment!r})"
 
     def plain_values(self) -> dict[str, int | str]:
         return {name: it if isinstance(it, int) else f"0x{it.hex()}" for name, it in self.values.items()}
@@ -46,13 +46,13 @@ class InputOpening(msgspec.Struct, frozen=True):
         return data
 
 
-def commit(values: NamedValues) -> InputOpening:
+def commit(values: NamedValues) -> ProofOpening:
     """Commits to values under the names of the parameters that will take them. No program is needed yet."""
     typed, salt = {name: value_by_form(name, it) for name, it in values.items()}, secrets.token_bytes(SALT_BYTES)
-    return InputOpening(shipped().commit(typed, salt).hex(), salt, typed)
+    return ProofOpening(shipped().commit(typed, salt).hex(), salt, typed)
 
 
-def read_opening(source: FileOrBytes) -> InputOpening:
+def read_opening(source: FileOrBytes) -> ProofOpening:
     """Raises BadText, or BadCommitment if values and salt do not give the commitment."""
     name = name_of(source, "it")
     try:
@@ -63,4 +63,4 @@ def read_opening(source: FileOrBytes) -> InputOpening:
     if shipped().commit(values, salt).hex() != file.commitment:
         said = f"the values and the salt of {name} do not give its commitment"
         raise BadCommitment(said, field="opening", fix="use the file as its issuer wrote it")
-    return InputOpening(file.commitment, salt, values)
+    return ProofOpening(file.commitment, salt, values)
