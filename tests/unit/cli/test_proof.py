@@ -273,6 +273,13 @@ def test_a_commitment_opens_only_with_its_salt(run: Cli, monkeypatch: pytest.Mon
         assert run(*MAKE, *SHOWN, "--opening", "false.opening").code == code_of(errors.BadCommitment)
 
 
+def test_without_a_key_file_the_users_identity_vouches(run: Cli, tmp_path: Path) -> None:
+    (tmp_path / "home" / "client").mkdir(parents=True)
+    shutil.copy("other.key", tmp_path / "home" / "client" / "identity.key")
+    done = run("proof", "commit", "bob", *SECRETS, "--about", "Bob")
+    assert done.out.endswith(f"wrote bob.endorsement, signed by {did_in('other.key')}\n")
+
+
 def test_a_trap_is_a_proved_result(run: Cli) -> None:
     made = run(*MAKE, "--arg", "income=1", "--arg", "debts=2", *SHOWN, "--cycles", "9", "--challenge", "x", "--json")
     assert (made.code, json.loads(made.out)["statement"]["trap"]) == (0, "OUT_OF_CYCLES")
