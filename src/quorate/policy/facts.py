@@ -16,6 +16,7 @@ from quorate.model.cause import LABELS
 from quorate.model.grant import did_of
 from quorate.model.job import JobCore
 from quorate.model.offer import Offer
+from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 
 AskedAt: TypeAlias = Literal["start", "offer", "provider", "read"]
@@ -24,8 +25,8 @@ BESIDE_JOB: dict[AskedAt, str] = {"start": "quota", "offer": "offer", "provider"
 """Each place has `job`, and one variable of its own."""
 SAMPLE: dict[str, Fields] = {
     "job": {
-        **dict.fromkeys((*LABELS, "clause", "step", "requester", "kind", "program", "proof"), ""),
-        **dict.fromkeys(("private", "here", "drawn_by_ledger"), False),
+        **dict.fromkeys((*LABELS, "clause", "step", "requester", "kind", "program", "proof", "privacy"), ""),
+        **dict.fromkeys(("private", "simulated", "here", "drawn_by_ledger"), False),
         **dict.fromkeys(("replicas", "budget_micro"), 1),
     },
     "quota": {"open": 0, "limit": 1},
@@ -60,6 +61,8 @@ class JobQuestion(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def job_facts(core: JobCore) -> Fields:
+    """`privacy` is the word of `--privacy`. A rule that demands an enclave needs `simulated` to demand a real one."""
+    tier = tier_of(core)
     return {
         **msgspec.structs.asdict(core.labels),
         "clause": core.cause.clause.partition("@")[0] if core.cause else "",
@@ -68,7 +71,9 @@ def job_facts(core: JobCore) -> Fields:
         "kind": core.program.kind,
         "program": core.program.digest.hex(),
         "proof": core.proof.method,
+        "privacy": tier.name,
         "private": bool(core.result_key),
+        "simulated": bool(tier.simulated),
         "here": not method_of(core.proof).is_bought,
         "drawn_by_ledger": core.is_drawn_by_ledger,
         "replicas": core.proof.replicas,

@@ -65,6 +65,8 @@ def objection_to(
     job |= {"region": clause.region, "domain": clause.domain, "risk": clause.risk, "clause": clause.name}
     job |= {"step": step.name, "data_class": step.data_class, "purpose": step.purpose, "private": step.private}
     job |= {"here": False, "drawn_by_ledger": step.kind == "call"}
+    job |= {"privacy": "sealed" if step.private else "none", "simulated": False}
+    job |= {} if step.kind == "call" else {"proof": step.proof}  # the owner of a contract has chosen that of a call
     question = JobQuestion(job, asked.open if asked else 0, asked.offers if asked else ())
     return _refusing_rule(charter, question, theirs)
 
