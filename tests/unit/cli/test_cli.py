@@ -55,7 +55,7 @@ def test_the_commands_are_those_of_the_design() -> None:
         "completion", "compute", "contract", "data", "demo", "doctor", "errors", "localnet", "runtime", "verify",
         "network", "node", "ledger", "account", "stake", "shares", "tenant", "token", "key", "grant", "dashboard",
         "ticket", "model", "friend", "reservation", "function", "channel", "dispute", "market",
-        "agent", "case", "clause", "cover", "credential", "event", "policy", "witness",
+        "agent", "case", "clause", "cover", "credential", "event", "policy", "witness", "proof",
     }  # fmt: skip
 
 
@@ -133,7 +133,7 @@ def test_version_is_one_word(run: Cli) -> None:
         (("localnet", "up", "--nodes"), "--nodes: missing"),
         (("compute", "submit"), "PROGRAM: missing"),
         (("compute", "submit", "--wasm", "a.wasm", "--repl", "3"), "Did you mean --replication?"),
-        (("compute", "submit", "--wasm", "a.wasm", "--proof", "stark"), "--proof"),
+        (("compute", "submit", "--wasm", "a.wasm", "--proof", "snark"), "--proof"),
         (("run", "a.py", "--epochs", "3"), "options of your program go behind --"),
         (("run", "a.py", "--fuel", "1.5"), "a whole number, such as"),
         (("run", "a.py", "--fuel", "1e999999999"), "a whole number, such as"),
