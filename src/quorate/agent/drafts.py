@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import lru_cache
 from pathlib import Path
@@ -11,15 +11,18 @@ from quorate.clauses.clause import Clause, Step
 from quorate.clauses.step_files import STDIN, step_workspace
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
+from quorate.client.drafting.calls import function_named
 from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.programs import is_command
 from quorate.client.drafting.python.script import Script, packed_script
 from quorate.client.drafting.sources import module_of
-from quorate.errors import BadText
+from quorate.errors import BadText, NotProvable
+from quorate.language.declaration import contract_of
 from quorate.model.program import Program
 
 NOWHERE = Path("/dev/null")
 """The folder of a step's script. No module lies beside it, because nobody has signed one."""
+CALL_INSTEAD = "deploy the contract, and make the step a `call`"
 MAY_DIFFER = frozenset({"cause", "demands", "call"})
 """Two agents may have seen other policies, offers or states of a contract. The first job under a key counts."""
 
@@ -44,6 +47,28 @@ def run_builder(step: Step, program: bytes, inputs: Mapping[str, bytes]) -> Buil
     return builder.arguments(*step.arguments).everyday(limits).proof("quorum").away()
 
 
+def proved_builder(step: Step, program: bytes, arguments: Sequence[int | bytes]) -> Builder:
+    """The job names its clause, and the proof names the job. So it holds under no other clause. Raises a UserError."""
+    builder = Builder().bytecode(program, step.function, arguments, public=True)
+    return builder.everyday(AskedLimits(fuel=step.fuel)).proof("stark")
+
+
+def require_provable_step(step: Step, program: bytes) -> None:
+    """Tries the step with arguments of the kinds that its function takes. Raises a UserError."""
+    parameters = function_named(contract_of(program).functions, step.function).parameters
+    if len(parameters) != len(step.values):
+        limit = ", ".join(each.name for each in parameters) or "none"
+        raise BadText(f"{len(step.values)} are given", field=f"step {step.name}.arguments", limit=limit)
+    try:
+        draft = proved_builder(step, program, [b"" if each.kind == "bytes" else 0 for each in parameters]).build()
+    except NotProvable as fault:
+        fault.field, fault.fix = f"step {step.name}: {fault.field}", "give it a lower `fuel`" if fault.limit else CALL_INSTEAD
+        raise
+    if step.fuel not in (None, draft.limits.fuel):
+        limit = f"the {draft.limits.fuel:,} cycles that {step.program} declares"
+        raise BadText(f"{step.fuel:,}", field=f"step {step.name}.fuel", limit=limit, fix="lower it")
+
+
 def step_draft(builder: Builder, clause: Clause, step: Step) -> Draft:
     labels = {"region": clause.region, "domain": clause.domain, "risk": clause.risk}
     builder.labels(**labels, data_class=step.data_class, purpose=step.purpose).name(f"{clause.name[:24]}.{step.name}")
@@ -58,6 +83,8 @@ def require_runnable(clause: Clause, files: Mapping[str, bytes]) -> None:
         if step.kind in ("script", "module", "function"):
             inputs = {each.name: b"" for each in step.inputs}
             step_draft(run_builder(step, files.get(step.program, b""), inputs), clause, step)
+        elif step.kind == "proved":
+            require_provable_step(step, files[step.program])
 
 
 @lru_cache(maxsize=32)

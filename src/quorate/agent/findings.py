@@ -9,7 +9,7 @@ from quorate.agent.tools import AgentTools
 from quorate.audit.files import unsalted
 from quorate.clauses.case_state import CaseState
 from quorate.clauses.clause import Clause, Input
-from quorate.clauses.conditions import event_input, output_of
+from quorate.clauses.conditions import event_input, step_output
 from quorate.clauses.entries import FileName, StepInput, file_name
 from quorate.clauses.events import Event, kept_event
 from quorate.clauses.step_files import KeptOutput
@@ -35,7 +35,8 @@ class CaseFiles:
     @cached_property
     def seen(self) -> dict[str, Any]:
         """The outputs of the verified steps, as conditions see them."""
-        return {name: output_of(self.kept(name).output.stdout) for name in self._case.outputs}
+        steps = map(self._clause.step, self._case.outputs)
+        return {step.name: step_output(step, self.kept(step.name).output.stdout) for step in steps}
 
     def kept(self, step: str) -> KeptOutput:
         output = self._case.outputs[step]

@@ -166,8 +166,11 @@ def _verified_vote(clause: Clause, entries: Sequence[Entry], name: str, attempt:
     if name and (kind := clause.step(name).kind) in ("call", "pay"):
         said = f"{name} is a {'payment' if kind == 'pay' else 'call of a contract'}, and would change the ledger again"
         raise InvalidField(said, field="step", fix="quorate verify checks it in an export")
+    if name and clause.step(name).kind == "proved":
+        said = f"{name} has a proof, which is checked and not repeated"
+        raise InvalidField(said, field="step", fix="quorate verify checks it in an export")
     votes = [each for each in entries if isinstance(each, StepVoted) and each.verified]
-    votes = [each for each in votes if clause.step(each.step).kind != "call"]
+    votes = [each for each in votes if clause.step(each.step).kind not in ("call", "proved")]
     fitting = [each for each in votes if name in ("", each.step) and attempt in (0, each.attempt)]
     if not fitting:
         limit = ", ".join(f"{each.step} of attempt {each.attempt}" for each in votes) or "none in this case"

@@ -5,13 +5,15 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import NamedTuple
 
-from quorate.agent.drafts import run_builder, step_draft
+import msgspec
+
+from quorate.agent.drafts import proved_builder, run_builder, step_draft
 from quorate.agent.findings import CaseFiles
 from quorate.agent.shelf import TextShelf
 from quorate.agent.tools import AgentTools
 from quorate.clauses.case_state import CaseState, StepHeld, StepRun, Voted
 from quorate.clauses.clause import Step
-from quorate.clauses.conditions import arguments_of, goes_on, output_of
+from quorate.clauses.conditions import arguments_of, goes_on, step_output
 from quorate.clauses.entries import StepInput, StepSubmitted, StepVoted, file_name
 from quorate.clauses.read import steps_read_by
 from quorate.clauses.step_files import KeptOutput
@@ -45,6 +47,13 @@ class PreparedStep(NamedTuple):
     inputs: tuple[StepInput, ...]
 
 
+def _arguments(step: Step, files: CaseFiles) -> list[int | bytes]:
+    values = arguments_of(step, files.event, files.seen)
+    if isinstance(values, Fault):
+        raise WrongArguments(values.reason, field="arguments")
+    return [value.encode() if isinstance(value, str) else value for value in values]
+
+
 class StepJobs:
     def __init__(self, tools: AgentTools, shelf: TextShelf) -> None:
         self._tools, self._shelf, self._client = tools, shelf, tools.client
@@ -55,11 +64,10 @@ class StepJobs:
         step, files = clause.step(run.step.name), CaseFiles(self._tools, clause, case)
         inputs = [files.input(each) for each in step.inputs]
         if step.kind == "call":
-            values = arguments_of(step, files.event, files.seen)
-            if isinstance(values, Fault):
-                raise WrongArguments(values.reason, field="arguments")
-            given = (value.encode() if isinstance(value, str) else value for value in values)
+            given = _arguments(step, files)
             builder = Builder().call(await self._client.contract(step.contract), step.program, *given)
+        elif step.kind == "proved":
+            builder = proved_builder(step, files.file(clause.files[step.program]), _arguments(step, files))
         else:
             program = files.file(clause.files[step.program]) if step.program in clause.files else b""
             builder = run_builder(step, program, {told.name: content for told, content in inputs})
@@ -122,10 +130,12 @@ class StepJobs:
         """Waits for the job. Only a result that its receipt proves is verified."""
         clause = self._shelf.clause(case.start.clause)
         step, receipt, kept, fault = clause.step(run.step.name), None, None, None
+        proof = None
         try:
             result = await self._client.wait(run.job)
             receipt = await self._client.receipt(run.job)
-            kept = await self._proven(step, result, receipt)
+            proof = await self._client.proof(run.job) if result.proved else None
+            kept = await self._proven(step, result, receipt, proof)
         except WorldError:
             if not (view := await self._client.status(run.job)).settled or view.has_result:
                 raise
@@ -135,8 +145,10 @@ class StepJobs:
         entry = self._entry(case, run, receipt or await self._any_receipt(run.job), kept, fault)
         if kept is None:
             return Voted(entry, "again" if isinstance(fault, StateConflict) else "failed")
+        if proof:
+            entry = msgspec.structs.replace(entry, proof=self._tools.files.put(proof))
         files = CaseFiles(self._tools, clause, case)
-        seen = {step.name: output_of(kept.output.stdout)}
+        seen = {step.name: step_output(step, kept.output.stdout)}
         answer = step.go_on is None or goes_on(step, files.event, files.seen | seen)
         if isinstance(answer, Fault):
             # The words of a fault may quote this output or an earlier one, and the log is public.
@@ -146,8 +158,8 @@ class StepJobs:
             return Voted(entry, "failed", step.private, reason)
         return Voted(entry, "go on" if answer else "not met", step.private, "`go_on` says no")
 
-    async def _proven(self, step: Step, result: Result, receipt: Receipt) -> KeptOutput:
-        report = check(receipt, network=self._tools.network)
+    async def _proven(self, step: Step, result: Result, receipt: Receipt, proof: bytes | None) -> KeptOutput:
+        report = check(receipt, network=self._tools.network, proof=proof)
         if report.outcome != "valid" or not report.accepted:
             raise BadCommitment(report.line, field="receipt")
         keys = await self._client.proposer.submitter.keys.unless_public(JobId(bytes.fromhex(result.job)))

@@ -9,7 +9,7 @@ from quorate.agent.findings import CaseFiles
 from quorate.clauses import entries as told
 from quorate.clauses.case_state import CaseState, StepRun
 from quorate.clauses.clause import Clause
-from quorate.clauses.conditions import output_of, output_words, reading_words
+from quorate.clauses.conditions import output_words, reading_words, step_output
 from quorate.clauses.step_files import KeptOutput
 from quorate.errors import Gone
 from quorate.model.case_views import CaseLine, CaseStanding, CaseView
@@ -111,9 +111,10 @@ class CaseStory:
 
         def found() -> str:
             kept = KeptOutput.of(self._files.file(name), private=step.private)
-            return output_words(step, output_of(kept.output.stdout)) or f"{len(kept.output.stdout):,} bytes"
+            stdout = kept.output.stdout
+            return output_words(step, step_output(step, stdout)) or f"{len(stdout):,} bytes"
 
-        how = f"{entry.agreed} of {entry.asked} agree" + ", sealed" * step.private
+        how = ("proved (beta)" if entry.proof else f"{entry.agreed} of {entry.asked} agree") + ", sealed" * step.private
         how += f"; {entry.reason}" if entry.reason else ""
         return CaseLine("step", entry.step, _unless_gone(found), how, entry.attempt, job=entry.job, verified=True)
 

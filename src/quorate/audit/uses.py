@@ -30,7 +30,7 @@ def kept_files(entry: Entry) -> tuple[FileName, ...]:
         case kinds.StepSubmitted():
             named = (entry.opening, *(each.digest for each in entry.inputs if not each.source.startswith("event")))
         case kinds.StepVoted():
-            named = (entry.receipt, entry.output)
+            named = (entry.receipt, entry.output, entry.proof or None)
         case kinds.PaymentApproved():
             named = (entry.receipt,)
     return tuple(dict.fromkeys(filter(None, named)))
@@ -74,6 +74,8 @@ def _step_line(entry: Entry) -> str:
             return f"{'allowed' if entry.allowed else 'denied'}: {entry.rule}".removesuffix(": -")
         case kinds.StepSubmitted():
             return f"{'sealed' if entry.private else 'public'} job {entry.job[:8]}"
+        case kinds.StepVoted(proof=str()):
+            return "proved"
         case kinds.StepVoted():
             return f"{entry.agreed} of {entry.asked} agree" + ("" if entry.verified else f"; {entry.reason}")
         case kinds.StepLate():

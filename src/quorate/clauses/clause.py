@@ -67,11 +67,13 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
     runs. `arguments` are words for a program, and `values` give the arguments of a call. `budget_micro` is the most
     that the job may cost. A payment is `amount` from `contract` to the account `to`. Ids are in hex. `pins` are the
     sealed inputs that the signatures bind. If there are `operators`, only their providers may run the job. `discloses`
-    says what the witnesses of a payment get of the private steps that it rests on."""
+    says what the witnesses of a payment get of the private steps that it rests on. A `proved` step runs `function` of
+    the bytecode `program` with `values`, and has a proof of that run."""
 
     name: str
-    kind: Literal["script", "module", "function", "call", "pay"]
+    kind: Literal["script", "module", "function", "proved", "call", "pay"]
     program: str = ""
+    function: str = ""
     runtime: str = ""
     arguments: tuple[str, ...] = ()
     inputs: tuple[Input, ...] = ()
@@ -129,7 +131,7 @@ class Clause(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def public_paths(self) -> tuple[str, ...]:
         """The public files. The signatures bind them."""
-        programs = (step.program for step in self.all_steps if step.kind in ("script", "module"))
+        programs = (step.program for step in self.all_steps if step.kind in ("script", "module", "proved"))
         return tuple(sorted({*programs, *self._paths("file")}))
 
     @property

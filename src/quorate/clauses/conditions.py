@@ -9,6 +9,8 @@ from typing import Any, NamedTuple
 from quorate.clauses.clause import Clause, Step
 from quorate.clauses.events import Event
 from quorate.errors import BadEvent, BadText
+from quorate.model.call import CallOutcome
+from quorate.model.codec import decode
 from quorate.texts.cel import Condition, Fault, tokens_of
 from quorate.texts.strict import json_bytes, read_json
 
@@ -22,7 +24,7 @@ _MIRRORED = {"<": ">", "<=": ">=", ">": "<", ">=": "<=", "==": "==", "!=": "!="}
 _WORDS = {">": "over", ">=": "at least", "<": "under", "<=": "at most", "==": "equal to", "!=": "other than"}
 _MISSING = Fault("is missing")
 Outputs = Mapping[str, Any]
-"""What `output_of` has made of the verified steps, by their names."""
+"""What `step_output` has made of the verified steps, by their names."""
 
 
 class _Comparison(NamedTuple):
@@ -37,6 +39,14 @@ def output_of(content: bytes) -> Any:
         return read_json(content, "output", BadText, OUTPUT_BYTES_MAX)
     except BadText:
         return None
+
+
+def step_output(step: Step, content: bytes) -> Any:
+    """That of a proved step has `results`, and the first of them as `result`."""
+    if step.kind != "proved":
+        return output_of(content)
+    results = list(decode(content, CallOutcome).results)
+    return {"results": results} | ({"result": results[0]} if results else {})
 
 
 def is_met(clause: Clause, event: Event) -> bool:
@@ -61,7 +71,7 @@ def amount_of(step: Step, event: Event, outputs: Outputs) -> int | Fault:
 
 
 def arguments_of(step: Step, event: Event, outputs: Outputs) -> tuple[int | str | bytes, ...] | Fault:
-    """The arguments of a contract call."""
+    """The arguments of a contract call, or of a proved step."""
     values = tuple(each.value({"event": event.fields, "steps": outputs}) for each in step.values)
     for value in values:
         if not isinstance(value, int | str | bytes | bytearray):

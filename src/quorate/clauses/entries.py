@@ -144,7 +144,7 @@ class StepSubmitted(_OfStep, frozen=True, kw_only=True, tag="submitted"):
 
 class StepVoted(_OfStep, frozen=True, kw_only=True, tag="vote"):
     """The job has ended. Only a `verified` step has an `output`, which is salted if the step is private. See
-    `step_files.KeptOutput`."""
+    `step_files.KeptOutput`. Only a verified step with proof stark has the key `proof`."""
 
     job: str
     verified: bool
@@ -153,6 +153,7 @@ class StepVoted(_OfStep, frozen=True, kw_only=True, tag="vote"):
     receipt: FileName | None
     output: FileName | None
     reason: str
+    proof: FileName | msgspec.UnsetType = msgspec.UNSET
 
 
 class StepLate(_OfStep, frozen=True, kw_only=True, tag="late"):

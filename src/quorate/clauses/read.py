@@ -40,8 +40,9 @@ _TRIGGER_KEYS = {
 }
 _JOB_KEYS = {"within", "budget", "go_on", "show", "data_class", "purpose"}
 _TRUST_KEYS = {"credentials", "pin", "operators"}
+_PROGRAM_KEYS = {"runtime", "input", "private", "memory_mib"}
 _STEP_KEYS = {
-    "run": _JOB_KEYS | {"runtime", "arguments", "input", "proof", "private", "fuel", "memory_mib"} | _TRUST_KEYS,
+    "run": _JOB_KEYS | _PROGRAM_KEYS | {"arguments", "function", "proof", "fuel"} | _TRUST_KEYS,
     "call": _JOB_KEYS | {"arguments"},
     "pay": {"within", "to", "amount", "at_most", "disclose"},
 }
@@ -50,6 +51,7 @@ _EXAMPLES = {
     "when": 'the threshold, such as when = "event.data.mm > 120"',
     "at": 'the field of the data that says when it comes, such as at = "landfall"',
     "missed": 'missed = "last" to make up the last run after a pause, or missed = "none"',
+    "function": 'the function that runs, such as function = "at_least"',
     "to": 'who is paid, such as to = "farmers-fund"',
     "amount": 'how much is paid, such as amount = "steps.loss.total"',
 }
@@ -88,7 +90,8 @@ class _StepTable(_Table, frozen=True, kw_only=True):
     runtime: _Label | None = None
     arguments: Annotated[tuple[str, ...], Meta(max_length=16)] | None = None
     input: Annotated[dict[str, str], Meta(max_length=32)] | None = None
-    proof: Literal["quorum"] | None = None
+    proof: Literal["quorum", "stark"] | None = None
+    function: _Line | None = None
     private: bool | None = None
     budget: _Count | None = None
     fuel: _Count | None = None
@@ -272,6 +275,8 @@ class _Reader:
 
     def _run(self, step: Step, table: _StepTable, field: str) -> Step:
         program = table.run or ""
+        if table.proof == "stark" or table.function or program.endswith(".mhb"):
+            return self._proved(step, table, field)
         kind = "function" if _FUNCTION.fullmatch(program) else "script" if program.endswith(".py") else "module"
         if kind != "function" and not (_PATH.fullmatch(program) and program.endswith((".py", ".wasm", ".wat"))):
             limit = "a .py, .wasm or .wat file in the folder of the clause or below it, or a function"
@@ -280,10 +285,6 @@ class _Reader:
             raise BadText("only a Python script has a runtime", field=f"{field}.runtime")
         if table.credentials and kind == "function":
             raise BadText("a credential names a file, and a function is none", field=f"{field}.credentials")
-        demands = (
-            Demand(each.type, tuple(self._did(word, f"{field}.credentials") for word in each.issuers))
-            for each in table.credentials or ()
-        )
         return msgspec.structs.replace(
             step,
             kind=kind,
@@ -294,8 +295,38 @@ class _Reader:
             private=bool(table.private),
             fuel=table.fuel,
             memory_bytes=table.memory_mib and table.memory_mib << 20,
-            credentials=tuple(demands),
+            credentials=self._demands(table, field),
             pins=_pins(table, field),
+            operators=_operators(table, field),
+        )
+
+    def _demands(self, table: _StepTable, field: str) -> tuple[Demand, ...]:
+        return tuple(
+            Demand(each.type, tuple(self._did(word, f"{field}.credentials") for word in each.issuers))
+            for each in table.credentials or ()
+        )
+
+    def _proved(self, step: Step, table: _StepTable, field: str) -> Step:
+        """The authorities sign the bytecode, and not its source, because that is what a proof is about."""
+        program = table.run or ""
+        if not (_PATH.fullmatch(program) and program.endswith(".mhb")):
+            fix = "quorate contract build makes one from a contract; other programs have the proof quorum"
+            raise BadText(f"{program!r} has no proof stark", field=f"{field}.run", limit="a .mhb file", fix=fix)
+        _require(table, ["function"], field)
+        if table.proof != "stark":
+            raise BadText("a step with bytecode is proved", field=f"{field}.proof", fix='write proof = "stark"')
+        if odd := sorted(key for key in (*_PROGRAM_KEYS, "pin") if getattr(table, key)):
+            fix = "leave it out: a proved step is public, and reads only its arguments"
+            raise BadText("has no meaning with proof stark", field=f"{field}.{odd[0]}", fix=fix)
+        return msgspec.structs.replace(
+            step,
+            kind="proved",
+            program=program,
+            function=table.function,
+            values=_values(table, field),
+            proof=table.proof,
+            fuel=table.fuel,
+            credentials=self._demands(table, field),
             operators=_operators(table, field),
         )
 
@@ -303,8 +334,7 @@ class _Reader:
         contract, _, function = (table.call or "").partition(".")
         if not function.isidentifier():
             raise BadText("names no function", field=f"{field}.call", fix='write call = "CONTRACT.FUNCTION"')
-        values = tuple(Expression(text, ["event", "steps"], f"{field}.arguments") for text in table.arguments or ())
-        contract = self._id(contract, f"{field}.call")
+        values, contract = _values(table, field), self._id(contract, f"{field}.call")
         return msgspec.structs.replace(step, kind="call", program=function, contract=contract, values=values)
 
     def _pay(self, step: Step, table: _StepTable, field: str) -> Step:
@@ -317,6 +347,10 @@ class _Reader:
             amount_micro_max=table.at_most,
             discloses=table.disclose or "inputs",
         )
+
+
+def _values(table: _StepTable, field: str) -> tuple[Expression, ...]:
+    return tuple(Expression(text, ["event", "steps"], f"{field}.arguments") for text in table.arguments or ())
 
 
 def _pins(table: _StepTable, field: str) -> tuple[str, ...]:

@@ -25,7 +25,7 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import QUORUM, AskedLimits
 from quorate.client.drafting.run import RunRequest, builder_of, is_function, is_model
-from quorate.client.drafting.sources import content_of
+from quorate.client.drafting.sources import content_of, is_contract
 from quorate.client.elements import lines_of
 from quorate.errors import ContradictoryOptions, InvalidField, UserError
 from quorate.execute.wasm.guard import inspect
@@ -37,7 +37,7 @@ from quorate.model.units import AMOUNT_MAX, HOUR_MS, KIB, MIB
 from quorate.model.workspace import path_fault
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import tier_called, tier_named
-from quorate.verify.methods import chosen
+from quorate.verify.methods import chosen, method_named
 
 if TYPE_CHECKING:
     from quorate.client.shares.jobs import PlanOptions
@@ -49,6 +49,13 @@ HOURS_MIN, HOURS_MAX = 0.001, 24
 
 def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
     """The job as a draft, not sealed yet. `words` are the program and its arguments. Raises a UserError."""
+    program, rest = _command(options, words)
+    if is_proved(options) or (not options.container and is_contract(Path(program))):
+        from quorate.cli.applying import applied_builder
+
+        refuse_contradictions(options)
+        builder = applied_builder(options, program, rest, public=not tier_asked(options).wraps_keys)
+        return with_options(builder.everyday(limits_of(options)), options, RunRequest(program=program))
     request = request_of(options, words)
     return with_options(builder_of(request), options, request)
 
@@ -84,9 +91,29 @@ def with_options(builder: Builder, options: JobOptions, request: RunRequest) -> 
     return dataclasses.replace(_in_profile(builder.build(), options.profile), name=Path(request.program).name)
 
 
+def is_proved(options: JobOptions) -> bool:
+    return method_named(options.proof or "").is_proved
+
+
+def _refuse_hiding(options: JobOptions) -> None:
+    """The statement of a proof has the arguments and the results, so a job that is proved can hide neither."""
+    for name, is_given in (
+        ("privacy", options.privacy is not None and tier_called(options.privacy).level != "public"),
+        ("private", options.private),
+        ("metadata", options.metadata == "padded"),
+        ("secret", bool(options.secret)),
+    ):
+        if is_given:
+            said = "given with --proof stark, whose provider reads the arguments and whose proof shows them"
+            fix = "leave it out; quorate proof make --secret hides arguments, on your own machine"
+            raise ContradictoryOptions(said, field=name, fix=fix)
+
+
 def tier_asked(options: JobOptions) -> Tier:
     """The tier that --privacy, --public or --private names. Raises a UserError if options contradict it."""
-    plain = tier_named("public" if options.public else "private", ())
+    if is_proved(options):
+        _refuse_hiding(options)
+    plain = tier_named("public" if options.public or is_proved(options) else "private", ())
     tier = plain if options.privacy is None else tier_called(options.privacy)
     if tier is not plain and (options.public or options.private):
         name = "public" if options.public else "private"
@@ -258,7 +285,7 @@ def _amounts(given: dict[str, tuple[str, int | None, int]]) -> dict[str, int]:
 
 def clocks_of(options: JobOptions) -> dict[str, int]:
     named = {"match": options.match_seconds, "transfer": options.transfer_seconds, "verify": options.verify_seconds}
-    clocks = _milliseconds_of(named)
+    clocks = _milliseconds_of(named | {"prove": options.prove_seconds})
     if options.array_seconds is not None:
         clocks["run_ms"] = _milliseconds("array-seconds", options.array_seconds)
     return clocks

@@ -12,6 +12,7 @@ from quorate.cli.summary import favour_line
 from quorate.client.wording.units import odds
 from quorate.errors import QuorateError
 from quorate.model.reach import NO_PROVIDERS
+from quorate.verify.methods import method_named
 
 if TYPE_CHECKING:
     from quorate.model.views import Explanation, Member, OfferLine, Quote, RankedNode, Risk, TierLine, WayLine
@@ -97,7 +98,7 @@ def print_short_quote(found: Quote, *, as_friend: bool = False) -> None:
         render.say_field("who sees", " ".join(found.who_sees))
         return
     for name, text in _price_rows(found, as_friend):
-        if name in ("price", "elements", "cohort", "bytes", "rounds"):
+        if name in ("price", "run", "proof", "elements", "cohort", "bytes", "rounds"):
             render.say_field(name, text)
     render.say_field("who sees", " ".join(sentence.removesuffix(".") + "." for sentence in found.who_sees))
     if found.session:
@@ -185,6 +186,9 @@ def refusal(found: Quote) -> QuorateError | None:
     field = {"CohortTooLarge": "replication", "UnaffordableJob": "budget"}.get(found.error, "roster")
     if found.detail.startswith("no provider is in region"):
         return error_named(found.error, found.detail, field="region", fix="name one of them, or leave --region out")
+    if _is_proved(found) and found.removed and all(line.startswith("rule proof ") for line in found.removed):
+        fix = "--proof quorum; or an operator switches proofs on: quorate node price --proofs"
+        return error_named(found.error, "no provider sells proof stark", field="proof", fix=fix)
     reason, _, advice = found.detail.partition("; fix: ")
     if advice:
         field = "operators" if "operator" in reason or "neighbourhood" in reason else "program"
@@ -220,12 +224,26 @@ def _price_rows(found: Quote, as_friend: bool) -> list[tuple[str, str]]:
         ("cohort", _cohort(found)),
         ("engine", found.engine or "any"),
     ]
+    if _is_proved(found):
+        rows[1:1] = _proving_rows(found)
     if as_friend:
         rows = [("price", favour_line(found)), *(row for row in rows[1:] if row[0] not in ("attempts", "escrow"))]
     if session := found.session:
         sent = f"you send {session.upload_bytes:,}; each operator sends {session.sent_bytes:,} to the other two"
         rows = [row for row in rows if row[0] != "cohort"] + [("bytes", sent), ("rounds", f"{session.rounds:,}")]
     return [(name, text) for name, text in rows if name != "elements" or found.elements > 1]
+
+
+def _is_proved(found: Quote) -> bool:
+    return any(row.state == "chosen" and method_named(row.name).is_proved for row in found.proof)
+
+
+def _proving_rows(found: Quote) -> list[tuple[str, str]]:
+    least, most = found.proving_least_micro, found.proving_most_micro
+    return [
+        ("run", f"{max(0, found.least_micro - least):,} to {max(0, found.most_micro - most):,} of that"),
+        ("proof", f"{least:,} to {most:,} of that, by the cycles of the run; beta, not audited"),
+    ]
 
 
 def _cohort(found: Quote) -> str:

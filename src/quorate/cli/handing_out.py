@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from quorate import errors
 from quorate.cli import render, summary
 from quorate.cli.answers import operators_line, print_result
+from quorate.cli.applied import shown_call
 from quorate.cli.everywhere import OutputOptions
 from quorate.cli.files_out import require_place, write_whole
 from quorate.cli.naming import crowd_as_data
@@ -22,10 +23,12 @@ from quorate.client.result_files import SavedFile, save_files
 from quorate.client.split.wording import privacy_line
 from quorate.client.wording.ends import RunTerms, limit_reached, program_error, stopped
 from quorate.doors.problems import exit_code
+from quorate.model.call import CALL_OUTCOME
 from quorate.model.media import is_of_media
 from quorate.model.trap import RunStatus
 from quorate.privacy.tiers import tier_called
 from quorate.verify.methods import method_named
+from quorate.verify.stark.statements import BETA, line_of
 
 if TYPE_CHECKING:
     from quorate.cli.live_log import LiveLog
@@ -98,6 +101,13 @@ async def hand_out(
     if isinstance(found, ModelResult):
         parts, shown = shown_model(parts[0], found.labels, where)
         facts |= shown
+    if view.output_media == CALL_OUTCOME:
+        parts, shown, trap = shown_call(parts[0], with_notes=not output.json)
+        facts, error = facts | shown, trap or error
+    if found.proved:
+        facts |= {"checked": True, "proved": line_of(found.proved), "maturity": found.proved.maturity}
+        if not output.json:
+            render.note_field("proved", f"{facts['proved']}; {BETA}")
     if isinstance(found, SplitResult):
         facts |= {"split": found.terms, "epsilon_left_milli": found.left_milli}
     plaintext = stdout_of(parts)

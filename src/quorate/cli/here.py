@@ -8,6 +8,7 @@ import time
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from quorate.cli import foreground, render, summary
+from quorate.cli.applied import shown_call
 from quorate.cli.everywhere import OutputOptions
 from quorate.cli.files_out import write_whole
 from quorate.cli.handing_out import Destination, bad_end, ends_as_data, files_of, saved_as_data, shown_model, stdout_of
@@ -16,6 +17,7 @@ from quorate.client.here import arun_here
 from quorate.client.result_files import save_files
 from quorate.doors.problems import exit_code
 from quorate.errors import ContradictoryOptions, UserError, WorldError
+from quorate.model.call import CALL_OUTCOME
 from quorate.model.network import LIMITS_MAX
 from quorate.model.offer import tiers_of
 from quorate.model.program import TIER_LIMITS
@@ -28,7 +30,7 @@ if TYPE_CHECKING:
 FOR_NETWORKS = (
     *("public", "replication", "proof", "threshold", "one_in", "allow", "budget", "region", "operators"),
     *("cpu_cores", "storage_mib", "bandwidth_kib", "gpu_units", "match_seconds", "transfer_seconds", "verify_seconds"),
-    *("no_ray", "label", "away", "name", "anonymous", "metadata"),
+    *("no_ray", "label", "away", "name", "anonymous", "metadata", "prove_seconds"),
     *FOR_BUYING,
 )
 
@@ -91,6 +93,9 @@ def stand_in(draft: Draft, where: Destination, output: OutputOptions) -> int:
     facts: dict[str, Any] = {}
     if draft.model is not None:
         parts, facts = shown_model(parts[0], draft.model.labels, where)
+    if draft.output_media == CALL_OUTCOME:
+        parts, facts, trap = shown_call(parts[0], with_notes=not output.json)
+        error = trap or error
     saved = save_files(files_of(parts), where.folder)
     if where.stdout is not None:
         write_whole(where.stdout, stdout_of(parts), secret=True)

@@ -49,6 +49,7 @@ OPTION_OF_FIELD = {
     "match_ms": "--match-seconds",
     "transfer_ms": "--transfer-seconds",
     "verify_ms": "--verify-seconds",
+    "prove_ms": "--prove-seconds",
 }
 """The option for each field of a job."""
 
@@ -125,7 +126,7 @@ class JobOptions(TableOptions):
     metadata: Annotated[Literal["plain", "padded"] | None, Parameter(group=CHECKED)] = None
     """padded: input, result and log have fixed sizes, the job pays for all of its fuel, and it leaves with a batch."""
     public: Annotated[bool, Parameter(group=CHECKED)] = False
-    """Seal nothing: everyone on the network may read script, files, input and result."""
+    """Seal nothing: everyone on the network may read script, files, input and result. --proof stark implies it."""
     repeatable: Annotated[bool, Parameter(group=CHECKED)] = False
     """Every run of the container writes the same bytes, so providers can vote. Otherwise one provider runs it."""
     replication: Annotated[int | None, Parameter(group=CHECKED)] = None
@@ -185,6 +186,8 @@ class JobOptions(TableOptions):
     set)."""
     verify_seconds: Annotated[float | None, Parameter(group=CLOCKS)] = None
     """The longest that votes may take after the first one, in seconds (default 60)."""
+    prove_seconds: Annotated[float | None, Parameter(group=CLOCKS)] = None
+    """With --proof stark: the longest that proving may take, in seconds (default 300)."""
     budget: Annotated[int | None, Parameter(group=CLOCKS, converter=whole_number)] = None
     """The most that may be held for the job until it is paid, in micro-credits (default 100,000,000)."""
 
@@ -219,7 +222,8 @@ class JobOptions(TableOptions):
     wasm: Annotated[Path | None, Parameter(group=OLDER)] = None
     """The program. With this spelling, --out names a file for its standard output."""
     arg: Annotated[tuple[str, ...], Parameter(group=WHAT, allow_leading_hyphen=True)] = ()
-    """One argument of the program. Repeat it for each argument. On shares it is NAME=value, and operators see it."""
+    """One argument of the program. Repeat it for each argument. For a contract it is NAME=value. So it is on shares,
+    and operators see it."""
     private: Annotated[bool, Parameter(group=OLDER)] = False
     """Seal the job, as happens anyway without --public."""
 

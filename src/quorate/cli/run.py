@@ -32,7 +32,7 @@ SETTLING_S = 2.0
 
 PROGRAM_HELP = (
     "A .py, .wasm, .wat, .go, .rs or .onnx file, or a function that providers sell. Then its arguments; those that "
-    "begin with - go behind --."
+    "begin with - go behind --. Or a contract, and then the name of its function."
 )
 HERE_HELP = "Run it on this machine, in the same runtime and jail. That needs no network and costs nothing."
 SUBMIT_HERE_HELP = "Let your own node run it, free. The node must have been started with --runs-jobs."
@@ -46,6 +46,7 @@ REFUSALS = (
     *ASKED,
     *PAID,
     errors.NoSuchFunction,
+    errors.NotProvable,
     errors.InexactFunction,
     errors.ReadableActivations,
     errors.BudgetSpent,
@@ -62,12 +63,15 @@ RUN_PAGE = epilogue(
     "quorate run main.go --dir notes --out results\nquorate run train.py --hours 6 -- --epochs 20\n"
     "quorate run --container tool.tar -- tool in.svg\nquorate run classifier.onnx --input photo.npy\n"
     'quorate run search "river AND flood" --dir reports\n'
+    "quorate run score.py at_least --arg income=90000 --arg debts=4000 --arg years=9 --arg bar=700 --proof stark\n"
     "quorate run risk.py --privacy shares --file clients.csv --arg weights=0.2,-0.5",
     *REFUSALS,
     errors.IdempotencyConflict,
     errors.NoAttestedMachine,
     errors.NoEvidence,
     errors.JobStopped,
+    errors.ProofTooLong,
+    errors.BadProof,
     *ENDED,
     done="the program ended well; its output is on standard output",
 )

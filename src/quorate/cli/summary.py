@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from quorate.cli import render
 from quorate.client.drafting.defaults import QUORUM
 from quorate.client.split.wording import cut_line
+from quorate.model.call import CALL_OUTCOME
 from quorate.model.codec import decode
 from quorate.model.workspace import PACKAGES, RUN_INPUT, RunInput
 from quorate.verify.methods import method_named, method_of
@@ -65,7 +66,8 @@ def favour_line(quote: Quote) -> str:
 
 
 def price_line(quote: Quote) -> str:
-    return f"at most {render.money(quote.most_micro + quote.attempts_micro)}"
+    proving = f", of which up to {quote.proving_most_micro:,} for the proof" if quote.proving_most_micro else ""
+    return f"at most {render.money(quote.most_micro + quote.attempts_micro)}{proving}"
 
 
 def sent_line(draft: Draft) -> str:
@@ -73,6 +75,8 @@ def sent_line(draft: Draft) -> str:
     count = f"{replicas} or {places}" if places > replicas else str(replicas)
     providers = "the provider that runs it" if places == 1 else f"the {count} providers that run it"
     line = f"{_contents(draft)}{_data_sets(draft)}; {draft.tier.words.note.format(providers=providers)}"
+    if method_of(draft.proof).is_proved:
+        return f"{line}, and the proof shows them"
     if draft.seeks_quorum and replicas < QUORUM.replicas:
         return f"{line}; only {replicas} providers fit, so all {replicas} must agree"
     return line
@@ -82,6 +86,8 @@ def _contents(draft: Draft) -> str:
     """What the input holds. A module is no part of it, so it is not named."""
     if draft.split:
         return f"activations ({render.file_size(len(draft.input))}), there and back"
+    if draft.output_media == CALL_OUTCOME:
+        return f"arguments and result of {draft.program.entry}"
     if draft.input_media != RUN_INPUT:
         return _input_and_result(len(draft.input))
     sent = decode(draft.input, RunInput)

@@ -22,6 +22,7 @@ from quorate.model.owners import has_owners
 from quorate.model.submission import JobSecrets
 from quorate.model.units import Digest, JobId, NodeId
 from quorate.privacy.tier import JobKeys
+from quorate.verify.methods import method_of
 
 RECENT_MAX = 4_096
 
@@ -34,8 +35,10 @@ class KeyFinder:
         self.keyring = keyring
         self._courier = courier
         self._recent: OrderedDict[JobId, JobKeys | None] = OrderedDict()
+        self._proved: OrderedDict[JobId, Job] = OrderedDict()
 
     def remember(self, fresh: Iterable[tuple[JobId, JobKeys | None]]) -> None:
+        """Not for a job that is `proved`."""
         self._recent.update(fresh)
         while len(self._recent) > RECENT_MAX:
             self._recent.popitem(last=False)
@@ -56,13 +59,26 @@ class KeyFinder:
         secrets = await self._courier.ask(verbs.job_secrets, verbs.JobName(job.hex()))
         if JobId(body_digest("job", secrets.body)) != job:
             raise BadCommitment("the node answered with another job", field="job", fix="check your node")
-        if not decode(secrets.body, Job).private:
+        if not (value := decode(secrets.body, Job)).private:
+            self._note_public(job, value)
             return None
         found = self._own(job, secrets) or self._granted(secrets)
         if found is None:
             fix = "copy the vault that sealed it, name its pseudonym with --as, or ask its owner for a grant"
             raise MissingKey(f"no key for job {job.hex()[:16]} under {self.keyring.folder}", field="key", fix=fix)
         return found
+
+    def _note_public(self, job: JobId, value: Job) -> None:
+        if method_of(value.core.proof).is_proved:
+            self._proved.pop(job, None)
+            self._proved[job] = value
+        while len(self._proved) > RECENT_MAX:
+            self._proved.popitem(last=False)
+
+    def proved(self, job: JobId) -> Job | None:
+        """The job, if it demands a proof of its run. Ask right after `unless_public`, which has read it. A node that
+        could name a weaker method would get past the check."""
+        return self._proved.get(job)
 
     async def can_wrap(self, job: JobId) -> bool:
         """Shares are wrapped only where they were dealt. Only that machine knows whether a draw is the second. With

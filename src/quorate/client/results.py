@@ -33,6 +33,7 @@ from quorate.model.codec import decode, encode
 from quorate.model.demands import SIMULATED
 from quorate.model.outcome import Delivered, Outcome
 from quorate.model.output import ArrayLog, ArrayOutcome, Log, Output
+from quorate.model.stark import StarkStatement
 from quorate.model.units import Digest
 from quorate.privacy.tier import JobKeys, OutputPart
 from quorate.privacy.tiers import tier_of_keys
@@ -51,11 +52,13 @@ class Result:
     """The stopped jobs that this one continues. Output, files and price include theirs."""
     _own: Result | None = None
     is_checked = False
-    """Whether a second run has confirmed it (proof spot). `check_line` says it in words."""
+    """Whether a second run (proof spot) or a proof of the run has confirmed it. `check_line` says it in words."""
     is_doubted = False
     """Whether its provider has been found wrong since its last right answer."""
     check_line = ""
     checks_itself = False
+    proved: StarkStatement | None = None
+    """What the proof of the run says (proof stark). This client has checked it."""
 
     def __init__(self, outcome: Outcome, opened: Output | ArrayOutcome | QuorateError) -> None:
         self.outcome = outcome

@@ -255,7 +255,7 @@ class Submitter:
             raise
         if accepted.jobs != tuple(job.job_id for job in sealed):
             raise QuorateError("the node answered with other job ids", fix="use one version on both sides")
-        self.keys.remember((job.job_id, job.keys) for job in sealed)
+        self.keys.remember((job.job_id, job.keys) for job in sealed if not method_of(job.job.core.proof).is_proved)
         self._there.update(digest for draft in drafts for digest in draft.modules)
         self._finish(job.job_id for job, draft in zip(sealed, drafts, strict=True) if not _is_drawn_for(draft))
         return accepted

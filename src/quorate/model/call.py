@@ -24,6 +24,8 @@ LOGGED_BYTES_MAX: Final = 64 * KIB
 ARGUMENT_BYTES_MAX: Final = MIB
 CALL_OUTCOME_BYTES_MAX: Final = 240 * KIB
 """The ledger needs the whole outcome. A call with a larger one ends as `output_limit`."""
+CALL_OUTCOME: Final = "application/vnd.quorate.call-outcome"
+"""The media type by which a job that runs a function of bytecode says that its output is a `CallOutcome`."""
 
 Id = Annotated[bytes, msgspec.Meta(min_length=ID_BYTES, max_length=ID_BYTES)]
 Cell = Annotated[int, msgspec.Meta(ge=-(1 << 63), le=AMOUNT_MAX)]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from quorate.audit.files import unsalted
 from quorate.audit.links.story import Story, VerifiedStep
 from quorate.clauses.clause import SEALED_SOURCE, Input, Step
-from quorate.clauses.conditions import arguments_of, event_input, output_of, output_words
+from quorate.clauses.conditions import arguments_of, event_input, output_words, step_output
 from quorate.clauses.entries import FileName, StepInput, StepSubmitted, StepVoted, file_name
 from quorate.clauses.events import AHEAD_MS_MAX
 from quorate.clauses.read import steps_read_by
@@ -17,17 +17,20 @@ from quorate.execute.functions.task import function_program
 from quorate.execute.kinds import kind_of
 from quorate.execute.runtimes.published import runtime_of
 from quorate.execute.wasm.policy import ENTRY_DEFAULT
+from quorate.model.call import CALL_OUTCOME
 from quorate.model.cause import Cause, JobLabels
 from quorate.model.codec import decode, encode
 from quorate.model.grant import did_of
 from quorate.model.job import JobCore
 from quorate.model.outcome import Receipt
+from quorate.model.program import BYTECODE
 from quorate.model.workspace import RUN_INPUT
 from quorate.receipt.exam import Exam, StepFailed, require
 from quorate.receipt.verify import check, check_result
 from quorate.texts.cel import Fault
 from quorate.texts.strict import time_text
 from quorate.verify.methods import method_named, method_of
+from quorate.verify.stark.statements import BETA
 
 AGREEING_MIN = 3
 """The smallest quorum that a client chooses by itself."""
@@ -43,7 +46,10 @@ def receipt_in(story: Story, name: FileName | None, what: str) -> Receipt:
 def check_receipt(story: Story, step: Step, vote: StepVoted) -> Exam:
     """The receipt verifies, and the office has signed its job for this very step, on the terms of the clause."""
     receipt = receipt_in(story, vote.receipt, f"the receipt of {step.name}")
-    report = check(receipt, network=story.records.network)
+    is_proved = vote.verified and step.kind == "proved"
+    require(is_proved or not vote.proof, "the entry names a proof, and the step has none")
+    proof = story.file(vote.proof or None, f"the proof of {step.name}") if is_proved else None
+    report = check(receipt, network=story.records.network, proof=proof)
     # A job that has failed may not be settled yet. Without steps, it has run on the office's own node.
     is_enough = report.outcome == "valid" or (not vote.verified and report.outcome != "invalid" and bool(report.steps))
     require(is_enough, f"the receipt is {report.line}")
@@ -59,9 +65,7 @@ def check_receipt(story: Story, step: Step, vote: StepVoted) -> Exam:
     require(core.labels == labels, "the job has other labels than the clause")
     privacy = ("private" if step.private else "public", ())
     require((core.privacy_level, core.privacy) == privacy, f"the clause wants a {privacy[0]} job")
-    method = method_of(exam.agreement.proof)
-    is_quorum = type(method) is method_named(step.proof) and method.least >= AGREEING_MIN
-    require(step.kind == "call" or is_quorum, f"the clause wants a {step.proof} in which {AGREEING_MIN} or more agree")
+    _check_method(step, exam)
     for operator in (exam.operators[member] for member in exam.asked if step.operators):
         require(operator in step.operators, f"a provider of {operator} has run it, whom the clause does not name")
     for name, due in (("fuel", step.fuel), ("memory_bytes", step.memory_bytes)):
@@ -70,6 +74,16 @@ def check_receipt(story: Story, step: Step, vote: StepVoted) -> Exam:
         core.budget_micro <= (step.budget_micro or core.budget_micro), "the job's budget is over that of the clause"
     )
     return exam
+
+
+def _check_method(step: Step, exam: Exam) -> None:
+    method = method_of(exam.agreement.proof)
+    is_named = type(method) is method_named(step.proof)
+    if step.kind == "proved":
+        require(is_named, f"the clause wants the proof {step.proof}")
+    elif step.kind != "call":
+        is_quorum = is_named and method.least >= AGREEING_MIN
+        require(is_quorum, f"the clause wants a {step.proof} in which {AGREEING_MIN} or more agree")
 
 
 def require_after_event(story: Story, exam: Exam) -> None:
@@ -97,11 +111,16 @@ def _check_cause(story: Story, step: Step, vote: StepVoted, cause: Cause) -> Non
 def check_program(story: Story, step: Step, core: JobCore) -> None:
     """A script is a file of the job's input, so `check_input` looks at that."""
     program = core.program
-    plain = (core.elements, core.arguments, core.data, program.dependencies, core.output_media) == (1, (), (), (), "")
+    form = (core.elements, core.arguments, core.data, program.dependencies, core.output_media)
+    plain = form == (1, (), (), (), CALL_OUTCOME if step.kind == "proved" else "")
     require(plain, "the job has elements, arguments, data sets or modules that the clause does not name")
     if step.kind == "call":
         called = core.call and (core.call.contract.hex(), program.entry, core.call.deposit_micro)
         require(called == (step.contract, step.program, 0), f"the job is no call of {step.program} in that contract")
+    elif step.kind == "proved":
+        signed = (BYTECODE, blob_digest(_program(story, step)), step.function)
+        said = f"another function ran than {step.function} of {step.program}"
+        require((program.kind, program.digest, program.entry) == signed, said)
     elif step.kind == "function":
         due = function_program(step.program.removeprefix("fn:"))
         require(
@@ -149,10 +168,11 @@ def check_input(story: Story, step: Step, entry: StepSubmitted, exam: Exam) -> N
         return
     is_bare = kind_of(job.core.program).is_bare(job.core.program)
     require(job.core.input_media == ("" if is_bare else RUN_INPUT), "the job reads its input in another form")
-    plain = _arguments(story, step) if step.kind == "call" else step_input(step, script, shown, is_bare=is_bare)
+    has_values = step.kind in ("call", "proved")
+    plain = _arguments(story, step) if has_values else step_input(step, script, shown, is_bare=is_bare)
     is_same = salted(salt, plain) == job.salted if step.private else blob_digest(plain) == job.input_digest
     require(is_same, "the job has got another input or script than the clause says")
-    story.found("the arguments of the clause" if step.kind == "call" else words)
+    story.found("the arguments of the clause" if has_values else words)
 
 
 def _input_words(story: Story, given: Input) -> str:
@@ -196,7 +216,8 @@ def check_output(story: Story, step: Step, vote: StepVoted, exam: Exam) -> None:
     require(not settlement.call or settlement.call.result in ("applied", "read"), "the call has had no effect")
     agreed = len(verdict.rounds[-1].agreed)
     require(vote.agreed == agreed, f"{agreed} members have agreed, not {vote.agreed}")
-    story.found(f"{step.program}: {agreed} of {len(exam.asked)} agree" + ", sealed" * step.private)
+    how = f"the proof holds; {BETA}" if vote.proof else f"{agreed} of {len(exam.asked)} agree"
+    story.found(f"{step.program}: {how}" + ", sealed" * step.private)
     story.link, what = f"{step.name}: result", f"the output of {step.name}"
     content = story.disclosed(vote.output, what) if step.private and vote.output else story.file(vote.output, what)
     assert vote.output is not None
@@ -207,5 +228,5 @@ def check_output(story: Story, step: Step, vote: StepVoted, exam: Exam) -> None:
     kept = KeptOutput.of(content, private=step.private)
     check_result(exam.receipt, kept.canonical, kept.out_key)
     stdout = kept.output.stdout
-    story.results[step.name] = result = VerifiedStep(vote.job, vote.output, stdout, output_of(stdout))
+    story.results[step.name] = result = VerifiedStep(vote.job, vote.output, stdout, step_output(step, stdout))
     story.found(output_words(step, result.value) or f"{len(stdout):,} bytes")

@@ -155,6 +155,10 @@ def _checked_files(file: Path, clause: Clause) -> dict[str, str]:
         inputs = [each.name for each in step.inputs]
         if step.kind == "module":
             module_of(file.parent / step.program, step.program)
+        elif step.kind == "proved":
+            from quorate.agent.drafts import require_provable_step
+
+            require_provable_step(step, contents[step.program])
         elif step.kind == "script":
             script = Script(step.program, contents[step.program], (file.parent / step.program).resolve().parent)
             packed, _ = packed_script(script, step.runtime, inputs, lambda line: None)
@@ -195,7 +199,7 @@ def _payment_notes(clause: Clause) -> list[str]:
         notes.append(f"the witnesses of the cover can read the sealed inputs of: {', '.join(private)}")
     if choice := office_choice(clause):
         notes.append(f"{choice}, so a witness serves this clause only with --trust-sealed")
-    if free := [step.name for step in behind if step.kind != "call" and not step.operators]:
+    if free := [step.name for step in behind if step.kind not in ("call", "proved") and not step.operators]:
         notes.append(f"the office's node chooses the providers of: {', '.join(free)}; name `operators` that you trust")
     return notes
 

@@ -27,7 +27,7 @@ from quorate.client.drafting.defaults import (
 )
 from quorate.client.drafting.functions import USUAL_LIMITS, voted_on
 from quorate.client.drafting.programs import check_use, linked, outline_of, program_of
-from quorate.client.drafting.proofs import AskedProof
+from quorate.client.drafting.proofs import AskedProof, unprovable
 from quorate.client.drafting.sources import Source, content_of, module_of
 from quorate.client.elements import Given, packed, with_workspace
 from quorate.crypto.data_sealing import uses_of
@@ -41,6 +41,7 @@ from quorate.execute.functions.task import function_program
 from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.linking import import_name
 from quorate.model import job as model
+from quorate.model.call import CALL_OUTCOME
 from quorate.model.cause import Cause, labels_of
 from quorate.model.demands import Demands, ProofMethod, Timeouts, allowed_parts, operators_named
 from quorate.model.job import JobLimits, demand_on_members
@@ -53,8 +54,10 @@ from quorate.model.units import MIB, Digest, MicroCredits, Millis
 from quorate.model.workspace import RUN_INPUT, RunFile, Workspace
 from quorate.privacy.tiers import tier_named
 from quorate.verify.methods import method_of, require_options
+from quorate.verify.methods.stark import PROVE_MS
 
 if TYPE_CHECKING:
+    from quorate.client.drafting.bytecode import Applied, CallValues
     from quorate.client.drafting.models import ModelStart
 
 DATA_BYTES_PER_MS = 1_000
@@ -100,6 +103,7 @@ class Builder:
         self._dependencies: dict[Digest, bytes] = {}
         self._input: Given | None = None
         self._called: Called | None = None
+        self._applied: Applied | None = None
         self._protections: set[str] = set()
         self._limits: ResourceLimits | None = None
         self._usual: ResourceLimits | None = None
@@ -121,6 +125,23 @@ class Builder:
         declares."""
         self._called = called(head, function, arguments, deposit_micro, cycles)
         return self
+
+    def bytecode(
+        self,
+        program: bytes | str | os.PathLike[str],
+        function: str,
+        arguments: CallValues = (),
+        *,
+        public: bool = False,
+    ) -> Builder:
+        """Runs one function of a contract that is not deployed (.mhb, .py, .mha), or an i32 function of a module.
+        `arguments` are given by name or in order, and are sealed unless they are `public`. Proof `stark` needs such a
+        job, and a public one. `Result.call()` has what the function returned."""
+        from quorate.client.drafting.bytecode import applied
+
+        self._applied = found = applied(program, function, arguments)
+        self.program(found.program, found.loaded.binary).media(output=CALL_OUTCOME)
+        return self.public_input(found.input) if public else self.private_input(found.input).with_ownership_proof()
 
     def wasm(self, module: Source) -> Builder:
         """The module: its bytes, a path, or WebAssembly text."""
@@ -275,8 +296,8 @@ class Builder:
 
     def proof(self, method: ProofMethod, *, threshold: int = 0, one_in: int | None = None) -> Builder:
         """How the result is checked: `trust` (not at all), `rerun` (one job in `one_in` runs again elsewhere), `spot`
-        (this client checks one in `one_in`) or `quorum` (`threshold` of the providers must agree;
-        0 means the network's share)."""
+        (this client checks one in `one_in`), `quorum` (`threshold` of the providers must agree; 0 means the network's
+        share) or `stark` (one provider proves its run of a function of `bytecode`)."""
         require_options(method, {"threshold": bool(threshold), "one_in": one_in is not None})
         self._proof = self._proof._replace(method=method, threshold=threshold, one_in=one_in)
         return self
@@ -312,8 +333,8 @@ class Builder:
         return self
 
     def timeouts(self, **milliseconds: int) -> Builder:
-        """The longest that each phase may take: match_ms, transfer_ms, run_ms, verify_ms. The others keep their
-        defaults."""
+        """The longest that each phase may take: match_ms, transfer_ms, run_ms, prove_ms, verify_ms. The others keep
+        their defaults."""
         unknown = set(milliseconds) - set(Timeouts.__struct_fields__)
         if unknown:
             raise InvalidField("no such clock", field=min(unknown), limit=", ".join(Timeouts.__struct_fields__))
@@ -408,6 +429,7 @@ class Builder:
         if self._module is None:
             raise InvalidField("missing", field="wasm", fix="give a module: .wasm(bytes or path)")
         self._refuse_unused()
+        self._require_provable()
         given = self._input or Given(False, b"", 1, False)
         limits, rest = self._limited(given.elements), dict(self._rest)
         _check_media(given.items, rest.get("input_media", ""), rest.get("output_media", ""))
@@ -447,7 +469,7 @@ class Builder:
         )
 
     def _open_limits(self) -> set[str]:
-        if self._asked is None or self._limits is not None or self._tier != "none":
+        if self._asked is None or self._limits is not None or self._tier != "none" or self._applied:
             return set()
         return set(AskedLimits.__struct_fields__) - set(self._asked.named)
 
@@ -468,6 +490,24 @@ class Builder:
         for name, given in (("entry", self._entry), ("dependency", self._dependencies), ("tier", self._tier != "none")):
             if given:
                 raise ContradictoryOptions("only a WebAssembly module has one", field=name, fix="leave it out")
+
+    def _require_provable(self) -> None:
+        if not self._proof.is_proved:
+            if "prove_ms" in self._timeouts:
+                raise ContradictoryOptions("given without proof stark", field="prove_ms", fix="leave it out")
+            return
+        if self._applied is None:
+            kind = self._program.kind if self._program else "wasm"
+            raise unprovable(f"a program of kind {kind}", "name the function with .bytecode(), or choose proof quorum")
+        if self._input and self._input.private:
+            fix = "add public=True; quorate.proofs hides arguments, on your own machine"
+            raise ContradictoryOptions("sealed with proof stark, which shows the arguments", field="privacy", fix=fix)
+        self._applied.require_provable(self._named_limits().get("fuel"))
+
+    def _named_limits(self) -> dict[str, int]:
+        if self._limits is None:
+            return self._asked.named if self._asked else {}
+        return {name: most for name, most in msgspec.structs.asdict(self._limits).items() if most is not None}
 
     def _build_call(self, parts: Called) -> Draft:
         others = {"wasm": self._module, "input": self._input, "limits": self._limits, "files": self._workspace}
@@ -519,6 +559,8 @@ class Builder:
     def _limited(self, elements: int) -> JobLimits:
         """The limits of the job. A tier sets those that were not given. Those that were given may not exceed the
         tier."""
+        if self._applied:
+            return self._applied.limits(self._named_limits(), is_proved=self._proof.is_proved)
         named = self._asked.named if self._asked else {}
         if self._tier == "none":
             if self._usual and self._limits and self._limits.fuel is None:  # a module's usual fuel lasts a model 2 s

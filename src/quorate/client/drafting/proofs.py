@@ -9,12 +9,17 @@ import msgspec
 
 from quorate.client.drafting.buying import is_of_one
 from quorate.client.drafting.defaults import QUORUM, TRUST
-from quorate.errors import ContradictoryOptions
+from quorate.errors import ContradictoryOptions, NotProvable
 from quorate.execute.kinds import kind_of
 from quorate.model.buying import Buy
 from quorate.model.demands import Proof, ProofMethod
 from quorate.model.program import Program
 from quorate.verify.methods import DEFAULT_IF_RESULTS_DIFFER, METHODS, OWN, chosen
+
+
+def unprovable(what: str, fix: str = "choose --proof quorum") -> NotProvable:
+    limit = "a function of a contract, or an i32 function of a module"
+    return NotProvable(f"{what} has no proof stark", field="program", limit=limit, fix=fix)
 
 
 class AskedProof(NamedTuple):
@@ -25,6 +30,10 @@ class AskedProof(NamedTuple):
     threshold: int = 0
     one_in: int | None = None
     place: Literal["", "here", "away"] = ""
+
+    @property
+    def is_proved(self) -> bool:
+        return self.method is not None and METHODS[self.method].is_proved
 
     def for_way(self, buy: Buy | None) -> AskedProof:
         """Some ways to buy take one provider, unless the user says otherwise."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from pathlib import Path
 from typing import TypeAlias
 
@@ -12,6 +13,16 @@ from quorate.execute.wasm.guard import DEFAULT as GUARD
 Source: TypeAlias = bytes | bytearray | str | os.PathLike[str]
 INPUTS = ("input", "array", "table")
 """Fields that hold data. The others hold modules."""
+_IMPORTS_LANGUAGE = re.compile(rb"^from\s+mhr\s+import\b", re.MULTILINE)
+
+
+def is_contract(path: Path) -> bool:
+    """Whether the file is bytecode or its source. A source is told from a script by its import of the language."""
+    if path.suffix != ".py":
+        return path.suffix in (".mhb", ".mha")
+    if not path.is_file() or (path.parent / "mhr.py").exists() or (path.parent / "mhr").is_dir():
+        return False
+    return bool(_IMPORTS_LANGUAGE.search(_read(path, "program", GUARD.module_bytes)[0]))
 
 
 def module_of(source: Source, name: str) -> bytes:

@@ -1,0 +1,124 @@
+"""Makes the parts of a job that runs one function of bytecode which is not deployed. Only such a job has proofs."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import NamedTuple, TypeAlias
+
+from quorate.client.drafting.calls import MEMORY_BYTES_MIN, OUTPUT_BYTES, function_named, usage
+from quorate.client.drafting.programs import is_command
+from quorate.client.drafting.proofs import unprovable
+from quorate.client.drafting.sources import is_contract, module_of
+from quorate.client.proofs.programs import (
+    WASM_MAGIC,
+    FileOrBytes,
+    ProvableProgram,
+    name_of,
+    program_of,
+    start_of,
+)
+from quorate.client.proofs.values import NamedValues, value_for
+from quorate.errors import NotProvable, TooLarge, WrongArguments
+from quorate.execute.contracts.outcomes import arguments_value
+from quorate.language.arguments import place_arguments
+from quorate.language.compiler.module import LIMITS
+from quorate.language.declaration import contract_of
+from quorate.language.host import Argument
+from quorate.model.codec import encode
+from quorate.model.contract import Contract, FunctionSignature
+from quorate.model.job import DEFAULT_LIMITS, JobLimits
+from quorate.model.program import Program
+from quorate.model.stark import CLASSES
+from quorate.model.transaction import PROVED_INPUT_BYTES_MAX
+from quorate.model.units import Fuel, Millis
+from quorate.verify.methods.stark import CYCLES_MAX
+from quorate.verify.stark.provable import require_provable
+
+CallValues: TypeAlias = NamedValues | Sequence[int | bytes | str]
+
+
+class Applied(NamedTuple):
+    """A function with its arguments. `input` is the input of the job."""
+
+    loaded: ProvableProgram
+    contract: Contract
+    function: str
+    input: bytes
+
+    @property
+    def program(self) -> Program:
+        return self.contract.applied(self.function)
+
+    def limits(self, named: Mapping[str, int], *, is_proved: bool) -> JobLimits:
+        """Those that the program declares, beside the `named` ones. No run gets more cycles than it declares."""
+        contract = self.contract
+        fuel = named.get("fuel") or min(contract.cycles_by_default, CYCLES_MAX if is_proved else contract.max_cycles)
+        return JobLimits(
+            memory_bytes=named.get("memory_bytes") or max(MEMORY_BYTES_MIN, contract.max_memory_bytes),
+            fuel=Fuel(min(fuel, contract.max_cycles)),
+            run_ms=Millis(named.get("run_ms") or DEFAULT_LIMITS.run_ms),
+            output_bytes=named.get("output_bytes") or OUTPUT_BYTES,
+        )
+
+    def require_provable(self, fuel: int | None) -> None:
+        """`fuel` is what the user has named. The compiler's default limit says nothing about the length of a run, so
+        only a limit that somebody has chosen is a reason to refuse. Raises NotProvable or TooLarge."""
+        require_provable(self.loaded.contract, self.function, self.loaded.lines)
+        declared = self.contract.max_cycles
+        chosen = fuel or (0 if declared == LIMITS["cycles"] else declared)
+        if chosen > CYCLES_MAX:
+            raise NotProvable(
+                f"a run of {chosen:,} cycles is longer than the largest table of {CLASSES[-1]:,} rows",
+                field="fuel" if fuel else "cycles",
+                limit=f"{CYCLES_MAX:,} cycles",
+                fix="--proof quorum; or a lower --fuel, if this run is short",
+            )
+        if len(self.input) > PROVED_INPUT_BYTES_MAX:
+            limit = f"{PROVED_INPUT_BYTES_MAX:,} bytes with proof stark"
+            raise TooLarge(f"{len(self.input):,} bytes", field="arguments", limit=limit, fix="choose --proof quorum")
+
+
+def applied(source: FileOrBytes, function: str, given: CallValues) -> Applied:
+    """An empty `function` means the only one of a contract. Raises a UserError."""
+    loaded = program_of(source, function)
+    contract = contract_of(loaded.binary)
+    only = contract.functions[0].name if len(contract.functions) == 1 else ""
+    signature = function_named(contract.functions, function or only)
+    arguments = _arguments(signature, given)
+    place_arguments(arguments, loaded.contract.binary.reserved, loaded.contract.binary.max_memory)
+    return Applied(loaded, contract, signature.name, encode(arguments_value(arguments)))
+
+
+def _arguments(function: FunctionSignature, given: CallValues) -> tuple[Argument, ...]:
+    names = [parameter.name for parameter in function.parameters]
+    if not isinstance(given, Mapping):
+        if isinstance(given, str | bytes) or len(given) != len(names):
+            raise WrongArguments(f"not {len(names)} values", field="arguments", fix=usage(function))
+        given = dict(zip(names, given, strict=True))
+    if unknown := [name for name in given if name not in names]:
+        raise WrongArguments(f"{function.name} has no parameter {unknown[0][:80]!r}", field="arg", fix=usage(function))
+    if missing := [name for name in names if name not in given]:
+        raise WrongArguments(f"{', '.join(missing)} missing", field="arg", fix=usage(function))
+    return tuple(value_for(one.name, given[one.name], takes_bytes=one.kind == "bytes") for one in function.parameters)
+
+
+def require_kind_with_proofs(path: Path) -> None:
+    """Raises NotProvable, which says what the file is instead, or UnreadableFile."""
+    if path.is_dir() or path.suffix in (".go", ".rs"):
+        raise unprovable("a source in Go or Rust", "build a module of i32 functions from it, or choose --proof quorum")
+    if is_contract(path):
+        return
+    start = start_of(path, "program", len(WASM_MAGIC))
+    if path.suffix in (".py", ".onnx"):
+        raise unprovable("a Python script") if path.suffix == ".py" else unprovable("a model", "choose --proof spot")
+    if not (start.startswith(WASM_MAGIC) or path.suffix == ".wat"):
+        raise unprovable(name_of(path, ""))
+
+
+def require_function_of_module(path: Path, function: str) -> None:
+    """A module has no function that is run by default, as a command has."""
+    if not function and not is_contract(path):
+        if is_command(module_of(path, "program")):
+            raise unprovable("a WASI command")
+        raise WrongArguments("missing", field="function", fix=f"name it behind the module: {path.name} FUNCTION")
