@@ -221,8 +221,8 @@ func (d Draft) build(nowMs int64) (values.JobCore, []byte) {
 	must.Be(len(d.inputs) > 0, fault.InvalidField, "draft", "it was not made by Job, Python, Sold or Call")
 	core, input := d.core, d.inputs[0]
 	must.Be(core.Proof.Method != "quorum" || core.Proof.Replicas > 1, fault.InvalidField, "replicas", "a quorum needs 2")
-	// The client itself makes the checks of spot, so the job would go unchecked.
-	lacking := slices.Contains([]string{"spot", "own"}, core.Proof.Method)
+	// The client itself makes the checks of spot and stark, so the job would go unchecked.
+	lacking := slices.Contains([]string{"spot", "stark", "own"}, core.Proof.Method)
 	must.Be(!lacking, fault.PolicyRefused, "proof", "this module has no proof %s; use Python", core.Proof.Method)
 	if core.Program.Kind == "function" && core.Proof.Method != "trust" {
 		core.Program.Profile = "repeatable"

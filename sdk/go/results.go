@@ -11,6 +11,7 @@ import (
 
 	"quorate/fault"
 	"quorate/internal/crypto"
+	"quorate/internal/terms"
 	"quorate/values"
 )
 
@@ -59,6 +60,9 @@ func (c *Client) known(ctx context.Context, name string) (known knownJob, _ erro
 	job, err := values.Decode[values.Job](secrets.Body)
 	if job.Core.Split != nil {
 		return known, fault.MissingTail.In("result", "it holds activations, not the answer").WithFix("open it where the job was sent")
+	}
+	if job.Core.Proof.Method == "stark" {
+		return known, fault.PolicyRefused.In("proof", terms.NoVerifier).WithFix("open the result with quorate result, or in Python")
 	}
 	if len(job.Core.Privacy) > 0 {
 		return known, fault.PolicyRefused.In("privacy", "this SDK opens no job on %v", job.Core.Privacy).WithFix("use Python")

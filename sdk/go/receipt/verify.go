@@ -72,6 +72,7 @@ func invalid(step int, held []string, err error) Report {
 }
 
 const ofAJury = "unknown: this package cannot check the receipt of a jury; use quorate verify"
+const ofAProof = "unknown: " + terms.NoVerifier + "; use quorate verify"
 
 // Verify checks a receipt with nothing but the pins.
 func Verify(receipt *values.Receipt, pins Pins) Report {
@@ -86,6 +87,9 @@ func Verify(receipt *values.Receipt, pins Pins) Report {
 		report.Held = append(report.Held, step.name)
 		if step.name == "job" && e.job.Core.Disputes != nil {
 			return Report{Outcome: Unauthenticated, Step: -1, Line: ofAJury, Held: report.Held}
+		}
+		if step.name == "job" && e.job.Core.Proof.Method == "stark" {
+			return Report{Outcome: Unauthenticated, Step: -1, Line: ofAProof, Held: report.Held}
 		}
 	}
 	report.Network, report.Job, report.Simulated, report.Trust = e.network, e.agreed.Job, e.Simulated, e.Trust

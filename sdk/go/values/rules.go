@@ -95,6 +95,15 @@ func (t *Timeouts) rules() {
 	rule(min(t.MatchMs, t.TransferMs, t.RunMs, t.VerifyMs) >= 1, "timeouts", "each must be at least 1 ms")
 }
 
+func (p *Prices) rules() {
+	isWhole := len(p.ProveMicro) == 0 || len(p.ProveMicro) == 5
+	rule(isWhole && slices.IsSorted(p.ProveMicro), "prove_micro", "none, or 5 that never fall")
+}
+
+func (s *StarkStatement) rules() {
+	rule(slices.Contains([]int64{1 << 8, 1 << 10, 1 << 12, 1 << 14, 1 << 16, 1 << 18}, s.Rows), "rows", "a power of four")
+}
+
 func (r *Resources) rules() {
 	rule(r.CpuCores >= 1 && max(r.CpuCores, r.GpuUnits) <= 4096, "resources", "1 to 4096 cores, and up to 4096 GPUs")
 }

@@ -2,22 +2,15 @@
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
 
-from quorate.cli import render
-from quorate.cli.contracts.outcomes import plain
 from quorate.cli.options import JobOptions
 from quorate.client.drafting import bytecode
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.proofs import unprovable
 from quorate.client.drafting.run import is_function
-from quorate.client.wording.units import readable
-from quorate.errors import ContradictoryOptions, JobFailed, WrongArguments
-from quorate.model.call import CallOutcome
-from quorate.model.codec import decode
+from quorate.errors import ContradictoryOptions, WrongArguments
 from quorate.verify.methods import method_named
 
 UNUSED = (

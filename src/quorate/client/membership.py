@@ -48,11 +48,18 @@ class MemberVerbs:
         return await self._courier.ask(verbs.resume, None)
 
     async def price(
-        self, *, floor_micro: int | None = None, standing_micro: int | None = None, auto: bool | None = None
+        self,
+        *,
+        floor_micro: int | None = None,
+        standing_micro: int | None = None,
+        auto: bool | None = None,
+        proof_micro: int | None = None,
+        proves: bool | None = None,
     ) -> PriceView:
         """The price of the node's provider for a million of fuel, after the changes that are given. With `auto` it
-        follows the load, and never falls under the floor."""
-        order = PriceOrder(floor_micro, standing_micro, auto)
+        follows the load, and never falls under the floor. `proof_micro` is the price of the smallest proof, and
+        `proves` says whether it sells proofs at all."""
+        order = PriceOrder(floor_micro, standing_micro, auto, proof_micro, proves)
         if order == PriceOrder():
             return await self._courier.ask(verbs.own_price, None)
         return await self._courier.ask(verbs.set_price, order)

@@ -44,6 +44,7 @@ from quorate.model.views import Ids, JobView, Quote
 from quorate.node.enclave_rules import require_family
 from quorate.privacy.tier import JobKeys, SealedJob
 from quorate.privacy.tiers import tier_of
+from quorate.verify.methods import method_of
 
 BATCH_JOBS = 64
 BATCH_BYTES = 8 * MIB

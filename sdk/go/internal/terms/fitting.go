@@ -108,6 +108,8 @@ func capabilities(program values.Program) []string {
 		which = program.Digest.String()[:16]
 	case "container", "function":
 		which = program.Entry
+	case "bytecode":
+		which = "contract"
 	}
 	needed := []string{program.Kind + ":" + which}
 	if program.WasmTier != "none" {

@@ -20,12 +20,16 @@ const OwnRun = "ran on the requester's own node: proves nothing to others"
 // OwnRule marks such a receipt.
 const OwnRule = "own: 1 run on the requester's own node"
 
+// NoVerifier is why this module neither sends nor opens a job with proof "stark", and does not judge its receipt.
+const NoVerifier = "this package cannot check a proof stark"
+
 // Method mirrors src/quorate/verify/methods.
 type Method values.Proof
 
 // Agreed is the proof that an agreement must have if the job asks for this one.
 func Agreed(proof values.Proof, genesis *values.Genesis) values.Proof {
 	must.Hold(proof.Method != "own", OwnRun)
+	must.Hold(proof.Method != "stark", NoVerifier)
 	must.Hold(proof.Method == "quorum" || proof.Replicas == 1, "%d replicas with proof %s", proof.Replicas, proof.Method)
 	if proof.Method == "quorum" && proof.Threshold == 0 {
 		proof.Threshold = Ceil(Product(genesis.Threshold[0], proof.Replicas), big.NewInt(genesis.Threshold[1])).Int64()

@@ -5,7 +5,7 @@ import { InvalidField, MissingKey, NotFinished, MissingTail, PolicyRefused, TooL
 import type * as v from "../generated/values.js";
 import { type Bytes, NONE, hex, idOf, joined, same } from "../model/bytes.js";
 import { decode, decodeState } from "../model/codec.js";
-import { agreedProof } from "../rules/dials.js";
+import { NO_VERIFIER, agreedProof } from "../rules/dials.js";
 import { need } from "../rules/need.js";
 import { addData, removeData } from "./data.js";
 import { type Door, pause } from "./door.js";
@@ -355,6 +355,8 @@ export class Client {
     role: "result" | "log",
     signal?: AbortSignal,
   ): Promise<[v.Outcome, Bytes]> {
+    if (known.job.core.proof.method === "stark")
+      throw new PolicyRefused(NO_VERIFIER, { field: "proof", fix: "open the result with quorate result, or in Python" });
     if (!hasEnded(view)) throw new NotFinished(`the job is ${view.doing}`, { field: "job", fix: "wait for it" });
     if (!view.agreed || ["StateConflict", "TransferRefused"].includes(view.error)) throw endOf(view);
     const outcome = await this.door.ask("result", { job: view.job }, signal);

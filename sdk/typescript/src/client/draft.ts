@@ -32,7 +32,7 @@ interface Choices {
   arguments?: string[];
   proof?: v.Proof;
   limits?: Partial<v.JobLimits>;
-  timeouts?: Partial<v.Timeouts>;
+  timeouts?: Partial<Clocks>;
   demands?: Partial<v.Demands>;
   regions?: string[];
   budget?: bigint;
@@ -44,6 +44,9 @@ const SCRIPT = "main.py";
 export const BUDGET_MICRO = 100_000_000n;
 /** The fuel that a function is billed for in 30 s. */
 const FUNCTION_FUEL = 15n * 10n ** 10n;
+/** This package sends no job that is proved. */
+type Clocks = Omit<v.Timeouts, "prove_ms">;
+
 const RERUN: v.Proof = { method: "rerun", replicas: 1, threshold: 0, one_in: 10 };
 export const TRUST: v.Proof = { ...RERUN, method: "trust" };
 // prettier-ignore
@@ -240,7 +243,7 @@ export class Draft {
     return this.#with("limits", wholes(limits));
   }
 
-  timeouts(clocks: Amounts<v.Timeouts>): Draft {
+  timeouts(clocks: Amounts<Clocks>): Draft {
     return this.#with("timeouts", wholes(clocks));
   }
 
@@ -338,7 +341,7 @@ export class Draft {
     const match_ms = 30_000n + (this.#chosen.buy?.answer_ms ?? 0n);
     return {
       limits,
-      timeouts: { match_ms, transfer_ms, run_ms, verify_ms: 60_000n, ...this.#chosen.timeouts },
+      timeouts: { match_ms, transfer_ms, run_ms, verify_ms: 60_000n, prove_ms: 0n, ...this.#chosen.timeouts },
     };
   }
 }

@@ -80,6 +80,7 @@ export function juryJob(
       transfer_ms: max(300_000n, timeouts.transfer_ms),
       run_ms: max(run_ms, timeouts.run_ms),
       verify_ms: 60_000n,
+      prove_ms: 0n,
     },
     // A juror may raise its price before the escrow opens.
     budget_micro: min(budget, 2n * most),

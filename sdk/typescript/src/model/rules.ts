@@ -92,7 +92,15 @@ function ofProposal({ owners, operators, least }: v.OwnersProposal): Rule[] {
 
 export const RULES: Record<string, ((item: never) => Rule[]) | undefined> = {
   JobLimits: positive,
-  Timeouts: positive,
+  Timeouts: ({ prove_ms: _, ...others }: v.Timeouts) => positive(others),
+  Prices: ({ prove_micro: amounts }: v.Prices) => [
+    [
+      "prove_micro",
+      [0, 5].includes(amounts.length) && amounts.every((amount, at) => !at || amounts[at - 1] <= amount),
+      "none, or 5 that never fall",
+    ],
+  ],
+  StarkStatement: ({ rows }: v.StarkStatement) => [["rows", Math.log2(rows) % 2 === 0, "a power of four"]],
   JobCore: ofCore,
   Cause: (cause: v.Cause) =>
     [cause.clause, cause.case, cause.step, cause.policy || "none"].map((word) => [

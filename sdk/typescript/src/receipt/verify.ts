@@ -1,10 +1,10 @@
 /** Checks a receipt offline, with the keys in it and a network id. The steps are those of `quorate verify`. */
 import { QuorateError } from "../error.js";
 import { OtherVersion } from "../generated/errors.js";
-import type { Checkpoint, Receipt } from "../generated/values.js";
+import type { Checkpoint, JobCore, Receipt } from "../generated/values.js";
 import { WORDS } from "../generated/words.js";
 import { type Bytes, hex, idOf } from "../model/bytes.js";
-import { OWN_RULE, OWN_RUN } from "../rules/dials.js";
+import { NO_VERIFIER, OWN_RULE, OWN_RUN } from "../rules/dials.js";
 import { isPaid } from "./channel.js";
 import { Exam } from "./exam.js";
 import { readReceipt, requireSpoken } from "./file.js";
@@ -45,6 +45,10 @@ export interface ReceiptCheck {
 }
 
 const OF_A_JURY = "unknown: this package cannot check the receipt of a jury; use quorate verify";
+const OF_A_PROOF = `unknown: ${NO_VERIFIER}; use quorate verify`;
+
+/** Why this package cannot judge the receipt of such a job, if it cannot. */
+const unjudged = ({ disputes, proof }: JobCore) => (disputes ? OF_A_JURY : proof.method === "stark" ? OF_A_PROOF : "");
 
 const STEPS = Object.entries({
   form: terms.checkForm,
@@ -81,9 +85,10 @@ export function verify(given: Receipt | string | Bytes, { network, checkpoint }:
     const exam = new Exam(receipt, pinned, checkpoint);
     for (const [name, step] of STEPS) {
       steps.push({ number: steps.length, name, holds: true, sentence: step(exam) });
-      if (name === "job" && exam.job().core.disputes) {
+      const line = name === "job" && unjudged(exam.job().core);
+      if (line) {
         const nothing = { job: "", accepted: false, settled: false, simulated: [], trust: [] };
-        return { outcome: "unauthenticated", step: -1, line: OF_A_JURY, steps, ...nothing };
+        return { outcome: "unauthenticated", step: -1, line, steps, ...nothing };
       }
     }
     return consistent(exam, steps);

@@ -22,6 +22,7 @@ export interface Method {
 
 export const OWN_RULE = "own: 1 run on the requester's own node";
 export const OWN_RUN = "ran on the requester's own node: proves nothing to others";
+export const NO_VERIFIER = "this package cannot check a proof stark";
 
 const METHODS: Record<Proof["method"], (proof: Proof) => Method> = {
   trust: () => ({
@@ -43,6 +44,9 @@ const METHODS: Record<Proof["method"], (proof: Proof) => Method> = {
   }),
   own: () => {
     throw new Error(OWN_RUN); // `agreedProof` refuses it
+  },
+  stark: () => {
+    throw new Error(NO_VERIFIER); // `agreedProof` refuses it
   },
   attestation: () => ({
     places: 1,
@@ -82,6 +86,7 @@ export const methodOf = (proof: Proof): Method => METHODS[proof.method](proof);
 /** The proof as an agreement states it, with the numbers that the job left to the network. */
 export function agreedProof(proof: Proof, { threshold: [part, whole] }: Genesis): Proof {
   need(proof.method !== "own", OWN_RUN);
+  need(proof.method !== "stark", NO_VERIFIER);
   if (proof.method === "quorum")
     return { ...proof, threshold: proof.threshold || Number(dividedUp(part * BigInt(proof.replicas), whole)) };
   need(proof.replicas === 1, `${proof.replicas} replicas with proof ${proof.method}`);

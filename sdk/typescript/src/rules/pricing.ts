@@ -24,6 +24,7 @@ export function pricesFor(core: JobCore, offer: Offer): Prices {
     attempt_micro: raised(prices.attempt_micro),
     per_minute_micro: raised(prices.per_minute_micro),
     per_mebibyte_micro: raised(prices.per_mebibyte_micro),
+    prove_micro: prices.prove_micro.map(raised),
   };
 }
 

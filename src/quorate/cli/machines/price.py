@@ -14,7 +14,7 @@ from quorate.cli.help_pages import WORLD, epilogue
 
 price_app = App(
     name="price",
-    help_epilogue=epilogue("quorate node price --floor 2 --auto", errors.PolicyRefused, errors.TooFast, *WORLD),
+    help_epilogue=epilogue("quorate node price --floor 2 --auto\nquorate node price --proof 500", errors.PolicyRefused, errors.TooFast, *WORLD),
 )
 
 
@@ -24,6 +24,8 @@ def price(
     floor: int | None = None,
     standing: int | None = None,
     auto: Annotated[bool | None, Parameter(negative="--fixed")] = None,
+    proof: int | None = None,
+    proofs: Annotated[bool | None, Parameter(negative="--no-proofs")] = None,
     of: str = "",
     output: OutputOptions = PLAIN,
 ) -> int:
@@ -38,13 +40,17 @@ def price(
         The price of its standing offer.
     auto
         Once an hour, move the price by at most an eighth: up if more than half of the slots were busy, else down.
+    proof
+        The price of the smallest proof (--proof stark). Larger ones cost more in proportion.
+    proofs
+        Whether it sells proofs at all.
     of
         A provider of a local network, such as provider-1.
     """
     from quorate.doors import verbs
     from quorate.model.price_views import PriceOrder
 
-    order = PriceOrder(floor, standing, auto)
+    order = PriceOrder(floor, standing, auto, proof, proofs)
     try:
         if order == PriceOrder():
             view = foreground.ask(verbs.own_price, None, process=of)
@@ -58,6 +64,8 @@ def price(
         render.say_json(view)
         return 0
     render.say_field("price", f"{view.standing_micro:,} for a million of fuel, and {view.base_micro:,} for each run")
+    amounts = view.prove_micro
+    render.say_field("proof", f"{amounts[0]:,} to {amounts[-1]:,}, by the length of the run" if amounts else "not sold")
     render.say_field("floor", f"{view.floor_micro:,}")
     moves = f"follows the load, next at {datetime.fromtimestamp(view.moves_ms / 1000):%H:%M}"
     render.say_field("rule", f"{moves if view.auto else 'fixed'}; {view.busy_per_mille / 10:g} % busy")

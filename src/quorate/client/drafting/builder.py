@@ -54,7 +54,6 @@ from quorate.model.units import MIB, Digest, MicroCredits, Millis
 from quorate.model.workspace import RUN_INPUT, RunFile, Workspace
 from quorate.privacy.tiers import tier_named
 from quorate.verify.methods import method_of, require_options
-from quorate.verify.methods.stark import PROVE_MS
 
 if TYPE_CHECKING:
     from quorate.client.drafting.bytecode import Applied, CallValues

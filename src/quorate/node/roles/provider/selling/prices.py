@@ -9,12 +9,12 @@ from collections.abc import Callable
 
 import msgspec
 
-from quorate.errors import InvalidField, TooFast
+from quorate.errors import ContradictoryOptions, InvalidField, TooFast
 from quorate.market.asks.answering import Seller
 from quorate.market.repricing import FINE, PRICE_MAX, PriceRule, first_tariff, followed, prices_at
 from quorate.model.offer import Offer, Prices
 from quorate.model.price_views import PriceOrder, PriceView
-from quorate.model.units import HOUR_MS, Millis
+from quorate.model.units import AMOUNT_MAX, HOUR_MS, Millis
 from quorate.node.rows import pack, unpack
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn, in_turn
@@ -26,8 +26,12 @@ CHANGES_MAX, CHANGES_MS = 8, 2 * HOUR_MS
 
 
 class _Saved(msgspec.Struct, frozen=True):
+    """A `proof_micro` that the operator has set does not follow the tariff."""
+
     tariff: PriceRule
     changed_ms: tuple[int, ...] = ()
+    proof_micro: int | None = None
+    proves: bool = True
 
 
 class OwnPrices:
@@ -49,16 +53,23 @@ class OwnPrices:
 
     @property
     def _standing(self) -> Prices:
-        return prices_at(self._listed, self._saved.tariff.level)
+        return _standing(self._listed, self._saved)
 
     def seller(self, offer: Offer) -> Seller:
-        return Seller(offer, self._listed, self._saved.tariff, self._busy())
+        """A bid lowers all prices in proportion, so the list gets the price of proofs that leads to the standing one."""
+        listed, saved = self._listed, self._saved
+        if saved.proof_micro is not None or not saved.proves:
+            own = listed.per_mega_fuel_micro * FINE or saved.tariff.level
+            amounts = self._standing.prove_micro
+            listed = listed.proving(min(one * max(1, own) // max(1, saved.tariff.level), AMOUNT_MAX) for one in amounts)
+        return Seller(offer, listed, self._saved.tariff, self._busy())
 
     def view(self) -> PriceView:
         tariff, prices = self._saved.tariff, self._standing
         moves_ms = tariff.due_ms if tariff.auto else 0
         floor = tariff.floor // FINE
-        return PriceView(prices.per_mega_fuel_micro, floor, prices.base_micro, tariff.auto, self._mean(), moves_ms)
+        rule = (tariff.auto, self._mean(), moves_ms)
+        return PriceView(prices.per_mega_fuel_micro, floor, prices.base_micro, *rule, prices.prove_micro)
 
     async def change(self, order: PriceOrder) -> PriceView:
         """Returns when the change is saved. Raises InvalidField or TooFast."""
@@ -67,14 +78,28 @@ class OwnPrices:
 
     def _change(self, order: PriceOrder, turn: Turn) -> None:
         now, old = self._node.ports.clock.now_ms(), self._saved.tariff
-        new = _ordered(old, order, now)
+        new = msgspec.structs.replace(self._with_proofs(order), tariff=_ordered(old, order, now))
+        is_offered = new.tariff.level != old.level or _standing(self._listed, new) != self._standing
         recent = tuple(time_ms for time_ms in self._saved.changed_ms if time_ms > now - CHANGES_MS)
-        if new.level != old.level and len(recent) >= CHANGES_MAX:
+        if is_offered and len(recent) >= CHANGES_MAX:
             fix = f"try again in {(recent[0] + CHANGES_MS - now) // 60_000 + 1} minutes"
             limit = f"{CHANGES_MAX} changes in two hours"
             raise TooFast("each standing price is a binding offer", field="standing", limit=limit, fix=fix)
-        self._keep(_Saved(new, (*recent, now) if new.level != old.level else recent), turn)
+        self._keep(msgspec.structs.replace(new, changed_ms=(*recent, now) if is_offered else recent), turn)
         self._plan()
+
+    def _with_proofs(self, order: PriceOrder) -> _Saved:
+        saved, amount = self._saved, order.proof_micro
+        if amount is not None and order.proves is False:
+            raise ContradictoryOptions("given with --no-proofs", field="proof", fix="give one of them")
+        if amount is not None and not 1 <= amount <= PRICE_MAX:
+            limit = f"1 to {PRICE_MAX:,} micro-credits for the smallest proof"
+            raise InvalidField(str(amount), field="proof", limit=limit, fix="choose a price in between")
+        if (amount or order.proves) and not self._listed.prove_micro:
+            fix = "quorate node logs shows its self-test"
+            raise InvalidField("this provider has not proved anything when it started", field="proof", fix=fix)
+        proves = bool(amount) or (saved.proves if order.proves is None else order.proves)
+        return msgspec.structs.replace(saved, proof_micro=amount or saved.proof_micro, proves=proves)
 
     def _keep(self, saved: _Saved, turn: Turn) -> None:
         before = self._standing
@@ -97,6 +122,16 @@ class OwnPrices:
         if tariff != self._saved.tariff:
             self._keep(msgspec.structs.replace(self._saved, tariff=tariff), turn)
         self._plan()
+
+
+def _standing(listed: Prices, saved: _Saved) -> Prices:
+    """The larger classes of proofs keep the proportions of the configuration."""
+    prices, usual = prices_at(listed, saved.tariff.level), listed.prove_micro
+    if not (saved.proves and usual):
+        return prices.proving(())
+    if (least := saved.proof_micro) is None:
+        return prices
+    return prices.proving(min(least * max(1, one) // max(1, usual[0]), AMOUNT_MAX) for one in usual)
 
 
 def _ordered(old: PriceRule, order: PriceOrder, now_ms: int) -> PriceRule:
