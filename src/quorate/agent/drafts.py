@@ -62,7 +62,8 @@ def require_provable_step(step: Step, program: bytes) -> None:
     try:
         draft = proved_builder(step, program, [b"" if each.kind == "bytes" else 0 for each in parameters]).build()
     except NotProvable as fault:
-        fault.field, fault.fix = f"step {step.name}: {fault.field}", "give it a lower `fuel`" if fault.limit else CALL_INSTEAD
+        fault.field = f"step {step.name}: {fault.field}"
+        fault.fix = "give it a lower `fuel`" if fault.limit else CALL_INSTEAD
         raise
     if step.fuel not in (None, draft.limits.fuel):
         limit = f"the {draft.limits.fuel:,} cycles that {step.program} declares"

@@ -38,7 +38,7 @@ from quorate.model.cause import Cause
 from quorate.model.codec import encode
 from quorate.model.outcome import Receipt
 from quorate.model.units import JobId
-from quorate.receipt.verify import check, check_result
+from quorate.receipt.verify import ProofAtHand, check, check_result
 from quorate.texts.cel import Fault
 
 
@@ -159,7 +159,7 @@ class StepJobs:
         return Voted(entry, "go on" if answer else "not met", step.private, "`go_on` says no")
 
     async def _proven(self, step: Step, result: Result, receipt: Receipt, proof: bytes | None) -> KeptOutput:
-        report = check(receipt, network=self._tools.network, proof=proof)
+        report = check(receipt, network=self._tools.network, proof=ProofAtHand(proof))
         if report.outcome != "valid" or not report.accepted:
             raise BadCommitment(report.line, field="receipt")
         keys = await self._client.proposer.submitter.keys.unless_public(JobId(bytes.fromhex(result.job)))

@@ -11,7 +11,6 @@ from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.proofs import unprovable
 from quorate.client.drafting.run import is_function
 from quorate.errors import ContradictoryOptions, WrongArguments
-from quorate.verify.methods import method_named
 
 UNUSED = (
     *("file", "dir", "data", "env", "runtime", "without", "input", "array", "array_seconds", "input_type"),
@@ -23,27 +22,16 @@ UNUSED = (
 def applied_builder(options: JobOptions, program: Path | str, words: Sequence[str], *, public: bool) -> Builder:
     """`words` are those behind the program. Raises a UserError."""
     path, function = Path(program), words[0] if words else ""
-    if method_named(options.proof or "").is_proved:
+    if methodbytecode.named_arguments(options.proof or "").is_proved:
         if options.container or is_function(program):
             raise unprovable("a container" if options.container else "a function that providers sell")
-        bytecode.require_kind_with_proofs(path)
-        bytecode.require_function_of_module(path, function)
+        bytecode.require_kind_with_proofs(path, function)
     for name in UNUSED:
         if getattr(options, name) != getattr(JobOptions, name):
             fix = "leave it out: the function stands behind the program, and each argument is --arg NAME=VALUE"
-            raise ContradictoryOptions("a function of bytecode has no use for it", field=name.replace("_", "-"), fix=fix)
+            raise ContradictoryOptions(
+                "a function of bytecode has no use for it", field=name.replace("_", "-"), fix=fix
+            )
     if len(words) > 1:
         raise WrongArguments(f"{words[1][:80]!r} follows the function", field="arguments", fix="--arg NAME=VALUE")
-    return Builder().bytecode(path, function, _named(options.arg), public=public)
-
-
-def _named(given: Sequence[str]) -> dict[str, str]:
-    named: dict[str, str] = {}
-    for word in given:
-        name, equals, value = word.partition("=")
-        if not equals or name in named:
-            raise WrongArguments(f"{word[:80]!r}", field="arg", limit="NAME=VALUE, each name once")
-        named[name] = value
-    return named
-
-
+    return Builder().bytecode(path, function, bytecode.named_arguments(options.arg), public=public)

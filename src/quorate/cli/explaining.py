@@ -186,12 +186,15 @@ def refusal(found: Quote) -> QuorateError | None:
     field = {"CohortTooLarge": "replication", "UnaffordableJob": "budget"}.get(found.error, "roster")
     if found.detail.startswith("no provider is in region"):
         return error_named(found.error, found.detail, field="region", fix="name one of them, or leave --region out")
-    if _is_proved(found) and found.removed and all(line.startswith("rule proof ") for line in found.removed):
-        fix = "--proof quorum; or an operator switches proofs on: quorate node price --proofs"
-        return error_named(found.error, "no provider sells proof stark", field="proof", fix=fix)
     reason, _, advice = found.detail.partition("; fix: ")
     if advice:
-        field = "operators" if "operator" in reason or "neighbourhood" in reason else "program"
+        field = (
+            "proof"
+            if "proof stark" in reason
+            else "operators"
+            if "operator" in reason or "neighbourhood" in reason
+            else "program"
+        )
         return error_named(
             found.error, reason, field="providers" if found.detail == NO_PROVIDERS else field, fix=advice
         )

@@ -101,6 +101,8 @@ def receipt(
 ) -> int:
     """Write the receipt of a job to a file. Anyone can verify it offline.
 
+    The proof of a job with --proof stark goes beside it: receipt.proof for receipt.json. Pass both on.
+
     Parameters
     ----------
     out
@@ -111,18 +113,35 @@ def receipt(
 
     async def work(client: Client) -> int:
         view = await job_named(client, job, privacy)
-        data = to_json(await client.receipt(view.job))
+        data = to_json(found := await client.receipt(view.job))
         if str(out) == "-":
             render.say_bytes(data)
+            if found.proved:
+                render.note("the receipt needs its proof, which is written only beside a file: --out receipt.json")
             return 0
+        proof = await _write_proof(client, view.job, out) if found.proved else None
         write_whole(out, data, secret=False)
         if output.json:
-            render.say_json({"job": view.job, "receipt": str(out), "bytes": len(data), "settled": view.settled})
+            said = {"job": view.job, "receipt": str(out), "bytes": len(data), "settled": view.settled}
+            render.say_json(said | ({"proof": str(proof)} if proof else {}))
             return 0
         render.say(f"wrote {out}, {render.size(len(data))}")
+        if proof:
+            render.say(f"wrote {proof}, {render.size(proof.stat().st_size)}; keep it beside the receipt")
         if not view.settled:
             render.note("the job is not settled yet: ask again for a receipt that shows the payment")
         render.note(f"next: quorate verify {out}")
         return 0
 
     return with_sender(job, work)
+
+
+async def _write_proof(client: Client, job: str, receipt_file: Path) -> Path:
+    from quorate.cli.files_out import require_place, write_whole
+    from quorate.client.proofs.files import PROOF_SUFFIX, proof_beside
+
+    if receipt_file.suffix == PROOF_SUFFIX:
+        raise errors.InvalidField("that is the name of the proof", field="out", fix="let it end with .json")
+    require_place(receipt_file)
+    write_whole(path := proof_beside(receipt_file), await client.proof(job), secret=False)
+    return path

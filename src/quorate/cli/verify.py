@@ -7,6 +7,7 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
+import msgspec
 from cyclopts import App, Parameter
 
 from quorate import errors
@@ -15,7 +16,7 @@ from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.hardware import NO_EVIDENCE, EvidenceOptions, is_report, print_check
 from quorate.cli.help_pages import epilogue
 from quorate.cli.proofs.checking import NO_DEMANDS, ProofDemands, check_proof, print_proof_check
-from quorate.client.proofs.files import PROOF_FILE_BYTES_MAX, PROOF_SUFFIX, is_proof
+from quorate.client.proofs.files import PROOF_FILE_BYTES_MAX, PROOF_SUFFIX, is_proof, proof_beside
 from quorate.doors import problems
 from quorate.model.units import Millis, digest_named
 
@@ -70,7 +71,8 @@ def verify(
     """Check a receipt: every signature, the draw, the votes, the verdict and the payment of the job.
 
     No node is asked. The network id proves that the receipt is from the network you mean. Without it, `verify` can only
-    say that the receipt is consistent with itself.
+    say that the receipt is consistent with itself. That of a job with --proof stark also needs its proof, which lies
+    beside it: receipt.proof for receipt.json.
 
     A proof is checked against the program that you name. Its maker chose all that you do not demand.
 
@@ -97,15 +99,16 @@ def verify(
     data = _read_some(file, PROOF_FILE_BYTES_MAX + 1) if _is_proof_file(file, demands) else _read(file)
     if is_proof(data) or _is_proof_file(file, demands):
         return _verify_proof(data, file, demands, evidence, network_id, output)
-    _refuse(demands.given(), "is for a proof, not for a receipt")
+    _refuse([name for name in demands.given() if name != "verifier"], "is for a proof, not for a receipt")
     if is_report(data, evidence):
+        _refuse(demands.given(), "is for a proof, not for a report")
         if network_id:
             raise errors.ContradictoryOptions("a report belongs to no network", field="network-id", fix="leave it out")
         check = evidence.question().check(data)
         print_check(check, COLOURS[check.outcome], output)
         return CODES[check.outcome]
     pinned, source = pinned_network(network_id)
-    report = check_data(data, pinned)
+    report = _with_proof(check_data(data, pinned), data, pinned, file, demands.verifier)
     if output.json:
         render.say_json({**report.to_dict(), "pinned_by": source})
     else:
@@ -189,10 +192,28 @@ def check_file(path: Path, network: Digest | None) -> ReceiptCheck:
     return check_data(_read(path), network)
 
 
-def check_data(data: bytes, network: Digest | None) -> ReceiptCheck:
-    from quorate.receipt.verify import check_json
+def check_data(
+    data: bytes, network: Digest | None, proof: bytes | None = None, verifier: bytes | None = None
+) -> ReceiptCheck:
+    from quorate.receipt.verify import ProofAtHand, check_json
 
-    return check_json(data, network=network, now_ms=Millis(time.time_ns() // 1_000_000))
+    now_ms = Millis(time.time_ns() // 1_000_000)
+    return check_json(data, network=network, now_ms=now_ms, proof=ProofAtHand(proof, verifier))
+
+
+def _with_proof(
+    report: ReceiptCheck, data: bytes, network: Digest | None, file: Path, verifier: Path | None
+) -> ReceiptCheck:
+    """Checks again with the file beside the receipt, if that names a proof. Another receipt may have left one there.
+    The genesis names the verifier, so a file of that digest needs no further word."""
+    if not report.proof:
+        _refuse(["verifier"] if verifier and report.outcome != "invalid" else [], "this receipt has no proof")
+        return report
+    if not (path := proof_beside(file)).is_file():
+        note = f"put the proof at {path}; quorate receipt {report.job[:8]} writes it beside the receipt"
+        return msgspec.structs.replace(report, notes=(*report.notes, note))
+    system = _read_some(verifier, PROOF_FILE_BYTES_MAX) if verifier else None
+    return check_data(data, network, _read_some(path, PROOF_FILE_BYTES_MAX + 1), system)
 
 
 def _read_some(path: Path, most: int) -> bytes:
@@ -232,6 +253,8 @@ def print_report(report: ReceiptCheck, source: str) -> None:
         render.say(f"ledger     {seen} at height {report.height}")
     render.title("Steps")
     steps = [(step.number, step.name, "holds" if step.holds else "fails", step.sentence) for step in report.steps]
+    if report.proof and not report.seal:
+        steps[-1] = (*steps[-1][:2], "open", steps[-1][3])
     render.say_table(("step", "name", "", "what was found"), steps)
     if report.trust:
         render.title("What you still trust")

@@ -213,6 +213,9 @@ class Quorate:
     def receipt(self, job: str) -> Receipt:
         return self._run(self._client.receipt(job))
 
+    def proof(self, job: str) -> bytes:
+        return self._run(self._client.proof(job))
+
     def add_data(
         self, path: Named, name: str = "", *, fresh: bool = False, progress: DataProgress | None = None
     ) -> AddedData:

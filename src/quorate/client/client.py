@@ -45,6 +45,7 @@ from quorate.client.membership import MemberVerbs
 from quorate.client.models.results import model_result
 from quorate.client.models.split_results import split_result
 from quorate.client.money import VALID_MS, account_named, checked_amount, order_of
+from quorate.client.receipts import ReceiptVerbs
 from quorate.client.reservations import Reservations
 from quorate.client.results import Result, read_array, read_array_log, read_log, read_output
 from quorate.client.resuming import is_stoppable, resumed, run_legs
@@ -70,7 +71,7 @@ from quorate.model.contract import Contract
 from quorate.model.demands import Proof
 from quorate.model.money import AccountView, Move
 from quorate.model.network import Genesis
-from quorate.model.outcome import Outcome, Receipt
+from quorate.model.outcome import Outcome
 from quorate.model.submission import Await, DeployOrder
 from quorate.model.tensors import TENSORS
 from quorate.model.transaction import AskContract, ContractHead, DepositStake, TakeStake, TransferCredits
@@ -132,7 +133,7 @@ async def _node_behind(courier: Courier, genesis: Genesis) -> tuple[NodeId, bool
     return NodeId(digest_named(overview.node, "node")), isinstance(overview, NetworkView) and overview.runs_jobs
 
 
-class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, Watching):
+class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watching):
     """One user at one node. Name a job by its id in hexadecimal, or by the beginning of it."""
 
     def __init__(
@@ -326,6 +327,8 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, Watching):
             keys = await self._keys(view)
             if keys and keys.job.parts:
                 return await self.shares.result(found, keys, fetch)
+            if self._submitter.keys.is_proved(_id(view.job)):
+                return await self._proved(Result(found, await read_output(found, keys, fetch)))
             is_own_model = self._keyring.has_model(_id(view.job))  # the view is only the node's word
             if view.elements > 1 and not is_own_model:
                 return Result(found, await read_array(found, keys, fetch, view.elements))
@@ -363,11 +366,6 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, Watching):
     async def cancel(self, job: str) -> JobView:
         """Cancels the job, and returns once its program no longer runs anywhere."""
         return await self._courier.ask(verbs.cancel, _named(job))
-
-    async def receipt(self, job: str) -> Receipt:
-        receipt = await self._courier.ask(verbs.receipt, named := _named(job))
-        require_job(body_digest("job", receipt.job.body).hex(), named.job)
-        return receipt
 
     async def contract(self, contract: str, *accounts: bytes) -> ContractHead:
         """The head of a contract, which a call needs. `accounts` are ids of 16 bytes whose balances the call may read.

@@ -35,10 +35,10 @@ class KeyFinder:
         self.keyring = keyring
         self._courier = courier
         self._recent: OrderedDict[JobId, JobKeys | None] = OrderedDict()
-        self._proved: OrderedDict[JobId, Job] = OrderedDict()
+        self._proved: OrderedDict[JobId, None] = OrderedDict()
 
     def remember(self, fresh: Iterable[tuple[JobId, JobKeys | None]]) -> None:
-        """Not for a job that is `proved`."""
+        """Not for a job that `is_proved`."""
         self._recent.update(fresh)
         while len(self._recent) > RECENT_MAX:
             self._recent.popitem(last=False)
@@ -71,14 +71,14 @@ class KeyFinder:
     def _note_public(self, job: JobId, value: Job) -> None:
         if method_of(value.core.proof).is_proved:
             self._proved.pop(job, None)
-            self._proved[job] = value
+            self._proved[job] = None
         while len(self._proved) > RECENT_MAX:
             self._proved.popitem(last=False)
 
-    def proved(self, job: JobId) -> Job | None:
-        """The job, if it demands a proof of its run. Ask right after `unless_public`, which has read it. A node that
+    def is_proved(self, job: JobId) -> bool:
+        """Whether the job demands a proof of its run. Ask right after `unless_public`, which has read it. A node that
         could name a weaker method would get past the check."""
-        return self._proved.get(job)
+        return job in self._proved
 
     async def can_wrap(self, job: JobId) -> bool:
         """Shares are wrapped only where they were dealt. Only that machine knows whether a draw is the second. With

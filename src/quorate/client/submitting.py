@@ -195,6 +195,10 @@ class Submitter:
             raise InvalidField(str(colluders_per_mille), field="colluders", limit=limit, fix="such as 200")
         core = quoted_core(self._wary(draft), self._parties, Millis(time.time_ns() // 1_000_000))
         draft.tier.public.require_options(core)
+        if method_of(draft.proof).is_proved and (verifier := self._notary.genesis.verifier):
+            from quorate.verify.proved import system_named
+
+            system_named(verifier)  # nobody should pay for a proof that this client cannot check
         if draft.split and draft.split.terms.epsilon_milli:
             self.splits.affordable(draft.split.model, draft.split.terms.epsilon_milli)
         sent_bytes = sealed_bytes(len(draft.input)) if draft.private else len(draft.input)
@@ -229,7 +233,7 @@ class Submitter:
             if draft.tier.enclave:
                 require_family(draft.tier.enclave, self.home)
             spends = draft.split and draft.split.terms.epsilon_milli
-            if draft.tier.is_joint or draft.demands.operators or spends:
+            if draft.tier.is_joint or draft.demands.operators or spends or method_of(draft.proof).is_proved:
                 await self._require_members(draft)
         if step_ms := max(draft.tier.step_ms for draft in drafts):
             await asyncio.sleep((-time.time_ns() // 1_000_000) % step_ms / 1000)  # the jobs of all clients go together

@@ -39,6 +39,7 @@ PAGES: Mapping[str, PageMaker] = {
     "/jobs/{job}/result": job.save_result,
     "/jobs/{job}/log": job.save_log,
     "/jobs/{job}/receipt": job.save_receipt,
+    "/jobs/{job}/proof": job.save_proof,
     "/submit": submit.show,
     "/providers": market.providers,
     "/prices": market.prices,
@@ -71,7 +72,7 @@ BUTTONS: Mapping[str, PageMaker] = {
     "/access/tokens/revoke": access.revoke_token,
     "/access/grants/end": access.end_grant,
 }
-DOWNLOADS = (job.save_result, job.save_log, job.save_receipt, clauses.save_export)
+DOWNLOADS = (job.save_result, job.save_log, job.save_receipt, job.save_proof, clauses.save_export)
 OPENING: Mapping[PageMaker, str] = {job.show: "Opening the job", clauses.show_case: "Opening the case"}
 """What the cookie alone gets for a page with private results. The script then asks again with the form key."""
 STATIC = {"style.css": "text/css", "live.js": "text/javascript", "icon.svg": "image/svg+xml"}

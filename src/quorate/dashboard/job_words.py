@@ -79,6 +79,7 @@ def _ended(job: JobView, caps: JobLimits) -> tuple[str, str]:
     cost = f"cost {money(job.paid_micro)}" if job.settled else "is not paid yet"
     if job.state == "completed":
         alone = SPOT_MARKS[job.check] if method_named(job.proof).is_bought else "Your own node ran it"
+        alone = "One provider ran it, and proved the run" if method_named(job.proof).is_proved else alone
         vote = job.vote_line if job.agreed > 1 else alone
         return "The result is ready", f"{vote}. It took {duration(job.elapsed_ms)} and {cost}."
     if job.state == "cancelled":
@@ -91,18 +92,22 @@ def _ended(job: JobView, caps: JobLimits) -> tuple[str, str]:
     return WENT_WRONG[job.state], sentence(job.detail or job.error) + fix
 
 
-def steps(timeline: Timeline) -> list[StepView]:
+def steps(timeline: Timeline, *, proving: bool = False) -> list[StepView]:
     """For the node, a program that fails has been executed well. Its user sees that step fail."""
     job = timeline.job
     tier = tier_called(job.privacy)
     sent = "split into shares" if tier.is_joint else "sealed" if tier.wraps_keys else "public"
     details = {"submit": sent, "settle": f"{job.paid_micro:,} paid" if job.settled else ""}
     is_here = not method_named(job.proof).is_bought
+    proved = {("execute", "under_way"): "proving" if proving else "running", ("execute", "done"): "ran, and proved"}
+    proved = proved | {("verify", "done"): "the proof holds"} if method_named(job.proof).is_proved else {}
     return [
         replace(step, state="skipped", detail="")
         if is_here and step.name in STEPS_OF_BUYING
         else replace(step, state="failed", detail=job.outcome.replace("_", " "))
         if step.name == "execute" and job.program_failed
+        else replace(step, detail=proved[step.name, step.state])
+        if (step.name, step.state) in proved and (job.has_result or not job.ended)
         else replace(step, detail=step.detail or details.get(step.name, ""))
         for step in timeline.steps
     ]

@@ -19,13 +19,14 @@ from quorate.client.results import Result
 from quorate.client.wording.units import file_size, readable
 from quorate.client.wording.values import plain_value, value_lines
 from quorate.dashboard.page import Asking
-from quorate.errors import BadCommitment, JobError, MissingExtra, PeerError, UserError, WrongResult
-from quorate.model.call import CallOutcome
+from quorate.errors import BadCommitment, JobError, MissingExtra, PeerError, UnknownBlob, UserError, WrongResult
+from quorate.model.call import CALL_OUTCOME, CallOutcome
 from quorate.model.claim import Vote
 from quorate.model.codec import decode
 from quorate.model.views import JobView
 from quorate.privacy.tiers import tier_called
-from quorate.receipt.verify import ReceiptCheck, check
+from quorate.receipt.verify import ProofAtHand, ReceiptCheck, check
+from quorate.verify.stark.statements import line_of
 
 TEXT_BYTES_MAX = 8_000
 INDENTED_BYTES_MAX = 300
@@ -46,7 +47,7 @@ class Preview(NamedTuple):
 @dataclass
 class OpenedJob:
     """A fault says why the result or the receipt is missing. `wrong` are operators whose shares did not fit.
-    `check_line` and `is_wrong` tell of this machine's own run of a model."""
+    `check_line` and `is_wrong` tell of this machine's own run of a model. `proved` is what a proof has shown here."""
 
     output: Preview | None = None
     log: Preview = field(default_factory=Preview)
@@ -56,6 +57,7 @@ class OpenedJob:
     wrong: tuple[str, ...] = ()
     check_line: str = ""
     is_wrong: bool = False
+    proved: str = ""
     vote: Vote | None = None
     result_fault: str = ""
     report: ReceiptCheck | None = None
@@ -87,7 +89,10 @@ async def opened(asking: Asking, job: JobView) -> OpenedJob:
 async def checked(client: Client, job: str, vote: Vote | None = None) -> ReceiptCheck:
     """The report on the receipt of a job. A node must not get a false result called valid with a true receipt."""
     receipt = await client.receipt(job)
-    report = await asyncio.to_thread(check, receipt, network=client.parties.network)
+    proof = None
+    with contextlib.suppress(UnknownBlob):  # the report then says that it is not at hand
+        proof = await client.proof(job) if receipt.proved else None
+    report = await asyncio.to_thread(check, receipt, network=client.parties.network, proof=ProofAtHand(proof))
     claims = report.outcome != "invalid" and report.steps  # that of a job that ran here claims nothing
     if claims and (report.job != job or vote not in (None, receipt.verdict.vote)):
         raise BadCommitment("it is that of another job or result", field="receipt", fix="do not trust this node")
@@ -98,6 +103,7 @@ async def _open_result(client: Client, job: JobView, found: OpenedJob) -> None:
     result = await client.result(job.job)
     found.output = excerpt(await asyncio.to_thread(output_of, job, result))
     found.vote, found.wrong = result.outcome.accepted, result.wrong
+    found.proved = line_of(result.proved) if result.proved else ""
     found.check_line = result.check_line if isinstance(result, ModelResult) else ""
     if not tier_called(job.privacy).is_joint:
         files = files_of(result)
@@ -111,6 +117,8 @@ def output_of(job: JobView, result: Result) -> bytes:
     """What the program wrote. The runs of an array follow one another, each from a new line."""
     if tier_called(job.privacy).is_joint:
         return "".join(f"{line}\n" for line in value_lines(plain_value(result.value()))).encode()
+    if job.output_media == CALL_OUTCOME and result.ok:
+        return "".join(f"{one}\n" for one in result.call().results).encode()
     if job.elements > 1:
         return b"".join(run.written.removesuffix(b"\n") + b"\n" for run in result.elements())
     return _runs(result)[0].written if isinstance(result, ModelResult) else result.decrypt()

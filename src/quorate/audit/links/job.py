@@ -26,7 +26,7 @@ from quorate.model.outcome import Receipt
 from quorate.model.program import BYTECODE
 from quorate.model.workspace import RUN_INPUT
 from quorate.receipt.exam import Exam, StepFailed, require
-from quorate.receipt.verify import check, check_result
+from quorate.receipt.verify import ProofAtHand, check, check_result
 from quorate.texts.cel import Fault
 from quorate.texts.strict import time_text
 from quorate.verify.methods import method_named, method_of
@@ -49,7 +49,7 @@ def check_receipt(story: Story, step: Step, vote: StepVoted) -> Exam:
     is_proved = vote.verified and step.kind == "proved"
     require(is_proved or not vote.proof, "the entry names a proof, and the step has none")
     proof = story.file(vote.proof or None, f"the proof of {step.name}") if is_proved else None
-    report = check(receipt, network=story.records.network, proof=proof)
+    report = check(receipt, network=story.records.network, proof=ProofAtHand(proof))
     # A job that has failed may not be settled yet. Without steps, it has run on the office's own node.
     is_enough = report.outcome == "valid" or (not vote.verified and report.outcome != "invalid" and bool(report.steps))
     require(is_enough, f"the receipt is {report.line}")

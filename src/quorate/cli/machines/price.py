@@ -14,7 +14,12 @@ from quorate.cli.help_pages import WORLD, epilogue
 
 price_app = App(
     name="price",
-    help_epilogue=epilogue("quorate node price --floor 2 --auto\nquorate node price --proof 500", errors.PolicyRefused, errors.TooFast, *WORLD),
+    help_epilogue=epilogue(
+        "quorate node price --floor 2 --auto\nquorate node price --proof 500",
+        errors.PolicyRefused,
+        errors.TooFast,
+        *WORLD,
+    ),
 )
 
 

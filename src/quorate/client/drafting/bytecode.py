@@ -90,6 +90,16 @@ def applied(source: FileOrBytes, function: str, given: CallValues) -> Applied:
     return Applied(loaded, contract, signature.name, encode(arguments_value(arguments)))
 
 
+def named_arguments(given: Sequence[str]) -> dict[str, str]:
+    named: dict[str, str] = {}
+    for word in given:
+        name, equals, value = word.partition("=")
+        if not equals or name in named:
+            raise WrongArguments(f"{word[:80]!r}", field="arg", limit="NAME=VALUE, each name once")
+        named[name] = value
+    return named
+
+
 def _arguments(function: FunctionSignature, given: CallValues) -> tuple[Argument, ...]:
     names = [parameter.name for parameter in function.parameters]
     if not isinstance(given, Mapping):
@@ -103,7 +113,7 @@ def _arguments(function: FunctionSignature, given: CallValues) -> tuple[Argument
     return tuple(value_for(one.name, given[one.name], takes_bytes=one.kind == "bytes") for one in function.parameters)
 
 
-def require_kind_with_proofs(path: Path) -> None:
+def require_kind_with_proofs(path: Path, function: str) -> None:
     """Raises NotProvable, which says what the file is instead, or UnreadableFile."""
     if path.is_dir() or path.suffix in (".go", ".rs"):
         raise unprovable("a source in Go or Rust", "build a module of i32 functions from it, or choose --proof quorum")
@@ -114,11 +124,7 @@ def require_kind_with_proofs(path: Path) -> None:
         raise unprovable("a Python script") if path.suffix == ".py" else unprovable("a model", "choose --proof spot")
     if not (start.startswith(WASM_MAGIC) or path.suffix == ".wat"):
         raise unprovable(name_of(path, ""))
-
-
-def require_function_of_module(path: Path, function: str) -> None:
-    """A module has no function that is run by default, as a command has."""
-    if not function and not is_contract(path):
+    if not function:
         if is_command(module_of(path, "program")):
             raise unprovable("a WASI command")
         raise WrongArguments("missing", field="function", fix=f"name it behind the module: {path.name} FUNCTION")

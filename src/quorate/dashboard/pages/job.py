@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 
+from quorate.client.proofs.files import PROOF_SUFFIX
 from quorate.client.wording.units import short
 from quorate.dashboard import job_words, opening
 from quorate.dashboard.page import Asking, Download, Headline, Page, done, sentence
@@ -54,17 +55,20 @@ async def show(asking: Asking) -> Page:
             {part for place in timeline.places if place.round for part in place.simulated}
             | set(tier_called(job.privacy).simulated)
         ),
-        "checks": len(STEPS),
+        "checks": len(STEPS) + method_named(job.proof).is_proved,
+        "proving": bool(live and any(member.stage == "proving" for member in live.members)),
         "no_jury": await _why_no_jury(asking, job) if timeline.escrow_micro else None,
         "is_here": not method_named(job.proof).is_bought,
     }
     headline = _doubt(job, found) or job_words.headline(job, client.genesis.caps.limits)
+    if facts["proving"]:
+        headline = headline._replace(sentence="Proving: the provider has run it, and makes the proof")
     return Page("job", headline, facts, subject=name, again_s=5 if job.settled else 1)
 
 
 async def _why_no_jury(asking: Asking, job: JobView) -> str | None:
     """Empty if the ledger would take a dispute now, else its reason. None if there is nothing to say."""
-    if not (job.is_public and job.settled and job.has_result) or job.refuted_by:
+    if not (job.is_public and job.settled and job.has_result) or job.refuted_by or method_named(job.proof).is_proved:
         return None
     try:
         await asyncio.wait_for(asking.client.jury_terms(job.job), JURY_TERMS_S)
@@ -115,6 +119,12 @@ async def save_log(asking: Asking) -> Download:
 async def save_receipt(asking: Asking) -> Download:
     job = asking.text("job")
     return Download(f"receipt-{short(job)}.json", to_json(await asking.client.receipt(job)))
+
+
+async def save_proof(asking: Asking) -> Download:
+    """Its name is that of the receipt, so that `quorate verify` finds it."""
+    job = asking.text("job")
+    return Download(f"receipt-{short(job)}{PROOF_SUFFIX}", await asking.client.proof(job))
 
 
 async def dispute(asking: Asking) -> Page:

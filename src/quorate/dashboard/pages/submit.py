@@ -14,19 +14,21 @@ from typing import cast
 from starlette.datastructures import UploadFile
 
 from quorate.client.draft import Draft
+from quorate.client.drafting import bytecode
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import QUORUM, AskedLimits, Fitted
 from quorate.client.drafting.run import SUFFIXES, RunRequest, builder_of
+from quorate.client.drafting.sources import is_contract
 from quorate.client.wording.units import money
 from quorate.dashboard.page import Asking, Elsewhere, Headline, Page
-from quorate.errors import InvalidField, PolicyRefused, QuorateError, UnaffordableJob, UserError
+from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, QuorateError, UnaffordableJob, UserError
 from quorate.model.buying import NOW
 from quorate.model.demands import ProofMethod
 from quorate.model.units import MIB, MicroCredits
 from quorate.model.views import Quote
 from quorate.model.workspace import path_fault
 from quorate.privacy.tiers import TIERS, tier_called
-from quorate.verify.methods import METHODS, chosen
+from quorate.verify.methods import METHODS, chosen, method_named
 
 NOTHING_YET = Headline("plain", "Choose a program to see its price", "Nothing is paid until you send the job.")
 LIMITS = {
@@ -43,7 +45,7 @@ async def show(asking: Asking) -> Page:
 
 
 def _page(headline: Headline, **quoted: object) -> Page:
-    facts = {"tiers": TIERS, "methods": METHODS, "suffixes": SUFFIXES, "quote": None, **quoted}
+    facts = {"tiers": TIERS, "methods": METHODS, "suffixes": (*SUFFIXES, ".mhb"), "quote": None, **quoted}
     return Page("submit", headline, facts, again_s=0)
 
 
@@ -98,7 +100,7 @@ def _draft(asking: Asking, notes: list[str]) -> Draft:
             request = replace(
                 _request(asking, Path(folder)), note=lambda line: notes.append(line.replace(f"{folder}/", ""))
             )
-            builder = builder_of(request)
+            builder = _builder(request, is_proved=method_named(asking.text("proof")).is_proved)
         except QuorateError as fault:
             fault.message, fault.field = (text.replace(f"{folder}/", "") for text in (fault.message, fault.field))
             raise
@@ -112,6 +114,21 @@ def _draft(asking: Asking, notes: list[str]) -> Draft:
     if name := asking.text("name"):
         builder.name(name)
     return replace(builder.build(), name=Path(request.program).name)
+
+
+def _builder(request: RunRequest, *, is_proved: bool) -> Builder:
+    """The arguments of a contract are its function, and then NAME=VALUE for each parameter."""
+    path, (function, *words) = Path(request.program), request.arguments or ("",)
+    if not (is_proved or is_contract(path)):
+        return builder_of(request)
+    if is_proved:
+        bytecode.require_kind_with_proofs(path, function)
+        if not request.public:
+            raise ContradictoryOptions("a proof shows the arguments", field="privacy", fix="choose the privacy none")
+    if request.files or any(request.inputs):
+        raise ContradictoryOptions("a function of bytecode reads only its arguments", field="file", fix="leave it out")
+    builder = Builder().bytecode(path, function, bytecode.named_arguments(words), public=request.public)
+    return builder.everyday(request.limits)
 
 
 def _request(asking: Asking, folder: Path) -> RunRequest:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 
 from quorate.client.hardware import FILE_BYTES_MAX, EvidenceQuestion
-from quorate.client.proofs.files import is_proof
+from quorate.client.proofs.files import PROOF_FILE_BYTES_MAX, is_proof
 from quorate.dashboard.opening import checked
 from quorate.dashboard.page import Asking, Headline, Page, sentence
 from quorate.doors.verbs import digest_named
 from quorate.errors import InvalidField
-from quorate.receipt.verify import JSON_BYTES_MAX, STEPS, ReceiptCheck, check_json
+from quorate.receipt.verify import JSON_BYTES_MAX, STEPS, ProofAtHand, ReceiptCheck, check_json
 
 NOTHING_YET = Headline("plain", "No receipt is checked yet", "Choose a file. This device checks it, and asks no node.")
 
@@ -27,7 +27,8 @@ async def check_file(asking: Asking) -> Page:
     network = digest_named(named, "network") if named else asking.client.parties.network
     if is_proof(data := await files[0].read(JSON_BYTES_MAX + 1)):
         raise InvalidField("this file is a proof", field="receipt", fix="quorate verify FILE --program PROGRAM")
-    return _page(asking, await asyncio.to_thread(check_json, data, network=network))
+    proofs = [await file.read(PROOF_FILE_BYTES_MAX + 1) for file in asking.files("proof")[:1]]
+    return _page(asking, await asyncio.to_thread(check_json, data, network=network, proof=ProofAtHand(*proofs)))
 
 
 async def check_report(asking: Asking) -> Page:
@@ -52,7 +53,8 @@ async def check_report(asking: Asking) -> Page:
 
 
 def _page(asking: Asking, report: ReceiptCheck | None) -> Page:
-    facts = {"report": report, "steps": [name for name, _ in STEPS], "network": asking.client.parties.network.hex()}
+    steps = [name for name, _ in STEPS] + [step.name for step in (report.steps[len(STEPS) :] if report else ())]
+    facts = {"report": report, "steps": steps, "network": asking.client.parties.network.hex()}
     return Page("verify", _headline(report) if report else NOTHING_YET, {**facts, "evidence": None}, again_s=0)
 
 

@@ -19,5 +19,5 @@ async def own_price(desk: Provider, caller: Caller, ask: None) -> PriceView:
 
 @verb("POST", "/v1/node/price", Scope.NODE_OPERATE, role="provider")
 async def set_price(desk: Provider, caller: Caller, ask: PriceOrder) -> PriceView:
-    """Changes floor, standing price, whether it follows the load, or the price of proofs. Earlier offers stay binding."""
+    """Changes floor, standing price, its rule, or the price of proofs. Earlier offers stay binding."""
     return await desk.prices.change(ask)

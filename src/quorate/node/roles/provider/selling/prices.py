@@ -56,7 +56,7 @@ class OwnPrices:
         return _standing(self._listed, self._saved)
 
     def seller(self, offer: Offer) -> Seller:
-        """A bid lowers all prices in proportion, so the list gets the price of proofs that leads to the standing one."""
+        """A bid scales the whole list. So the list gets the price of proofs that leads to the standing one."""
         listed, saved = self._listed, self._saved
         if saved.proof_micro is not None or not saved.proves:
             own = listed.per_mega_fuel_micro * FINE or saved.tariff.level
