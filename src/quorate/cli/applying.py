@@ -11,6 +11,7 @@ from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.proofs import unprovable
 from quorate.client.drafting.run import is_function
 from quorate.errors import ContradictoryOptions, WrongArguments
+from quorate.verify.methods import method_named
 
 UNUSED = (
     *("file", "dir", "data", "env", "runtime", "without", "input", "array", "array_seconds", "input_type"),
@@ -22,7 +23,7 @@ UNUSED = (
 def applied_builder(options: JobOptions, program: Path | str, words: Sequence[str], *, public: bool) -> Builder:
     """`words` are those behind the program. Raises a UserError."""
     path, function = Path(program), words[0] if words else ""
-    if methodbytecode.named_arguments(options.proof or "").is_proved:
+    if method_named(options.proof or "").is_proved:
         if options.container or is_function(program):
             raise unprovable("a container" if options.container else "a function that providers sell")
         bytecode.require_kind_with_proofs(path, function)

@@ -105,7 +105,9 @@ def print_short_quote(found: Quote, *, as_friend: bool = False) -> None:
         render.say_field("odds", found.session.sentence)
     elif risk := found.risk:
         render.say_field("odds", f"if {_colluding(risk)}:")
-        render.say_field("", "; ".join(f"{outcome}: {chance}" for outcome, chance in _outcomes(risk)))
+        render.say_field(
+            "", "; ".join(f"{outcome}: {chance}" for outcome, chance in _outcomes(risk, _is_proved(found)))
+        )
     _print_checks(found)
     render.note("--details shows the escrow, the providers, each tier with its price, and what you still trust")
 
@@ -125,7 +127,7 @@ def print_quote(found: Quote, *, as_friend: bool = False) -> None:
     if found.session and found.session.sentence:
         render.say_wrapped(found.session.sentence)
     if found.risk and not found.session:  # these odds are those of a vote, and on shares one operator can stop the run
-        _print_risk(found.risk)
+        _print_risk(found.risk, _is_proved(found))
     _print_checks(found)
     render.title("The privacy dial, with the price of this job in micro-credits")
     print_tiers("price", {row.name: _price_in(row) for row in found.privacy})
@@ -259,13 +261,14 @@ def _colluding(risk: Risk) -> str:
     return f"{risk.colluders} of the {risk.operators} operators here work together against you"
 
 
-def _outcomes(risk: Risk) -> list[tuple[str, str]]:
-    return [("a wrong result is accepted", odds(risk.wrong_ppb)), ("no result at all", odds(risk.stall_ppb))]
+def _outcomes(risk: Risk, is_proved: bool) -> list[tuple[str, str]]:
+    wrong = "only if the proof system is broken" if is_proved else odds(risk.wrong_ppb)
+    return [("a wrong result is accepted", wrong), ("no result at all", odds(risk.stall_ppb))]
 
 
-def _print_risk(risk: Risk) -> None:
+def _print_risk(risk: Risk, is_proved: bool) -> None:
     render.title(f"If {_colluding(risk)}")
-    render.say_table(("outcome", "odds"), _outcomes(risk))
+    render.say_table(("outcome", "odds"), _outcomes(risk, is_proved))
     chance = "colluders win the auction" if risk.by_price else "every operator is equally likely to be drawn"
     render.say(f"These odds assume that {chance}, and that colluders vote together.")
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import time
 from typing import TYPE_CHECKING
 
 from msgspec.structs import asdict, replace
@@ -22,17 +23,36 @@ if TYPE_CHECKING:
     from quorate.client.drafting.defaults import Fitted
 
 PATIENCE_STEPS, PATIENCE_STEP_S = 4, 0.2
+FIRST_PROOF_S = 60
+"""Providers sell proofs only after they have made one. A network that is younger than this may be about to."""
 
 
 async def fitted_soon(client: Client, draft: Draft) -> Fitted:
     """Tries for a moment, because providers may be just starting."""
     import asyncio
 
+    await _await_provers(client, draft)
     for _ in range(PATIENCE_STEPS):
         with contextlib.suppress(errors.CohortTooLarge):
             return await _fitted(client, draft)
         await asyncio.sleep(PATIENCE_STEP_S)
     return await _fitted(client, draft)
+
+
+async def _await_provers(client: Client, draft: Draft) -> None:
+    import asyncio
+
+    from quorate.market.shortage import NO_PROVER
+    from quorate.verify.methods import method_of
+
+    until_s, has_said = client.genesis.created_ms / 1000 + FIRST_PROOF_S, False
+    while method_of(draft.proof).is_proved and 0 < until_s - time.time() <= FIRST_PROOF_S:
+        if not (await client.quote(draft)).detail.startswith(NO_PROVER):
+            return
+        if not has_said:
+            render.note_field("waiting", "the network is new, and its providers may still test their provers")
+        has_said = True
+        await asyncio.sleep(PATIENCE_STEP_S)
 
 
 async def _fitted(client: Client, draft: Draft) -> Fitted:
@@ -70,6 +90,7 @@ async def unused_channel(client: Client, fitted: Fitted) -> str:
 async def print_quote_of(client: Client, draft: Draft, share: int, details: bool, output: OutputOptions) -> int:
     """`share` is that of the colluders, in thousandths. The answer is the exit code."""
     fitted = draft
+    await _await_provers(client, draft)
     with contextlib.suppress(errors.CohortTooLarge):  # the quote then says who was left out
         fitted = (await client.fit(draft)).draft
     found = await client.quote(fitted, share)

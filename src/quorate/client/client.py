@@ -60,7 +60,7 @@ from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.doors import verbs
 from quorate.doors.problems import error_named
 from quorate.doors.verbs import JobName, digest_named, require_job_id
-from quorate.errors import BadCommitment, MissingKey, NoNetwork, PolicyRefused, QuorateError, WorldError
+from quorate.errors import BadCommitment, MissingKey, NoNetwork, PolicyRefused, ProofTooLong, QuorateError, WorldError
 from quorate.execute.declared import contract_of
 from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.guard import CONTRACTS
@@ -342,6 +342,8 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
         except WorldError:
             raise
         except QuorateError as fault:
+            if self._submitter.keys.is_proved(_id(view.job)) and not isinstance(fault, ProofTooLong):
+                raise  # a result that is not proved must never look ok
             return Result(found, fault)
 
     async def _keys(self, view: JobView) -> JobKeys | None:

@@ -9,7 +9,8 @@ import asyncio
 
 from quorate.client.courier import Courier
 from quorate.client.results import Result
-from quorate.errors import BadProof, InvalidField, ProofTooLong
+from quorate.client.wording.ends import too_long
+from quorate.errors import BadProof, InvalidField
 from quorate.model.outcome import Receipt
 from quorate.model.trap import RunStatus
 from quorate.model.units import Digest
@@ -31,8 +32,7 @@ async def proved_result(found: Result, receipt: Receipt, courier: Courier, netwo
     """`found` with its statement. Raises BadProof unless the proof holds for this very job and output, or OtherVersion
     if the network has another proof system."""
     if found.status == RunStatus.PROOF_TOO_LONG:
-        said = "the run is longer than the largest table; the run is paid, the proof is not"
-        raise ProofTooLong(said, field="job", fix="prove a shorter run, or choose --proof quorum")
+        raise too_long()
     if proof_digest(receipt) is None:
         raise BadProof("your node shows a result without its proof", field="proof", fix="check your node")
     file = await proof_of(courier, receipt)

@@ -86,6 +86,8 @@ def _ended(job: JobView, caps: JobLimits) -> tuple[str, str]:
         return "The job was cancelled", f"It {cost}."
     if reached := limit_reached(job, caps, job.outcome):
         return f"{LIMITS[job.outcome]}: raise the limit", f"The program {reached[0]}. Fix: {reached[1]}."
+    if job.outcome == "proof_too_long":
+        return "The run is too long for a proof", f"Only the run is paid for: it {cost}. Fix: choose the proof quorum."
     if job.program_failed:
         return "The program failed", f"It ended with {job.outcome.replace('_', ' ')} and {cost}. Its log may say why."
     fix = f" Fix: {more_time(job)}." if job.error == "RunTimeout" else ""

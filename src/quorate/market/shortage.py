@@ -13,6 +13,8 @@ from quorate.model.reach import UNREACHABLE, out_of_reach
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 
+NO_PROVER = "no provider sells proof stark"
+
 
 def too_few(core: JobCore, found: int, listings: Sequence[Listing], rules: Sequence[str]) -> str:
     """The offers that fit can fill `found` places. `rules` has the rule that removed each of the others."""
@@ -46,6 +48,9 @@ def _lack(core: JobCore, found: int, listings: Sequence[Listing]) -> str:
         return advice
     if offered and (family := tier_of(core).enclave) and family not in offered:
         return f"no provider offers {family}; fix: start providers with --{family}"
+    if offered and method_of(core.proof).is_proved and not any(one.offer.prices.prove_micro for one in listings):
+        fix = "--proof quorum, or ask an operator for quorate node price --proofs"
+        return f"{NO_PROVER}; fix: {fix}"
     code, codes = (
         core.demands.enclave_code,
         {o.offer.enclave.measurement for o in listings if o.offer.enclave},

@@ -46,7 +46,7 @@ from quorate.model.cause import Cause, labels_of
 from quorate.model.demands import Demands, ProofMethod, Timeouts, allowed_parts, operators_named
 from quorate.model.job import JobLimits, demand_on_members
 from quorate.model.media import is_of_media, require_media
-from quorate.model.program import DEPENDENCIES_MAX, GIVEN, TIER_LIMITS, Program
+from quorate.model.program import BYTECODE, DEPENDENCIES_MAX, GIVEN, TIER_LIMITS, Program
 from quorate.model.resources import PLAIN, asked
 from quorate.model.tensors import TENSORS
 from quorate.model.transaction import ContractHead
@@ -54,6 +54,7 @@ from quorate.model.units import MIB, Digest, MicroCredits, Millis
 from quorate.model.workspace import RUN_INPUT, RunFile, Workspace
 from quorate.privacy.tiers import tier_named
 from quorate.verify.methods import method_of, require_options
+from quorate.verify.methods.stark import PROVE_MS
 
 if TYPE_CHECKING:
     from quorate.client.drafting.bytecode import Applied, CallValues
@@ -495,13 +496,13 @@ class Builder:
             if "prove_ms" in self._timeouts:
                 raise ContradictoryOptions("given without proof stark", field="prove_ms", fix="leave it out")
             return
-        if self._applied is None:
-            kind = self._program.kind if self._program else "wasm"
+        if (kind := self._program.kind if self._program else "wasm") != BYTECODE:
             raise unprovable(f"a program of kind {kind}", "name the function with .bytecode(), or choose proof quorum")
         if self._input and self._input.private:
             fix = "add public=True; quorate.proofs hides arguments, on your own machine"
             raise ContradictoryOptions("sealed with proof stark, which shows the arguments", field="privacy", fix=fix)
-        self._applied.require_provable(self._named_limits().get("fuel"))
+        if self._applied:
+            self._applied.require_provable(self._named_limits().get("fuel"))
 
     def _named_limits(self) -> dict[str, int]:
         if self._limits is None:
@@ -587,7 +588,7 @@ class Builder:
     def _clocks(self, limits: JobLimits, elements: int) -> Timeouts:
         run_ms = max(limits.run_ms, min(elements * limits.run_ms, ARRAY_RUN_MS))
         clocks = {"match_ms": MATCH_MS, "transfer_ms": TRANSFER_MS, "run_ms": run_ms, "verify_ms": VERIFY_MS}
-        clocks["prove_ms"] = 0
+        clocks["prove_ms"] = PROVE_MS * self._proof.is_proved
         clocks["transfer_ms"] += sum(use.size_bytes for use in self._rest.get("data", ())) // DATA_BYTES_PER_MS
         if buy := self._rest.get("buy"):
             clocks["match_ms"] += buy.answer_ms

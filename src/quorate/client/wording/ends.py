@@ -44,10 +44,17 @@ def stopped(job: str) -> errors.JobStopped:
     return errors.JobStopped("the provider has stopped the job, and it has saved", field="job", fix=fix)
 
 
+def too_long() -> errors.ProofTooLong:
+    said = "the run does not fit the largest table; the run is paid, the proof is not"
+    return errors.ProofTooLong(said, field="job", fix="prove a shorter run, or choose --proof quorum")
+
+
 def failed(view: JobView, caps: JobLimits) -> errors.JobError | None:
     """The error of a job whose program failed, as its members agreed; None for any other job."""
     if view.outcome == "stopped":
         return stopped(view.job)
+    if view.outcome == "proof_too_long":
+        return too_long()
     return program_error(view, caps, view.outcome) if view.program_failed else None
 
 

@@ -100,8 +100,8 @@ class OwnPrices:
             limit = f"1 to {PRICE_MAX:,} micro-credits for the smallest proof"
             raise InvalidField(str(amount), field="proof", limit=limit, fix="choose a price in between")
         if (amount or order.proves) and not self._listed.prove_micro:
-            fix = "quorate node logs shows its self-test"
-            raise InvalidField("this provider has not proved anything when it started", field="proof", fix=fix)
+            fix = "wait a minute after its first start; small devices make no proofs"
+            raise InvalidField("this provider has passed no self-test of proofs", field="proof", fix=fix)
         proves = bool(amount) or (saved.proves if order.proves is None else order.proves)
         return msgspec.structs.replace(saved, proof_micro=amount or saved.proof_micro, proves=proves)
 
