@@ -29,10 +29,9 @@ def applied_builder(options: JobOptions, program: Path | str, words: Sequence[st
         bytecode.require_kind_with_proofs(path, function)
     for name in UNUSED:
         if getattr(options, name) != getattr(JobOptions, name):
+            said, field = "a function of bytecode has no use for it", name.replace("_", "-")
             fix = "leave it out: the function stands behind the program, and each argument is --arg NAME=VALUE"
-            raise ContradictoryOptions(
-                "a function of bytecode has no use for it", field=name.replace("_", "-"), fix=fix
-            )
+            raise ContradictoryOptions(said, field=field, fix=fix)
     if len(words) > 1:
         raise WrongArguments(f"{words[1][:80]!r} follows the function", field="arguments", fix="--arg NAME=VALUE")
     return Builder().bytecode(path, function, bytecode.named_arguments(options.arg), public=public)

@@ -7,7 +7,8 @@ import re
 from pathlib import Path
 from typing import TypeAlias
 
-from quorate.errors import InvalidField, MalformedModule, TooLarge, UnreadableFile
+from quorate.client.wasm_text import module_from_text
+from quorate.errors import InvalidField, TooLarge, UnreadableFile
 from quorate.execute.wasm.guard import DEFAULT as GUARD
 
 Source: TypeAlias = bytes | bytearray | str | os.PathLike[str]
@@ -30,27 +31,11 @@ def module_of(source: Source, name: str) -> bytes:
     text = isinstance(source, str) and source.lstrip().startswith(("(", ";;"))
     given = source.encode() if text and isinstance(source, str) else _path(source)
     data = content_of(given, name, GUARD.module_bytes)
-    return _from_text(data, name) if data.lstrip()[:1] in (b"(", b";") else data
+    return module_from_text(data, name) if data.lstrip()[:1] in (b"(", b";") else data
 
 
 def _path(source: Source) -> bytes | bytearray | os.PathLike[str]:
     return Path(source) if isinstance(source, str) else source
-
-
-def _from_text(text: bytes, name: str) -> bytes:
-    import wasmtime
-
-    try:
-        return bytes(wasmtime.wat2wasm(text.decode()))
-    except (wasmtime.WasmtimeError, UnicodeDecodeError) as fault:
-        raise MalformedModule(f"not WebAssembly text: {_said(fault)}", field=name, fix="correct the text") from None
-
-
-def _said(fault: Exception) -> str:
-    """The first line of the translator's error, with its place: `expected `)` at 2:22`."""
-    what, *more = str(fault).splitlines()
-    place = next((line.rpartition("<anon>:")[2] for line in more if "<anon>:" in line), "")
-    return f"{what} at line {place.replace(':', ', column ')}" if place else what
 
 
 def content_of(source: bytes | bytearray | os.PathLike[str], name: str, bytes_max: int) -> bytes:

@@ -84,10 +84,10 @@ def _built(data: bytes, path: Path, function: str) -> tuple[bytes, Mapping[int, 
 
         return assemble(_text(data, path)), None
     if _is_module(data, path):
-        from quorate.client.drafting.sources import module_of
+        from quorate.client.wasm_text import module_from_text
         from quorate.execute.contract_wasm.to_bytecode.contract import translate
 
-        return translate(module_of(data, "program"), function), None
+        return translate(data if data.startswith(WASM_MAGIC) else module_from_text(data, "program"), function), None
     limit = "a contract as .py, .mha or .mhb, or a module of i32 functions as .wasm or .wat"
     raise BadContract(f"{path} is no program that has proofs", field="program", limit=limit)
 

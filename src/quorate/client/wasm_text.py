@@ -1,0 +1,21 @@
+"""Translates WebAssembly text (WAT) into a module."""
+
+from __future__ import annotations
+
+from quorate.errors import MalformedModule
+
+
+def module_from_text(text: bytes, name: str) -> bytes:
+    import wasmtime
+
+    try:
+        return bytes(wasmtime.wat2wasm(text.decode()))
+    except (wasmtime.WasmtimeError, UnicodeDecodeError) as fault:
+        raise MalformedModule(f"not WebAssembly text: {_said(fault)}", field=name, fix="correct the text") from None
+
+
+def _said(fault: Exception) -> str:
+    """The first line of the translator's error, with its place: `expected `)` at 2:22`."""
+    what, *more = str(fault).splitlines()
+    place = next((line.rpartition("<anon>:")[2] for line in more if "<anon>:" in line), "")
+    return f"{what} at line {place.replace(':', ', column ')}" if place else what
