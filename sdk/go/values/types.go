@@ -3842,22 +3842,26 @@ type PresentationOrder struct {
 	Claims     []string `json:"claims"`
 }
 
-// None leaves a setting as it is.
+// None leaves a setting as it is. `proof_micro` is the price of a proof of the smallest class.
 type PriceOrder struct {
 	FloorMicro    *int64 `json:"floor_micro"`
 	StandingMicro *int64 `json:"standing_micro"`
 	Auto          *bool  `json:"auto"`
+	ProofMicro    *int64 `json:"proof_micro"`
+	Proves        *bool  `json:"proves"`
 }
 
 // A run also costs `base_micro`. With `auto`, the price next moves at `moves_ms`. `busy_per_mille` is the share of the
-// slots in use since it last moved; without `auto`, at this moment.
+// slots in use since it last moved; without `auto`, at this moment. `prove_micro` is the price of a proof for each
+// class of table, and empty if the provider sells none.
 type PriceView struct {
-	StandingMicro int64 `json:"standing_micro"`
-	FloorMicro    int64 `json:"floor_micro"`
-	BaseMicro     int64 `json:"base_micro"`
-	Auto          bool  `json:"auto"`
-	BusyPerMille  int64 `json:"busy_per_mille"`
-	MovesMs       int64 `json:"moves_ms"`
+	StandingMicro int64   `json:"standing_micro"`
+	FloorMicro    int64   `json:"floor_micro"`
+	BaseMicro     int64   `json:"base_micro"`
+	Auto          bool    `json:"auto"`
+	BusyPerMille  int64   `json:"busy_per_mille"`
+	MovesMs       int64   `json:"moves_ms"`
+	ProveMicro    []int64 `json:"prove_micro"`
 }
 
 // Problem details. `title` is the name of the class. `detail` is the message without field, limit and fix.

@@ -4330,17 +4330,20 @@ export interface PresentationOrder {
 }
 
 /**
- * None leaves a setting as it is.
+ * None leaves a setting as it is. `proof_micro` is the price of a proof of the smallest class.
  */
 export interface PriceOrder {
   readonly floor_micro: bigint | null;
   readonly standing_micro: bigint | null;
   readonly auto: boolean | null;
+  readonly proof_micro: bigint | null;
+  readonly proves: boolean | null;
 }
 
 /**
  * A run also costs `base_micro`. With `auto`, the price next moves at `moves_ms`. `busy_per_mille` is the share of the
- * slots in use since it last moved; without `auto`, at this moment.
+ * slots in use since it last moved; without `auto`, at this moment. `prove_micro` is the price of a proof for each
+ * class of table, and empty if the provider sells none.
  */
 export interface PriceView {
   readonly standing_micro: bigint;
@@ -4349,6 +4352,7 @@ export interface PriceView {
   readonly auto: boolean;
   readonly busy_per_mille: number;
   readonly moves_ms: bigint;
+  readonly prove_micro: ReadonlyArray<bigint>;
 }
 
 /**
@@ -5451,7 +5455,7 @@ export interface Verbs {
    */
   own_price: { takes: {  }; gives: PriceView };
   /**
-   * Changes floor, standing price, or whether the price follows the load. Earlier offers stay binding.
+   * Changes floor, standing price, its rule, or the price of proofs. Earlier offers stay binding.
    */
   set_price: { takes: { body: PriceOrder }; gives: PriceView };
   /**
