@@ -3,15 +3,27 @@
 from __future__ import annotations
 
 import os
+import re
 from pathlib import Path
 from typing import TypeAlias
 
-from quorate.errors import InvalidField, MalformedModule, TooLarge, UnreadableFile
+from quorate.client.wasm_text import module_from_text
+from quorate.errors import InvalidField, TooLarge, UnreadableFile
 from quorate.execute.wasm.guard import DEFAULT as GUARD
 
 Source: TypeAlias = bytes | bytearray | str | os.PathLike[str]
 INPUTS = ("input", "array", "table")
 """Fields that hold data. The others hold modules."""
+_IMPORTS_LANGUAGE = re.compile(rb"^from\s+mhr\s+import\b", re.MULTILINE)
+
+
+def is_contract(path: Path) -> bool:
+    """Whether the file is bytecode or its source. A source is told from a script by its import of the language."""
+    if path.suffix != ".py":
+        return path.suffix in (".mhb", ".mha")
+    if not path.is_file() or (path.parent / "mhr.py").exists() or (path.parent / "mhr").is_dir():
+        return False
+    return bool(_IMPORTS_LANGUAGE.search(_read(path, "program", GUARD.module_bytes)[0]))
 
 
 def module_of(source: Source, name: str) -> bytes:
@@ -19,27 +31,11 @@ def module_of(source: Source, name: str) -> bytes:
     text = isinstance(source, str) and source.lstrip().startswith(("(", ";;"))
     given = source.encode() if text and isinstance(source, str) else _path(source)
     data = content_of(given, name, GUARD.module_bytes)
-    return _from_text(data, name) if data.lstrip()[:1] in (b"(", b";") else data
+    return module_from_text(data, name) if data.lstrip()[:1] in (b"(", b";") else data
 
 
 def _path(source: Source) -> bytes | bytearray | os.PathLike[str]:
     return Path(source) if isinstance(source, str) else source
-
-
-def _from_text(text: bytes, name: str) -> bytes:
-    import wasmtime
-
-    try:
-        return bytes(wasmtime.wat2wasm(text.decode()))
-    except (wasmtime.WasmtimeError, UnicodeDecodeError) as fault:
-        raise MalformedModule(f"not WebAssembly text: {_said(fault)}", field=name, fix="correct the text") from None
-
-
-def _said(fault: Exception) -> str:
-    """The first line of the translator's error, with its place: `expected `)` at 2:22`."""
-    what, *more = str(fault).splitlines()
-    place = next((line.rpartition("<anon>:")[2] for line in more if "<anon>:" in line), "")
-    return f"{what} at line {place.replace(':', ', column ')}" if place else what
 
 
 def content_of(source: bytes | bytearray | os.PathLike[str], name: str, bytes_max: int) -> bytes:
