@@ -12,6 +12,7 @@ from quorate.cli.summary import favour_line
 from quorate.client.wording.units import odds
 from quorate.errors import QuorateError
 from quorate.model.reach import NO_PROVIDERS
+from quorate.verify.methods import method_named
 
 if TYPE_CHECKING:
     from quorate.model.views import Explanation, Member, OfferLine, Quote, RankedNode, Risk, TierLine, WayLine
@@ -97,14 +98,16 @@ def print_short_quote(found: Quote, *, as_friend: bool = False) -> None:
         render.say_field("who sees", " ".join(found.who_sees))
         return
     for name, text in _price_rows(found, as_friend):
-        if name in ("price", "elements", "cohort", "bytes", "rounds"):
+        if name in ("price", "run", "proof", "elements", "cohort", "bytes", "rounds"):
             render.say_field(name, text)
     render.say_field("who sees", " ".join(sentence.removesuffix(".") + "." for sentence in found.who_sees))
     if found.session:
         render.say_field("odds", found.session.sentence)
     elif risk := found.risk:
         render.say_field("odds", f"if {_colluding(risk)}:")
-        render.say_field("", "; ".join(f"{outcome}: {chance}" for outcome, chance in _outcomes(risk)))
+        render.say_field(
+            "", "; ".join(f"{outcome}: {chance}" for outcome, chance in _outcomes(risk, _is_proved(found)))
+        )
     _print_checks(found)
     render.note("--details shows the escrow, the providers, each tier with its price, and what you still trust")
 
@@ -124,7 +127,7 @@ def print_quote(found: Quote, *, as_friend: bool = False) -> None:
     if found.session and found.session.sentence:
         render.say_wrapped(found.session.sentence)
     if found.risk and not found.session:  # these odds are those of a vote, and on shares one operator can stop the run
-        _print_risk(found.risk)
+        _print_risk(found.risk, _is_proved(found))
     _print_checks(found)
     render.title("The privacy dial, with the price of this job in micro-credits")
     print_tiers("price", {row.name: _price_in(row) for row in found.privacy})
@@ -187,7 +190,13 @@ def refusal(found: Quote) -> QuorateError | None:
         return error_named(found.error, found.detail, field="region", fix="name one of them, or leave --region out")
     reason, _, advice = found.detail.partition("; fix: ")
     if advice:
-        field = "operators" if "operator" in reason or "neighbourhood" in reason else "program"
+        field = (
+            "proof"
+            if "proof stark" in reason
+            else "operators"
+            if "operator" in reason or "neighbourhood" in reason
+            else "program"
+        )
         return error_named(
             found.error, reason, field="providers" if found.detail == NO_PROVIDERS else field, fix=advice
         )
@@ -220,12 +229,26 @@ def _price_rows(found: Quote, as_friend: bool) -> list[tuple[str, str]]:
         ("cohort", _cohort(found)),
         ("engine", found.engine or "any"),
     ]
+    if _is_proved(found):
+        rows[1:1] = _proving_rows(found)
     if as_friend:
         rows = [("price", favour_line(found)), *(row for row in rows[1:] if row[0] not in ("attempts", "escrow"))]
     if session := found.session:
         sent = f"you send {session.upload_bytes:,}; each operator sends {session.sent_bytes:,} to the other two"
         rows = [row for row in rows if row[0] != "cohort"] + [("bytes", sent), ("rounds", f"{session.rounds:,}")]
     return [(name, text) for name, text in rows if name != "elements" or found.elements > 1]
+
+
+def _is_proved(found: Quote) -> bool:
+    return any(row.state == "chosen" and method_named(row.name).is_proved for row in found.proof)
+
+
+def _proving_rows(found: Quote) -> list[tuple[str, str]]:
+    least, most = found.proving_least_micro, found.proving_most_micro
+    return [
+        ("run", f"{max(0, found.least_micro - least):,} to {max(0, found.most_micro - most):,} of that"),
+        ("proof", f"{least:,} to {most:,} of that, by the cycles of the run; beta, not audited"),
+    ]
 
 
 def _cohort(found: Quote) -> str:
@@ -238,13 +261,14 @@ def _colluding(risk: Risk) -> str:
     return f"{risk.colluders} of the {risk.operators} operators here work together against you"
 
 
-def _outcomes(risk: Risk) -> list[tuple[str, str]]:
-    return [("a wrong result is accepted", odds(risk.wrong_ppb)), ("no result at all", odds(risk.stall_ppb))]
+def _outcomes(risk: Risk, is_proved: bool) -> list[tuple[str, str]]:
+    wrong = "only if the proof system is broken" if is_proved else odds(risk.wrong_ppb)
+    return [("a wrong result is accepted", wrong), ("no result at all", odds(risk.stall_ppb))]
 
 
-def _print_risk(risk: Risk) -> None:
+def _print_risk(risk: Risk, is_proved: bool) -> None:
     render.title(f"If {_colluding(risk)}")
-    render.say_table(("outcome", "odds"), _outcomes(risk))
+    render.say_table(("outcome", "odds"), _outcomes(risk, is_proved))
     chance = "colluders win the auction" if risk.by_price else "every operator is equally likely to be drawn"
     render.say(f"These odds assume that {chance}, and that colluders vote together.")
 
