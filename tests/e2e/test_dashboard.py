@@ -440,6 +440,31 @@ async def examine(tab: Any, name: str) -> None:
         assert await tab.evaluate("document.querySelector('nav').offsetHeight") < 60, "the menu has one line"
 
 
+def test_a_proved_job_from_the_prompt_to_its_page(
+    network: Network, client: Quorate, board: Dashboard, tmp_path: Path
+) -> None:
+    score, line = ROOT / "examples/proofs/score.py", "at_least(income=90000, debts=4000, years=9, bar=700) = 1"
+    draft = Job.builder().bytecode(score, "at_least", (90000, 4000, 9, 700), public=True).proof("stark").build()
+    until(lambda: not client.quote(draft).error, 180, 0.5)  # a new machine tests its prover first
+    named = (f"--arg={word}" for word in ("income=90000", "debts=4000", "years=9", "bar=700"))
+    job = (str(score), "at_least", *named, "--proof", "stark")
+    assert re.search(r"run +110 to \d+ of that\nproof +1,000 to 80,000 of", quorate(network.home, "quote", *job).stdout)
+    ran = quorate(network.home, "run", *job, timeout_s=180)
+    assert (ran.returncode, ran.stdout, line in ran.stderr, "checked here" in ran.stderr) == (0, "1\n", True, True)
+    receipt, made = tmp_path / "receipt.json", client.wait_settled(client.list()[0].job).job
+    quorate(network.home, "receipt", made, "--out", str(receipt))
+    assert quorate(network.home, "verify", str(receipt)).stdout.startswith(f"valid: proved: {line}")
+    assert line in board.read(f"/jobs/{made}", "proof")
+    assert board.http.get(f"/jobs/{made}/proof").content == (tmp_path / "receipt.proof").read_bytes()
+    (tmp_path / "receipt.proof").unlink()
+    alone = quorate(network.home, "verify", str(receipt))
+    assert (alone.returncode, "proof not at hand" in alone.stdout) == (11, True)
+    order = {"privacy": "none", "proof": "stark", "arguments": "at_least income=1 debts=2 years=3 bar=4"}
+    for privacy, said in (("none", "This costs at most 80,"), ("sealed", "a proof shows the arguments")):
+        files = {"program": ("score.py", score.read_bytes())}
+        assert said in words(board.http.post("/submit/quote", data=order | {"privacy": privacy}, files=files).text)
+
+
 async def test_every_page_is_accessible(
     board: Dashboard, jobs: dict[str, str], on_shares: str, counter: tuple[str, str], tab: Any
 ) -> None:

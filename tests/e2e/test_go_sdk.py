@@ -19,6 +19,7 @@ from tests.support.network import QUICK_REFUNDS, running, until
 from tests.support.repository import ROOT
 from tests.support.runtimes import runtimes_visible
 from tests.support.sites import answer, homes
+from tests.world.test_proofs_demanded import proved_receipt
 from wasmtime import wat2wasm
 
 from quorate.client.joining import join_tenant
@@ -46,8 +47,9 @@ def run(command: str, **variables: str) -> str:
     return done.stdout
 
 
-def test_values_receipts_and_the_sealed_job_equal_those_of_python() -> None:
-    assert run("go test -count=1 -vet=all ./...").count("ok  ") == 4
+def test_values_receipts_and_the_sealed_job_equal_those_of_python(tmp_path: Path) -> None:
+    (proved := tmp_path / "receipt.json").write_bytes(proved_receipt()[0])
+    assert run("go test -count=1 -vet=all ./...", QUORATE_PROVED_RECEIPT=str(proved)).count("ok  ") == 4
     assert run(f"{run('go env GOROOT').strip()}/bin/gofmt -l .") == ""
     assert [path.name for path in SDK.rglob("*.go") if path.read_text().count("\n") > 500] == ["types.go"]
 

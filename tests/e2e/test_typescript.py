@@ -24,6 +24,7 @@ from tests.support.repository import ROOT, repository_files
 from tests.support.runtimes import runtimes_visible
 from tests.support.sites import homes
 from tests.support.typescript import SDK, TOOLS, in_node, run
+from tests.world.test_proofs_demanded import proved_receipt
 from wasmtime import wat2wasm
 
 import quorate
@@ -300,3 +301,13 @@ def test_both_verifiers_agree_on_fresh_forgeries_and_plans(tmp_path: Path, monke
     (tmp_path / "plans.json").write_text(plan_vectors.text(FRESH, 60))
     monkeypatch.setenv("QUORATE_VECTORS", str(tmp_path))
     run("node", "--test", "--test-reporter=dot", "--test-name-pattern=published", "test/receipts.test.js")
+
+
+def test_the_receipt_of_a_proved_job_is_never_called_valid(tmp_path: Path) -> None:
+    receipt, network = proved_receipt()
+    (file := tmp_path / "receipt.json").write_bytes(receipt)
+    script = f"""import {{ readFileSync }} from "node:fs"; import {{ verify }} from "{SDK}/dist/index.js";
+    const {{ outcome, line }} = verify(readFileSync("{file}", "utf8"), {{ network: "{network}" }});
+    console.log(outcome, line);"""
+    said = run("node", "--input-type=module", "--eval", script)
+    assert said.startswith("unauthenticated unknown: this package cannot check a proof stark")

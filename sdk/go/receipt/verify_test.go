@@ -3,6 +3,7 @@ package receipt
 import (
 	"bytes"
 	"errors"
+	"os"
 	"strings"
 	"testing"
 
@@ -35,6 +36,18 @@ func TestPublishedReceipts(t *testing.T) {
 	}
 	if t.Log(failing); len(failing) < 10 {
 		t.Error("cases are missing")
+	}
+}
+
+func TestAProvedJobIsNotJudged(t *testing.T) {
+	path := os.Getenv("QUORATE_PROVED_RECEIPT")
+	if path == "" {
+		t.Skip("tests/e2e/test_go_sdk.py makes the receipt")
+	}
+	proved := must.Get(FromJSON(must.Get(os.ReadFile(path))))
+	report := Verify(proved, Pins{Network: crypto.ValueDigest(proved.Genesis)})
+	if report.Outcome != Unauthenticated || report.Line != ofAProof {
+		t.Error(report.Line)
 	}
 }
 
