@@ -61,7 +61,7 @@ class Seen(NamedTuple):
     proof: Proof
     drawn: Challenges
 
-    def index(self, table: str) -> int:
+    def place_of(self, table: str) -> int:
         return [placed.table.name for placed in self.layout.tables].index(table)
 
 
@@ -115,7 +115,7 @@ def unmasked_layout() -> Layout:
 
 def interpolated_secrets(view: Seen) -> list[int]:
     """The first attack: the polynomials through the opened rows of `hash`, at the rows of salt and income."""
-    index = view.index("hash")
+    index = view.place_of("hash")
     matrix, columns = view.layout.trees["main"][index], view.layout.tables[index].table.columns
     xs = SHIFT * points(matrix.height)[view.drawn.queries // (view.layout.greatest // matrix.height)] % P
     cells = view.proof.rows[matrix][:, [columns.index(f"c{byte}") for byte in range(8)]]
@@ -150,7 +150,7 @@ def sum_of_lookups(view: Seen, table: Table, cells: Array) -> Array:
 
 def confirmed_guesses(view: Seen) -> list[int]:
     """The second attack. The comparisons of a run do not depend on the salt, so the attacker takes its own."""
-    index, found = view.index("orders"), []
+    index, found = view.place_of("orders"), []
     placed = view.layout.tables[index]
     for guess in GUESSES:
         values, salt = {"income": guess}, bytes(32)
