@@ -12,7 +12,7 @@ from random import Random
 
 import pytest
 from msgspec.structs import fields, replace
-from tests.support.long_mode import LONG
+from tests.support.long_mode import LONG, long_mode_only
 from tests.support.proof_lab import SALT, Case
 from tests.support.stark import second_cases as cases
 from tests.support.stark.second.commitment import commitment_of
@@ -97,6 +97,22 @@ def test_a_good_proof_holds_and_a_change_in_any_region_does_not(hidden: bool) ->
         assert failed in ("element", "work" if is_in_the_transcript else own), region.name
         if region.has_elements and (LONG > 1 or not hidden):
             assert verdict(case.program, cases.with_another_spelling(proof, region, random)) == "element"
+
+
+def arities_of_a_good_proof(case: Case) -> set[int]:
+    assert verdict(case.program, proved(case)) is None
+    return {one.arity for one in prepared(case.program, case.statement).layout.rounds}
+
+
+def test_a_program_that_is_higher_than_its_run_is_folded_by_four() -> None:
+    program = assemble(".func f() -> 0\n" + "PUSH 1\nPOP\n" * 300 + "RET")
+    assert 4 in arities_of_a_good_proof(Case.of(program, Call("f", (), 5)))
+
+
+@long_mode_only
+def test_large_classes_are_folded_by_four_and_eight() -> None:
+    assert 8 in arities_of_a_good_proof(Case.of(assemble(SOURCE), CALL, rows=16_384))
+    assert 4 in arities_of_a_good_proof(Case.of(assemble(SOURCE), CALL, ("total",), rows=4096))
 
 
 @both_kinds
