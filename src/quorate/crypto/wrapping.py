@@ -119,6 +119,7 @@ def wrap_info(info: WrapInfo) -> bytes:
     return encode(info)
 
 
+@lru_cache(maxsize=256)
 def check_seal_public(public: bytes) -> None:
     """Raises BadSeal unless it is possible to wrap for `public`. This is tried, because even a key that parses may not
     work."""

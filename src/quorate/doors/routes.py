@@ -227,6 +227,7 @@ def _party(caller: Caller) -> bytes:
     return caller.name.encode() if caller.via == "stranger" else caller.party
 
 
+@cache
 def _pattern_of(path: str) -> re.Pattern[str]:
     """The standard name of a tile has slashes."""
     return compile_path(path.replace("{tile}", "{tile:path}"))[0]

@@ -12,13 +12,14 @@ iteration ignore this source.
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterator
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")
 
 _MASK = 63
 _SHIFT = 6
+_UNUSED_ROW: list[dict[Any, Any]] = [{}] * (_MASK + 1)
 
 
 class Table(Generic[K, V]):
@@ -27,8 +28,7 @@ class Table(Generic[K, V]):
     __slots__ = ("_elsewhere", "_rows", "_size")
 
     def __init__(self) -> None:
-        shared: list[dict[K, V]] = [{}] * (_MASK + 1)
-        self._rows: list[list[dict[K, V]]] = [shared] * (_MASK + 1)
+        self._rows: list[list[dict[K, V]]] = [_UNUSED_ROW] * (_MASK + 1)
         self._size = 0
         self._elsewhere: Callable[[K], V | None] | None = None
 
@@ -84,7 +84,8 @@ class Table(Generic[K, V]):
 
     def items(self) -> Iterator[tuple[K, V]]:
         # Most buckets of a small table are empty, and `filter` skips them much faster than a loop does.
-        return (item for row in self._rows for bucket in filter(None, row) for item in bucket.items())
+        used = (row for row in self._rows if row is not _UNUSED_ROW)
+        return (item for row in used for bucket in filter(None, row) for item in bucket.items())
 
     def values(self) -> Iterator[V]:
         return (value for _, value in self.items())
