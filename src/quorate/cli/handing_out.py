@@ -28,7 +28,6 @@ from quorate.model.media import is_of_media
 from quorate.model.trap import RunStatus
 from quorate.privacy.tiers import tier_called
 from quorate.verify.methods import method_named
-from quorate.verify.stark.statements import BETA, line_of
 
 if TYPE_CHECKING:
     from quorate.cli.live_log import LiveLog
@@ -36,6 +35,7 @@ if TYPE_CHECKING:
     from quorate.client.elements import Element
     from quorate.client.results import Result
     from quorate.model.job import JobLimits
+    from quorate.model.stark import StarkStatement
     from quorate.model.views import JobView
 
 
@@ -105,9 +105,7 @@ async def hand_out(
         parts, shown, trap = shown_call(parts[0], with_notes=not output.json)
         facts, error = facts | shown, trap or error
     if found.proved:
-        facts |= {"checked": True, "proved": line_of(found.proved), "maturity": found.proved.maturity}
-        if not output.json:
-            render.note_field("proved", f"{facts['proved']}; {BETA}")
+        facts |= _shown_proof(found.proved, output)
     if isinstance(found, SplitResult):
         facts |= {"split": found.terms, "epsilon_left_milli": found.left_milli}
     plaintext = stdout_of(parts)
@@ -141,6 +139,14 @@ async def hand_out(
     if error is not None:
         raise error
     return 0
+
+
+def _shown_proof(statement: StarkStatement, output: OutputOptions) -> dict[str, Any]:
+    from quorate.verify.stark.statements import BETA, line_of  # other jobs should not wait for the contract machine
+
+    if not output.json:
+        render.note_field("proved", f"{line_of(statement)}; {BETA}")
+    return {"checked": True, "proved": line_of(statement), "maturity": statement.maturity}
 
 
 def shown_model(run: Element, labels: Sequence[str], where: Destination) -> tuple[tuple[Element, ...], dict[str, Any]]:

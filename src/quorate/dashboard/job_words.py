@@ -102,7 +102,8 @@ def steps(timeline: Timeline, *, proving: bool = False) -> list[StepView]:
     details = {"submit": sent, "settle": f"{job.paid_micro:,} paid" if job.settled else ""}
     is_here = not method_named(job.proof).is_bought
     proved = {("execute", "under_way"): "proving" if proving else "running", ("execute", "done"): "ran, and proved"}
-    proved = proved | {("verify", "done"): "the proof holds"} if method_named(job.proof).is_proved else {}
+    has_proof = method_named(job.proof).is_proved and job.outcome != "proof_too_long"
+    proved = proved | {("verify", "done"): "the proof holds"} if has_proof else {}
     return [
         replace(step, state="skipped", detail="")
         if is_here and step.name in STEPS_OF_BUYING

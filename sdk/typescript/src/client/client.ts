@@ -356,7 +356,10 @@ export class Client {
     signal?: AbortSignal,
   ): Promise<[v.Outcome, Bytes]> {
     if (known.job.core.proof.method === "stark")
-      throw new PolicyRefused(NO_VERIFIER, { field: "proof", fix: "open the result with quorate result, or in Python" });
+      throw new PolicyRefused(NO_VERIFIER, {
+        field: "proof",
+        fix: "open the result with quorate result, or in Python",
+      });
     if (!hasEnded(view)) throw new NotFinished(`the job is ${view.doing}`, { field: "job", fix: "wait for it" });
     if (!view.agreed || ["StateConflict", "TransferRefused"].includes(view.error)) throw endOf(view);
     const outcome = await this.door.ask("result", { job: view.job }, signal);

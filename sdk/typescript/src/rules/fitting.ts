@@ -106,7 +106,9 @@ function engineFor(program: v.Program, offer: v.Offer): string {
 }
 
 function capabilitiesFor({ kind, digest, entry, profile, wasm_tier, dependencies }: v.Program): string[] {
-  const named = new Map(Object.entries({ runtime: short(digest), container: entry, function: entry, bytecode: "contract" }));
+  const named = new Map(
+    Object.entries({ runtime: short(digest), container: entry, function: entry, bytecode: "contract" }),
+  );
   const which = named.get(kind) ?? profile;
   return [
     `${kind}:${which}`,
