@@ -46,6 +46,7 @@ PROCESSES = (  # begun in this order, so that no long file is left for the end
     "tests/unit/execute/test_feeding.py",
     "tests/unit/execute/test_determinism.py",
     "tests/unit/execute/contracts/test_runner.py",
+    "tests/unit/node/test_prover.py",
     "tests/unit/node/test_selftest.py",
     "tests/unit/node/test_supervisor.py",
 )

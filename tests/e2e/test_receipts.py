@@ -12,15 +12,18 @@ import pytest
 from tests.support import guests
 from tests.support.commands import is_refused, quorate
 from tests.support.network import Network, until
+from tests.support.proved_jobs import proved_draft
 
 from quorate import Draft, Job, Quorate
 from quorate.crypto.digests import value_digest
 from quorate.doors import problems
 from quorate.errors import BadCommitment, PeerError
+from quorate.model.call import CallOutcome
 from quorate.model.codec import decode, encode
 from quorate.model.output import Output
 from quorate.model.units import Digest
-from quorate.receipt.verify import check, check_json, check_result, from_json, to_json
+from quorate.receipt.proofs import proof_digest
+from quorate.receipt.verify import ProofAtHand, check, check_json, check_result, from_json, to_json
 
 CHANGED_BYTES = 400
 REVERSED = b"stressed"
@@ -194,3 +197,15 @@ def test_a_channel_moves_by_exactly_the_quoted_sum(network: Network, client: Quo
     assert (before[0] - after[0], after[1] - before[1]) == (offered.least_micro,) * 2
     assert not network.book().escrows_of(result.job)
     is_refused(quorate(network.home, "channel", "close", "0000beef"), "UnknownChannel", "quorate channel list")
+
+
+def test_a_real_provider_proves_a_job_and_its_receipt_needs_the_proof(
+    client: Quorate, network: Network, network_id: Digest
+) -> None:
+    """On a new machine the providers test their prover first, so the job may have to wait for an offer."""
+    job = client.submit(proved_draft(21, match_ms=240_000, prove_ms=240_000))
+    assert decode(client.wait(job, 480).decrypt(), CallOutcome).results == (42,)
+    receipt = until(lambda: (found := client.receipt(job)).settlement and found, 30)
+    proof = ProofAtHand(network.blob(proof_digest(receipt)))
+    assert check_json(to_json(receipt), network=network_id, proof=proof).seal == "stark"
+    assert check_json(to_json(receipt), network=network_id).outcome == "unauthenticated"

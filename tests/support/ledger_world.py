@@ -153,6 +153,7 @@ class World:
         archived: bool = False,
         draw_blocks: int = 0,
         fee_per_mille: int = 0,
+        verifier: Digest | None = None,
     ) -> None:
         self.sequencer, self.requester = seeded("sequencer"), seeded("requester")
         self.node, self.stranger = seeded("node"), seeded("stranger")
@@ -179,6 +180,7 @@ class World:
             reputation_gate=gate,
             draw_blocks=draw_blocks,
             fee_per_mille=fee_per_mille,
+            verifier=verifier,
             accounts=tuple(accounts),
             joining=Joining(self.node.node_id, self.node.node_id, LENT, GIFT, POCKET, puzzle_bits=8),
             created_ms=START_MS,

@@ -15,6 +15,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Literal, NamedTuple
 
+from tests.support.proved_jobs import proved_draft
 from tests.support.values import quorum
 from tests.world.cheats import Cheat
 from tests.world.weather import Weather
@@ -27,13 +28,16 @@ from quorate.verify.methods import method_of
 from quorate.verify.odds import odds
 
 Cell = Literal["caught", "not caught", "sometimes", "no chance"]
-METHODS = ("trust", "rerun", "quorum")
+BY_VOTES = ("trust", "rerun", "quorum")
+METHODS = (*BY_VOTES, "stark")
 PAGE = Path(__file__).parents[2] / "docs" / "attacks.md"
 POOL, SHARES, COHORTS = 100, (5, 10, 20, 30), (3, 5, 7, 10, 16)
 JOBS = {"trust": 12, "rerun": 24, "quorum": 8}
 """Enough of each method for every lying member to have its chance, by the number of members that are asked."""
 JOBS_OF_A_CHEAT = 4
 """A requester's node has a part in every job."""
+PROVERS = 3
+"""Real proofs cost time, so they have a smaller world, with one liar and one job for each provider."""
 SEEDS = (7, 8, 9, 10)
 """The next one is tried where chance gave an adversary no occasion, or not yet both of what happens sometimes."""
 
@@ -128,8 +132,8 @@ class Adversary(NamedTuple):
     providers: int = 9
 
 
-def cells(trust: Cell, rerun: Cell, of_quorum: Cell) -> dict[str, Cell]:
-    return {"trust": trust, "rerun": rerun, "quorum": of_quorum}
+def cells(trust: Cell, rerun: Cell, of_quorum: Cell, stark: Cell = "caught") -> dict[str, Cell]:
+    return {"trust": trust, "rerun": rerun, "quorum": of_quorum, "stark": stark}
 
 
 CAUGHT = cells("caught", "caught", "caught")
@@ -140,7 +144,7 @@ ADVERSARIES = (
         wrong_result_accepted,
         cells("not caught", "sometimes", "caught"),
         "One signed claim proves nothing by itself. A re-run catches it when the claim is chosen, one in N. A quorum "
-        "needs as many liars with the same lie as its threshold.",
+        "needs as many liars with the same lie as its threshold. A false proof is no vote, and costs the bond.",
         members={"wrong_byte": 2},
     ),
     Adversary(
@@ -148,7 +152,8 @@ ADVERSARIES = (
         "the result of another job is accepted",
         wrong_result_accepted,
         cells("not caught", "sometimes", "caught"),
-        "As above: tags bind a claim to its job and agreement, but only a second execution shows what it should be.",
+        "As above: tags bind a claim to its job and agreement, but only a second execution shows what it should be. "
+        "A proof names its job and its member.",
         members={"stale_result": 2},
     ),
     Adversary(
@@ -156,7 +161,8 @@ ADVERSARIES = (
         "a wrong result is accepted",
         wrong_result_accepted,
         cells("not caught", "not caught", "not caught"),
-        "With the threshold in one hand the answer is theirs. The quote prints the odds of such a draw.",
+        "With the threshold in one hand the answer is theirs. The quote prints the odds of such a draw. "
+        "Nobody can prove a wrong result, so the job then ends without one.",
         members={"colluder": 9},
     ),
     Adversary(
@@ -206,7 +212,7 @@ ADVERSARIES = (
         no_result,
         cells("not caught", "sometimes", "caught"),
         "A failure votes for nothing, so a second member outvotes it with the next round. Where all members asked are "
-        "one member, the job fails: submit it again, or ask for a quorum.",
+        "one member, the job fails: submit it again, or ask for a quorum. A job with a proof asks the next provider.",
         members={"false_failure": 2},
     ),
     Adversary(
@@ -221,7 +227,7 @@ ADVERSARIES = (
         "Withheld opening, off the ledger",
         "waste a round and keep the bond",
         bond_kept,
-        cells("not caught", "not caught", "not caught"),
+        cells("not caught", "not caught", "not caught", "not caught"),
         "Silence is not proof: a message may have been lost. It earns nothing and costs the job a round.",
         members={"withheld_opening": 2},
     ),
@@ -255,7 +261,7 @@ ADVERSARIES = (
         "Requester omits a commitment",
         "one member that committed is not paid its price",
         left_out_unpaid,
-        cells("no chance", "no chance", "not caught"),
+        cells("no chance", "no chance", "not caught", "no chance"),
         "A closing lists at least the threshold, so only what is above it can be left out. The member that was left "
         "out opens in the ledger windows for the attempt fee, if it gets there before the settlement.",
         requesters={"omits_a_commit": 1},
@@ -273,7 +279,7 @@ ADVERSARIES = (
         "Requester closes a round twice, each for others",
         "show two closings and keep the bond",
         two_closings_and_bond_kept,
-        cells("no chance", "not caught", "not caught"),
+        cells("no chance", "not caught", "not caught", "no chance"),
         "Found out only when both closings come before one party. It gains nothing: the ledger takes one closing, and "
         "only openings that fit its commitments count.",
         requesters={"closes_apart": 1},
@@ -285,7 +291,7 @@ ADVERSARIES = (
         CAUGHT,
         "Members that computed the acceptance force the round; a result posted on the ledger stands for the "
         "acknowledgement. Above 256 KiB it cannot be posted: then only the attempt fee is safe. Only the first round "
-        "that agreed is paid: members of later rounds have worked for nothing.",
+        "that agreed is paid: members of later rounds have worked for nothing. The ledger checks a proof itself.",
         requesters={"closes_its_eyes": 1},
     ),
     Adversary(
@@ -303,12 +309,12 @@ ADVERSARIES = (
 def _cases(name: str, seed: int) -> dict[str, list[Case]]:
     """Jobs of each method in a small world with this adversary, each as it ended."""
     adversary = next(item for item in ADVERSARIES if item.name == name)
-    jobs: dict[str, list[str]] = {method: [] for method in METHODS}
+    jobs: dict[str, list[str]] = {method: [] for method in BY_VOTES}
 
     async def story(world: World) -> None:
         words = {"trust": "trust", "rerun": "rerun 1 in 2", "quorum": adversary.quorum_word}
         for number in range(max(JOBS.values()) if adversary.members else JOBS_OF_A_CHEAT):
-            for method in (method for method in METHODS if number < JOBS[method]):
+            for method in (method for method in BY_VOTES if number < JOBS[method]):
                 draft = world.draft(b"%d by %a" % (number, method), words[method])
                 jobs[method].append(await world.submit(draft))
                 await asyncio.sleep(0.1)
@@ -318,13 +324,26 @@ def _cases(name: str, seed: int) -> dict[str, list[Case]]:
     return {method: [_case(world, job) for job in found] for method, found in jobs.items()}
 
 
+def _proved_cases(adversary: Adversary, seed: int) -> list[Case]:
+    async def story(world: World) -> None:
+        for number in range(PROVERS):
+            await world.submit(proved_draft(number))
+        await asyncio.sleep(1)
+
+    members = {kind: PROVERS if count == adversary.providers else 1 for kind, count in adversary.members.items()}
+    cast = {"members": members, "requesters": adversary.requesters, "providers": PROVERS, "proofs": True}
+    world = play(story, seed=seed, weather=Weather(run_ms_max=60), **cast)
+    return [_case(world, job) for job in world.submitted]
+
+
 def _case(world: World, job: str) -> Case:
     state = world.computers["node0"].desk.state(JobId(bytes.fromhex(job)))
     return Case(world, state, world.money.settlements.get(state.agreement_id), world.town.liars())
 
 
 def cases(adversary: Adversary, method: str, seed: int = SEEDS[0]) -> list[Case]:
-    return [case for case in _cases(adversary.name, seed)[method] if case.state.agreement]
+    found = _cases(adversary.name, seed)[method] if method in BY_VOTES else _proved_cases(adversary, seed)
+    return [case for case in found if case.state.agreement]
 
 
 def outcome(adversary: Adversary, method: str) -> tuple[Cell, list[bool]]:
@@ -341,7 +360,7 @@ def outcome(adversary: Adversary, method: str) -> tuple[Cell, list[bool]]:
 
 def table() -> str:
     """The table as Markdown."""
-    lines = ["| adversary | its goal | trust | re-run | quorum | why |", "| --- | --- | --- | --- | --- | --- |"]
+    lines = ["| adversary | its goal | trust | re-run | quorum | STARK | why |", "| --- " * 7 + "|"]
     for item in ADVERSARIES:
         row = [item.name, item.goal, *(item.cells[method] for method in METHODS), item.why]
         lines.append("| " + " | ".join(row) + " |")

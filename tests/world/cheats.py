@@ -11,7 +11,7 @@ from tests.world.checks import needed
 
 from quorate.crypto.digests import digest
 from quorate.jobs.requester import lifecycle
-from quorate.jobs.requester.state import JobEvent, JobState, with_round, with_slot
+from quorate.jobs.requester.state import Held, JobEvent, JobState, Refuted, with_round, with_slot
 from quorate.mail.postbox import Letter
 from quorate.model.claim import Delivery, DeliveryAck, RoundClose
 from quorate.model.codec import Value, decode
@@ -23,6 +23,7 @@ from quorate.node.role import LetterReader
 from quorate.node.roles.requester.role import Requester
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
+from quorate.verify.proved import proof_in, require_tied
 
 Step = tuple[JobState, tuple[Effect, ...]]
 A_YEAR_S = 365 * 86_400
@@ -128,6 +129,18 @@ class NeverAcknowledges(Cheat):
         return isinstance(effect, Send) and isinstance(effect.value, DeliveryAck)
 
 
+class BelievesAnyProof(Cheat):
+    """Takes a claim whose proof does not hold."""
+
+    def _step(self, before: JobState, event: JobEvent, now: Millis) -> Step:
+        if isinstance(event, Refuted):
+            said = proof_in(event.files.proof).statement
+            event = Held(
+                event.opening, said, *require_tied(said, event.files.job, event.opening.member, event.opening.body)
+            )
+        return super()._step(before, event, now)
+
+
 class HidesAcks(Cheat):
     """Cancels its jobs without showing the ledger that their members had started."""
 
@@ -157,6 +170,7 @@ KINDS: dict[str, type[Cheat]] = {
     "omits_a_commit": OmitsACommit,
     "closes_twice": ClosesTwice,
     "closes_apart": ClosesApart,
+    "believes_any_proof": BelievesAnyProof,
     "closes_its_eyes": ClosesItsEyes,
     "never_acknowledges": NeverAcknowledges,
     "hides_acks": HidesAcks,

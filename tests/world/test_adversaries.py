@@ -3,16 +3,22 @@
 from __future__ import annotations
 
 import pytest
-from tests.world.adversaries import ADVERSARIES, METHODS, PAGE, SEEDS, Adversary, cases, outcome, page_with_tables
+from tests.world.adversaries import ADVERSARIES, BY_VOTES, PAGE, SEEDS, Adversary, cases, outcome, page_with_tables
 
 
 @pytest.mark.parametrize("adversary", ADVERSARIES, ids=lambda adversary: adversary.name)
 def test_cell(adversary: Adversary) -> None:
-    """Those of one adversary, who meets all methods in one world. `outcome` is `caught` or `not caught` only if the
+    """Those of one adversary, who meets all methods with votes in one world. `outcome` is `caught` or `not caught` only if the
     adversary had its chance, so a cell cannot be true in vain."""
-    for method in METHODS:
+    for method in BY_VOTES:
         found, reached = outcome(adversary, method)
         assert found == adversary.cells[method], f"{method}: {sum(reached)} of {len(reached)} goals reached"
+
+
+@pytest.mark.parametrize("adversary", ADVERSARIES, ids=lambda adversary: adversary.name)
+def test_cell_of_stark(adversary: Adversary) -> None:
+    found, reached = outcome(adversary, "stark")
+    assert found == adversary.cells["stark"], f"{sum(reached)} of {len(reached)} goals reached"
 
 
 @pytest.mark.parametrize("adversary", [ADVERSARIES[0], ADVERSARIES[1]], ids=lambda adversary: adversary.name)

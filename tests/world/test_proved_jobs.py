@@ -6,11 +6,13 @@ import asyncio
 from typing import Any
 
 import pytest
-from tests.support.proved_jobs import PRICES, TOO_MANY, proved_draft
+from msgspec.structs import replace
+from tests.support.proved_jobs import PRICES, TOO_MANY, proved_draft, true_claim
 from tests.world import provers
 from tests.world.genesis import BOND_MICRO, STAKE_MICRO
 from tests.world.world import World, play
 
+from quorate.crypto.digests import blob_digest
 from quorate.errors import JobRejected
 from quorate.jobs.requester.state import JobState
 from quorate.model.call import CallOutcome
@@ -18,6 +20,7 @@ from quorate.model.codec import decode
 from quorate.model.units import JobId, NodeId
 from quorate.receipt.proofs import proof_digest
 from quorate.receipt.verify import ProofAtHand, check
+from quorate.verify.proved import ProvedClaim
 
 
 def state_of(world: World, job: str) -> JobState:
@@ -82,6 +85,17 @@ def test_one_provider_proves_and_is_paid_and_the_receipt_needs_the_proof() -> No
         assert with_file.line == "valid: proved: double(n=21) = 42; seal stark, beta"
         assert (without.outcome, without.seal) == ("unauthenticated", "")
         assert f"proof not at hand: file {digest.hex()}" in without.line
+        assert receipt.proved is not None
+        for forged, file, fault in (
+            (receipt, (proof.file or b"")[:-1], "the file is not the proof"),
+            (replace(receipt, proved=None), None, "its statement is missing"),
+            (replace(receipt, proved=replace(receipt.proved, results=(43,))), None, "another output"),
+            (replace(receipt, proved=replace(receipt.proved, rows=4096)), proof.file, "another statement"),
+            (replace(receipt, proved=replace(receipt.proved, verifier=digest)), None, "another verifier"),
+            (replace(receipt, program=b"other"), None, "another program"),
+        ):
+            report = check(forged, network=network, proof=ProofAtHand(file))
+            assert (report.outcome, report.step, fault in report.line) == ("invalid", 15, True), report.line
 
     world = play(story, providers=3, proofs=True)
     assert sum(prover.begun for prover in world.town.provers.values()) == 1
@@ -226,3 +240,33 @@ def test_an_offer_names_the_price_only_after_the_self_test_has_passed() -> None:
         assert (late.least_micro, late.risk and late.risk.wrong_ppb) == (103 + PRICES[0], 0)
 
     play(story, providers=2, proofs=True, provers={"p00": provers.TestsLate, "p01": provers.FailsTest})
+
+
+def test_a_false_proof_that_the_node_has_acknowledged_makes_the_receipt_invalid() -> None:
+    async def story(world: World) -> None:
+        job, node = await world.submit(proved_draft(21)), world.computers["node0"]
+        assert await results(world, job) == (666,)
+        await asyncio.sleep(1)
+        receipt = await world.customers[0].receipt(job)
+        proof = ProofAtHand(await node.node.ports.blobs.get(proof_digest(receipt)))
+        report = check(receipt, network=world.town.network, proof=proof)
+        assert (report.outcome, report.step, "it does not hold" in report.line) == ("invalid", 15, True)
+
+    play(story, providers=1, proofs=True, members={"wrong_byte": 1}, requesters={"believes_any_proof": 1})
+
+
+def test_a_liar_cannot_make_the_node_publish_a_blob_that_it_only_names() -> None:
+    secret = b"a blob of another job"
+
+    class Names(provers.WorldProver):
+        async def said(self, *given: Any) -> ProvedClaim:
+            true = true_claim(*given)
+            return ProvedClaim(replace(true.body, evidence=blob_digest(secret)), b"", true.result)
+
+    async def story(world: World) -> None:
+        await world.computers["node0"].node.ports.blobs.put(secret)
+        with pytest.raises(JobRejected):
+            await world.result(await world.submit(proved_draft(21)))
+        assert not world.statements.counts["check_proof"]
+
+    play(story, providers=1, proofs=True, provers={"p00": Names})

@@ -14,8 +14,10 @@ from tests.support.ledger_calls import Calls
 from tests.support.ledger_channels import Pipe, opened
 from tests.support.ledger_juries import CAPABLE, accusation, case_of, decided, jury_of, settled
 from tests.support.ledger_members import admission, removal, take
+from tests.support.ledger_proofs import ProvedDeal
 from tests.support.ledger_tickets import Booth
 from tests.support.ledger_world import BOND, LIMITS, START_MS, Claim, Deal, Notes, World, seeded
+from tests.support.proved_jobs import too_long
 from tests.support.values import made
 
 from quorate.crypto.digests import digest, value_digest
@@ -723,6 +725,30 @@ def _other_seed() -> tuple[World, Identity, Value]:
 def _same_twice() -> tuple[World, Identity, Value]:
     world, _deal, claims = _settled_world()
     return world, world.node, Equivocation(network=world.network, first=claims[0].commit, second=claims[0].commit)
+
+
+@case(Status.NOTHING_TO_CHECK)
+def _failure_as_proof() -> tuple[World, Identity, Value]:
+    deal = ProvedDeal()
+    failed = deal.claim(deal.first, status="worker_death")
+    return (
+        deal.world,
+        deal.node,
+        msgspec.structs.replace(deal.check(too_long()), commit=failed.commit, opening=failed.opening),
+    )
+
+
+@case(Status.ALREADY_CHECKED)
+def _checked_twice() -> tuple[World, Identity, Value]:
+    deal = ProvedDeal()
+    assert deal.world.status(deal.world.requester, deal.check(too_long())) == "ok"
+    return deal.world, deal.node, deal.check(too_long())
+
+
+@case(Status.FILES_MISMATCH)
+def _other_program() -> tuple[World, Identity, Value]:
+    deal = ProvedDeal()
+    return deal.world, deal.node, deal.check(too_long(), program=b"another")
 
 
 @case(Status.ALREADY_SLASHED)
