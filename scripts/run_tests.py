@@ -144,6 +144,9 @@ def main(arguments: list[str]) -> int:
     if arguments:
         return subprocess.run([*PYTEST, *arguments], cwd=ROOT).returncode
     forget_failures()  # what failed in runs before this one is history
+    # Documents start networks by the command, and ask for a proof at once.
+    testing = "from tests.support.network import pass_self_test_of_proofs as test; test()"
+    subprocess.run([sys.executable, "-c", testing], cwd=ROOT, check=False)
     with tempfile.TemporaryDirectory() as folder:
         status = all_runs(Path(folder))
     if status > FAILED:

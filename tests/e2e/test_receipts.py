@@ -202,9 +202,8 @@ def test_a_channel_moves_by_exactly_the_quoted_sum(network: Network, client: Quo
 def test_a_real_provider_proves_a_job_and_its_receipt_needs_the_proof(
     client: Quorate, network: Network, network_id: Digest
 ) -> None:
-    """On a new machine the providers test their prover first, so the job may have to wait for an offer."""
-    job = client.submit(proved_draft(21, match_ms=240_000, prove_ms=240_000))
-    assert decode(client.wait(job, 480).decrypt(), CallOutcome).results == (42,)
+    job = client.submit(proved_draft(21, prove_ms=120_000))
+    assert decode(client.wait(job, 150).decrypt(), CallOutcome).results == (42,)
     receipt = until(lambda: (found := client.receipt(job)).settlement and found, 30)
     proof = ProofAtHand(network.blob(proof_digest(receipt)))
     assert check_json(to_json(receipt), network=network_id, proof=proof).seal == "stark"

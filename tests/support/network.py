@@ -17,6 +17,7 @@ import stat
 import tempfile
 import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TypeVar
 
@@ -37,11 +38,13 @@ from quorate.model.outcome import Outcome
 from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.views import JobView
 from quorate.node.config import load_genesis
+from quorate.node.roles.provider.prover import ProverProcesses
 from quorate.node.site import control, localnet
 from quorate.node.site.configs import AS_BEFORE, Switches
 from quorate.node.site.founding import EPOCH_MS, Founding, create_whole
 from quorate.node.site.processes import ENTRY, Process, is_alive, record, recorded, spawn, start_time
 from quorate.privacy.tier import JobKeys
+from quorate.verify.stark.system import shipped
 
 T = TypeVar("T")
 WINDOWS = Windows(commit_ms=Millis(5_000), reveal_ms=Millis(10_000), cancel_ms=Millis(10_000))
@@ -214,6 +217,13 @@ def _is_plain_file(path: Path) -> bool:
     return False
 
 
+def pass_self_test_of_proofs() -> None:
+    """On a new machine, providers would start a prover and offer again in the middle of a test."""
+    if not (prover := ProverProcesses(shipped().digest, ())).has_passed():
+        with ThreadPoolExecutor(1) as beside:  # the caller may have a loop
+            assert beside.submit(asyncio.run, prover.passes()).result()
+
+
 @contextlib.contextmanager
 def running(
     nodes: int = 4,
@@ -230,6 +240,7 @@ def running(
     home = Path(tempfile.mkdtemp(prefix="q-", dir="/tmp"))
     network = None
     switches = switches._replace(sim_enclave=bool(switches.sim_enclave))  # its self-test starts two more processes
+    pass_self_test_of_proofs()
     try:
         founding = Founding(windows, epoch_ms, users)
         if forks and not supervised:  # `up` then finds the processes running, and waits until they are ready

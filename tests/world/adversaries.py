@@ -349,7 +349,7 @@ def cases(adversary: Adversary, method: str, seed: int = SEEDS[0]) -> list[Case]
 def outcome(adversary: Adversary, method: str) -> tuple[Cell, list[bool]]:
     """The cell as the world shows it, and the goals reached or missed one by one."""
     reached: list[bool] = []
-    for seed in SEEDS:
+    for seed in SEEDS if method in BY_VOTES else SEEDS[:1]:  # there each provider gets a job at once
         reached += [done for case in cases(adversary, method, seed) if (done := adversary.judge(case)) is not None]
         if len(set(reached)) > (adversary.cells[method] == "sometimes"):
             break

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import cache
 from typing import Any
 
 import pytest
@@ -63,6 +64,7 @@ def one_job(n: int = 21, function: str = "double", **cast: Any) -> tuple[World, 
     return world, job
 
 
+@cache
 def first_place() -> str:
     """The provider that `one_job` asks first. The draw does not depend on who lies."""
     world, job = one_job()
@@ -231,7 +233,7 @@ def test_validators_agree_on_a_false_proof() -> None:
 def test_an_offer_names_the_price_only_after_the_self_test_has_passed() -> None:
     async def story(world: World) -> None:
         early = await world.customers[0].quote(proved_draft(21))
-        assert early.error == "CohortTooLarge"
+        assert early.detail.startswith("no provider offers proof stark")
         assert [line.endswith("does not offer proof stark") for line in early.removed] == [True, True]
         await asyncio.sleep(120)
         late = await world.customers[0].quote(proved_draft(21))

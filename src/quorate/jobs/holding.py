@@ -31,7 +31,7 @@ def require_holdable(core: JobCore) -> None:
 
 def held_lines(core: JobCore, offers: Sequence[OfferLine]) -> tuple[WayLine, ...]:
     """The lines of a quote's table. `offers` have the standing prices."""
-    if core.privacy or core.program.function or not offers:
+    if core.privacy or core.program.function or method_of(core.proof).is_proved or not offers:
         return ()
     runs = min(one.least_micro for one in offers), max(one.most_micro for one in offers)
     least, most = (-(-amount * STOPPABLE_PER_MILLE // 1000) for amount in runs)

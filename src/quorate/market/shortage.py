@@ -46,6 +46,9 @@ def _lack(core: JobCore, found: int, listings: Sequence[Listing]) -> str:
         return advice
     if offered and (family := tier_of(core).enclave) and family not in offered:
         return f"no provider offers {family}; fix: start providers with --{family}"
+    if offered and method_of(core.proof).is_proved and not any(one.offer.prices.prove_micro for one in listings):
+        fix = "wait a minute if they are new, because they test their prover first; or choose --proof quorum"
+        return f"no provider offers proof {core.proof.method}; fix: {fix}"
     code, codes = (
         core.demands.enclave_code,
         {o.offer.enclave.measurement for o in listings if o.offer.enclave},

@@ -13,7 +13,16 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from quorate.crypto.digests import blob_digest, body_digest, digest
-from quorate.errors import BadProof, MalformedBytes, OtherVersion, ProofTooLong, UserError
+from quorate.errors import (
+    BadProof,
+    MalformedBytes,
+    OtherVersion,
+    PeerError,
+    ProofTooLong,
+    UnsupportedMachine,
+    UserError,
+    WorldError,
+)
 from quorate.execute.contracts.outcomes import arguments_of, arguments_value, ended
 from quorate.execute.engine import Execution
 from quorate.language.host import Call, CallEnd, CallStatus
@@ -33,7 +42,7 @@ if TYPE_CHECKING:
     from quorate.verify.stark.limits import ProverLimits
     from quorate.verify.stark.system import ProofSystem
 
-CHECK_FUEL: Final = 8_000_000_000
+CHECK_FUEL: Final = 6_000_000_000
 """The fuel for checking one claim. It is part of the protocol, and bounds how long a transaction can hold up the
 ledger. A member checks its own claim with it before it commits."""
 
@@ -154,7 +163,7 @@ def checked(system: ProofSystem, files: ProofFiles, member: NodeId, body: ClaimB
         proof = proof_in(files.proof)
         found = require_tied(proof.statement, files.job, member, body)
         system.verify(files.program, proof, CHECK_FUEL)
-    except (BadProof, UserError) as fault:
+    except (PeerError, UserError) as fault:
         return f"{fault.field}: {fault.message}"[:200]
     return found
 
@@ -170,6 +179,10 @@ def _require_too_long(system: ProofSystem, files: ProofFiles, body: ClaimBody) -
         run = system.run(files.program, call, fuel=CHECK_FUEL)
     except ProofTooLong:  # the tracer has given up, so only the job's limit bounds the bill
         cycles = min(body.vote.fuel_bucket, bucket(call.cycles_max, FUEL_BUCKET_MIN))
+    except WorldError as fault:
+        if isinstance(fault, UnsupportedMachine) and not fault.limit:  # this machine lacks what the limit allows
+            raise
+        raise BadProof("the tracer fails on this run", field="rows") from None  # on every machine, so no ledger may end
     else:
         if run.rows is not None:
             raise BadProof(f"the claim says that the run is too long, but it fits {run.rows} rows", field="rows")

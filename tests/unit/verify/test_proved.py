@@ -7,6 +7,7 @@ from functools import cache
 from typing import Any
 
 import pytest
+import wasmtime
 from msgspec.structs import replace
 from tests.support.ledger_proofs import ASKED, RAN, STARK, ProvedDeal, proving_world, stark_job
 from tests.support.ledger_world import LIMITS, START_MS, TIMEOUTS
@@ -20,7 +21,7 @@ from quorate.jobs.admission import admit
 from quorate.language.host import Call
 from quorate.language.opcodes import TABLE
 from quorate.market.pricing import billed, meter_of, price
-from quorate.model.buying import STOPPABLE, Buy
+from quorate.model.buying import Buy
 from quorate.model.codec import decode, encode
 from quorate.model.job import Job
 from quorate.model.offer import prices_of
@@ -30,7 +31,7 @@ from quorate.verify.methods import OWN
 from quorate.verify.methods.stark import CYCLES_MAX
 from quorate.verify.proved import ProvedClaim, RunResult, checked, nonce_of, proof_in, system_named
 from quorate.verify.stark.provable import WITHOUT_PROOF
-from quorate.verify.stark.system import ProofTerms, shipped
+from quorate.verify.stark.system import ProofSystem, ProofTerms, shipped
 
 deal = cache(ProvedDeal)
 
@@ -111,6 +112,12 @@ def test_a_run_that_is_too_long_is_billed_for_its_own_cycles() -> None:
     assert str(finding(too_long(CYCLES_MAX), files)).startswith("cycles: ")
 
 
+def test_a_tracer_that_fails_refutes_a_claim_and_ends_no_ledger() -> None:
+    text = '(module (memory (export "memory") 1) (func (export "reserve") (param i32) (result i32) unreachable))'
+    traps = ProofSystem.of(bytes(wasmtime.wat2wasm(text)))
+    assert checked(traps, deal().files, deal().first, too_long().body) == "rows: the tracer fails on this run"
+
+
 def test_no_run_that_fits_a_table_has_more_cycles_than_a_job_may() -> None:
     dearest = max(spec.cycles for op, spec in TABLE.items() if op not in WITHOUT_PROOF)
     assert dearest * CLASSES[-1] <= CYCLES_MAX
@@ -144,7 +151,7 @@ def test_admission_refuses_by_name() -> None:
         (changed(limits=replace(good.core.limits, fuel=CYCLES_MAX + 1)), errors.NotProvable, "fuel"),
         (private, errors.ContradictoryOptions, "privacy"),
         (changed(elements=2), errors.ContradictoryOptions, "elements"),
-        (changed(buy=made(Buy, hold=STOPPABLE)), errors.ContradictoryOptions, "buy"),
+        (changed(buy=made(Buy, way="stoppable")), errors.ContradictoryOptions, "buy"),
         (changed(timeouts=TIMEOUTS), errors.ContradictoryOptions, "prove_ms"),
         (changed(proof=OWN), errors.ContradictoryOptions, "prove_ms"),
         (changed(proof=replace(STARK, replicas=3)), errors.InvalidField, "replicas"),

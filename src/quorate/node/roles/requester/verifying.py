@@ -51,6 +51,7 @@ class Verifying:
         from quorate.verify.proved import checked, proof_in, system_named  # most nodes never need the verifier
 
         opening, job, blobs = wish.opening, state.value, self._node.ports.blobs
+        was_here = await self._is_known(Digest(opening.body.evidence)) if opening.body.evidence else False
         proof = await self._proof(state, wish) if opening.body.evidence else b""
         program, given = await blobs.get(job.core.program.digest), await blobs.get(job.input_digest)
         if proof is None or program is None or given is None:
@@ -61,8 +62,11 @@ class Verifying:
         if not isinstance(found, str):
             return Held(opening, proof_in(proof).statement if proof else None, *found)
         # A report publishes the bytes. A liar could name those of another job, which this node has and it has not.
-        is_its_own = wish.is_kept or not proof or await self._is_sent(wish)
+        is_its_own = wish.is_kept or not was_here or await self._is_sent(wish)
         return Refuted(opening, files, found) if is_its_own else None
+
+    async def _is_known(self, digest: Digest) -> bool:
+        return digest in self._node.fetcher.under_way or await self._node.fetcher.shelf.has(digest)
 
     async def _is_sent(self, wish: Verify) -> bool:
         return await self._node.fetcher.is_sent_by(Digest(wish.opening.body.evidence), wish.opening.member)
