@@ -8,8 +8,8 @@ from tests.world.adversaries import ADVERSARIES, BY_VOTES, PAGE, SEEDS, Adversar
 
 @pytest.mark.parametrize("adversary", ADVERSARIES, ids=lambda adversary: adversary.name)
 def test_cell(adversary: Adversary) -> None:
-    """Those of one adversary, who meets all methods with votes in one world. `outcome` is `caught` or `not caught` only if the
-    adversary had its chance, so a cell cannot be true in vain."""
+    """Those of one adversary, who meets all methods with votes in one world. `outcome` is `caught` or `not caught`
+    only if the adversary had its chance, so a cell cannot be true in vain."""
     for method in BY_VOTES:
         found, reached = outcome(adversary, method)
         assert found == adversary.cells[method], f"{method}: {sum(reached)} of {len(reached)} goals reached"

@@ -44,6 +44,7 @@ from quorate.model.views import Ids, JobView, Quote
 from quorate.node.enclave_rules import require_family
 from quorate.privacy.tier import JobKeys, SealedJob
 from quorate.privacy.tiers import tier_of
+from quorate.verify.methods import method_of
 
 BATCH_JOBS = 64
 BATCH_BYTES = 8 * MIB
@@ -194,6 +195,10 @@ class Submitter:
             raise InvalidField(str(colluders_per_mille), field="colluders", limit=limit, fix="such as 200")
         core = quoted_core(self._wary(draft), self._parties, Millis(time.time_ns() // 1_000_000))
         draft.tier.public.require_options(core)
+        if method_of(draft.proof).is_proved and (verifier := self._notary.genesis.verifier):
+            from quorate.verify.proved import system_named
+
+            system_named(verifier)  # nobody should pay for a proof that this client cannot check
         if draft.split and draft.split.terms.epsilon_milli:
             self.splits.affordable(draft.split.model, draft.split.terms.epsilon_milli)
         sent_bytes = sealed_bytes(len(draft.input)) if draft.private else len(draft.input)
@@ -228,7 +233,7 @@ class Submitter:
             if draft.tier.enclave:
                 require_family(draft.tier.enclave, self.home)
             spends = draft.split and draft.split.terms.epsilon_milli
-            if draft.tier.is_joint or draft.demands.operators or spends:
+            if draft.tier.is_joint or draft.demands.operators or spends or method_of(draft.proof).is_proved:
                 await self._require_members(draft)
         if step_ms := max(draft.tier.step_ms for draft in drafts):
             await asyncio.sleep((-time.time_ns() // 1_000_000) % step_ms / 1000)  # the jobs of all clients go together
@@ -255,7 +260,7 @@ class Submitter:
             raise
         if accepted.jobs != tuple(job.job_id for job in sealed):
             raise QuorateError("the node answered with other job ids", fix="use one version on both sides")
-        self.keys.remember((job.job_id, job.keys) for job in sealed)
+        self.keys.remember((job.job_id, job.keys) for job in sealed if not method_of(job.job.core.proof).is_proved)
         self._there.update(digest for draft in drafts for digest in draft.modules)
         self._finish(job.job_id for job, draft in zip(sealed, drafts, strict=True) if not _is_drawn_for(draft))
         return accepted
