@@ -17,9 +17,9 @@ from quorate.model.codec import decode, encode
 from quorate.model.demands import Proof
 from quorate.model.job import Job
 from quorate.model.offer import prices_of
+from quorate.model.stark import CYCLES_MAX
 from quorate.model.transaction import CheckProof, OpenEscrow, ProofFiles
 from quorate.model.units import NodeId
-from quorate.verify.methods.stark import CYCLES_MAX
 from quorate.verify.proved import ProvedClaim
 from quorate.verify.stark.system import shipped
 

@@ -18,11 +18,11 @@ from quorate.language.opcodes import Trap
 from quorate.language.state import ContractState
 from quorate.model.claim import ClaimBody
 from quorate.model.codec import encode
+from quorate.model.stark import CYCLES_MAX
 from quorate.model.transaction import ProofFiles
 from quorate.model.trap import RunStatus
 from quorate.model.units import NodeId
 from quorate.privacy.claims import claim, plain_outcome
-from quorate.verify.methods.stark import CYCLES_MAX
 from quorate.verify.proved import ProvedClaim, proof_in, proved
 from quorate.verify.stark.limits import ProverLimits
 from quorate.verify.stark.system import shipped

@@ -233,7 +233,7 @@ def test_validators_agree_on_a_false_proof() -> None:
 def test_an_offer_names_the_price_only_after_the_self_test_has_passed() -> None:
     async def story(world: World) -> None:
         early = await world.customers[0].quote(proved_draft(21))
-        assert early.detail.startswith("no provider offers proof stark")
+        assert early.detail.startswith("no provider sells proof stark")
         assert [line.endswith("does not offer proof stark") for line in early.removed] == [True, True]
         await asyncio.sleep(120)
         late = await world.customers[0].quote(proved_draft(21))

@@ -36,7 +36,7 @@ from quorate.model.network import Genesis
 from quorate.model.offer import Offer
 from quorate.model.units import COHORT_MAX, JobId, Millis, NodeId
 from quorate.privacy.tiers import tier_of
-from quorate.verify.methods import METHODS
+from quorate.verify.methods import method_named
 
 PRIVATE, INEXACT, STOPPABLE, LONG, PROVED = "private", "inexact", "stoppable", "long", "proved"
 """Why no jury can judge a job. Escrows and answers have these words."""
@@ -54,7 +54,7 @@ def beyond_juries(core: JobCore, body: bytes) -> str:
     """Why no jury could ever judge this job, or an empty text."""
     if tier_of(core).wraps_keys:
         return PRIVATE
-    if METHODS[core.proof.method].is_proved:
+    if method_named(core.proof.method).is_proved:
         return PROVED
     if core.buy and core.buy.hold.kind != FIRM.kind:  # a reserved guest also saves, and sees its notice
         return STOPPABLE

@@ -12,6 +12,10 @@ from quorate.model.units import KIB, Bytes32, Count, Hash, Word
 
 PROOF_BYTES_MAX = 1536 * KIB
 ARGUMENT_BYTES_MAX = 1024 * KIB
+CYCLES_MAX: Final = 1 << 22
+"""The most fuel of a proved job. No run with more cycles fits into the largest table."""
+PROVE_MS: Final = 300_000
+"""The usual `prove_ms`: enough for the largest table on a busy machine."""
 
 Cell: TypeAlias = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
 CLASSES: Final = (256, 1024, 4096, 16_384, 65_536, 262_144)

@@ -16,7 +16,7 @@ from pathlib import Path
 import msgspec
 
 from quorate.errors import BadProof, QuorateError, UnsupportedMachine
-from quorate.execute.kinds.contract import CALLED
+from quorate.language.assembler import assemble
 from quorate.language.host import Call
 from quorate.model.claim import ClaimBody
 from quorate.model.transaction import ProofFiles
@@ -56,11 +56,12 @@ def answer_to(order: ProofOrder) -> ProvedClaim | str:
 
 
 def _self_test(system: ProofSystem, limits: ProverLimits) -> str:
-    proof = system.prove(CALLED, Call("run"), ProofTerms(Digest(bytes(32)), bytes(32)), limits)
-    system.verify(CALLED, proof)
+    program = assemble(".func run() -> 1\nPUSH 6\nPUSH 7\nMUL\nRET")
+    proof = system.prove(program, Call("run"), ProofTerms(Digest(bytes(32)), bytes(32)), limits)
+    system.verify(program, proof)
     with contextlib.suppress(BadProof):
         other = msgspec.structs.replace(proof.statement, results=(43,))
-        system.verify(CALLED, msgspec.structs.replace(proof, statement=other))
+        system.verify(program, msgspec.structs.replace(proof, statement=other))
         return "a false proof has passed"
     return "" if proof.statement.results == (42,) else "a known run has another result"
 

@@ -25,10 +25,9 @@ from quorate.model.buying import Buy
 from quorate.model.codec import decode, encode
 from quorate.model.job import Job
 from quorate.model.offer import prices_of
-from quorate.model.stark import CLASSES
+from quorate.model.stark import CLASSES, CYCLES_MAX
 from quorate.model.transaction import PROVED_INPUT_BYTES_MAX, ProofFiles
 from quorate.verify.methods import OWN
-from quorate.verify.methods.stark import CYCLES_MAX
 from quorate.verify.proved import ProvedClaim, RunResult, checked, nonce_of, proof_in, system_named
 from quorate.verify.stark.provable import WITHOUT_PROOF
 from quorate.verify.stark.system import ProofSystem, ProofTerms, shipped

@@ -48,13 +48,13 @@ from quorate.model.job import JobLimits, demand_on_members
 from quorate.model.media import is_of_media, require_media
 from quorate.model.program import BYTECODE, DEPENDENCIES_MAX, GIVEN, TIER_LIMITS, Program
 from quorate.model.resources import PLAIN, asked
+from quorate.model.stark import PROVE_MS
 from quorate.model.tensors import TENSORS
 from quorate.model.transaction import ContractHead
 from quorate.model.units import MIB, Digest, MicroCredits, Millis
 from quorate.model.workspace import RUN_INPUT, RunFile, Workspace
 from quorate.privacy.tiers import tier_named
 from quorate.verify.methods import method_of, require_options
-from quorate.verify.methods.stark import PROVE_MS
 
 if TYPE_CHECKING:
     from quorate.client.drafting.bytecode import Applied, CallValues

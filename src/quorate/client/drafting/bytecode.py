@@ -29,10 +29,9 @@ from quorate.model.codec import encode
 from quorate.model.contract import Contract, FunctionSignature
 from quorate.model.job import DEFAULT_LIMITS, JobLimits
 from quorate.model.program import Program
-from quorate.model.stark import CLASSES
+from quorate.model.stark import CLASSES, CYCLES_MAX
 from quorate.model.transaction import PROVED_INPUT_BYTES_MAX
 from quorate.model.units import Fuel, Millis
-from quorate.verify.methods.stark import CYCLES_MAX
 from quorate.verify.stark.provable import require_provable
 
 CallValues: TypeAlias = NamedValues | Sequence[int | bytes | str]

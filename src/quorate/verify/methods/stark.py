@@ -11,15 +11,12 @@ from typing import Final
 from quorate.errors import ContradictoryOptions, NotProvable
 from quorate.model.job import JobCore
 from quorate.model.program import BYTECODE
+from quorate.model.stark import CYCLES_MAX
 from quorate.model.trap import RunStatus
 from quorate.model.verdict import Verdict
 from quorate.verify.method import Method
 from quorate.verify.odds import Odds, odds
 
-CYCLES_MAX: Final = 1 << 22
-"""The most fuel of a job. No run with more cycles fits into the largest table, so a client lowers its default."""
-PROVE_MS: Final = 300_000
-"""The usual `prove_ms`: enough for the largest table on a busy machine."""
 AT_HOME: Final = "quorate proof make --secret hides arguments, on your own machine"
 
 
