@@ -11,7 +11,7 @@ from tests.world.checks import needed
 
 from quorate.crypto.digests import digest
 from quorate.jobs.requester import lifecycle
-from quorate.jobs.requester.state import Held, JobEvent, JobState, Refuted, with_round, with_slot
+from quorate.jobs.requester.state import JobEvent, JobState, ProofHeld, ProofRefuted, with_round, with_slot
 from quorate.mail.postbox import Letter
 from quorate.model.claim import Delivery, DeliveryAck, RoundClose
 from quorate.model.codec import Value, decode
@@ -133,9 +133,9 @@ class BelievesAnyProof(Cheat):
     """Takes a claim whose proof does not hold."""
 
     def _step(self, before: JobState, event: JobEvent, now: Millis) -> Step:
-        if isinstance(event, Refuted):
+        if isinstance(event, ProofRefuted):
             said = proof_in(event.files.proof).statement
-            event = Held(
+            event = ProofHeld(
                 event.opening, said, *require_tied(said, event.files.job, event.opening.member, event.opening.body)
             )
         return super()._step(before, event, now)

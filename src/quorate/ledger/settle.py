@@ -36,7 +36,7 @@ from quorate.verify.methods import method_of
 from quorate.verify.verdicts import contradictory, tally, verdict_of, vote_of
 
 SettleCause = Literal["settle", "cancel", "expire", "force"]
-Received = frozenset[tuple[int, Digest]]
+AcknowledgedResults = frozenset[tuple[int, Digest]]
 
 
 class Due(NamedTuple):
@@ -75,7 +75,7 @@ def counted(terms: JudgedTerms, ballot: Ballot) -> tuple[tuple[NodeId, ...], int
     return tuple(seat.member for seat in ballot.seats if seat.signed)[:width], width
 
 
-def tallied(terms: JudgedTerms, ballot: Ballot, received: Received = frozenset()) -> Tally:
+def tallied(terms: JudgedTerms, ballot: Ballot, received: AcknowledgedResults = frozenset()) -> Tally:
     """Counts the round. If there is neither a closing nor an opening, all members that were asked count as silent."""
     openings = {
         seat.member: seat.opening for seat in ballot.seats if seat.opening and _counts(terms, seat.opening, received)
@@ -89,7 +89,7 @@ def tallied(terms: JudgedTerms, ballot: Ballot, received: Received = frozenset()
     )
 
 
-def _counts(terms: JudgedTerms, opening: Opening, received: Received) -> bool:
+def _counts(terms: JudgedTerms, opening: Opening, received: AcknowledgedResults) -> bool:
     """A claim that needs a proof is no vote until the requester's node has acknowledged it, or the ledger has checked
     it."""
     is_checked = opening.member in terms.proved or (opening.round, opening.body.result_digest) in received

@@ -55,7 +55,7 @@ class Prove(msgspec.Struct, frozen=True):
     ran: ClaimBody
 
 
-class Verify(msgspec.Struct, frozen=True):
+class VerifyProof(msgspec.Struct, frozen=True):
     """Fetch the proof that this claim names, and check it. The answer is an event, unless the proof does not come.
     With `is_kept`, the member has sent it before."""
 
@@ -83,4 +83,4 @@ class Bill(msgspec.Struct, frozen=True):
     amount_micro: int
 
 
-Effect: TypeAlias = Send | Post | FindOffers | Fetch | Check | Run | Prove | Verify | Stop | Keep | Cover | Bill
+Effect: TypeAlias = Send | Post | FindOffers | Fetch | Check | Run | Prove | VerifyProof | Stop | Keep | Cover | Bill

@@ -7,6 +7,7 @@ from typing import Annotated, Final, Literal, TypeAlias
 import msgspec
 
 from quorate.errors import InvalidField
+from quorate.model.call import Cell
 from quorate.model.codec import Part, Value
 from quorate.model.units import KIB, Bytes32, Count, Hash, Word
 
@@ -17,9 +18,8 @@ CYCLES_MAX: Final = 1 << 22
 PROVE_MS: Final = 300_000
 """The usual `prove_ms`: enough for the largest table on a busy machine."""
 
-Cell: TypeAlias = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
 CLASSES: Final = (256, 1024, 4096, 16_384, 65_536, 262_144)
-Rows: TypeAlias = Annotated[int, msgspec.Meta(ge=CLASSES[0], le=CLASSES[-1])]
+TableClass: TypeAlias = Annotated[int, msgspec.Meta(ge=CLASSES[0], le=CLASSES[-1])]
 """The class of a proof: the height of its longest table. One row is one step, and most instructions are one step."""
 
 
@@ -52,7 +52,7 @@ class StarkStatement(Value, frozen=True, tag="stark_statement"):
     cycles_max: Count
     purpose: Hash
     nonce: Bytes32
-    rows: Rows
+    rows: TableClass
     maturity: Literal["beta"]
 
     def __post_init__(self) -> None:

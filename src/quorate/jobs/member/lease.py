@@ -36,7 +36,7 @@ from quorate.jobs.member.state import (
     Lingering,
     OwnCommit,
     ProofFailed,
-    Proved,
+    ProofMade,
     Ran,
     Running,
     Stopped,
@@ -197,7 +197,7 @@ def _ran(state: LeaseState, event: Ran, now: Millis) -> LeaseStep:
     return _to(state, "proving", now), (*effects, Prove(event.body))
 
 
-def _proved(state: LeaseState, event: Proved, now: Millis) -> LeaseStep:
+def _proved(state: LeaseState, event: ProofMade, now: Millis) -> LeaseStep:
     return _commit(state, Ran(event.body, event.nonce), now)
 
 
@@ -391,7 +391,7 @@ TABLE: dict[tuple[LeaseStage, type[LeaseEvent]], LeaseHandler] = {
     ("running", Running): _running,
     ("running", Ran): _ran,
     ("running", Unopenable): _unopenable,
-    ("proving", Proved): _proved,
+    ("proving", ProofMade): _proved,
     ("proving", ProofFailed): _proof_failed,
     ("proving", LeaseTick): _proving_tick,
     ("stopping", Stopped): _stopped,

@@ -142,7 +142,7 @@ class Ran(msgspec.Struct, frozen=True):
     final: MemberEvidence | None = None
 
 
-class Proved(msgspec.Struct, frozen=True):
+class ProofMade(msgspec.Struct, frozen=True):
     """The claim names its proof, or says that the run is too long for one. Proof and result are saved."""
 
     body: ClaimBody
@@ -185,7 +185,7 @@ LeaseEvent: TypeAlias = (
     | Lingering
     | Running
     | Ran
-    | Proved
+    | ProofMade
     | ProofFailed
     | Unopenable
     | Stopped

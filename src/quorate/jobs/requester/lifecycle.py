@@ -27,7 +27,6 @@ from quorate.jobs.requester.clocks import phase_deadline
 from quorate.jobs.requester.state import (
     CancelAsked,
     Covered,
-    Held,
     JobEvent,
     JobState,
     JobStep,
@@ -35,7 +34,8 @@ from quorate.jobs.requester.state import (
     Opened,
     OwnRunEnded,
     Paid,
-    Refuted,
+    ProofHeld,
+    ProofRefuted,
     Returned,
     Stage,
     Stored,
@@ -294,12 +294,12 @@ def _received(state: JobState, event: JobEvent, now: Millis) -> JobStep:
 
 
 def _held(state: JobState, event: JobEvent, now: Millis) -> JobStep:
-    assert isinstance(event, Held)
+    assert isinstance(event, ProofHeld)
     return proofs.held(state, event, now)
 
 
 def _refuted(state: JobState, event: JobEvent, now: Millis) -> JobStep:
-    assert isinstance(event, Refuted)
+    assert isinstance(event, ProofRefuted)
     return proofs.refuted(state, event, now)
 
 
@@ -362,7 +362,7 @@ TABLE: dict[tuple[Stage, type[JobEvent]], JobHandler] = {
     ("wraps", Restarted): _restart,
     ("wraps", Settled): _settled,
     ("round", Received): _received,
-    ("round", Refuted): _refuted,
+    ("round", ProofRefuted): _refuted,
     ("round", Tick): _round_tick,
     ("round", Returned): _returned,
     ("round", CancelAsked): _cancel,
@@ -370,8 +370,8 @@ TABLE: dict[tuple[Stage, type[JobEvent]], JobHandler] = {
     ("round", Settled): _settled,
     ("opening", Received): _received,
     ("opening", Stored): _stored,
-    ("opening", Held): _held,
-    ("opening", Refuted): _refuted,
+    ("opening", ProofHeld): _held,
+    ("opening", ProofRefuted): _refuted,
     ("opening", Tick): _round_tick,
     ("opening", Returned): _returned,
     ("opening", CancelAsked): _cancel,
@@ -384,7 +384,7 @@ TABLE: dict[tuple[Stage, type[JobEvent]], JobHandler] = {
     ("delivering", Restarted): _restart,
     ("delivering", Settled): _settled,
     ("stopping", Received): _received,
-    ("stopping", Refuted): _refuted,
+    ("stopping", ProofRefuted): _refuted,
     ("stopping", Tick): _round_tick,
     ("stopping", Returned): _returned,
     ("stopping", Restarted): _restart,
@@ -393,7 +393,7 @@ TABLE: dict[tuple[Stage, type[JobEvent]], JobHandler] = {
     ("here", CancelAsked): here.cancel,
     ("here", Restarted): here.restart,
     ("settling", Settled): _settled,
-    ("settling", Refuted): _refuted,
+    ("settling", ProofRefuted): _refuted,
     ("settling", Paid): vouchers.paid,
     ("settling", Restarted): _restart,
     ("settling", Tick): _settle_again,

@@ -1,7 +1,7 @@
 """What the requester's node does with a claim that needs a proof (ADR 0133).
 
-    Opening ──▶ Verify ──Held──▶ the opening counts, and the result is in the store
-                   └────Refuted──▶ CheckProof to the ledger; the round ends as if the member had not opened
+    Opening ──▶ VerifyProof ──ProofHeld──▶ the opening counts, and the result is in the store
+                     └────ProofRefuted──▶ CheckProof to the ledger; the round ends as if the member had not opened
 
 A member whose proof does not come is treated like one that does not open. The next round asks for a proof again.
 """
@@ -12,10 +12,10 @@ from msgspec.structs import replace
 
 from quorate.jobs.requester import rounds
 from quorate.jobs.requester.state import (
-    Held,
     JobState,
     JobStep,
-    Refuted,
+    ProofHeld,
+    ProofRefuted,
     Slot,
     note,
     slot_of,
@@ -24,7 +24,7 @@ from quorate.jobs.requester.state import (
 )
 from quorate.jobs.requester.statements import opens_place
 from quorate.model.claim import Delivery, Opening
-from quorate.model.effects import Effect, Post, Verify
+from quorate.model.effects import Effect, Post, VerifyProof
 from quorate.model.transaction import CheckProof
 from quorate.model.units import Millis, NodeId
 
@@ -41,7 +41,7 @@ def opened(state: JobState, sender: NodeId, opening: Opening, now: Millis) -> Jo
         return state, ()
     if not opens_place(state, slot, opening):
         return note(state, now, f"{sender.hex()[:8]} sent an opening that does not open its commitment"), ()
-    return with_round(state, with_slot(state.current, replace(slot, unchecked=opening))), (Verify(opening),)
+    return with_round(state, with_slot(state.current, replace(slot, unchecked=opening))), (VerifyProof(opening),)
 
 
 def _waiting(state: JobState, opening: Opening) -> Slot | None:
@@ -49,7 +49,7 @@ def _waiting(state: JobState, opening: Opening) -> Slot | None:
     return slot if slot is not None and slot.unchecked == opening else None
 
 
-def held(state: JobState, event: Held, now: Millis) -> JobStep:
+def held(state: JobState, event: ProofHeld, now: Millis) -> JobStep:
     """The statement gives the result, so the member need not deliver it."""
     opening, body = event.opening, event.opening.body
     if (slot := _waiting(state, opening)) is None:
@@ -63,7 +63,7 @@ def held(state: JobState, event: Held, now: Millis) -> JobStep:
     return state, (*effects, *keeps)
 
 
-def refuted(state: JobState, event: Refuted, now: Millis) -> JobStep:
+def refuted(state: JobState, event: ProofRefuted, now: Millis) -> JobStep:
     """Reports the claim, also if its round is over by now."""
     opening = event.opening
     past = state.rounds[opening.round - 1]
@@ -84,4 +84,4 @@ def refuted(state: JobState, event: Refuted, now: Millis) -> JobStep:
 def resume(state: JobState) -> tuple[Effect, ...]:
     """A report may have been lost with the process. The ledger answers the same bytes in the same way."""
     slots = (slot for past in state.rounds for slot in past.slots)
-    return tuple(Verify(slot.unchecked, is_kept=True) for slot in slots if slot.refuted and slot.unchecked)
+    return tuple(VerifyProof(slot.unchecked, is_kept=True) for slot in slots if slot.refuted and slot.unchecked)

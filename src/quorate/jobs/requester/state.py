@@ -345,7 +345,7 @@ class Stored(msgspec.Struct, frozen=True):
     digests: tuple[Digest, ...]
 
 
-class Held(msgspec.Struct, frozen=True):
+class ProofHeld(msgspec.Struct, frozen=True):
     """The claim holds, and names these bytes. Without a `statement`, the run is too long for a proof."""
 
     opening: Opening
@@ -354,7 +354,7 @@ class Held(msgspec.Struct, frozen=True):
     log: bytes
 
 
-class Refuted(msgspec.Struct, frozen=True):
+class ProofRefuted(msgspec.Struct, frozen=True):
     """The claim does not hold, as anybody can see from the `files`."""
 
     opening: Opening
@@ -398,8 +398,8 @@ JobEvent: TypeAlias = (
     | Wrapped
     | Received
     | Stored
-    | Held
-    | Refuted
+    | ProofHeld
+    | ProofRefuted
     | OwnRunEnded
     | CancelAsked
     | Tick

@@ -16,7 +16,7 @@ from quorate.language.host import Argument, Call
 from quorate.language.opcodes import Trap
 from quorate.language.verify import load
 from quorate.model import stark
-from quorate.model.stark import PROOF_BYTES_MAX, Rows, StarkArgument, StarkProof, StarkStatement
+from quorate.model.stark import PROOF_BYTES_MAX, StarkArgument, StarkProof, StarkStatement, TableClass
 from quorate.model.units import MIB, Digest
 from quorate.verify.stark import statements, wire
 from quorate.verify.stark.limits import ProverLimits
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 FILE: Final = Path(__file__).with_name("stark.wasm")
 FILE_BYTES_MAX: Final = 2_000_000
-CLASSES: Final[tuple[Rows, ...]] = stark.CLASSES
+CLASSES: Final[tuple[TableClass, ...]] = stark.CLASSES
 HIDDEN_ROWS_MAX: Final = 65_536
 SALT_BYTES: Final = 32
 VERIFY_FUEL: Final = 40_000_000_000
@@ -74,7 +74,7 @@ class TracedRun(NamedTuple):
     pc: int | None
     cycles: int | None
     steps: int
-    rows: Rows | None
+    rows: TableClass | None
 
 
 class ClassSoundness(NamedTuple):
@@ -263,7 +263,7 @@ def _of_32_bytes(field: str, value: bytes) -> bytes:
     return value
 
 
-def _class_of(run: TracedRun, wanted: int | None, *, hidden: bool) -> Rows:
+def _class_of(run: TracedRun, wanted: int | None, *, hidden: bool) -> TableClass:
     classes = [rows for rows in CLASSES if not hidden or rows <= HIDDEN_ROWS_MAX]
     if wanted is not None and wanted not in classes:
         raise errors.InvalidField(f"{wanted} is no class", field="rows", limit=f"one of {', '.join(map(str, classes))}")

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Protocol
 
 import msgspec
 
-from quorate.jobs.member.state import LeaseEvent, LeaseState, ProofFailed, Proved
+from quorate.jobs.member.state import LeaseEvent, LeaseState, ProofFailed, ProofMade
 from quorate.model.claim import ClaimBody
 from quorate.model.effects import Post
 from quorate.model.transaction import CheckProof, ProofFiles
@@ -107,7 +107,7 @@ class Proving:
             return
         self._held.hold(found.body.result_digest, found.result)
         turn.blobs.extend(filter(None, (found.proof, found.result)))
-        self._step(key, Proved(found.body, self._node.ports.entropy.draw(32)), turn)
+        self._step(key, ProofMade(found.body, self._node.ports.entropy.draw(32)), turn)
 
     async def show(self, state: LeaseState, wish: CheckProof, post: Callable[[bytes, Post], None]) -> None:
         """Posts `wish` with its files."""

@@ -34,7 +34,7 @@ from quorate.model.assignment import Ack, Brief, CancelAck, CancelOrder, Started
 from quorate.model.claim import Commit, Delivery, Opening
 from quorate.model.codec import Value, decode, noun
 from quorate.model.dispute import Refuted
-from quorate.model.effects import Bill, Cover, Effect, Fetch, FindOffers, Keep, Post, Run, Send, Stop, Verify
+from quorate.model.effects import Bill, Cover, Effect, Fetch, FindOffers, Keep, Post, Run, Send, Stop, VerifyProof
 from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Hello, Proven, Signed
 from quorate.model.holding import Stopping
@@ -296,7 +296,7 @@ class Requester(Role):
                 self.paying.carry_out(self.jobs.live[key], effect, turn)
             elif isinstance(effect, Run | Stop):
                 self.here.carry_out(key, effect)
-            elif isinstance(effect, Verify):
+            elif isinstance(effect, VerifyProof):
                 self.verifying.begin(self.jobs.live[key], effect)
             elif isinstance(effect, Keep):
                 turn.blobs.append(effect.data)

@@ -1,4 +1,4 @@
-"""Carries out the effect `Verify`: fetches the proof of a claim, and checks it beside the loop."""
+"""Carries out the effect `VerifyProof`: fetches the proof of a claim, and checks it beside the loop."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from collections.abc import Callable
 from functools import partial
 
 from quorate.errors import UnsupportedMachine
-from quorate.jobs.requester.state import Held, JobEvent, JobState, Refuted
-from quorate.model.effects import Verify
+from quorate.jobs.requester.state import JobEvent, JobState, ProofHeld, ProofRefuted
+from quorate.model.effects import VerifyProof
 from quorate.model.transaction import PROOF_FILE_BYTES_MAX, ProofFiles
 from quorate.model.units import Digest
 from quorate.node.shell import Shell
@@ -30,13 +30,13 @@ class Verifying:
         self._places = asyncio.Semaphore(AT_ONCE)
         self._under_way: set[tuple[bytes, bytes]] = set()
 
-    def begin(self, state: JobState, wish: Verify) -> None:
+    def begin(self, state: JobState, wish: VerifyProof) -> None:
         """A member repeats its opening while it waits."""
         if (key := (state.job_id, wish.opening.member)) not in self._under_way:
             self._under_way.add(key)
             self._node.errand(wish.opening.member, self._verify(state, wish))
 
-    async def _verify(self, state: JobState, wish: Verify) -> None:
+    async def _verify(self, state: JobState, wish: VerifyProof) -> None:
         try:
             event = await self._judged(state, wish)
         except UnsupportedMachine as fault:  # this says nothing about the proof
@@ -47,7 +47,7 @@ class Verifying:
         if event is not None:
             self._node.put(lambda turn: self._step(state.job_id, event, turn))
 
-    async def _judged(self, state: JobState, wish: Verify) -> Held | Refuted | None:
+    async def _judged(self, state: JobState, wish: VerifyProof) -> ProofHeld | ProofRefuted | None:
         from quorate.verify.proved import checked, proof_in, system_named  # most nodes never need the verifier
 
         opening, job, blobs = wish.opening, state.value, self._node.ports.blobs
@@ -60,18 +60,18 @@ class Verifying:
         async with self._places:
             found = await asyncio.to_thread(checked, system, files, opening.member, opening.body)
         if not isinstance(found, str):
-            return Held(opening, proof_in(proof).statement if proof else None, *found)
+            return ProofHeld(opening, proof_in(proof).statement if proof else None, *found)
         # A report publishes the bytes. A liar could name those of another job, which this node has and it has not.
         is_its_own = wish.is_kept or not was_here or await self._is_sent(wish)
-        return Refuted(opening, files, found) if is_its_own else None
+        return ProofRefuted(opening, files, found) if is_its_own else None
 
     async def _is_known(self, digest: Digest) -> bool:
         return digest in self._node.fetcher.under_way or await self._node.fetcher.shelf.has(digest)
 
-    async def _is_sent(self, wish: Verify) -> bool:
+    async def _is_sent(self, wish: VerifyProof) -> bool:
         return await self._node.fetcher.is_sent_by(Digest(wish.opening.body.evidence), wish.opening.member)
 
-    async def _proof(self, state: JobState, wish: Verify) -> bytes | None:
+    async def _proof(self, state: JobState, wish: VerifyProof) -> bytes | None:
         """None if it does not come, or is larger than the ledger would look at."""
         digest = Digest(wish.opening.body.evidence)
         await self._node.fetcher.bring((digest,), (wish.opening.member,), wanted=partial(self._is_open, state.job_id))
