@@ -14,7 +14,7 @@ from tests.world.genesis import BOND_MICRO, STAKE_MICRO
 from tests.world.world import World, play
 
 from quorate.crypto.digests import blob_digest
-from quorate.errors import JobRejected
+from quorate.errors import BadProof, JobRejected
 from quorate.jobs.requester.state import JobState
 from quorate.model.call import CallOutcome
 from quorate.model.codec import decode
@@ -247,7 +247,8 @@ def test_an_offer_names_the_price_only_after_the_self_test_has_passed() -> None:
 def test_a_false_proof_that_the_node_has_acknowledged_makes_the_receipt_invalid() -> None:
     async def story(world: World) -> None:
         job, node = await world.submit(proved_draft(21)), world.computers["node0"]
-        assert await results(world, job) == (666,)
+        with pytest.raises(BadProof):  # the client does not believe its node either
+            await results(world, job)
         await asyncio.sleep(1)
         receipt = await world.customers[0].receipt(job)
         proof = ProofAtHand(await node.node.ports.blobs.get(proof_digest(receipt)))
