@@ -46,6 +46,7 @@ PROCESSES = (  # begun in this order, so that no long file is left for the end
     "tests/unit/execute/test_feeding.py",
     "tests/unit/execute/test_determinism.py",
     "tests/unit/execute/contracts/test_runner.py",
+    "tests/unit/node/test_prover.py",
     "tests/unit/node/test_selftest.py",
     "tests/unit/node/test_supervisor.py",
 )
@@ -143,6 +144,9 @@ def main(arguments: list[str]) -> int:
     if arguments:
         return subprocess.run([*PYTEST, *arguments], cwd=ROOT).returncode
     forget_failures()  # what failed in runs before this one is history
+    # Documents start networks by the command, and ask for a proof at once.
+    testing = "from tests.support.network import pass_self_test_of_proofs as test; test()"
+    subprocess.run([sys.executable, "-c", testing], cwd=ROOT, check=False)
     with tempfile.TemporaryDirectory() as folder:
         status = all_runs(Path(folder))
     if status > FAILED:

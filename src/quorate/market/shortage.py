@@ -49,7 +49,7 @@ def _lack(core: JobCore, found: int, listings: Sequence[Listing]) -> str:
     if offered and (family := tier_of(core).enclave) and family not in offered:
         return f"no provider offers {family}; fix: start providers with --{family}"
     if offered and method_of(core.proof).is_proved and not any(one.offer.prices.prove_micro for one in listings):
-        fix = "--proof quorum, or ask an operator for quorate node price --proofs"
+        fix = "--proof quorum; or wait a minute if they are new, because they test their prover first"
         return f"{NO_PROVER}; fix: {fix}"
     code, codes = (
         core.demands.enclave_code,
