@@ -16,8 +16,6 @@ use crate::machine::running::Done;
 use crate::machine::steps::Unit;
 use crate::rules::{F, Linear, Poly, Rows, Table, Var};
 
-type State = [Poly; 16];
-
 pub struct Hash {
     index: Var,
     is_last: Var,
@@ -30,30 +28,43 @@ pub struct Hash {
     count: Var,
 }
 
-fn through(layer: fn(&mut [F; 16]), state: &State) -> State {
-    let images: [[F; 16]; 16] = from_fn(|column| {
-        let mut unit = from_fn(|place| F::from_bool(place == column));
-        layer(&mut unit);
-        unit
-    });
-    from_fn(|place| state.iter().zip(&images).map(|(part, image)| part.clone() * image[place]).sum())
+/// Sixteen linear forms, kept by variable, so that the library's layers can work on their factors.
+struct State(Vec<(Var, [F; 16])>);
+
+impl State {
+    fn through(&mut self, layer: fn(&mut [F; 16])) {
+        self.0.iter_mut().for_each(|(_, factors)| layer(factors));
+    }
+
+    fn form(&self, place: usize, constant: F) -> Linear {
+        let terms = self.0.iter().map(|&(var, factors)| (var, factors[place]));
+        Linear { constant, terms: terms.filter(|term| term.1 != F::ZERO).collect() }
+    }
+
+    /// `var` must be the newest column.
+    fn replace(&mut self, place: usize, var: Var) {
+        self.0.iter_mut().for_each(|(_, factors)| factors[place] = F::ZERO);
+        self.0.retain(|(_, factors)| *factors != [F::ZERO; 16]);
+        self.0.push((var, from_fn(|at| F::from_bool(at == place))));
+    }
 }
 
-fn permuted(table: &mut Table, cubes: &mut Vec<(Var, Linear)>, input: State) -> State {
-    let (external, internal) =
-        (Layers::external_linear_layer::<F> as fn(&mut _), Layers::internal_linear_layer::<F> as _);
+fn permuted(table: &mut Table, cubes: &mut Vec<(Var, Linear)>, input: &[Var]) -> State {
+    let external = Layers::external_linear_layer::<F> as fn(&mut _);
     let rounds = (INITIAL.iter().map(|constants| (&constants[..], external)))
-        .chain(INTERNAL.chunks(1).map(|constant| (constant, internal)))
+        .chain(INTERNAL.chunks(1).map(|constant| (constant, Layers::internal_linear_layer::<F> as _)))
         .chain(FINAL.iter().map(|constants| (&constants[..], external)));
-    let mut state = through(external, &input);
+    let mut state = State(vec![]);
+    input.iter().enumerate().for_each(|(place, &var)| state.replace(place, var));
+    state.through(external);
     for (round, (constants, layer)) in rounds.enumerate() {
         for (place, &constant) in constants.iter().enumerate() {
-            let (cube, base) = (table.column(&format!("round{round}_{place}")), state[place].clone() + constant);
-            table.zero(format!("cube{round}_{place}"), cube - base.clone() * base.clone() * base.clone());
-            cubes.push((cube, base.linear()));
-            state[place] = cube.into();
+            let (cube, base) = (table.column(&format!("round{round}_{place}")), state.form(place, constant));
+            table.zero(format!("cube{round}_{place}"), cube - Poly(vec![vec![base.clone(); 3]]));
+            cubes.push((cube, base));
+            state.replace(place, cube);
         }
-        state = through(layer, &state);
+        state.through(layer);
     }
     state
 }
@@ -62,20 +73,21 @@ impl Hash {
     pub fn new(table: &mut Table) -> Self {
         let [index, is_last, clock] = ["index", "is_last", "clock"].map(|name| table.column(name));
         let (cell, chain, mut cubes): (Word, [Var; 8], _) = (table.columns("c"), table.columns("chain"), vec![]);
-        let output = permuted(table, &mut cubes, from_fn(|place| [cell, chain][place / 8][place % 8].into()));
+        let output = permuted(table, &mut cubes, &[cell, chain].concat());
+        let chained: [Linear; 8] = from_fn(|place| output.form(8 + place, F::ZERO));
         let [start, end]: [[Var; 8]; 2] =
             ["start", "end"].map(|name| from_fn(|at| table.public(&format!("{name}{at}"))));
-        for (place, chained) in output[8..].iter().enumerate() {
+        for (place, chained) in chained.iter().cloned().map(Poly::from).enumerate() {
             table.zero_in(Rows::First, format!("first_chain{place}"), chain[place] - start[place]);
             table.becomes(&format!("chain{place}"), chain[place], chained.clone());
-            table.zero(format!("commitment{place}"), is_last * (chained.clone() - end[place]));
+            table.zero(format!("commitment{place}"), is_last * (chained - end[place]));
         }
         table.zero_in(Rows::First, "first_index", index);
         table.becomes("index", index, index + 1);
         let (unit, modes) = ((Unit::Hash as i64).into(), padded(&[index, is_last]));
         let work = Work { unit, modes, clock, a: zeros(), b: zeros(), c: polys(cell), flag: 0.into() };
         let count = table.offer("work", WORK, work.message());
-        Self { index, is_last, clock, cell, chain, cubes, chained: from_fn(|place| output[8 + place].linear()), count }
+        Self { index, is_last, clock, cell, chain, cubes, chained, count }
     }
 
     /// Returns the chain for the next row. Rows after the last cell go on with zeros.
