@@ -57,7 +57,7 @@ from quorate.privacy.tiers import tier_named
 from quorate.verify.methods import method_of, require_options
 
 if TYPE_CHECKING:
-    from quorate.client.drafting.bytecode import Applied, CallValues
+    from quorate.client.drafting.bytecode import AppliedFunction, CallValues
     from quorate.client.drafting.models import ModelStart
 
 DATA_BYTES_PER_MS = 1_000
@@ -103,7 +103,7 @@ class Builder:
         self._dependencies: dict[Digest, bytes] = {}
         self._input: Given | None = None
         self._called: Called | None = None
-        self._applied: Applied | None = None
+        self._applied: AppliedFunction | None = None
         self._protections: set[str] = set()
         self._limits: ResourceLimits | None = None
         self._usual: ResourceLimits | None = None

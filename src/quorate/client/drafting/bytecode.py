@@ -37,7 +37,7 @@ from quorate.verify.stark.provable import require_provable
 CallValues: TypeAlias = NamedValues | Sequence[int | bytes | str]
 
 
-class Applied(NamedTuple):
+class AppliedFunction(NamedTuple):
     """A function with its arguments. `input` is the input of the job."""
 
     loaded: ProvableProgram
@@ -78,7 +78,7 @@ class Applied(NamedTuple):
             raise TooLarge(f"{len(self.input):,} bytes", field="arguments", limit=limit, fix="choose --proof quorum")
 
 
-def applied(source: FileOrBytes, function: str, given: CallValues) -> Applied:
+def applied(source: FileOrBytes, function: str, given: CallValues) -> AppliedFunction:
     """An empty `function` means the only one of a contract. Raises a UserError."""
     loaded = program_of(source, function)
     contract = contract_of(loaded.binary)
@@ -86,7 +86,7 @@ def applied(source: FileOrBytes, function: str, given: CallValues) -> Applied:
     signature = function_named(contract.functions, function or only)
     arguments = _arguments(signature, given)
     place_arguments(arguments, loaded.contract.binary.reserved, loaded.contract.binary.max_memory)
-    return Applied(loaded, contract, signature.name, encode(arguments_value(arguments)))
+    return AppliedFunction(loaded, contract, signature.name, encode(arguments_value(arguments)))
 
 
 def named_arguments(given: Sequence[str]) -> dict[str, str]:
