@@ -216,7 +216,8 @@ def test_the_ledger_pays_for_a_good_proof_that_the_requester_ignores(cheat: str)
     world, job = one_job(requesters={cheat: 1}, providers=1)
     member = world.computers["p00"].node_id
     assert paid(world, job) == [(member, "price", run_price(world, member) + PRICES[0])]
-    assert world.money.state.escrows[state_of(world, job).agreement_id].terms.proved == (member,)
+    (slot,) = state_of(world, job).rounds[0].slots
+    assert world.money.state.escrows[state_of(world, job).agreement_id].terms.proved == (slot.commitment,)
 
 
 def test_a_liar_that_forces_its_round_alone_is_refuted_by_its_own_proof() -> None:

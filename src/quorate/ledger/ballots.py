@@ -47,14 +47,15 @@ OF_MEMBERS = (Commit, CancelAck)
 
 class JudgedTerms(msgspec.Struct, frozen=True):
     """An agreement with everything needed to judge it. `members` are those that may be asked, in draw order. `prices`
-    are the prices of their offers. The ledger has itself checked the claims of the `proved` and of the `refuted`."""
+    are the prices of their offers. The ledger has itself checked the claims whose commitments are `proved`, and a
+    claim of each of the `refuted`. A member can sign many claims, so its name alone proves none."""
 
     agreement: Agreement
     agreement_id: Digest
     members: tuple[NodeId, ...]
     prices: Mapping[NodeId, Prices]
     meter: Meter = NO_METER
-    proved: tuple[NodeId, ...] = ()
+    proved: tuple[Digest, ...] = ()
     refuted: tuple[NodeId, ...] = ()
 
 

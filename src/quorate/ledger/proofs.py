@@ -21,8 +21,8 @@ from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.model.ledger_events import Slashed
 from quorate.model.settlement import ReputationEvent
 from quorate.model.transaction import CheckProof
-from quorate.model.units import Millis
-from quorate.verify.claims import needs_check
+from quorate.model.units import Digest, Millis
+from quorate.verify.claims import commit_digest, needs_check
 
 
 def check_proof(state: State, call: Incoming[CheckProof]) -> Done:
@@ -39,15 +39,26 @@ def check_proof(state: State, call: Incoming[CheckProof]) -> Done:
     )
     refuse_if(value.commit.noun != "commit", Status.MALFORMED, value.commit.noun)
     refuse_if(not needs_check(opening.body, escrow.agreement), Status.NOTHING_TO_CHECK)
-    refuse_if(member in (*terms.proved, *terms.refuted), Status.ALREADY_CHECKED, short(member))
-    refuse_if(is_own and not (escrow.pending and escrow.pending.forced), Status.NO_WINDOW)
+    commitment = commit_digest(opening.network, opening.assignment, member, opening.body, opening.nonce)
+    refuse_if(commitment in terms.proved or member in terms.refuted, Status.ALREADY_CHECKED, short(member))
+    if is_own:
+        _require_at_stake(escrow, commitment)
     gathered(terms, (value.commit,), (opening,), call.verify)
     refuse_if(not are_files_of(value.files, escrow.agreement.job, opening.body), Status.FILES_MISMATCH)
     state = used(state, OWN_PROOFS if is_own else ACCUSATIONS, member)
     if isinstance(checked(system_named(state.genesis.verifier), value.files, member, opening.body), str):
         return _refuted(state, escrow, call)
-    terms = msgspec.structs.replace(terms, proved=(*terms.proved, member))
+    terms = msgspec.structs.replace(terms, proved=(*terms.proved, commitment))
     return Done(with_escrow(state, msgspec.structs.replace(escrow, terms=terms)))
+
+
+def _require_at_stake(escrow: Escrow, commitment: Digest) -> None:
+    """A member has only the claim checked that it has posted in a forced round, together with its assignment."""
+    pending = escrow.pending
+    if pending is None or not pending.forced:
+        raise Refusal(Status.NO_WINDOW)
+    staked = (seat.commitment for ballot in pending.ballots.rounds for seat in ballot.seats if seat.at_stake)
+    refuse_if(commitment not in staked, Status.NOT_COMMITTED)
 
 
 def _refuted(state: State, escrow: Escrow, call: Incoming[CheckProof]) -> Done:

@@ -21,8 +21,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Literal, NamedTuple
 
+import msgspec
+
 from quorate.crypto.digests import value_digest
-from quorate.ledger.ballots import Ballot, Ballots, JudgedTerms, Verify, gathered
+from quorate.ledger.ballots import Ballot, Ballots, JudgedTerms, Seat, Verify, gathered
 from quorate.ledger.call import BlockContext
 from quorate.ledger.status import Status, refuse_if
 from quorate.market.pricing import attempt_pay, billed, member_pay
@@ -77,9 +79,8 @@ def counted(terms: JudgedTerms, ballot: Ballot) -> tuple[tuple[NodeId, ...], int
 
 def tallied(terms: JudgedTerms, ballot: Ballot, received: AcknowledgedResults = frozenset()) -> Tally:
     """Counts the round. If there is neither a closing nor an opening, all members that were asked count as silent."""
-    openings = {
-        seat.member: seat.opening for seat in ballot.seats if seat.opening and _counts(terms, seat.opening, received)
-    }
+    seats = (seat for seat in ballot.seats if _counts(terms, ballot, seat, received))
+    openings = {seat.member: seat.opening for seat in seats if seat.opening}
     if ballot.close or openings:
         members, width = counted(terms, ballot)
         return tally(ballot.number, members, openings, terms.agreement.proof, width)
@@ -89,11 +90,13 @@ def tallied(terms: JudgedTerms, ballot: Ballot, received: AcknowledgedResults = 
     )
 
 
-def _counts(terms: JudgedTerms, opening: Opening, received: AcknowledgedResults) -> bool:
+def _counts(terms: JudgedTerms, ballot: Ballot, seat: Seat, received: AcknowledgedResults) -> bool:
     """A claim that needs a proof is no vote until the requester's node has acknowledged it, or the ledger has checked
-    it."""
-    is_checked = opening.member in terms.proved or (opening.round, opening.body.result_digest) in received
-    return is_checked or not needs_check(opening.body, terms.agreement)
+    it. An acknowledgement names only the result, so it takes the closing to say which claim was checked."""
+    if seat.opening is None or not needs_check(seat.opening.body, terms.agreement):
+        return True
+    is_acknowledged = ballot.close is not None and (ballot.number, seat.opening.body.result_digest) in received
+    return is_acknowledged or seat.commitment in terms.proved
 
 
 class Examined(NamedTuple):
@@ -160,7 +163,7 @@ def _delivered(terms: JudgedTerms, ballots: Ballots, ballot: Ballot, ended: Tall
     may_post = not terms.agreement.is_joint or (ballot.close is not None and not ended.failed)
     agreed = [seat for seat in ballot.seats if seat.member in ended.agreed and seat.opening]
     results = ((seat.opening.body.result_digest, seat.delivered and may_post) for seat in agreed if seat.opening)
-    if not set(terms.proved).isdisjoint(ended.agreed):  # the statement of a proof gives the result
+    if any(seat.commitment in terms.proved for seat in agreed):  # the statement of a proof gives the result
         return 1
     return len({digest for digest, posted in results if posted or (ballot.number, digest) in ballots.received})
 
@@ -204,13 +207,15 @@ def examined(terms: JudgedTerms, evidence: Sequence[Signed], openings: Sequence[
     Whoever posts it must show every round, and for each opening the commitment that its member signed. An opening has
     no signature of its own, and a RoundClose is the word of the requester's node: the two alone could be invented to
     the last byte, and would then decide about the pay of members or about the money of a contract.
+
+    A check by the ledger counts only in a forced round: a receipt must be able to recompute what a Settle pays.
     """
     ballots = gathered(terms, evidence, openings, verify)
     unsigned = [seat for ballot in ballots.rounds for seat in ballot.seats if seat.opening and not seat.signed]
     refuse_if(bool(unsigned), Status.COMMIT_UNSIGNED, unsigned[0].member.hex()[:16] if unsigned else "")
     numbers = [ballot.number for ballot in ballots.rounds]
     refuse_if(numbers != [*range(1, len(numbers) + 1)], Status.ROUND_MISSING)
-    ruling = judged(terms, ballots)
+    ruling = judged(msgspec.structs.replace(terms, proved=()), ballots)
     refuse_if(ruling.verdict.accepted and not ruling.paid, Status.NOT_DELIVERED)
     return Examined(ballots, ruling)
 

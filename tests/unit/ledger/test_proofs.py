@@ -7,14 +7,20 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 from tests.support.ledger_proofs import ASKED, ProvedDeal, proving_world, stark_job, stark_order
-from tests.support.ledger_world import BOND, LIMITS, WINDOWS, World
-from tests.support.proved_jobs import PRICES, other_result, too_long
+from tests.support.ledger_world import BOND, LIMITS, WINDOWS, Claim, World
+from tests.support.proved_jobs import PRICES, claim_of, other_result, run_with, too_long
 
 from quorate.crypto.digests import blob_digest
 from quorate.ledger.invariants import faults
 from quorate.ledger.quotas import ACCUSATIONS, used
-from quorate.model.transaction import CloseForced
-from quorate.verify.proved import checked
+from quorate.model.claim import Commit
+from quorate.model.codec import decode
+from quorate.model.evidence import Signed
+from quorate.model.stark import CYCLES_MAX
+from quorate.model.transaction import CloseForced, Settle
+from quorate.model.units import NodeId
+from quorate.verify.claims import commit_digest
+from quorate.verify.proved import ProvedClaim, checked
 
 
 def closed(deal: ProvedDeal) -> list[tuple[str, int]]:
@@ -62,7 +68,7 @@ def test_a_report_of_a_good_proof_takes_nothing_and_is_checked_once() -> None:
     deal = ProvedDeal()
     world, stake, report = deal.world, deal.world.stake(deal.first), deal.check(deal.true())
     assert world.status(world.node, report) == "ok"
-    assert (world.stake(deal.first), deal.terms.proved) == (stake, (deal.first,))
+    assert (world.stake(deal.first), deal.terms.proved) == (stake, (deal.signed(deal.true()).commitment,))
     asked = checked.cache_info()
     assert world.status(world.requester, report) == "already_checked"
     assert checked.cache_info() == asked
@@ -108,3 +114,57 @@ def test_no_escrow_opens_without_a_verifier_or_with_a_provider_that_does_not_pro
     world = proving_world()
     world.stand(world.providers[0], prices=ASKED.proving(()))
     assert world.status(world.node, stark_order(world, stark_job(world))) == "demands_unmet"
+
+
+def invented(deal: ProvedDeal, member: NodeId, said: ProvedClaim) -> Claim:
+    """A claim for an assignment that nobody gave. Beside another claim of the member, it is no equivocation."""
+    claim, nowhere = deal.claim_of(member, 1, said.body, said.result), blob_digest(b"no assignment")
+    opening = replace(claim.opening, assignment=nowhere)
+    sealed = commit_digest(opening.network, nowhere, member, said.body, opening.nonce)
+    commit = replace(decode(claim.commit.body, Commit), assignment=nowhere, commit=sealed)
+    return claim._replace(commit=deal.sign(member, commit), opening=opening)
+
+
+def alone(deal: ProvedDeal, claim: Claim, *more: Signed) -> Settle:
+    return Settle(deal.world.network, deal.id, (claim.commit, *more), (claim.opening,), b"")
+
+
+@pytest.mark.parametrize("poster", ["member", "node"])
+def test_the_proof_of_one_claim_pays_for_no_other_claim_of_its_member(poster: str) -> None:
+    deal = ProvedDeal()
+    world, false = deal.world, claim_of(run_with((666,), pc=4, cycles=CYCLES_MAX), b"no proof")
+    deal.forced(false)
+    true = invented(deal, deal.first, deal.true())
+    shown = replace(deal.check(deal.true()), commit=true.commit, opening=true.opening)
+    answer = world.status(world.identities[deal.first] if poster == "member" else world.node, shown)
+    assert world.status(world.identities[deal.first], alone(deal, deal.signed(false))) == "undecided"
+    assert answer == ("not_committed" if poster == "member" else "ok")
+    assert world.status(world.node, deal.check(false)) == "ok"
+    assert closed(deal) == []
+
+
+def test_a_member_that_was_not_asked_cannot_take_the_price_of_a_forced_round() -> None:
+    deal = ProvedDeal()
+    world, other = deal.world, deal.members[1]
+    deal.forced(deal.true())
+    said = deal.true(other)
+    claim = invented(deal, other, said)
+    shown = replace(deal.check(said), commit=claim.commit, opening=claim.opening)
+    answers = [world.status(world.identities[other], value) for value in (shown, alone(deal, claim))]
+    assert answers == ["not_committed", "undecided"]
+
+
+def test_a_checked_claim_is_paid_by_its_forced_round_and_not_by_a_settle_that_no_receipt_explains() -> None:
+    deal = ProvedDeal()
+    world, member = deal.world, deal.world.identities[deal.first]
+    deal.forced(deal.true())
+    assert world.status(member, deal.check(deal.true())) == "ok"
+    assert world.status(member, alone(deal, deal.signed(deal.true()))) == "undecided"
+
+
+def test_an_acknowledgement_pays_for_no_dearer_claim_with_the_same_result() -> None:
+    deal = ProvedDeal()
+    true, member = deal.true(), deal.world.identities[deal.first]
+    dearer = replace(true, body=replace(true.body, vote=replace(true.body.vote, fuel_bucket=CYCLES_MAX)))
+    settle = alone(deal, invented(deal, deal.first, dearer), deal.ack(deal.signed(true)))
+    assert deal.world.status(member, settle) == "undecided"
