@@ -89,3 +89,6 @@ def other_result(true: ProvedClaim) -> ProvedClaim:
 
 def too_long(cycles: int = 10) -> ProvedClaim:
     return claim_of(Execution(status=RunStatus.PROOF_TOO_LONG, fuel_used=cycles))
+
+
+MADE_UP = run_with((666,), pc=4, cycles=8)

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from functools import partial
 
 import msgspec
+from tests.support.proved_jobs import MADE_UP
 from tests.world.checks import needed
 
 from quorate.crypto.digests import digest
@@ -23,6 +24,7 @@ from quorate.node.role import LetterReader
 from quorate.node.roles.requester.role import Requester
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
+from quorate.privacy.claims import plain_outcome
 from quorate.verify.proved import proof_in, require_tied
 
 Step = tuple[JobState, tuple[Effect, ...]]
@@ -130,10 +132,12 @@ class NeverAcknowledges(Cheat):
 
 
 class BelievesAnyProof(Cheat):
-    """Takes a claim whose proof does not hold."""
+    """Takes a claim whose proof does not hold. If it has no proof, its result is `MADE_UP`."""
 
     def _step(self, before: JobState, event: JobEvent, now: Millis) -> Step:
-        if isinstance(event, ProofRefuted):
+        if isinstance(event, ProofRefuted) and not event.files.proof:
+            event = ProofHeld(event.opening, None, *plain_outcome(MADE_UP))
+        elif isinstance(event, ProofRefuted):
             said = proof_in(event.files.proof).statement
             event = ProofHeld(
                 event.opening, said, *require_tied(said, event.files.job, event.opening.member, event.opening.body)

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from tests.support.proved_jobs import PRICES, TOO_MANY, proved_draft, true_claim
+from tests.support.proved_jobs import MADE_UP, PRICES, TOO_MANY, claim_of, proved_draft, true_claim
 from tests.world import provers
 from tests.world.genesis import BOND_MICRO, STAKE_MICRO
 from tests.world.world import World, play
@@ -213,8 +213,16 @@ def test_a_cancellation_stops_the_prover() -> None:
 
 @pytest.mark.parametrize("cheat", ["never_acknowledges", "closes_its_eyes"])
 def test_the_ledger_pays_for_a_good_proof_that_the_requester_ignores(cheat: str) -> None:
-    world, job = one_job(requesters={cheat: 1}, providers=1)
-    member = world.computers["p00"].node_id
+    async def story(world: World) -> None:
+        job = await world.submit(proved_draft(21))
+        while state_of(world, job).settlement is None or not state_of(world, job).ended_ms:
+            await asyncio.sleep(1)
+        report = check(await world.customers[0].receipt(job), network=world.town.network)
+        # Also a receipt that does not show the accepted claim is not valid without its proof.
+        assert (report.accepted, report.outcome, "proof not at hand" in report.line) == (True, "unauthenticated", True)
+
+    world = play(story, providers=1, proofs=True, requesters={cheat: 1})
+    (job,), member = world.submitted, world.computers["p00"].node_id
     assert paid(world, job) == [(member, "price", run_price(world, member) + PRICES[0])]
     (slot,) = state_of(world, job).rounds[0].slots
     assert world.money.state.escrows[state_of(world, job).agreement_id].terms.proved == (slot.commitment,)
@@ -274,3 +282,19 @@ def test_a_liar_cannot_make_the_node_publish_a_blob_that_it_only_names() -> None
         assert not world.statements.counts["check_proof"]
 
     play(story, providers=1, proofs=True, provers={"p00": Names})
+
+
+def test_a_claim_that_the_run_is_too_long_carries_no_result_into_a_valid_receipt() -> None:
+    class Smuggles(provers.WorldProver):
+        async def said(self, *given: Any) -> ProvedClaim:
+            made_up = claim_of(MADE_UP)
+            vote = replace(made_up.body.vote, status="proof_too_long")
+            return replace(made_up, body=replace(made_up.body, vote=vote))
+
+    async def story(world: World) -> None:
+        job = await world.submit(proved_draft(21))
+        await asyncio.sleep(20)
+        report = check(await world.customers[0].receipt(job), network=world.town.network)
+        assert (report.outcome, report.step, "another output" in report.line) == ("invalid", 15, True), report.line
+
+    play(story, providers=1, proofs=True, provers={"p00": Smuggles}, requesters={"believes_any_proof": 1})

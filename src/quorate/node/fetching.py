@@ -57,12 +57,14 @@ class Fetcher:
         wanted: Callable[[], bool] = lambda: True,
         absence_s: float = ABSENCE_S_MAX,
         cap: Bandwidth | None = None,
+        *,
+        size_max: int | None = None,
     ) -> tuple[Digest, ...]:
         """Fetches all missing blobs. The `sources` have announced them, and `others` may have them too. Returns the
         digests of those that did not come. Gives up when `wanted` returns False, and on a source that has been
-        away for `absence_s`. The blobs together come no faster than `cap`."""
+        away for `absence_s`. The blobs together come no faster than `cap`. One above `size_max` does not come."""
         lacking = [digest for digest in dict.fromkeys(digests) if not await self.shelf.has(digest)]
-        in_order, waiter = sorted(others), _Waiter(wanted, cap)
+        in_order, waiter = sorted(others), _Waiter(wanted, cap, min(size_max or self.size_max, self.size_max))
         came = await asyncio.gather(*(self._shared(digest, sources, in_order, waiter, absence_s) for digest in lacking))
         return tuple(digest for digest, here in zip(lacking, came, strict=True) if not here)
 
@@ -124,6 +126,7 @@ class _Holder:
 class _Waiter(NamedTuple):
     is_wanted: Callable[[], bool]
     cap: Bandwidth | None
+    size_max: int
 
 
 class _Question(NamedTuple):
@@ -276,7 +279,7 @@ class _Download:
             self._authors.add(author)
             await self._pay(len(part))
             end = self._offset + len(part)
-            fits = end <= self._fetcher.size_max
+            fits = any(end <= waiter.size_max for waiter in self._waiters)
             if fits and await self._shelf.append(self._digest, self._offset, part) != end:
                 self._go_on_from_disk()  # the blob was removed meanwhile
             elif fits and len(part) == RANGE_BYTES:

@@ -42,11 +42,7 @@ def check_proof(exam: Exam, file: bytes | None, verifier: bytes | None) -> str:
 
     receipt, statement, opening = exam.receipt, exam.receipt.proved, _accepted(exam.receipt)
     if opening is None or not needs_proof(opening.body, exam.agreement):
-        require(
-            statement is None and not receipt.program, "it shows a statement or a program, but no claim has a proof"
-        )
-        require(file is None, "a proof is given, but no claim of this receipt has one")
-        return "no result, so nothing is proved"
+        return _without_proof(exam, opening, file)
     require(statement is not None, "the accepted claim has a proof, but its statement is missing")
     assert statement is not None
     require(statement.verifier == receipt.genesis.verifier, "the statement names another verifier than the genesis")
@@ -62,6 +58,21 @@ def check_proof(exam: Exam, file: bytes | None, verifier: bytes | None) -> str:
         return f"{NOT_AT_HAND}: it needs the proof system {statement.verifier.hex()} to prove {line_of(statement)}"
     system.verify(receipt.program, proof, CHECK_FUEL)
     return f"proved: {line_of(statement)}"
+
+
+def _without_proof(exam: Exam, accepted: Opening | None, file: bytes | None) -> str:
+    """Then no result may count: neither one inside the claim that the run is too long, nor one that only the ledger has
+    seen."""
+    from quorate.verify.proved import require_no_result
+
+    is_bare = exam.receipt.proved is None and not exam.receipt.program
+    require(is_bare, "it shows a statement or a program, but no claim has a proof")
+    require(file is None, "a proof is given, but no claim of this receipt has one")
+    if accepted is not None:
+        require_no_result(accepted.body)
+    elif exam.settlement is not None and exam.settlement.accepted:
+        return f"{NOT_AT_HAND}: the ledger accepted a result that this receipt does not show"
+    return "no result, so nothing is proved"
 
 
 def _system(named: Digest, given: bytes | None) -> ProofSystem | None:

@@ -190,6 +190,11 @@ def _require_too_long(system: ProofSystem, files: ProofFiles, body: ClaimBody) -
     return _require_claimed(_too_long(max(cycles, FUEL_BUCKET_MIN)), body)
 
 
+def require_no_result(body: ClaimBody) -> None:
+    """Raises BadProof unless a claim that the run is too long names no other output than that. It traces nothing."""
+    _require_claimed(_too_long(body.vote.fuel_bucket), body)
+
+
 def _too_long(cycles: int) -> Execution:
     return Execution(status=RunStatus.PROOF_TOO_LONG, fuel_used=cycles)
 

@@ -60,7 +60,7 @@ class End(NamedTuple):
     took_s: float
 
 
-def download(*holders: Holder, begun: bytes = b"") -> End:
+def download(*holders: Holder, begun: bytes = b"", size_max: int | None = None) -> End:
     """The first holder has announced the blob. `begun` is on the disk already."""
 
     async def ignore(sender: NodeId, message: bytes) -> None:
@@ -74,7 +74,8 @@ def download(*holders: Holder, begun: bytes = b"") -> End:
             await wire.end(peer).start(ignore, holder.serve)
         await (end := wire.end(own)).start(ignore, lambda peer, *wanted: shelf.read_range(*wanted))
         await shelf.append(digest, 0, begun)
-        missing = await Fetcher(shelf, end, len(BLOB) + RANGE_BYTES).bring([digest], peers[:1], peers)
+        fetcher = Fetcher(shelf, end, len(BLOB) + RANGE_BYTES)
+        missing = await fetcher.bring([digest], peers[:1], peers, size_max=size_max)
         assert await shelf.has(digest) == (not missing)
         return End(await shelf.get(digest) == holders[0].blob, asyncio.get_running_loop().time())
 
@@ -104,6 +105,11 @@ def test_a_short_blob_takes_one_round_trip_and_nobody_else_is_asked(size: int) -
 
 def test_a_blob_may_end_with_a_whole_range() -> None:
     assert download(Holder(blob=BLOB[: 2 * RANGE_BYTES])).whole
+
+
+def test_a_blob_that_is_larger_than_its_caller_allows_does_not_come() -> None:
+    assert download(Holder(blob=BLOB[:RANGE_BYTES]), size_max=RANGE_BYTES).whole
+    assert not download(Holder(blob=BLOB[: RANGE_BYTES + 1]), size_max=RANGE_BYTES).whole
 
 
 def test_ranges_do_not_wait_for_each_other_and_come_once() -> None:

@@ -73,7 +73,8 @@ class Verifying:
 
     async def _proof(self, state: JobState, wish: VerifyProof) -> bytes | None:
         """None if it does not come, or is larger than the ledger would look at."""
-        digest = Digest(wish.opening.body.evidence)
-        await self._node.fetcher.bring((digest,), (wish.opening.member,), wanted=partial(self._is_open, state.job_id))
-        proof = await self._node.ports.blobs.get(digest)
-        return proof if proof is not None and len(proof) <= PROOF_FILE_BYTES_MAX else None
+        digest, blobs = Digest(wish.opening.body.evidence), self._node.ports.blobs
+        wanted = partial(self._is_open, state.job_id)
+        await self._node.fetcher.bring((digest,), (wish.opening.member,), wanted=wanted, size_max=PROOF_FILE_BYTES_MAX)
+        is_too_large = await blobs.read_range(digest, PROOF_FILE_BYTES_MAX, 1)  # it may have been here before
+        return None if is_too_large else await blobs.get(digest)
