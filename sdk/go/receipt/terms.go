@@ -56,9 +56,11 @@ func (e *exam) checkJob() {
 	if core.Private() {
 		crypto.VerifyOwnership(&e.job)
 	}
+	isProved := core.Proof.Method == "stark"
+	must.Hold(isProved || e.Proved == nil, "it shows a statement that nothing checks")
 	switch tier := terms.TierOf(core); tier.Name {
 	case "none", "sealed", "padded", "split":
-		must.Hold(len(e.Program) == 0, "it shows a program that nothing checks")
+		must.Hold(isProved || len(e.Program) == 0, "it shows a program that nothing checks")
 	case "enclave", "split,enclave":
 		must.Hold(len(e.Program) == 0, "it shows a program that nothing checks")
 		must.Hold(terms.KindOf(core.Program).RunsInEnclave && len(core.Data) == 0, "this job cannot run in an enclave")

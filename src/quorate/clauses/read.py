@@ -19,6 +19,7 @@ from quorate.texts.authorities import authorities_of, did_named, require_success
 from quorate.texts.cel import Condition, Expression, WholeNumber, tokens_of
 from quorate.texts.signed import CLAUSE_TYPE, Resolver, SignedText, no_resolver
 from quorate.texts.strict import read_toml, span_ms, typed
+from quorate.verify.methods import method_named
 
 STEPS_MAX = 16
 _Name = Annotated[str, Meta(pattern=r"^[a-z0-9][a-z0-9_-]{0,47}\Z")]
@@ -275,7 +276,7 @@ class _Reader:
 
     def _run(self, step: Step, table: _StepTable, field: str) -> Step:
         program = table.run or ""
-        if table.proof == "stark" or table.function or program.endswith(".mhb"):
+        if method_named(table.proof or "").is_proved or table.function or program.endswith(".mhb"):
             return self._proved(step, table, field)
         kind = "function" if _FUNCTION.fullmatch(program) else "script" if program.endswith(".py") else "module"
         if kind != "function" and not (_PATH.fullmatch(program) and program.endswith((".py", ".wasm", ".wat"))):
@@ -313,7 +314,7 @@ class _Reader:
             fix = "quorate contract build makes one from a contract; other programs have the proof quorum"
             raise BadText(f"{program!r} has no proof stark", field=f"{field}.run", limit="a .mhb file", fix=fix)
         _require(table, ["function"], field)
-        if table.proof != "stark":
+        if not method_named(table.proof or "").is_proved:
             raise BadText("a step with bytecode is proved", field=f"{field}.proof", fix='write proof = "stark"')
         if odd := sorted(key for key in (*_PROGRAM_KEYS, "pin") if getattr(table, key)):
             fix = "leave it out: a proved step is public, and reads only its arguments"

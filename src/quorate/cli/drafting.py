@@ -98,9 +98,9 @@ def is_proved(options: JobOptions) -> bool:
 def _refuse_hiding(options: JobOptions) -> None:
     """The statement of a proof has the arguments and the results, so a job that is proved can hide neither."""
     for name, is_given in (
-        ("privacy", options.privacy is not None and tier_called(options.privacy).level != "public"),
+        ("privacy", options.privacy is not None and tier_called(options.privacy).wraps_keys),
         ("private", options.private),
-        ("metadata", options.metadata == "padded"),
+        ("metadata", options.metadata not in (None, "plain")),
         ("secret", bool(options.secret)),
     ):
         if is_given:

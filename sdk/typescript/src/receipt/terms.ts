@@ -65,8 +65,10 @@ export function checkJob(exam: Exam): string {
   need(!enclave || (runs_in_enclave && !core.data.length), "this job cannot run in an enclave");
   need(!enclave || core.demands.allow.includes(enclave), `the job does not allow ${enclave}`);
   need(!enclave || core.demands.enclave_code.length, "the job does not name the code of its enclave");
+  const isProved = core.proof.method === "stark";
+  need(isProved || !exam.receipt.proved, "it shows a statement that nothing checks");
   if (tierOf(core).results > 1) checkSession(exam);
-  else need(!exam.receipt.program.length, "it shows a program that nothing checks");
+  else need(isProved || !exam.receipt.program.length, "it shows a program that nothing checks");
   if (core.privacy_level === "private") checkOwnership(job);
   return `${core.privacy.join(" ") || core.privacy_level} job ${hex(exam.jobId())} of ${short(core.requester)}`;
 }
