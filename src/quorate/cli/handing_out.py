@@ -90,14 +90,9 @@ async def hand_out(
     parts = found.elements()
     log = await client.logs(view.job) if view.program_failed else b""
     error = bad_end(view, client.genesis.caps.limits, parts, log)
-    facts: dict[str, Any] = {}
-    check_line = found.check_line
-    if isinstance(found, ModelResult) or method_named(view.proof).is_checked_by_owner:
-        facts |= {"checked": found.is_checked, "doubted": found.is_doubted}
-    if found.simulated:
-        facts["simulated"] = found.simulated
-        if not (ran or output.json):
-            render.note(tier_called(view.privacy).words.warning)
+    facts, check_line = _trust_as_data(found, view), found.check_line
+    if found.simulated and not (ran or output.json):
+        render.note(tier_called(view.privacy).words.warning)
     if isinstance(found, ModelResult):
         parts, shown = shown_model(parts[0], found.labels, where)
         facts |= shown
@@ -106,8 +101,6 @@ async def hand_out(
         facts, error = facts | shown, trap or error
     if found.proved:
         facts |= _shown_proof(found.proved, output)
-    if isinstance(found, SplitResult):
-        facts |= {"split": found.terms, "epsilon_left_milli": found.left_milli}
     plaintext = stdout_of(parts)
     # The files come first, because a reader such as `head` may end this command.
     saved = save_files(files_of(parts), where.folder)
@@ -139,6 +132,18 @@ async def hand_out(
     if error is not None:
         raise error
     return 0
+
+
+def _trust_as_data(found: Result, view: JobView) -> dict[str, Any]:
+    """For JSON: whether this client has checked the result, what was simulated, and how a model was split."""
+    facts: dict[str, Any] = {}
+    if isinstance(found, ModelResult) or method_named(view.proof).is_checked_by_owner:
+        facts |= {"checked": found.is_checked, "doubted": found.is_doubted}
+    if found.simulated:
+        facts["simulated"] = found.simulated
+    if isinstance(found, SplitResult):
+        facts |= {"split": found.terms, "epsilon_left_milli": found.left_milli}
+    return facts
 
 
 def _shown_proof(statement: StarkStatement, output: OutputOptions) -> dict[str, Any]:
