@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from quorate.cli.options import JobOptions
+from quorate.cli.proofs.given import named_values
 from quorate.client.drafting import bytecode
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.proofs import unprovable
@@ -34,4 +35,4 @@ def applied_builder(options: JobOptions, program: Path | str, words: Sequence[st
             raise ContradictoryOptions(said, field=field, fix=fix)
     if len(words) > 1:
         raise WrongArguments(f"{words[1][:80]!r} follows the function", field="arguments", fix="--arg NAME=VALUE")
-    return Builder().bytecode(path, function, bytecode.named_arguments(options.arg), public=public)
+    return Builder().bytecode(path, function, named_values(options.arg, "arg"), public=public)

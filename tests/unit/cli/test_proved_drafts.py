@@ -52,6 +52,14 @@ def test_a_proved_job_is_public_and_gets_the_cycles_that_a_proof_can_have() -> N
     assert drafted("long.mha", fuel=100).limits.fuel == 100
 
 
+def test_a_file_as_an_argument_gives_its_bytes_as_it_does_for_the_check_of_the_proof() -> None:
+    Path("size.py").write_text("from mhr import export\n\n@export\ndef f(data: bytes) -> int:\n    return len(data)\n")
+    Path("cases.bin").write_bytes(b"\0\xff")
+    assert arguments_of(drafted("size.py", arg=("data=@cases.bin",)).input) == (b"\0\xff",)
+    with pytest.raises(errors.UnreadableFile, match=r"data: lost\.bin"):
+        drafted("size.py", arg=("data=@lost.bin",))
+
+
 def test_the_way_out_works_and_is_sealed() -> None:
     draft = drafted("logs.py", "f", proof="quorum")
     assert (draft.program.kind, draft.private, draft.timeouts.prove_ms) == ("bytecode", True, 0)

@@ -2,32 +2,25 @@
 
 from __future__ import annotations
 
-import re
 import sys
 from collections.abc import Iterable
+from pathlib import Path
 
 from quorate.errors import TooLarge, WrongArguments
 
-_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,31}")
 _SECRETS_BYTES_MAX = 4 << 20
 
 
 def named_values(words: Iterable[str], option: str) -> dict[str, str | bytes]:
     """A value that begins with @ stands for the bytes of that file."""
-    from pathlib import Path
-
     from quorate.client.proofs.programs import whole
+    from quorate.client.proofs.values import named_texts
     from quorate.model.stark import ARGUMENT_BYTES_MAX
 
-    values: dict[str, str | bytes] = {}
-    for place, word in enumerate(words, 1):
-        name, equals, text = word.partition("=")
-        if not equals or not _NAME.fullmatch(name):
-            raise WrongArguments(f"entry {place} is not NAME=VALUE", field=option, fix="write it like years=9")
-        if name in values:
-            raise WrongArguments(f"{name} is given twice", field=option, fix="give it once")
-        values[name] = whole(Path(text[1:]), name, ARGUMENT_BYTES_MAX) if text.startswith("@") else text
-    return values
+    return {
+        name: whole(Path(text[1:]), name, ARGUMENT_BYTES_MAX) if text.startswith("@") else text
+        for name, text in named_texts(words, option).items()
+    }
 
 
 def secret_values(words: Iterable[str], file: str | None) -> dict[str, str | bytes]:

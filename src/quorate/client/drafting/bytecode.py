@@ -89,16 +89,6 @@ def applied(source: FileOrBytes, function: str, given: CallValues) -> AppliedFun
     return AppliedFunction(loaded, contract, signature.name, encode(arguments_value(arguments)))
 
 
-def named_arguments(given: Sequence[str]) -> dict[str, str]:
-    named: dict[str, str] = {}
-    for word in given:
-        name, equals, value = word.partition("=")
-        if not equals or name in named:
-            raise WrongArguments(f"{word[:80]!r}", field="arg", limit="NAME=VALUE, each name once")
-        named[name] = value
-    return named
-
-
 def _arguments(function: FunctionSignature, given: CallValues) -> tuple[Argument, ...]:
     names = [parameter.name for parameter in function.parameters]
     if not isinstance(given, Mapping):

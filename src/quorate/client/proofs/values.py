@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import TypeAlias
 
 from quorate.errors import WrongArguments
@@ -12,8 +12,22 @@ from quorate.language.host import Argument
 
 NamedValues: TypeAlias = Mapping[str, int | bytes | str]
 """A text is read as on the command line: a number for an int; for bytes, hexadecimal after 0x, or else the text."""
+_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,31}")
 _NUMBER = re.compile(r"-?[0-9]{1,19}")
 _HEX = re.compile(r"0x(?:[0-9a-fA-F]{2})*")
+
+
+def named_texts(words: Iterable[str], option: str) -> dict[str, str]:
+    """Splits each NAME=VALUE. It reads no file. Raises WrongArguments."""
+    texts: dict[str, str] = {}
+    for place, word in enumerate(words, 1):
+        name, equals, text = word.partition("=")
+        if not equals or not _NAME.fullmatch(name):
+            raise WrongArguments(f"entry {place} is not NAME=VALUE", field=option, fix="write it like years=9")
+        if name in texts:
+            raise WrongArguments(f"{name} is given twice", field=option, fix="give each name once")
+        texts[name] = text
+    return texts
 
 
 def value_for(name: str, given: int | bytes | str, *, takes_bytes: bool) -> Argument:

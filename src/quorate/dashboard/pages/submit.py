@@ -19,6 +19,7 @@ from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import QUORUM, AskedLimits, Fitted
 from quorate.client.drafting.run import SUFFIXES, RunRequest, builder_of
 from quorate.client.drafting.sources import is_contract
+from quorate.client.proofs.values import named_texts
 from quorate.client.wording.units import money
 from quorate.dashboard.page import Asking, Elsewhere, Headline, Page
 from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, QuorateError, UnaffordableJob, UserError
@@ -127,7 +128,7 @@ def _builder(request: RunRequest, *, is_proved: bool) -> Builder:
             raise ContradictoryOptions("a proof shows the arguments", field="privacy", fix="choose the privacy none")
     if request.files or any(request.inputs):
         raise ContradictoryOptions("a function of bytecode reads only its arguments", field="file", fix="leave it out")
-    builder = Builder().bytecode(path, function, bytecode.named_arguments(words), public=request.public)
+    builder = Builder().bytecode(path, function, named_texts(words, "arg"), public=request.public)
     return builder.everyday(request.limits)
 
 
