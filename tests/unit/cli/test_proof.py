@@ -29,10 +29,13 @@ from quorate.client.proofs.making import plan
 from quorate.client.proofs.purposes import nonce_of, purpose_of
 from quorate.crypto.digests import blob_digest
 from quorate.doors import problems
+from quorate.language.assembler import assemble
+from quorate.language.binary import address_of
 from quorate.model.codec import decode, encode
 from quorate.model.grant import did_of
 from quorate.model.stark import StarkProof
 from quorate.texts.signed import SignedText, read_signed, sign
+from quorate.verify.stark.statements import argument_of
 from quorate.verify.stark.system import ProofSystem, shipped
 
 EXAMPLES = ROOT / "examples" / "proofs"
@@ -281,10 +284,32 @@ def test_without_a_key_file_the_users_identity_vouches(run: Cli, tmp_path: Path)
 
 
 def test_a_trap_is_a_proved_result(run: Cli) -> None:
-    made = run(*MAKE, "--arg", "income=1", "--arg", "debts=2", *SHOWN, "--cycles", "9", "--challenge", "x", "--json")
+    Path("spin.mha").write_text(".cycles 9\n.func spin() -> 0\nagain:\nJMP again\n")
+    made = run("proof", "make", "spin.mha", "spin", "--challenge", "x", "--json")
     assert (made.code, json.loads(made.out)["statement"]["trap"]) == (0, "OUT_OF_CYCLES")
-    check = ("verify", "score.proof", "--program", "score.py", "--challenge", "x", "--expect")
+    check = ("verify", "spin.proof", "--program", "spin.mha", "--challenge", "x", "--expect")
     assert (run(*check, "OUT_OF_CYCLES").code, run(*check, "OVERFLOW").code, run(*check, "0").code) == (0, 12, 12)
+
+
+def test_a_maker_who_lowers_the_limit_does_not_prove_that_the_program_runs_out_of_cycles(run: Cli) -> None:
+    assert run(*MAKE, "--arg", "income=1", "--arg", "debts=2", *SHOWN, "--cycles", "9").code == 0
+    check = ("verify", "score.proof", "--program", "score.py")
+    read, demanded = run(*check), run(*check, "--expect", "OUT_OF_CYCLES")
+    assert (read.code, demanded.code) == (0, 12)
+    assert "traps with OUT_OF_CYCLES, given at most 9 cycles\nthe maker of the proof gave the run 9 of" in read.out
+    assert demanded.out.startswith("invalid: cycles: the maker of the proof gave the run 9 of")
+
+
+def test_a_forged_kind_of_argument_is_the_fault_of_the_proof_and_not_of_its_reader(run: Cli) -> None:
+    Path("tag.mha").write_text(".memory 8\n.func tag(name: bytes) -> 0\nRET\n")
+    forged = restated(
+        "low.proof",
+        program=address_of(assemble(Path("tag.mha").read_text())),
+        function="tag",
+        arguments=(argument_of("name", 1),),
+    )
+    done = run("verify", forged, "--program", "tag.mha", "--arg", "name=Ada")
+    assert (done.code, done.out.startswith("invalid: arguments: the proof is for (name: int)")) == (12, True)
 
 
 def test_a_webassembly_function_is_proved(run: Cli) -> None:

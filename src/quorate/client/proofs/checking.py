@@ -27,7 +27,7 @@ from quorate.model.codec import decode
 from quorate.model.stark import StarkProof, StarkStatement
 from quorate.model.units import MIB, digest_named
 from quorate.verify.stark import statements
-from quorate.verify.stark.system import FILE_BYTES_MAX, ProofSystem, shipped
+from quorate.verify.stark.system import FILE_BYTES_MAX, ProofSystem, require_declared, shipped
 
 if TYPE_CHECKING:
     from quorate.client.proofs.endorsements import ProofEndorsement
@@ -132,8 +132,10 @@ class _Reading:
         if self.expected.function is not None:
             statements.require_same(self.statement, function=self.expected.function)
         binary = self._found(path) if program is None else self._named(program)
+        declared = require_declared(self.statement, binary)  # the kinds decide how the reader's arguments are read
         self._compare_arguments()
         self._compare_result()
+        self._compare_limit(declared.max_cycles)
         self._compare_purpose()
         endorsement = self._endorsement()
         system.verify(binary, self.proof)
@@ -216,6 +218,15 @@ class _Reading:
         if free := [*self.chosen, *(name for name in shown if name not in self.expected.arguments)]:
             options = "--function and --arg" if self.chosen else "--arg"
             self.notes.append(f"the maker of the proof chose {', '.join(free)}; demand yours with {options}")
+
+    def _compare_limit(self, allowed: int) -> None:
+        """With a low limit, anybody can prove that any function runs out of cycles."""
+        if self.statement.trap != Trap.OUT_OF_CYCLES or self.statement.cycles_max >= allowed:
+            return
+        said = f"the maker of the proof gave the run {self.statement.cycles_max:,} of the program's {allowed:,} cycles"
+        if self.expected.result is not None:
+            raise BadProof(said, field="cycles", fix="ask for a proof that is made without --cycles")
+        self.notes.append(f"{said}; with all of them it may end otherwise")
 
     def _compare_purpose(self) -> None:
         statement, expected = self.statement, self.expected

@@ -77,6 +77,8 @@ def argument_line(argument: StarkArgument) -> str:
 def line_of(statement: StarkStatement) -> str:
     """`at_least(income: hidden, years=9) = 1`, or `half(n=3) traps with ABORTED, code 7`."""
     call = f"{_shown(statement.function)}({', '.join(map(argument_line, statement.arguments))})"
+    if statement.trap == Trap.OUT_OF_CYCLES:  # the maker sets the limit, and with a low one every function ends so
+        return f"{call} traps with OUT_OF_CYCLES, given at most {statement.cycles_max:,} cycles"
     if statement.trap:
         name = Trap(statement.trap).name if statement.trap <= max(Trap) else f"number {statement.trap}"
         return f"{call} traps with {name}" + (f", code {statement.code}" if statement.trap == Trap.ABORTED else "")

@@ -178,11 +178,7 @@ class ProofSystem:
             said = f"the proof is for the proof system {statement.verifier.hex()}, and this is {self.digest.hex()}"
             raise errors.BadProof(said, field="verifier", fix="check it with that file")
         statements.require_same(statement, program=binary.address_of(program))
-        try:
-            statements.require_fit(statement, export_of(binary.decode(program), statement.function))
-        except (errors.BadContract, errors.UnknownFunction) as fault:
-            field = "program" if isinstance(fault, errors.BadContract) else "function"
-            raise errors.BadProof(fault.message, field=field) from None
+        require_declared(statement, program)
         fields = ["verify", *wire.statement_fields(program, statement), value_digest(statement), proof.proof]
         try:
             wire.fields_in(self.sandbox.metered(wire.request_of(fields), fuel, VERIFY_MEMORY_BYTES)[0])
@@ -229,6 +225,17 @@ class ProofSystem:
 def shipped() -> ProofSystem:
     """The proof system of this version of Quorate."""
     return ProofSystem(FILE.read_bytes())
+
+
+def require_declared(statement: StarkStatement, program: bytes) -> binary.Binary:
+    """The decoded program. Raises BadProof unless it exports the function, with these names and kinds of arguments."""
+    try:
+        decoded = binary.decode(program)
+        statements.require_fit(statement, export_of(decoded, statement.function))
+    except (errors.BadContract, errors.UnknownFunction) as fault:
+        field = "program" if isinstance(fault, errors.BadContract) else "function"
+        raise errors.BadProof(fault.message, field=field) from None
+    return decoded
 
 
 def traced_run_in(fields: list[bytes]) -> TracedRun:
