@@ -21,7 +21,7 @@ from quorate.model.units import COHORT_MAX, KIB, ROUNDS_MAX, Bytes32, Count, Has
 
 POSTED_RESULT_BYTES_MAX = 256 << 10
 PROVED_INPUT_BYTES_MAX = 64 * KIB
-PROOF_FILE_BYTES_MAX = 1024 * KIB
+JOB_PROOF_BYTES_MAX = 1024 * KIB
 """Input and proof of a job have to fit into one transaction, beside its program."""
 EVIDENCE_MAX = 8 * COHORT_MAX * ROUNDS_MAX
 Evidence = Annotated[tuple[Signed, ...], msgspec.Meta(max_length=EVIDENCE_MAX)]
@@ -220,7 +220,7 @@ class ProofFiles(Part, frozen=True):
     job: Annotated[bytes, msgspec.Meta(max_length=JOB_BYTES_MAX)]
     program: Annotated[bytes, msgspec.Meta(max_length=BYTECODE_BYTES_MAX)]
     input: Annotated[bytes, msgspec.Meta(max_length=PROVED_INPUT_BYTES_MAX)]
-    proof: Annotated[bytes, msgspec.Meta(max_length=PROOF_FILE_BYTES_MAX)]
+    proof: Annotated[bytes, msgspec.Meta(max_length=JOB_PROOF_BYTES_MAX)]
 
 
 class CheckProof(Value, frozen=True, tag="check_proof"):

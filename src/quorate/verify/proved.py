@@ -32,7 +32,7 @@ from quorate.model.claim import ClaimBody
 from quorate.model.codec import decode, encode
 from quorate.model.job import Job
 from quorate.model.stark import StarkProof, StarkStatement
-from quorate.model.transaction import PROOF_FILE_BYTES_MAX, ProofFiles
+from quorate.model.transaction import JOB_PROOF_BYTES_MAX, ProofFiles
 from quorate.model.trap import RunStatus
 from quorate.model.units import Digest, NodeId
 from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket, claim, plain_outcome
@@ -136,8 +136,8 @@ def _with_result_of(due: ClaimBody, body: ClaimBody) -> ClaimBody:
 
 def proof_in(file: bytes) -> StarkProof:
     """Raises BadProof."""
-    if len(file) > PROOF_FILE_BYTES_MAX:
-        raise BadProof(f"{len(file)} bytes", field="proof", limit=f"{PROOF_FILE_BYTES_MAX} bytes")
+    if len(file) > JOB_PROOF_BYTES_MAX:
+        raise BadProof(f"{len(file)} bytes", field="proof", limit=f"{JOB_PROOF_BYTES_MAX} bytes")
     try:
         return decode(file, StarkProof)
     except MalformedBytes as fault:

@@ -19,12 +19,12 @@ from quorate import errors
 from quorate.crypto.digests import blob_digest
 from quorate.language.assembler import assemble
 from quorate.language.host import Call
-from quorate.model.stark import PROOF_BYTES_MAX, StarkProof, StarkStatement
+from quorate.model.stark import CLASSES, PROOF_BYTES_MAX, StarkProof, StarkStatement
 from quorate.model.units import MIB
 from quorate.verify.stark import wire
 from quorate.verify.stark.limits import ProverLimits
 from quorate.verify.stark.statements import argument_of, line_of
-from quorate.verify.stark.system import CLASSES, HIDDEN_ROWS_MAX, Hidden, shipped
+from quorate.verify.stark.system import HIDDEN_ROWS_MAX, Hidden, shipped
 
 SOURCE = """
 .memory 64

@@ -10,17 +10,11 @@ from quorate.client.drafting.calls import MEMORY_BYTES_MIN, OUTPUT_BYTES, functi
 from quorate.client.drafting.programs import is_command
 from quorate.client.drafting.proofs import unprovable
 from quorate.client.drafting.sources import is_contract, module_of
-from quorate.client.proofs.programs import (
-    WASM_MAGIC,
-    FileOrBytes,
-    ProvableProgram,
-    name_of,
-    program_of,
-    start_of,
-)
+from quorate.client.proofs.programs import FileOrBytes, ProvableProgram, name_of, program_of, start_of
 from quorate.client.proofs.values import NamedValues, value_for
 from quorate.errors import NotProvable, TooLarge, WrongArguments
 from quorate.execute.contracts.outcomes import arguments_value
+from quorate.execute.declared import WASM_MAGIC
 from quorate.language.arguments import place_arguments
 from quorate.language.compiler.module import LIMITS
 from quorate.language.declaration import contract_of

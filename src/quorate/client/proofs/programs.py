@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 from quorate.errors import BadContract, TooLarge, UnreadableFile
+from quorate.execute.declared import WASM_MAGIC
 from quorate.language.binary import MAGIC
 from quorate.language.verify import VerifiedContract, load
 from quorate.model.units import MIB
@@ -18,7 +19,6 @@ if TYPE_CHECKING:
 FileOrBytes: TypeAlias = bytes | str | os.PathLike[str]
 PROGRAM_BYTES_MAX = 32 * MIB
 BYTECODE_SUFFIX = ".mhb"
-WASM_MAGIC = b"\0asm"
 
 
 class ProvableProgram(NamedTuple):

@@ -15,8 +15,7 @@ from quorate.language.arguments import place_arguments
 from quorate.language.host import Argument, Call
 from quorate.language.opcodes import Trap
 from quorate.language.verify import load
-from quorate.model import stark
-from quorate.model.stark import PROOF_BYTES_MAX, StarkArgument, StarkProof, StarkStatement, TableClass
+from quorate.model.stark import CLASSES, PROOF_BYTES_MAX, StarkArgument, StarkProof, StarkStatement, TableClass
 from quorate.model.units import MIB, Digest
 from quorate.verify.stark import statements, wire
 from quorate.verify.stark.limits import ProverLimits
@@ -28,7 +27,6 @@ if TYPE_CHECKING:
 
 FILE: Final = Path(__file__).with_name("stark.wasm")
 FILE_BYTES_MAX: Final = 2_000_000
-CLASSES: Final[tuple[TableClass, ...]] = stark.CLASSES
 HIDDEN_ROWS_MAX: Final = 65_536
 SALT_BYTES: Final = 32
 VERIFY_FUEL: Final = 40_000_000_000

@@ -9,7 +9,7 @@ from functools import partial
 from quorate.errors import UnsupportedMachine
 from quorate.jobs.requester.state import JobEvent, JobState, ProofHeld, ProofRefuted
 from quorate.model.effects import VerifyProof
-from quorate.model.transaction import PROOF_FILE_BYTES_MAX, ProofFiles
+from quorate.model.transaction import JOB_PROOF_BYTES_MAX, ProofFiles
 from quorate.model.units import Digest
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
@@ -76,4 +76,4 @@ class Verifying:
         digest = Digest(wish.opening.body.evidence)
         await self._node.fetcher.bring((digest,), (wish.opening.member,), wanted=partial(self._is_open, state.job_id))
         proof = await self._node.ports.blobs.get(digest)
-        return proof if proof is not None and len(proof) <= PROOF_FILE_BYTES_MAX else None
+        return proof if proof is not None and len(proof) <= JOB_PROOF_BYTES_MAX else None
