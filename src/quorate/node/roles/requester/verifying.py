@@ -22,7 +22,7 @@ class Verifying:
     """`step` passes an event to a job. `is_open` says whether a job is still under way."""
 
     def __init__(
-        self, node: Shell, step: Callable[[bytes, JobEvent, Turn], object], is_open: Callable[[bytes], bool]
+        self, node: Shell, step: Callable[[bytes, JobEvent, Turn], None], is_open: Callable[[bytes], bool]
     ) -> None:
         self._node = node
         self._step = step
