@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from quorate.client.drafting.calls import function_named, usage
+from quorate.client.drafting.calls import function_named, require_parameters, usage
 from quorate.errors import (
     BadContract,
     InvalidField,
@@ -130,11 +130,7 @@ def arguments_of(function: FunctionSignature, given: tuple[str, ...]) -> tuple[A
         if not equals or name in named:
             raise WrongArguments(f"{one[:80]!r}", field="arg", limit="NAME=VALUE, each name once", fix=usage(function))
         named[name] = value
-    wanted = [parameter.name for parameter in function.parameters]
-    if unknown := [name for name in named if name not in wanted]:
-        raise WrongArguments(f"{function.name} has no parameter {unknown[0][:80]!r}", field="arg", fix=usage(function))
-    if missing := [name for name in wanted if name not in named]:
-        raise WrongArguments(f"{', '.join(missing)} missing", field="arg", fix=usage(function))
+    require_parameters(function, named)
     return tuple(_argument(parameter, named[parameter.name]) for parameter in function.parameters)
 
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
-from quorate.client.drafting.calls import MEMORY_BYTES_MIN, OUTPUT_BYTES, function_named, usage
+from quorate.client.drafting.calls import MEMORY_BYTES_MIN, OUTPUT_BYTES, function_named, require_parameters, usage
 from quorate.client.drafting.programs import is_command
 from quorate.client.drafting.proofs import unprovable
 from quorate.client.drafting.sources import is_contract, module_of
@@ -89,10 +89,7 @@ def _arguments(function: FunctionSignature, given: CallValues) -> tuple[Argument
         if isinstance(given, str | bytes) or len(given) != len(names):
             raise WrongArguments(f"not {len(names)} values", field="arguments", fix=usage(function))
         given = dict(zip(names, given, strict=True))
-    if unknown := [name for name in given if name not in names]:
-        raise WrongArguments(f"{function.name} has no parameter {unknown[0][:80]!r}", field="arg", fix=usage(function))
-    if missing := [name for name in names if name not in given]:
-        raise WrongArguments(f"{', '.join(missing)} missing", field="arg", fix=usage(function))
+    require_parameters(function, given)
     return tuple(value_for(one.name, given[one.name], takes_bytes=one.kind == "bytes") for one in function.parameters)
 
 

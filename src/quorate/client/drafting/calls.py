@@ -3,7 +3,7 @@ mistakes that can be found without the network are refused."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from quorate.errors import InvalidField, TooLarge, UnknownFunction, WrongArguments
@@ -50,6 +50,15 @@ def usage(function: FunctionSignature) -> str:
     """The arguments of a function, as a sentence for errors."""
     wanted = " ".join(f"--arg {parameter.name}=..." for parameter in function.parameters)
     return f"{function.name} takes {wanted}" if wanted else f"{function.name} takes no argument"
+
+
+def require_parameters(function: FunctionSignature, given: Collection[str]) -> None:
+    """Raises WrongArguments unless `given` has the names of all parameters, and no other."""
+    wanted = [parameter.name for parameter in function.parameters]
+    if unknown := [name for name in given if name not in wanted]:
+        raise WrongArguments(f"{function.name} has no parameter {unknown[0][:80]!r}", field="arg", fix=usage(function))
+    if missing := [name for name in wanted if name not in given]:
+        raise WrongArguments(f"{', '.join(missing)} missing", field="arg", fix=usage(function))
 
 
 def called(
