@@ -22,6 +22,7 @@ from quorate.model.units import JobId, NodeId
 from quorate.receipt.proofs import proof_digest
 from quorate.receipt.verify import ProofAtHand, check
 from quorate.verify.proved import ProvedClaim
+from quorate.verify.stark.system import ProofSystem, shipped
 
 
 def state_of(world: World, job: str) -> JobState:
@@ -102,6 +103,25 @@ def test_one_provider_proves_and_is_paid_and_the_receipt_needs_the_proof() -> No
     world = play(story, providers=3, proofs=True)
     assert sum(prover.begun for prover in world.town.provers.values()) == 1
     assert not world.statements.counts["check_proof"]
+
+
+def test_a_later_quorate_checks_a_receipt_only_with_the_file_of_its_genesis(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def story(world: World) -> None:
+        client, old = world.customers[0], shipped()
+        job = (await client.run(proved_draft(21))).job
+        receipt, file, later = await client.receipt(job), await client.proof(job), ProofSystem(old.file + b"\0\1\0")
+        with monkeypatch.context() as patch:
+            patch.setattr("quorate.verify.stark.system.shipped", lambda: later)
+            without, wrong, right = (
+                check(receipt, network=world.town.network, proof=ProofAtHand(file, verifier))
+                for verifier in (None, later.file, old.file)
+            )
+        for report in (without, wrong):
+            assert (report.outcome, report.seal) == ("unauthenticated", "")
+            assert f"needs the proof system {old.digest.hex()}" in report.line
+        assert (right.outcome, right.seal) == ("valid", "stark")
+
+    play(story, providers=1, proofs=True)
 
 
 def test_a_trap_is_a_proved_result() -> None:

@@ -392,3 +392,12 @@ def test_no_object_prints_a_secret() -> None:
     opening = qp.commit({"income": 123456789123, "debts": 1})
     planned = plan(EXAMPLES / "score.py", "at_least", {"years": 9, "bar": 700}, opening, qp.ProofOptions())
     assert not any(secret in f"{opening} {planned}" for secret in ("123456789123", repr(opening.salt)))
+
+
+def test_equal_figures_never_have_the_same_salt() -> None:
+    """With a known salt, anybody could try incomes against the commitment."""
+    figures, shown = {"income": 90000, "debts": 4000}, {"years": 9, "bar": 700}
+    first, second = (plan(EXAMPLES / "score.py", "at_least", shown, figures, qp.ProofOptions()).terms for _ in "12")
+    assert first.hidden != second.hidden
+    assert first.nonce != second.nonce
+    assert qp.commit(figures).commitment != qp.commit(figures).commitment

@@ -7,6 +7,7 @@ import os
 import signal
 from pathlib import Path
 
+import pytest
 from tests.support.ledger_proofs import RAN, ProvedDeal
 from tests.support.network import is_gone
 from tests.support.proved_jobs import PRICES
@@ -14,7 +15,7 @@ from tests.support.proved_jobs import PRICES
 from quorate.model.units import MIB, Digest
 from quorate.node.prover_process import ProofOrder, answer_to
 from quorate.node.roles.provider.prover import ProverProcesses
-from quorate.verify.stark.system import shipped
+from quorate.verify.stark.system import ProofSystem, shipped
 
 
 def test_only_a_self_test_that_has_passed_is_remembered(tmp_path: Path) -> None:
@@ -24,6 +25,11 @@ def test_only_a_self_test_that_has_passed_is_remembered(tmp_path: Path) -> None:
     assert not prover.has_passed()
     assert asyncio.run(prover.passes())
     assert ProverProcesses(shipped().digest, PRICES, note).has_passed()
+
+
+def test_a_verifier_that_takes_everything_fails_the_self_test(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ProofSystem, "verify", lambda *_: None)
+    assert answer_to(ProofOrder(shipped().digest, 1024 * MIB, None)) == "a false proof has passed"
 
 
 def test_a_prover_that_is_killed_says_so_and_one_that_is_cancelled_is_gone() -> None:

@@ -93,6 +93,19 @@ def test_a_false_claim_is_refuted_by_the_name_of_what_differs(name: str) -> None
     assert found.startswith(f"{field}: ")
 
 
+def test_a_member_gives_no_claim_that_the_ledger_would_refute() -> None:
+    """Its run and its prover disagree here."""
+    with pytest.raises(errors.BadProof, match="claim: output: "):
+        true_claim(deal().files, deal().first, replace(RAN, vote=replace(RAN.vote, tag=bytes(32))))
+
+
+def test_a_check_has_only_the_fuel_of_the_protocol(monkeypatch: pytest.MonkeyPatch) -> None:
+    true = deal().true()
+    monkeypatch.setattr("quorate.verify.proved.CHECK_FUEL", 1_000)
+    files = replace(deal().files, proof=true.proof)
+    assert str(checked.__wrapped__(shipped(), files, deal().first, true.body)).startswith("proof: ")
+
+
 def test_a_larger_table_earns_nothing() -> None:
     larger, meter = proving(Call("double", (21,), CYCLES_MAX), rows=4096), meter_of(decode(deal().files.job, Job))
     assert not isinstance(finding(larger), str)
