@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
 from tests.support.i32_modules import agreed, wasm
 
 import quorate.proofs as qp
+from quorate.model.codec import decode, encode
+from quorate.model.stark import StarkProof
 
 MIXER = """(module (memory 17) (global $top (mut i32) (i32.const 1048576)) (data (i32.const 1048576) "proof")
   (func (export "mix") (param $seed i32) (param $at i32) (result i32)
@@ -20,3 +23,6 @@ def test_a_module_is_proved_and_no_other_module_passes_for_it():
     assert qp.verify(proof.data, module, qp.Expected(result=result))
     assert qp.verify(proof.data, module, qp.Expected(result=result + 1)).outcome == "invalid"
     assert qp.verify(proof.data, wasm(MIXER.replace('"proof"', '"prooF"'))).differs == "program"
+    true = decode(proof.data, StarkProof)
+    forged = replace(true, statement=replace(true.statement, results=(result + 1,)))
+    assert qp.verify(encode(forged), module, qp.Expected(result=result + 1)).differs == "proof"
