@@ -312,6 +312,22 @@ def test_a_forged_kind_of_argument_is_the_fault_of_the_proof_and_not_of_its_read
     assert (done.code, done.out.startswith("invalid: arguments: the proof is for (name: int)")) == (12, True)
 
 
+def test_the_reader_is_told_that_the_line_cuts_an_argument(run: Cli) -> None:
+    Path("tag.mha").write_text(".memory 16\n.func tag(name: bytes) -> 0\nRET\n")
+    assert run("proof", "make", "tag.mha", "tag", "--arg", "name=Ada Byron's aunt").code == 0
+    check, note = ("verify", "tag.proof", "--program", "tag.mha"), "the line shows only the start of name"
+    assert note in run(*check).out
+    assert note not in run(*check, "--arg", "name=Ada Byron's aunt").out
+
+
+def test_a_limit_of_proofs_is_not_passed_off_as_a_trap_of_the_module(run: Cli) -> None:
+    deeper = "(if (local.get $n) (then (call $down (i32.sub (local.get $n) (i32.const 1)))))"
+    Path("m.wat").write_text(f'(module (func $down (export "down") (param $n i32) {deeper}))')
+    assert run("proof", "make", "m.wat", "down", "--arg", "n=64").code == 0
+    said = "valid: down(n=64) traps with CALL_DEPTH\nthis trap is a limit of proofs; in another engine"
+    assert run("verify", "m.proof", "--program", "m.wat").out.startswith(said)
+
+
 def test_a_webassembly_function_is_proved(run: Cli) -> None:
     body = '(module (func (export "twice") (param $n i32) (result i32) (i32.add (local.get $n) (local.get $n))))'
     Path("m.wat").write_text(body)

@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from quorate.client.proofs.endorsements import ProofEndorsement
 
 _NEIGHBOURS_MAX = 256
+_LIMITS_OF_THE_MACHINE = (Trap.CALL_DEPTH, Trap.STACK_OVERFLOW, Trap.OUT_OF_CYCLES)
 
 
 class Expected(msgspec.Struct, frozen=True, kw_only=True):
@@ -166,6 +167,8 @@ class _Reading:
             raise BadProof(fault.message, field="function") from None
         if program.has_other_functions and self.expected.function is None:
             self.chosen.append("the function")
+        if program.is_module and self.statement.trap in _LIMITS_OF_THE_MACHINE:
+            self.notes.append("this trap is a limit of proofs; in another engine the module may end otherwise")
         return self._same_program(program.binary, name_of(source, "yours"))
 
     def _same_program(self, binary: bytes, name: str) -> bytes:
@@ -202,6 +205,12 @@ class _Reading:
                 msgspec.structs.replace(self.statement, arguments=(found,)), arguments=(wanted,)
             ):
                 raise fault
+        if self.expected.result is None:  # with a result, all that the maker chose is named
+            self.notes += [
+                f"the line shows only the start of {name}; demand all of it with --arg {name}=@FILE"
+                for name, found in stated.items()
+                if len(found.value or b"") > statements.SHOWN_BYTES_MAX and name not in self.expected.arguments
+            ]
 
     def _compare_result(self) -> None:
         statement, wanted = self.statement, self.expected.result

@@ -30,6 +30,7 @@ class ProvableProgram(NamedTuple):
     lines: Mapping[int, Line] | None
     is_built: bool
     has_other_functions: bool
+    is_module: bool
 
 
 def start_of(source: FileOrBytes, field: str, most: int) -> bytes:
@@ -62,10 +63,9 @@ def program_of(source: FileOrBytes, function: str) -> ProvableProgram:
         binary, lines = data, None
     else:
         binary, lines = _built(data, path, function)
-    contract = load(binary)
-    return ProvableProgram(
-        binary, contract, lines, binary != data, _is_module(data, path) or len(contract.binary.exports) > 1
-    )
+    contract, is_module = load(binary), _is_module(data, path)
+    has_others = is_module or len(contract.binary.exports) > 1
+    return ProvableProgram(binary, contract, lines, binary != data, has_others, is_module)
 
 
 def _is_module(data: bytes, path: Path) -> bool:

@@ -16,7 +16,7 @@ from quorate.model.stark import ARGUMENT_BYTES_MAX, StarkArgument, StarkStatemen
 BETA: Final = "beta: the proof system has not been audited"
 CELL_BYTES: Final = 8
 LAST_PROVABLE_TRAP: Final = Trap.ABORTED
-_SHOWN_BYTES_MAX: Final = 8
+SHOWN_BYTES_MAX: Final = 8
 
 
 def commitment_sentence(commitment: bytes) -> str:
@@ -58,8 +58,8 @@ def _shown(value: object) -> str:
     if isinstance(value, StarkArgument):
         return argument_line(value)
     if isinstance(value, bytes):
-        cut = f"... ({len(value)} bytes)" if len(value) > _SHOWN_BYTES_MAX else ""
-        return f"0x{value[:_SHOWN_BYTES_MAX].hex()}{cut}"
+        cut = f"... ({len(value)} bytes)" if len(value) > SHOWN_BYTES_MAX else ""
+        return f"0x{value[:SHOWN_BYTES_MAX].hex()}{cut}"
     if isinstance(value, tuple):
         return f"({', '.join(map(_shown, value))})"
     if isinstance(value, str):  # a stranger's text must not steer the terminal
