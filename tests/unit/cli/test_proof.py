@@ -312,6 +312,22 @@ def test_a_forged_kind_of_argument_is_the_fault_of_the_proof_and_not_of_its_read
     assert (done.code, done.out.startswith("invalid: arguments: the proof is for (name: int)")) == (12, True)
 
 
+def test_the_reader_is_told_that_the_line_cuts_an_argument(run: Cli) -> None:
+    Path("tag.mha").write_text(".memory 16\n.func tag(name: bytes) -> 0\nRET\n")
+    assert run("proof", "make", "tag.mha", "tag", "--arg", "name=Ada Byron's aunt").code == 0
+    check, note = ("verify", "tag.proof", "--program", "tag.mha"), "the line shows only the start of name"
+    assert note in run(*check).out
+    assert note not in run(*check, "--arg", "name=Ada Byron's aunt").out
+
+
+def test_a_limit_of_proofs_is_not_passed_off_as_a_trap_of_the_module(run: Cli) -> None:
+    deeper = "(if (local.get $n) (then (call $down (i32.sub (local.get $n) (i32.const 1)))))"
+    Path("m.wat").write_text(f'(module (func $down (export "down") (param $n i32) {deeper}))')
+    assert run("proof", "make", "m.wat", "down", "--arg", "n=64").code == 0
+    said = "valid: down(n=64) traps with CALL_DEPTH\nthis trap is a limit of proofs; in another engine"
+    assert run("verify", "m.proof", "--program", "m.wat").out.startswith(said)
+
+
 def test_a_webassembly_function_is_proved(run: Cli) -> None:
     body = '(module (func (export "twice") (param $n i32) (result i32) (i32.add (local.get $n) (local.get $n))))'
     Path("m.wat").write_text(body)
@@ -417,3 +433,12 @@ def test_no_object_prints_a_secret() -> None:
     opening = qp.commit({"income": 123456789123, "debts": 1})
     planned = plan(EXAMPLES / "score.py", "at_least", {"years": 9, "bar": 700}, opening, qp.ProofOptions())
     assert not any(secret in f"{opening} {planned}" for secret in ("123456789123", repr(opening.salt)))
+
+
+def test_equal_figures_never_have_the_same_salt() -> None:
+    """With a known salt, anybody could try incomes against the commitment."""
+    figures, shown = {"income": 90000, "debts": 4000}, {"years": 9, "bar": 700}
+    first, second = (plan(EXAMPLES / "score.py", "at_least", shown, figures, qp.ProofOptions()).terms for _ in "12")
+    assert first.hidden != second.hidden
+    assert first.nonce != second.nonce
+    assert qp.commit(figures).commitment != qp.commit(figures).commitment
