@@ -14,7 +14,7 @@ from quorate.cli.options import JobOptions
 from quorate.client.draft import Draft
 from quorate.client.drafting.sources import is_contract
 from quorate.execute.contracts.outcomes import arguments_of
-from quorate.verify.methods.stark import CYCLES_MAX, PROVE_MS
+from quorate.model.stark import CYCLES_MAX, PROVE_MS
 
 SCORE = str(ROOT / "examples/proofs/score.py")
 FIGURES = ("bar=700", "income=90000", "debts=4000", "years=9")
@@ -50,6 +50,14 @@ def test_a_proved_job_is_public_and_gets_the_cycles_that_a_proof_can_have() -> N
     assert (asked.program.entry, asked.limits.fuel, asked.timeouts.prove_ms) == ("at_least", 500, 9000)
     assert arguments_of(drafted("twice.wat", "f", arg=("n=-4",)).input) == (-4,)
     assert drafted("long.mha", fuel=100).limits.fuel == 100
+
+
+def test_a_file_as_an_argument_gives_its_bytes_as_it_does_for_the_check_of_the_proof() -> None:
+    Path("size.py").write_text("from mhr import export\n\n@export\ndef f(data: bytes) -> int:\n    return len(data)\n")
+    Path("cases.bin").write_bytes(b"\0\xff")
+    assert arguments_of(drafted("size.py", arg=("data=@cases.bin",)).input) == (b"\0\xff",)
+    with pytest.raises(errors.UnreadableFile, match=r"data: lost\.bin"):
+        drafted("size.py", arg=("data=@lost.bin",))
 
 
 def test_the_way_out_works_and_is_sealed() -> None:

@@ -6,21 +6,15 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
-from quorate.client.drafting.calls import MEMORY_BYTES_MIN, OUTPUT_BYTES, function_named, usage
+from quorate.client.drafting.calls import MEMORY_BYTES_MIN, OUTPUT_BYTES, function_named, require_parameters, usage
 from quorate.client.drafting.programs import is_command
 from quorate.client.drafting.proofs import unprovable
 from quorate.client.drafting.sources import is_contract, module_of
-from quorate.client.proofs.programs import (
-    WASM_MAGIC,
-    FileOrBytes,
-    ProvableProgram,
-    name_of,
-    program_of,
-    start_of,
-)
+from quorate.client.proofs.programs import FileOrBytes, ProvableProgram, name_of, program_of, start_of
 from quorate.client.proofs.values import NamedValues, value_for
 from quorate.errors import NotProvable, TooLarge, WrongArguments
 from quorate.execute.contracts.outcomes import arguments_value
+from quorate.execute.declared import WASM_MAGIC
 from quorate.language.arguments import place_arguments
 from quorate.language.compiler.module import LIMITS
 from quorate.language.declaration import contract_of
@@ -89,26 +83,13 @@ def applied(source: FileOrBytes, function: str, given: CallValues) -> AppliedFun
     return AppliedFunction(loaded, contract, signature.name, encode(arguments_value(arguments)))
 
 
-def named_arguments(given: Sequence[str]) -> dict[str, str]:
-    named: dict[str, str] = {}
-    for word in given:
-        name, equals, value = word.partition("=")
-        if not equals or name in named:
-            raise WrongArguments(f"{word[:80]!r}", field="arg", limit="NAME=VALUE, each name once")
-        named[name] = value
-    return named
-
-
 def _arguments(function: FunctionSignature, given: CallValues) -> tuple[Argument, ...]:
     names = [parameter.name for parameter in function.parameters]
     if not isinstance(given, Mapping):
         if isinstance(given, str | bytes) or len(given) != len(names):
             raise WrongArguments(f"not {len(names)} values", field="arguments", fix=usage(function))
         given = dict(zip(names, given, strict=True))
-    if unknown := [name for name in given if name not in names]:
-        raise WrongArguments(f"{function.name} has no parameter {unknown[0][:80]!r}", field="arg", fix=usage(function))
-    if missing := [name for name in names if name not in given]:
-        raise WrongArguments(f"{', '.join(missing)} missing", field="arg", fix=usage(function))
+    require_parameters(function, given)
     return tuple(value_for(one.name, given[one.name], takes_bytes=one.kind == "bytes") for one in function.parameters)
 
 

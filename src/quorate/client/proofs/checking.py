@@ -27,12 +27,13 @@ from quorate.model.codec import decode
 from quorate.model.stark import StarkProof, StarkStatement
 from quorate.model.units import MIB, digest_named
 from quorate.verify.stark import statements
-from quorate.verify.stark.system import FILE_BYTES_MAX, ProofSystem, shipped
+from quorate.verify.stark.system import FILE_BYTES_MAX, ProofSystem, require_declared, shipped
 
 if TYPE_CHECKING:
     from quorate.client.proofs.endorsements import ProofEndorsement
 
 _NEIGHBOURS_MAX = 256
+_LIMITS_OF_THE_MACHINE = (Trap.CALL_DEPTH, Trap.STACK_OVERFLOW, Trap.OUT_OF_CYCLES)
 
 
 class Expected(msgspec.Struct, frozen=True, kw_only=True):
@@ -132,8 +133,10 @@ class _Reading:
         if self.expected.function is not None:
             statements.require_same(self.statement, function=self.expected.function)
         binary = self._found(path) if program is None else self._named(program)
+        declared = require_declared(self.statement, binary)  # the kinds decide how the reader's arguments are read
         self._compare_arguments()
         self._compare_result()
+        self._compare_limit(declared.max_cycles)
         self._compare_purpose()
         endorsement = self._endorsement()
         system.verify(binary, self.proof)
@@ -164,6 +167,8 @@ class _Reading:
             raise BadProof(fault.message, field="function") from None
         if program.has_other_functions and self.expected.function is None:
             self.chosen.append("the function")
+        if program.is_module and self.statement.trap in _LIMITS_OF_THE_MACHINE:
+            self.notes.append("this trap is a limit of proofs; in another engine the module may end otherwise")
         return self._same_program(program.binary, name_of(source, "yours"))
 
     def _same_program(self, binary: bytes, name: str) -> bytes:
@@ -200,6 +205,12 @@ class _Reading:
                 msgspec.structs.replace(self.statement, arguments=(found,)), arguments=(wanted,)
             ):
                 raise fault
+        if self.expected.result is None:  # with a result, all that the maker chose is named
+            self.notes += [
+                f"the line shows only the start of {name}; demand all of it with --arg {name}=@FILE"
+                for name, found in stated.items()
+                if len(found.value or b"") > statements.SHOWN_BYTES_MAX and name not in self.expected.arguments
+            ]
 
     def _compare_result(self) -> None:
         statement, wanted = self.statement, self.expected.result
@@ -216,6 +227,15 @@ class _Reading:
         if free := [*self.chosen, *(name for name in shown if name not in self.expected.arguments)]:
             options = "--function and --arg" if self.chosen else "--arg"
             self.notes.append(f"the maker of the proof chose {', '.join(free)}; demand yours with {options}")
+
+    def _compare_limit(self, allowed: int) -> None:
+        """With a low limit, anybody can prove that any function runs out of cycles."""
+        if self.statement.trap != Trap.OUT_OF_CYCLES or self.statement.cycles_max >= allowed:
+            return
+        said = f"the maker of the proof gave the run {self.statement.cycles_max:,} of the program's {allowed:,} cycles"
+        if self.expected.result is not None:
+            raise BadProof(said, field="cycles", fix="ask for a proof that is made without --cycles")
+        self.notes.append(f"{said}; with all of them it may end otherwise")
 
     def _compare_purpose(self) -> None:
         statement, expected = self.statement, self.expected

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 from quorate.errors import BadContract, TooLarge, UnreadableFile
+from quorate.execute.declared import WASM_MAGIC
 from quorate.language.binary import MAGIC
 from quorate.language.verify import VerifiedContract, load
 from quorate.model.units import MIB
@@ -18,7 +19,6 @@ if TYPE_CHECKING:
 FileOrBytes: TypeAlias = bytes | str | os.PathLike[str]
 PROGRAM_BYTES_MAX = 32 * MIB
 BYTECODE_SUFFIX = ".mhb"
-WASM_MAGIC = b"\0asm"
 
 
 class ProvableProgram(NamedTuple):
@@ -30,6 +30,7 @@ class ProvableProgram(NamedTuple):
     lines: Mapping[int, Line] | None
     is_built: bool
     has_other_functions: bool
+    is_module: bool
 
 
 def start_of(source: FileOrBytes, field: str, most: int) -> bytes:
@@ -62,10 +63,9 @@ def program_of(source: FileOrBytes, function: str) -> ProvableProgram:
         binary, lines = data, None
     else:
         binary, lines = _built(data, path, function)
-    contract = load(binary)
-    return ProvableProgram(
-        binary, contract, lines, binary != data, _is_module(data, path) or len(contract.binary.exports) > 1
-    )
+    contract, is_module = load(binary), _is_module(data, path)
+    has_others = is_module or len(contract.binary.exports) > 1
+    return ProvableProgram(binary, contract, lines, binary != data, has_others, is_module)
 
 
 def _is_module(data: bytes, path: Path) -> bool:

@@ -16,7 +16,7 @@ from quorate.model.stark import ARGUMENT_BYTES_MAX, StarkArgument, StarkStatemen
 BETA: Final = "beta: the proof system has not been audited"
 CELL_BYTES: Final = 8
 LAST_PROVABLE_TRAP: Final = Trap.ABORTED
-_SHOWN_BYTES_MAX: Final = 8
+SHOWN_BYTES_MAX: Final = 8
 
 
 def commitment_sentence(commitment: bytes) -> str:
@@ -58,8 +58,8 @@ def _shown(value: object) -> str:
     if isinstance(value, StarkArgument):
         return argument_line(value)
     if isinstance(value, bytes):
-        cut = f"... ({len(value)} bytes)" if len(value) > _SHOWN_BYTES_MAX else ""
-        return f"0x{value[:_SHOWN_BYTES_MAX].hex()}{cut}"
+        cut = f"... ({len(value)} bytes)" if len(value) > SHOWN_BYTES_MAX else ""
+        return f"0x{value[:SHOWN_BYTES_MAX].hex()}{cut}"
     if isinstance(value, tuple):
         return f"({', '.join(map(_shown, value))})"
     if isinstance(value, str):  # a stranger's text must not steer the terminal
@@ -77,6 +77,8 @@ def argument_line(argument: StarkArgument) -> str:
 def line_of(statement: StarkStatement) -> str:
     """`at_least(income: hidden, years=9) = 1`, or `half(n=3) traps with ABORTED, code 7`."""
     call = f"{_shown(statement.function)}({', '.join(map(argument_line, statement.arguments))})"
+    if statement.trap == Trap.OUT_OF_CYCLES:  # the maker sets the limit, and with a low one every function ends so
+        return f"{call} traps with OUT_OF_CYCLES, given at most {statement.cycles_max:,} cycles"
     if statement.trap:
         name = Trap(statement.trap).name if statement.trap <= max(Trap) else f"number {statement.trap}"
         return f"{call} traps with {name}" + (f", code {statement.code}" if statement.trap == Trap.ABORTED else "")

@@ -15,8 +15,7 @@ from quorate.language.arguments import place_arguments
 from quorate.language.host import Argument, Call
 from quorate.language.opcodes import Trap
 from quorate.language.verify import load
-from quorate.model import stark
-from quorate.model.stark import PROOF_BYTES_MAX, StarkArgument, StarkProof, StarkStatement, TableClass
+from quorate.model.stark import CLASSES, PROOF_BYTES_MAX, StarkArgument, StarkProof, StarkStatement, TableClass
 from quorate.model.units import MIB, Digest
 from quorate.verify.stark import statements, wire
 from quorate.verify.stark.limits import ProverLimits
@@ -28,7 +27,6 @@ if TYPE_CHECKING:
 
 FILE: Final = Path(__file__).with_name("stark.wasm")
 FILE_BYTES_MAX: Final = 2_000_000
-CLASSES: Final[tuple[TableClass, ...]] = stark.CLASSES
 HIDDEN_ROWS_MAX: Final = 65_536
 SALT_BYTES: Final = 32
 VERIFY_FUEL: Final = 40_000_000_000
@@ -178,11 +176,7 @@ class ProofSystem:
             said = f"the proof is for the proof system {statement.verifier.hex()}, and this is {self.digest.hex()}"
             raise errors.BadProof(said, field="verifier", fix="check it with that file")
         statements.require_same(statement, program=binary.address_of(program))
-        try:
-            statements.require_fit(statement, export_of(binary.decode(program), statement.function))
-        except (errors.BadContract, errors.UnknownFunction) as fault:
-            field = "program" if isinstance(fault, errors.BadContract) else "function"
-            raise errors.BadProof(fault.message, field=field) from None
+        require_declared(statement, program)
         fields = ["verify", *wire.statement_fields(program, statement), value_digest(statement), proof.proof]
         try:
             wire.fields_in(self.sandbox.metered(wire.request_of(fields), fuel, VERIFY_MEMORY_BYTES)[0])
@@ -229,6 +223,17 @@ class ProofSystem:
 def shipped() -> ProofSystem:
     """The proof system of this version of Quorate."""
     return ProofSystem(FILE.read_bytes())
+
+
+def require_declared(statement: StarkStatement, program: bytes) -> binary.Binary:
+    """The decoded program. Raises BadProof unless it exports the function, with these names and kinds of arguments."""
+    try:
+        decoded = binary.decode(program)
+        statements.require_fit(statement, export_of(decoded, statement.function))
+    except (errors.BadContract, errors.UnknownFunction) as fault:
+        field = "program" if isinstance(fault, errors.BadContract) else "function"
+        raise errors.BadProof(fault.message, field=field) from None
+    return decoded
 
 
 def traced_run_in(fields: list[bytes]) -> TracedRun:

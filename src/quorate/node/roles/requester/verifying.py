@@ -9,7 +9,7 @@ from functools import partial
 from quorate.errors import UnsupportedMachine
 from quorate.jobs.requester.state import JobEvent, JobState, ProofHeld, ProofRefuted
 from quorate.model.effects import VerifyProof
-from quorate.model.transaction import PROOF_FILE_BYTES_MAX, ProofFiles
+from quorate.model.transaction import JOB_PROOF_BYTES_MAX, ProofFiles
 from quorate.model.units import Digest
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
@@ -22,7 +22,7 @@ class Verifying:
     """`step` passes an event to a job. `is_open` says whether a job is still under way."""
 
     def __init__(
-        self, node: Shell, step: Callable[[bytes, JobEvent, Turn], object], is_open: Callable[[bytes], bool]
+        self, node: Shell, step: Callable[[bytes, JobEvent, Turn], None], is_open: Callable[[bytes], bool]
     ) -> None:
         self._node = node
         self._step = step
@@ -75,6 +75,6 @@ class Verifying:
         """None if it does not come, or is larger than the ledger would look at."""
         digest, blobs = Digest(wish.opening.body.evidence), self._node.ports.blobs
         wanted = partial(self._is_open, state.job_id)
-        await self._node.fetcher.bring((digest,), (wish.opening.member,), wanted=wanted, size_max=PROOF_FILE_BYTES_MAX)
-        is_too_large = await blobs.read_range(digest, PROOF_FILE_BYTES_MAX, 1)  # it may have been here before
+        await self._node.fetcher.bring((digest,), (wish.opening.member,), wanted=wanted, size_max=JOB_PROOF_BYTES_MAX)
+        is_too_large = await blobs.read_range(digest, JOB_PROOF_BYTES_MAX, 1)  # it may have been here before
         return None if is_too_large else await blobs.get(digest)
