@@ -208,6 +208,9 @@ def examined(terms: JudgedTerms, evidence: Sequence[Signed], openings: Sequence[
     no signature of its own, and a RoundClose is the word of the requester's node: the two alone could be invented to
     the last byte, and would then decide about the pay of members or about the money of a contract.
 
+    An accepted round must show its closing. A DeliveryAck names only a result, so without the closing any drawn member
+    could sign a claim with that result and any bill, and be paid for it.
+
     A check by the ledger counts only in a forced round: a receipt must be able to recompute what a Settle pays.
     """
     ballots = gathered(terms, evidence, openings, verify)
@@ -217,6 +220,8 @@ def examined(terms: JudgedTerms, evidence: Sequence[Signed], openings: Sequence[
     refuse_if(numbers != [*range(1, len(numbers) + 1)], Status.ROUND_MISSING)
     ruling = judged(msgspec.structs.replace(terms, proved=()), ballots)
     refuse_if(ruling.verdict.accepted and not ruling.paid, Status.NOT_DELIVERED)
+    is_unclosed = ruling.paid and ballots.rounds[len(ruling.verdict.rounds) - 1].close is None
+    refuse_if(is_unclosed, Status.ROUND_MISSING, "the closing of the accepted round")
     return Examined(ballots, ruling)
 
 

@@ -217,3 +217,13 @@ def test_evidence_of_nothing_decides_nothing_for_a_member() -> None:
     assert world.status(world.providers[0], empty) == "undecided"
     assert world.balance(world.requester) == BALANCE - deal.opened.escrow_micro
     assert deal.opened.escrow_micro > BOND
+
+
+def test_an_acknowledgement_without_its_closing_pays_no_other_claim_with_that_result() -> None:
+    world = World()
+    deal = world.open("trust")
+    worked, unasked = deal.claim(deal.members[0]), deal.members[-1]
+    copy = deal.claim_of(unasked, 1, worked.opening.body, worked.result)
+    theft = deal.settle([copy], drop=(copy.assignment, deal.close([copy])))
+    assert world.status(world.identities[unasked], theft) == "round_missing"
+    assert world.status(world.node, deal.settle([worked])) == "ok"
