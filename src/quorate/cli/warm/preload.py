@@ -19,6 +19,7 @@ LATE_IMPORTS = (
     "quorate.cli.handing_out",
     "quorate.client.anonymous",
     "quorate.client.client",
+    "quorate.market.shortage",
     "rich.progress",
 )
 """Modules that a command imports only when it gets to them."""
