@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from tests.support.proved_jobs import PRICES, TOO_MANY, proved_draft, true_claim
+from tests.support.proved_jobs import PRICES, PROVE_MS, TOO_MANY, proved_draft, true_claim
 from tests.world import provers
 from tests.world.genesis import BOND_MICRO, STAKE_MICRO
 from tests.world.world import World, play
@@ -218,6 +218,20 @@ def test_a_node_that_is_killed_checks_the_proof_after_its_restart() -> None:
         assert await results(world, job) == (42,)
 
     play(story, providers=3, proofs=True)
+
+
+def test_a_prover_is_stopped_when_its_time_is_over() -> None:
+    """A provider makes one proof at a time, so all later ones would wait for it."""
+
+    async def story(world: World) -> None:
+        await world.submit(proved_draft(21))
+        prover = world.town.provers[await proving(world)]
+        await asyncio.sleep(PROVE_MS / 1000 - 2)
+        assert prover.at_work
+        await asyncio.sleep(4)
+        assert not prover.at_work
+
+    play(story, providers=1, proofs=True, provers={"p00": provers.NeverEnds})
 
 
 def test_a_cancellation_stops_the_prover() -> None:
