@@ -45,4 +45,4 @@ def _trap(outcome: CallOutcome) -> JobFailed | None:
         return JobFailed("the function asked for a balance", field="job", fix="quorate contract deploy, then call")
     where = f"code {outcome.code}" if outcome.trap == "aborted" else f"at code byte {outcome.pc}"
     said = f"the function ended with {outcome.trap.replace('_', ' ')}, {where}"
-    return JobFailed(said, field="job", fix="check its arguments; quorate contract run tries them here")
+    return JobFailed(said, field="job", fix="check its arguments; --here without --proof tries them for free")

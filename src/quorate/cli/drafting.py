@@ -24,6 +24,7 @@ from quorate.cli.usage import WrongUsage
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import QUORUM, AskedLimits
+from quorate.client.drafting.programs import has_function
 from quorate.client.drafting.run import RunRequest, builder_of, is_function, is_model
 from quorate.client.drafting.sources import content_of, is_contract
 from quorate.client.elements import lines_of
@@ -50,7 +51,7 @@ HOURS_MIN, HOURS_MAX = 0.001, 24
 def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
     """The job as a draft, not sealed yet. `words` are the program and its arguments. Raises a UserError."""
     program, rest = _command(options, words)
-    if is_proved(options) or (not options.container and is_contract(Path(program))):
+    if is_proved(options) or _applies_function(options, Path(program), rest):
         from quorate.cli.applying import applied_builder
 
         refuse_contradictions(options)
@@ -58,6 +59,13 @@ def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
         return with_options(builder.everyday(limits_of(options)), options, RunRequest(program=program))
     request = request_of(options, words)
     return with_options(builder_of(request), options, request)
+
+
+def _applies_function(options: JobOptions, program: Path, words: Sequence[str]) -> bool:
+    """The words of a job with a proof keep their meaning with any other proof."""
+    if options.container:
+        return False
+    return is_contract(program) or (len(words) == 1 and not options.profile and has_function(program, words[0]))
 
 
 def with_options(builder: Builder, options: JobOptions, request: RunRequest) -> Draft:

@@ -65,6 +65,13 @@ def test_the_way_out_works_and_is_sealed() -> None:
     assert (draft.program.kind, draft.private, draft.timeouts.prove_ms) == ("bytecode", True, 0)
 
 
+def test_the_way_out_takes_the_same_words_for_a_module() -> None:
+    proved, voted = (drafted("twice.wat", "f", arg=("n=-4",), proof=proof) for proof in ("stark", "quorum"))
+    assert (voted.program, voted.input, voted.private) == (proved.program, proved.input, True)
+    command = drafted("command.wat", "_start", proof="quorum")
+    assert (command.program.kind, command.program.profile) == ("wasm", "command")
+
+
 def test_a_script_is_no_contract_even_if_its_own_module_has_the_name_of_the_language() -> None:
     assert [is_contract(Path(name)) for name in ("logs.py", "script.py")] == [True, False]
     Path("mhr.py").touch()

@@ -5,10 +5,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import lru_cache
+from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
 import msgspec
 
+from quorate.client.drafting.sources import module_of
 from quorate.crypto.digests import blob_digest
 from quorate.errors import (
     ContradictoryOptions,
@@ -17,8 +19,9 @@ from quorate.errors import (
     MissingEntry,
     NotWasm,
     TooLarge,
+    UserError,
 )
-from quorate.execute.wasm.guard import DEFAULT, GuardLimits, inspect_together
+from quorate.execute.wasm.guard import DEFAULT, GuardLimits, inspect, inspect_together
 from quorate.execute.wasm.linking import foreign_imports, link_order
 from quorate.execute.wasm.policy import BUFFER_ENTRY, ENTRY_DEFAULT, check_program, given_for, takes_buffer
 from quorate.execute.wasm.sections import Outline
@@ -79,6 +82,18 @@ def program_of(module: bytes, outline: Outline, entry: str, tier: Literal["none"
 def is_command(module: bytes) -> bool:
     """Whether the module is a WASI command. Raises the errors of `outline_of`."""
     return _profile(outline_of(module, "program")) == "command"
+
+
+def has_function(path: Path, name: str) -> bool:
+    """Whether the file is a module that exports the function and is no command. Such a module takes no words as
+    arguments, so the name can mean nothing else."""
+    if path.suffix not in (".wasm", ".wat") or not name.isidentifier() or not path.is_file():
+        return False
+    try:
+        outline = inspect(module_of(path, "program"))
+    except UserError:
+        return False  # whoever makes the job reads it again, and says what is wrong
+    return _profile(outline) == "pure" and outline.function_named(name) is not None
 
 
 def _profile(outline: Outline) -> Literal["pure", "command"]:

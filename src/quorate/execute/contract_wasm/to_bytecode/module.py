@@ -16,7 +16,7 @@ from quorate.model.units import KIB, MIB
 MODULE_BYTES_MAX: Final = 4 * MIB
 SECTIONS_MAX: Final = 1_000
 PAGE_BYTES: Final = 64 * KIB
-WAY_OUT: Final = "use only i32, or run the module as a job with --proof quorum"
+WAY_OUT: Final = "use only i32, or build a WASI command and run that with --proof quorum"
 _GLOBAL: Final = 6
 _FUNCTION_NAMES, _LOCAL_NAMES = 1, 2
 _END, _I32_CONST = 0x0B, 0x41
@@ -161,7 +161,7 @@ class ValidModule:
     def refusal(self, function: int, what: str, *, fix: str = WAY_OUT) -> NotProvable:
         name = self.name_of(function)
         if "panic" in name and fix == WAY_OUT:  # Rust prepares the text of a panic with i64, unless nobody reads it
-            fix = "build it with no_std and -C lto, or run the module as a job with --proof quorum"
+            fix = "build it with no_std and -C lto, or build a WASI command and run that with --proof quorum"
         return NotProvable(f"{what} in {name} has no proof", field="module", fix=fix)
 
 
