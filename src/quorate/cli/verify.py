@@ -99,7 +99,8 @@ def verify(
     data = _read_some(file, PROOF_FILE_BYTES_MAX + 1) if _is_proof_file(file, demands) else _read(file)
     if is_proof(data) or _is_proof_file(file, demands):
         return _verify_proof(data, file, demands, evidence, network_id, output)
-    _refuse([name for name in demands.given() if name != "verifier"], "is for a proof, not for a receipt")
+    fix = f"leave it out, or check the proof of the job: quorate verify {proof_beside(file)}"
+    _refuse([name for name in demands.given() if name != "verifier"], "is for a proof, not for a receipt", fix)
     if is_report(data, evidence):
         _refuse(demands.given(), "is for a proof, not for a report")
         if network_id:
@@ -133,9 +134,9 @@ def _verify_proof(
     return CODES[check.outcome]
 
 
-def _refuse(options: list[str], why: str) -> None:
+def _refuse(options: list[str], why: str, fix: str = "leave it out") -> None:
     if options:
-        raise errors.ContradictoryOptions(why, field=options[0], fix="leave it out")
+        raise errors.ContradictoryOptions(why, field=options[0], fix=fix)
 
 
 def _is_zip(path: Path) -> bool:
@@ -213,7 +214,10 @@ def _with_proof(
         note = f"put the proof at {path}; quorate receipt {report.job[:8]} writes it beside the receipt"
         return msgspec.structs.replace(report, notes=(*report.notes, note))
     system = _read_some(verifier, PROOF_FILE_BYTES_MAX) if verifier else None
-    return check_data(data, network, _read_some(path, PROOF_FILE_BYTES_MAX + 1), system)
+    report = check_data(data, network, _read_some(path, PROOF_FILE_BYTES_MAX + 1), system)
+    compare = f"quorate verify {path} --program YOUR_COPY --job {report.job}"
+    note = f"the requester chose the program, and any program can have a function of this name; compare it: {compare}"
+    return msgspec.structs.replace(report, notes=(*report.notes, note)) if report.seal else report
 
 
 def _read_some(path: Path, most: int) -> bytes:

@@ -220,6 +220,13 @@ def test_a_proof_is_known_by_its_bytes(run: Cli) -> None:
     assert run("verify", "mail.json", "--program", "score.py").code == 0
 
 
+def test_who_demands_a_program_of_a_receipt_is_sent_to_its_proof(run: Cli) -> None:
+    Path("job.json").write_text("{}")
+    done = run("verify", "job.json", "--program", "score.py")
+    assert done.code == code_of(errors.ContradictoryOptions)
+    assert "quorate verify job.proof" in done.err
+
+
 def test_a_damaged_file_is_invalid(run: Cli) -> None:
     good, draw = Path("low.proof").read_bytes(), random.Random(1)
     statement = len(good) - len(encode(proof_in("low.proof").statement))
