@@ -62,7 +62,7 @@ def traced(program: bytes, call: Call) -> TracedRun | str:
     try:
         arguments = [argument_of("any", value) for value in call.arguments]
         return traced_run_in(ask("run", *wire.call_fields(program, call.function, arguments, call.cycles_max), SALT, 0))
-    except wire.Refused as refusal:
+    except wire.WireRefusal as refusal:
         return refusal.name
     except WrongArguments:  # a request has no form for a number that is no cell
         return "arguments"

@@ -35,12 +35,12 @@ Traces = Mapping[str, Any]
 """For each table, anything with `tobytes()` that has cells of 4 bytes: an `array("I")`, or one of numpy."""
 
 
-def ask(*fields: wire.Field) -> list[bytes]:
-    """Any request, past all checks of the Python side. Raises `wire.Refused`."""
+def ask(*fields: wire.WireField) -> list[bytes]:
+    """Any request, past all checks of the Python side. Raises `wire.WireRefusal`."""
     return wire.fields_in(shipped().sandbox.metered(wire.request_of(fields), VERIFY_FUEL, VERIFY_MEMORY_BYTES)[0])
 
 
-def _ask_prover(*fields: wire.Field) -> list[bytes]:
+def _ask_prover(*fields: wire.WireField) -> list[bytes]:
     return wire.fields_in(shipped().prover_answer(wire.request_of(fields)))
 
 
@@ -85,19 +85,19 @@ class Case:
         return replace(self, statement=msgspec.structs.replace(self.statement, **changes))
 
     @property
-    def _stated(self) -> list[wire.Field]:
+    def _stated(self) -> list[wire.WireField]:
         return wire.statement_fields(self.program, self.statement)
 
     @cached_property
     def tables(self) -> dict[str, LabTable]:
-        """In the order of the proof. Raises `wire.Refused` if the verifier refuses the statement without a proof."""
+        """In the order of the proof. Raises `wire.WireRefusal` if the statement is refused without a proof."""
         found = ask("lab", "setup", *self._stated)
         fours = zip(found[::4], found[1::4], found[2::4], found[3::4], strict=True)
         made = (LabTable(a.decode(), wire.cells_in(b)[0], array("I", c), array("I", d)) for a, b, c, d in fours)
         return {table.names("table")[0]: table for table in made}
 
     def traces(self) -> dict[str, array[int]]:
-        """The cells of the honest run. Raises `wire.Refused` if the statement is false."""
+        """The cells of the honest run. Raises `wire.WireRefusal` if the statement is false."""
         found = ask("lab", "trace", *self._stated, *wire.secret_fields(self.secrets, self.salt))
         return {name: array("I", cells) for name, cells in zip(self.tables, found, strict=True)}
 
@@ -115,7 +115,7 @@ class Case:
         asked = (*self._stated, self._context, proof.proof)
         try:
             ask("lab", "verify", *asked, *_without(without)) if without else ask("verify", *asked)
-        except wire.Refused as refusal:
+        except wire.WireRefusal as refusal:
             if refusal.name == "request" or "there is no rule" in refusal.detail:
                 raise  # a mistake of the test must not look like a refused forgery
             return False
@@ -125,9 +125,9 @@ class Case:
     def _context(self) -> bytes:
         return value_digest(self.statement)
 
-    def _cells(self, traces: Traces) -> list[wire.Field]:
+    def _cells(self, traces: Traces) -> list[wire.WireField]:
         return [len(self.tables), *(traces[name].tobytes() for name in self.tables)]
 
 
-def _without(name: str) -> list[wire.Field]:
+def _without(name: str) -> list[wire.WireField]:
     return [name, _FIXED_SALTS] if name == "public salts" else [name]

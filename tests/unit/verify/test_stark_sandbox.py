@@ -70,7 +70,7 @@ def test_what_is_no_proof_system_is_refused(file: bytes, error: type[Exception])
     ],
 )
 def test_a_hostile_file_meets_the_limits(answer: str, more: str, name: str) -> None:
-    with pytest.raises(wire.Refused) as refused:
+    with pytest.raises(wire.WireRefusal) as refused:
         ProofSystem.of(file_of(answer, more)).sandbox.metered(ABOUT, 10**6, MIB)
     assert refused.value.name == name
 
@@ -123,7 +123,7 @@ def test_a_native_prover_counts_only_with_the_same_sources(tmp_path: Path) -> No
 
 
 def test_a_native_prover_that_dies_or_hangs_is_reported(tmp_path: Path) -> None:
-    with pytest.raises(wire.Refused, match="killed"):
+    with pytest.raises(wire.WireRefusal, match="killed"):
         native.native_answer(ABOUT, ProverLimits(), program_of(tmp_path, "kill -KILL $$"))
     with pytest.raises(errors.RunTimeout):
         native.native_answer(ABOUT, ProverLimits(time_ms=1), program_of(tmp_path, "exec sleep 600"))

@@ -157,13 +157,13 @@ def test_a_check_takes_the_same_fuel_each_time_and_ends_without_it() -> None:
     request = wire.request_of(["lab", "setup", *wire.statement_fields(PROGRAM, case.statement)])
     answer, fuel = shipped().sandbox.metered(request, 10**10, 64 * MIB)
     assert shipped().sandbox.metered(request, fuel + 1_000, 64 * MIB) == (answer, fuel)
-    with pytest.raises(wire.Refused, match="fuel"):
+    with pytest.raises(wire.WireRefusal, match="fuel"):
         shipped().sandbox.metered(request, fuel // 2, 64 * MIB)
 
 
 @pytest.mark.parametrize("fields", [[], ["other"], ["about", 0], ["commit", b"short", 0], ["commit", SALT, 2**40]])
-def test_a_request_is_read_strictly(fields: list[wire.Field]) -> None:
-    with pytest.raises(wire.Refused, match=r"^request: "):
+def test_a_request_is_read_strictly(fields: list[wire.WireField]) -> None:
+    with pytest.raises(wire.WireRefusal, match=r"^request: "):
         ask(*fields)
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from quorate.verify.stark.limits import ProverLimits, watched
-from quorate.verify.stark.wire import Refused, fields_in, request_of, text_in
+from quorate.verify.stark.wire import WireRefusal, fields_in, request_of, text_in
 
 PROGRAM: Final = Path(sys.executable).with_name("quorate-prover")
 _ABOUT: Final = ProverLimits(time_ms=10_000)
@@ -22,12 +22,12 @@ def is_built_from(sources: bytes, program: Path = PROGRAM) -> bool:
     """False also if there is no such program, or if this processor cannot run it."""
     try:
         return program.exists() and fields_in(native_answer(request_of(["about"]), _ABOUT, program))[:1] == [sources]
-    except (OSError, Refused):
+    except (OSError, WireRefusal):
         return False
 
 
 def native_answer(request: bytes, limits: ProverLimits, program: Path = PROGRAM) -> bytes:
-    """Raises Refused, RunTimeout or Interrupted. Secrets go through a pipe, where no other user sees them."""
+    """Raises WireRefusal, RunTimeout or Interrupted. Secrets go through a pipe, where no other user sees them."""
     pipe, said = subprocess.PIPE, list[bytes]()
     with subprocess.Popen([program], stdin=pipe, stdout=pipe, stderr=pipe) as process:
         with contextlib.suppress(ProcessLookupError, PermissionError, ValueError):  # it has ended, or has less already
@@ -41,9 +41,9 @@ def native_answer(request: bytes, limits: ProverLimits, program: Path = PROGRAM)
 
         answer = watched(work, process.kill, limits)
     if process.returncode and b"memory allocation of" in said[0]:
-        raise Refused("memory", "it has used up its memory")
+        raise WireRefusal("memory", "it has used up its memory")
     if process.returncode == -signal.SIGKILL:
-        raise Refused("fault", "it was killed, perhaps because this machine has too little memory")
+        raise WireRefusal("fault", "it was killed, perhaps because this machine has too little memory")
     if process.returncode:
-        raise Refused("fault", text_in(said[0]) or f"it ended with code {process.returncode}")
+        raise WireRefusal("fault", text_in(said[0]) or f"it ended with code {process.returncode}")
     return answer

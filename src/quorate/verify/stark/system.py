@@ -20,7 +20,7 @@ from quorate.model.units import MIB, Digest
 from quorate.verify.stark import statements, wire
 from quorate.verify.stark.limits import ProverLimits
 from quorate.verify.stark.provable import export_of, require_provable
-from quorate.verify.stark.wire import Field, Refused
+from quorate.verify.stark.wire import WireField, WireRefusal
 
 if TYPE_CHECKING:
     from quorate.verify.stark.wasmtime_sandbox import Sandbox
@@ -153,11 +153,11 @@ class ProofSystem:
         try:
             answer = self.prover_answer(wire.request_of([*fields, os.urandom(32)]), limits)
             return StarkProof(statement, wire.fields_in(answer)[0])
-        except Refused as refusal:
+        except WireRefusal as refusal:
             raise _failure(refusal, limits.memory_bytes) from None
 
     def prover_answer(self, request: bytes, limits: ProverLimits = _WIDEST_LIMITS) -> bytes:
-        """The raw answer of the fastest prover at hand. Raises Refused, RunTimeout or Interrupted."""
+        """The raw answer of the fastest prover at hand. Raises WireRefusal, RunTimeout or Interrupted."""
         if not (limits.native and self.has_native_prover):
             return self.sandbox.stoppable(request, limits)
         from quorate.verify.stark import native
@@ -180,14 +180,14 @@ class ProofSystem:
         fields = ["verify", *wire.statement_fields(program, statement), value_digest(statement), proof.proof]
         try:
             wire.fields_in(self.sandbox.metered(wire.request_of(fields), fuel, VERIFY_MEMORY_BYTES)[0])
-        except Refused as refusal:
+        except WireRefusal as refusal:
             field, said = _REFUTATIONS.get(refusal.name, ("proof", f"it does not hold ({refusal.detail})"))
             raise errors.BadProof(said, field=field) from None
 
-    def _ask(self, *fields: Field, fuel: int = _RUN_FUEL) -> list[bytes]:
+    def _ask(self, *fields: WireField, fuel: int = _RUN_FUEL) -> list[bytes]:
         try:
             return wire.fields_in(self.sandbox.metered(wire.request_of(fields), fuel, _RUN_MEMORY_BYTES)[0])
-        except Refused as refusal:
+        except WireRefusal as refusal:
             raise _failure(refusal, _RUN_MEMORY_BYTES) from None
 
     def _run(
@@ -247,7 +247,7 @@ class _Secrets(NamedTuple):
     values: dict[str, Argument]
     salt: bytes
 
-    def fields(self) -> list[Field]:
+    def fields(self) -> list[WireField]:
         return wire.secret_fields(self.values, self.salt)
 
 
@@ -280,7 +280,7 @@ def _class_of(run: TracedRun, wanted: int | None, *, hidden: bool) -> TableClass
     return wanted or run.rows
 
 
-def _failure(refusal: Refused, memory_bytes: int) -> errors.QuorateError:
+def _failure(refusal: WireRefusal, memory_bytes: int) -> errors.QuorateError:
     if refusal.name in ("too_long", "fuel"):
         said = "the run or its program does not fit the largest tables"
         return errors.ProofTooLong(said, field="rows", limit=f"{CLASSES[-1]} rows", fix=_SHORTER)

@@ -18,7 +18,7 @@ from quorate.execute.wasm import settings
 from quorate.model.units import MIB, Digest
 from quorate.verify.stark.compiled import user_store
 from quorate.verify.stark.limits import ProverLimits, watched
-from quorate.verify.stark.wire import Refused, text_in
+from quorate.verify.stark.wire import WireRefusal, text_in
 
 ANSWER_BYTES_MAX: Final = 512 * MIB
 _TABLE_ELEMENTS_MAX: Final = 1 << 16
@@ -45,7 +45,7 @@ class Sandbox:
         self._stoppable = b""
 
     def metered(self, request: bytes, fuel: int, memory_bytes: int) -> tuple[bytes, int]:
-        """The answer, and the fuel that it took. Raises Refused if there is none."""
+        """The answer, and the fuel that it took. Raises WireRefusal if there is none."""
         with self._lock:
             if self._metered is None:
                 engine = _engine(_METERED)
@@ -58,7 +58,7 @@ class Sandbox:
             return _answer(store, module, request, memory_bytes), fuel - store.get_fuel()
 
     def stoppable(self, request: bytes, limits: ProverLimits) -> bytes:
-        """Raises Refused, RunTimeout or Interrupted."""
+        """Raises WireRefusal, RunTimeout or Interrupted."""
         with self._lock:
             self._stoppable = self._stoppable or self._code(_STOPPABLE)
         # The flag belongs to the engine. With a shared one, the end of one proof would end all.
@@ -107,30 +107,32 @@ def _answer(store: wasmtime.Store, module: wasmtime.Module, request: bytes, memo
     except (wasmtime.WasmtimeError, LookupError, TypeError, AttributeError, ValueError) as fault:
         if exports is None and "os error" in str(fault):
             raise _no_memory() from None
-        raise Refused("fault", f"it is no proof system: {text_in(str(fault).encode())}") from None
+        raise WireRefusal("fault", f"it is no proof system: {text_in(str(fault).encode())}") from None
 
 
 def _span(store: wasmtime.Store, memory: wasmtime.Memory, span: int, size_max: int) -> bytes:
     """`span` has an address in its upper half, and a size in the lower."""
     at, size = span >> 32 & _U32, span & _U32
     if size > size_max or at + size > memory.data_len(store):
-        raise Refused("fault", "its answer is too large, or outside of its memory")
+        raise WireRefusal("fault", "its answer is too large, or outside of its memory")
     return bytes(memory.read(store, at, at + size))
 
 
 def _why(store: wasmtime.Store, exports: Any, trap: wasmtime.Trap, memory_bytes: int) -> Exception:
     """Rust ends a panic and a lack of memory with the same trap, so the file is asked which it was."""
     if trap.trap_code is wasmtime.TrapCode.OUT_OF_FUEL:
-        return Refused("fuel", "it has used up its fuel")
+        return WireRefusal("fuel", "it has used up its fuel")
     try:
         memory, lacking = exports["memory"], exports["lacking"](store) & _U32
         if not lacking:
-            return Refused("fault", text_in(_span(store, memory, exports["last_words"](store), MIB)) or "it trapped")
+            return WireRefusal(
+                "fault", text_in(_span(store, memory, exports["last_words"](store), MIB)) or "it trapped"
+            )
         if memory.data_len(store) + lacking + _GROWTH_SLACK_BYTES < memory_bytes:
             return _no_memory()
     except (wasmtime.Trap, wasmtime.WasmtimeError, LookupError, TypeError, AttributeError):
-        return Refused("fault", "it trapped")
-    return Refused("memory", "it has used up its memory")
+        return WireRefusal("fault", "it trapped")
+    return WireRefusal("memory", "it has used up its memory")
 
 
 def _no_memory() -> UnsupportedMachine:

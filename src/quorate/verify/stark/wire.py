@@ -14,12 +14,12 @@ from quorate.language.host import Argument
 from quorate.model.stark import StarkArgument, StarkStatement
 from quorate.verify.stark.statements import argument_of
 
-Field = bytes | str | int
+WireField = bytes | str | int
 _LENGTH_BYTES: Final = 4
 _FIELDS_MAX: Final = 256
 
 
-class Refused(Exception):
+class WireRefusal(Exception):
     """The proof system has said no, or has given no answer. `name` says why, in one word."""
 
     def __init__(self, name: str, detail: str = "") -> None:
@@ -40,13 +40,13 @@ def text_in(field: bytes) -> str:
     return "".join(chr(byte) if 32 <= byte < 127 else " " for byte in field[:300]).strip()
 
 
-def request_of(fields: Iterable[Field]) -> bytes:
+def request_of(fields: Iterable[WireField]) -> bytes:
     raw = (cells([it]) if isinstance(it, int) else it.encode() if isinstance(it, str) else it for it in fields)
     return b"".join(part for field in raw for part in (len(field).to_bytes(_LENGTH_BYTES, "little"), field))
 
 
 def fields_in(answer: bytes) -> list[bytes]:
-    """The fields after `ok`. Raises Refused."""
+    """The fields after `ok`. Raises WireRefusal."""
     fields: list[bytes] = []
     at = 0
     while at < len(answer) and len(fields) < _FIELDS_MAX:
@@ -54,14 +54,14 @@ def fields_in(answer: bytes) -> list[bytes]:
         at = start + int.from_bytes(answer[at:start], "little")
         fields.append(answer[start:at])
     if at != len(answer) or not fields:
-        raise Refused("fault", "its answer cannot be read")
+        raise WireRefusal("fault", "its answer cannot be read")
     if fields[0] != b"ok":
-        raise Refused(text_in(fields[0]), text_in(b" ".join(fields[1:])))
+        raise WireRefusal(text_in(fields[0]), text_in(b" ".join(fields[1:])))
     return fields[1:]
 
 
-def call_fields(program: bytes, function: str, arguments: Sequence[StarkArgument], cycles_max: int) -> list[Field]:
-    fields: list[Field] = [program, function, cycles_max, len(arguments)]
+def call_fields(program: bytes, function: str, arguments: Sequence[StarkArgument], cycles_max: int) -> list[WireField]:
+    fields: list[WireField] = [program, function, cycles_max, len(arguments)]
     for argument in arguments:
         fields += (
             (f"hidden {argument.kind}", argument.size) if argument.value is None else (argument.kind, argument.value)
@@ -69,7 +69,7 @@ def call_fields(program: bytes, function: str, arguments: Sequence[StarkArgument
     return fields
 
 
-def statement_fields(program: bytes, statement: StarkStatement) -> list[Field]:
+def statement_fields(program: bytes, statement: StarkStatement) -> list[WireField]:
     """The call, and what is claimed about it."""
     path = () if statement.pc is None or statement.cycles is None else (statement.pc, statement.cycles)
     return [
@@ -79,8 +79,8 @@ def statement_fields(program: bytes, statement: StarkStatement) -> list[Field]:
     ]
 
 
-def secret_fields(values: Mapping[str, Argument], salt: bytes) -> list[Field]:
-    fields: list[Field] = [salt, len(values)]
+def secret_fields(values: Mapping[str, Argument], salt: bytes) -> list[WireField]:
+    fields: list[WireField] = [salt, len(values)]
     for name, value in values.items():
         argument = argument_of(name, value)
         fields += (name, argument.kind, argument.value or b"")

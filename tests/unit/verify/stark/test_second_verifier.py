@@ -30,7 +30,7 @@ from quorate.model.stark import StarkProof, StarkStatement
 from quorate.verify.stark.provable import export_of
 from quorate.verify.stark.statements import argument_of, require_canonical, require_fit
 from quorate.verify.stark.system import shipped
-from quorate.verify.stark.wire import Refused
+from quorate.verify.stark.wire import WireRefusal
 
 SOURCE = """
 .memory 64
@@ -172,7 +172,7 @@ def test_changed_statements_are_lowered_alike_or_refused_alike(hidden: bool) -> 
             require_canonical(other)
             require_fit(other, export_of(decode(case.program), other.function))
             _ = changed.tables
-        except (BadProof, UnknownFunction, Refused):
+        except (BadProof, UnknownFunction, WireRefusal):
             with pytest.raises(Invalid):
                 setup_of(case.program, other)
         else:
