@@ -36,6 +36,16 @@ class Shelf(Blobs, Downloads, Protocol):
     """A blob store that also accepts blobs in parts."""
 
 
+class Allowance(NamedTuple):
+    """The blobs of one wish together come no faster than `cap`. One above `size_max` does not come."""
+
+    cap: Bandwidth | None = None
+    size_max: int | None = None
+
+
+_ALL = Allowance()
+
+
 class Fetcher:
     """Downloads for one node. Jobs that need the same blob share one. Holders that nobody named have places of their
     own, so that strangers cannot hold up a job. `line` is the bandwidth of the whole node, if its operator has
@@ -56,15 +66,14 @@ class Fetcher:
         others: Iterable[NodeId] = (),
         wanted: Callable[[], bool] = lambda: True,
         absence_s: float = ABSENCE_S_MAX,
-        cap: Bandwidth | None = None,
-        *,
-        size_max: int | None = None,
+        allowed: Allowance = _ALL,
     ) -> tuple[Digest, ...]:
         """Fetches all missing blobs. The `sources` have announced them, and `others` may have them too. Returns the
         digests of those that did not come. Gives up when `wanted` returns False, and on a source that has been
-        away for `absence_s`. The blobs together come no faster than `cap`. One above `size_max` does not come."""
+        away for `absence_s`."""
         lacking = [digest for digest in dict.fromkeys(digests) if not await self.shelf.has(digest)]
-        in_order, waiter = sorted(others), _Waiter(wanted, cap, min(size_max or self.size_max, self.size_max))
+        size_max = min(allowed.size_max or self.size_max, self.size_max)
+        in_order, waiter = sorted(others), _Waiter(wanted, allowed.cap, size_max)
         came = await asyncio.gather(*(self._shared(digest, sources, in_order, waiter, absence_s) for digest in lacking))
         return tuple(digest for digest, here in zip(lacking, came, strict=True) if not here)
 

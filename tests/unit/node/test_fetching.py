@@ -17,7 +17,7 @@ from tests.world.wire import Wire
 from quorate.adapters.blobs import MemoryBlobs
 from quorate.crypto.digests import blob_digest
 from quorate.model.units import Digest, NodeId
-from quorate.node.fetching import ABSENCE_S_MAX, RANGE_BYTES, Fetcher
+from quorate.node.fetching import ABSENCE_S_MAX, RANGE_BYTES, Allowance, Fetcher
 
 RANGES = 24
 BLOB = Random(1).randbytes(RANGES * RANGE_BYTES - 5)
@@ -75,7 +75,7 @@ def download(*holders: Holder, begun: bytes = b"", size_max: int | None = None) 
         await (end := wire.end(own)).start(ignore, lambda peer, *wanted: shelf.read_range(*wanted))
         await shelf.append(digest, 0, begun)
         fetcher = Fetcher(shelf, end, len(BLOB) + RANGE_BYTES)
-        missing = await fetcher.bring([digest], peers[:1], peers, size_max=size_max)
+        missing = await fetcher.bring([digest], peers[:1], peers, allowed=Allowance(size_max=size_max))
         assert await shelf.has(digest) == (not missing)
         return End(await shelf.get(digest) == holders[0].blob, asyncio.get_running_loop().time())
 

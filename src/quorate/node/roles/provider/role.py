@@ -58,6 +58,7 @@ from quorate.model.transaction import (
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.bandwidth import bandwidth_of
 from quorate.node.complaints import ends_node
+from quorate.node.fetching import Allowance
 from quorate.node.host import Machines
 from quorate.node.retention.heads import hold_head_after, hold_until_newer_head
 from quorate.node.role import LetterReader, Role, RoleCondition
@@ -412,7 +413,8 @@ class Provider(Role):
     async def _bring(self, key: bytes, digests: tuple[Digest, ...], sources: tuple[NodeId, ...]) -> None:
         live = self.leases.live
         cap = bandwidth_of(live[key].job.core.resources.bandwidth_bytes_per_s if key in live else 0)
-        missing = await self.node.fetcher.bring(digests, sources, self.node.peers(), lambda: key in live, cap=cap)
+        peers, allowed = self.node.peers(), Allowance(cap)
+        missing = await self.node.fetcher.bring(digests, sources, peers, lambda: key in live, allowed=allowed)
         self._tell(key, lease.Fetched(missing))
 
     def _tell(self, key: bytes, event: LeaseEvent) -> None:

@@ -45,6 +45,7 @@ from quorate.model.settlement import Settlement
 from quorate.model.transaction import Answer, AskContract, Cancel, ContractHead, Standing
 from quorate.model.units import Digest, JobId, NodeId
 from quorate.node.bandwidth import cap_of_results
+from quorate.node.fetching import Allowance
 from quorate.node.host import MachineKind, Machines
 from quorate.node.retention.heads import hold_head_after
 from quorate.node.role import LetterReader, Role, RoleCondition
@@ -352,7 +353,8 @@ class Requester(Role):
 
     async def _bring(self, job_id: JobId, wish: Fetch) -> None:
         wanted = tuple(digest for digest in wish.digests if digest != EMPTY_BLOB)
-        missing = await self.node.fetcher.bring(wanted, wish.sources, cap=cap_of_results(self.jobs.live.get(job_id)))
+        allowed = Allowance(cap_of_results(self.jobs.live.get(job_id)))
+        missing = await self.node.fetcher.bring(wanted, wish.sources, allowed=allowed)
         self._stored(job_id, tuple(digest for digest in wish.digests if digest not in missing))
 
     async def _bring_for_tenant(self, job_id: JobId, wish: Fetch, kept: set[Digest]) -> None:
@@ -361,7 +363,7 @@ class Requester(Role):
         wanted = [digest for digest in wish.digests if digest not in kept]
         known = [digest for digest in wanted if digest in fetcher.under_way or await fetcher.shelf.has(digest)]
         cap = cap_of_results(self.jobs.live.get(job_id))
-        if await fetcher.bring(wanted, wish.sources, cap=cap) or (job_id, member) in self._proving:
+        if await fetcher.bring(wanted, wish.sources, allowed=Allowance(cap)) or (job_id, member) in self._proving:
             return
         self._proving.add((job_id, member))  # a member repeats its delivery while it waits
         try:

@@ -11,6 +11,7 @@ from quorate.jobs.requester.state import JobEvent, JobState, ProofHeld, ProofRef
 from quorate.model.effects import VerifyProof
 from quorate.model.transaction import JOB_PROOF_BYTES_MAX, ProofFiles
 from quorate.model.units import Digest
+from quorate.node.fetching import Allowance
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 
@@ -75,6 +76,7 @@ class Verifying:
         """None if it does not come, or is larger than the ledger would look at."""
         digest, blobs = Digest(wish.opening.body.evidence), self._node.ports.blobs
         wanted = partial(self._is_open, state.job_id)
-        await self._node.fetcher.bring((digest,), (wish.opening.member,), wanted=wanted, size_max=JOB_PROOF_BYTES_MAX)
+        allowed = Allowance(size_max=JOB_PROOF_BYTES_MAX)
+        await self._node.fetcher.bring((digest,), (wish.opening.member,), wanted=wanted, allowed=allowed)
         is_too_large = await blobs.read_range(digest, JOB_PROOF_BYTES_MAX, 1)  # it may have been here before
         return None if is_too_large else await blobs.get(digest)
