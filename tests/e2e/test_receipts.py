@@ -200,7 +200,7 @@ def test_a_channel_moves_by_exactly_the_quoted_sum(network: Network, client: Quo
 
 
 def test_a_real_provider_proves_a_job_and_its_receipt_needs_the_proof(
-    client: Quorate, network: Network, network_id: Digest
+    client: Quorate, network: Network, network_id: Digest, tmp_path: Path
 ) -> None:
     job = client.submit(proved_draft(21, prove_ms=120_000))
     assert decode(client.wait(job, 150).decrypt(), CallOutcome).results == (42,)
@@ -208,3 +208,8 @@ def test_a_real_provider_proves_a_job_and_its_receipt_needs_the_proof(
     proof = ProofAtHand(network.blob(proof_digest(receipt)))
     assert check_json(to_json(receipt), network=network_id, proof=proof).seal == "stark"
     assert check_json(to_json(receipt), network=network_id).outcome == "unauthenticated"
+    (tmp_path / "job.json").write_bytes(to_json(receipt))
+    (tmp_path / "job.proof").write_bytes(proof.file or b"")
+    done = verified(tmp_path / "job.json", "--network-id", network_id.hex(), home=tmp_path)
+    assert done.returncode == problems.OK, done
+    assert f"quorate verify {tmp_path / 'job.proof'} --program YOUR_COPY --job " in done.stderr
