@@ -181,7 +181,7 @@ class ProofSystem:
         try:
             wire.fields_in(self.sandbox.metered(wire.request_of(fields), fuel, VERIFY_MEMORY_BYTES)[0])
         except WireRefusal as refusal:
-            field, said = _REFUTATIONS.get(refusal.name, ("proof", f"it does not hold ({refusal.detail})"))
+            field, said = _REFUTATIONS.get(refusal.name, ("proof", _plainly(refusal.detail)))
             raise errors.BadProof(said, field=field) from None
 
     def _ask(self, *fields: WireField, fuel: int = _RUN_FUEL) -> list[bytes]:
@@ -278,6 +278,11 @@ def _class_of(run: TracedRun, wanted: int | None, *, hidden: bool) -> TableClass
     if wanted is not None and wanted < run.rows:
         raise errors.ProofTooLong(f"the run needs {run.rows}", field="rows", limit=f"{wanted}", fix="allow more rows")
     return wanted or run.rows
+
+
+def _plainly(fault: str) -> str:
+    """What the library says after the colon helps only those who know its code."""
+    return "it does not hold" if fault.startswith("the proof does not hold") else f"it does not hold ({fault})"
 
 
 def _failure(refusal: WireRefusal, memory_bytes: int) -> errors.QuorateError:
