@@ -434,7 +434,7 @@ def _other(info: inspect.Type, plain: Any) -> Any:
         case inspect.StrType():
             return f"x{plain}"[:128] if plain else "x"
         case inspect.LiteralType():
-            return next(word for word in info.values if word != plain) if len(info.values) > 1 else plain
+            return next((word for word in info.values if word != plain), f"x{plain}")
         case inspect.EnumType():
             return next(word.value for word in info.cls if word.value != plain)
         case inspect.TupleType():

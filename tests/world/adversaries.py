@@ -38,7 +38,7 @@ JOBS_OF_A_CHEAT = 4
 """A requester's node has a part in every job."""
 PROVERS = 3
 """Real proofs cost time, so they have a smaller world, with one liar and one job for each provider."""
-SEEDS = (7, 8, 9, 10)
+SEEDS = (7, 8, 9, 10, 12)
 """The next one is tried where chance gave an adversary no occasion, or not yet both of what happens sometimes."""
 
 
@@ -349,7 +349,7 @@ def cases(adversary: Adversary, method: str, seed: int = SEEDS[0]) -> list[Case]
 def outcome(adversary: Adversary, method: str) -> tuple[Cell, list[bool]]:
     """The cell as the world shows it, and the goals reached or missed one by one."""
     reached: list[bool] = []
-    for seed in SEEDS if method in BY_VOTES else SEEDS[:1]:  # there each provider gets a job at once
+    for seed in SEEDS:
         reached += [done for case in cases(adversary, method, seed) if (done := adversary.judge(case)) is not None]
         if len(set(reached)) > (adversary.cells[method] == "sometimes"):
             break

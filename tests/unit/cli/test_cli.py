@@ -257,9 +257,9 @@ def test_help_loads_nothing_heavy() -> None:
 
 def test_help_is_fast() -> None:
     """In processor time, beside that of the library which reads the command line: a machine may be slow. Best of
-    five."""
-    ours = min(_cpu_seconds([sys.executable, "-m", "quorate", "--help"]) for _ in range(5))
-    library = min(_cpu_seconds([sys.executable, "-c", "import cyclopts"]) for _ in range(5))
+    five, in turns, so that both meet the same load."""
+    commands = ([sys.executable, "-m", "quorate", "--help"], [sys.executable, "-c", "import cyclopts"])
+    ours, library = map(min, zip(*([*map(_cpu_seconds, commands)] for _ in range(5)), strict=True))
     assert ours <= HELP_TO_LIBRARY_MAX * library
 
 

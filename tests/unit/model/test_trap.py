@@ -24,6 +24,7 @@ def test_votable_words_are_pinned():
         "out_of_bounds",
         "out_of_fuel",
         "output_limit",
+        "proof_too_long",
         "stopped",
         "success",
         "uncaught_exception",

@@ -33,7 +33,7 @@ def test_the_steps_are_numbered_as_documented() -> None:
 
     assert [name for name, _ in STEPS] == NAMES
     listed = [line.split()[:2] for line in receipts.__doc__.splitlines() if line.startswith("    ")]
-    assert listed == [[str(number), name] for number, name in enumerate(NAMES)]
+    assert listed == [[str(number), name] for number, name in enumerate([*NAMES, "proof"])]  # only proved jobs have it
 
 
 @pytest.mark.parametrize("name", RESULTS + WITHOUT)
