@@ -21,6 +21,7 @@ n=$(wc -l <runs)
 cat "$n.txt"
 exit "$(cat "$n.status")"
 """
+IDLE = '#!/bin/sh\n[ "$1" != install ] || touch "$GOBIN/cometbft"\n'
 LATE = "FAILED tests/e2e/test_held.py::test_it - assert 3.1 < 2.0"
 
 
@@ -29,7 +30,7 @@ def ci(folder: Path, *runs: tuple[int, str]) -> subprocess.CompletedProcess[str]
     for name in ("bin", ".ci", "scripts", ".venv", ".venv/bin"):
         (folder / name).mkdir()
     for idle in (".venv/bin/quorate", "bin/go", "bin/npm"):  # the real ones would download and build
-        (folder / idle).write_text("#!/bin/sh\n")
+        (folder / idle).write_text(IDLE)
         (folder / idle).chmod(0o755)
     shutil.copy(ROOT / ".ci" / "run", folder / ".ci")
     (folder / ".ci" / "packages").write_text("dpkg\n")  # which is there wherever packages are looked up
