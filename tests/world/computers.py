@@ -18,9 +18,10 @@ from quorate.crypto.signing import Identity
 from quorate.doors.desks import desks_of
 from quorate.model.network import Genesis
 from quorate.model.units import NodeId
+from quorate.node.own_ports import Ports
 from quorate.node.roles.requester.desk import JobDesk
 from quorate.node.serving import BACKUP_MARKS
-from quorate.node.shell import Ports, Shell
+from quorate.node.shell import Shell
 from quorate.ports import Row
 
 Make = Callable[[Ports], Shell]

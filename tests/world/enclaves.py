@@ -29,7 +29,7 @@ from quorate.model.offer import Offer, TierPrice
 from quorate.model.split import SplitTerms
 from quorate.model.tensors import TENSORS, Tensor, Tensors
 from quorate.model.trap import RunStatus
-from quorate.node.shell import Ports
+from quorate.node.own_ports import Ports
 
 
 class _TestedGuests(Guests):

@@ -21,12 +21,25 @@ from quorate.model.enclave import EnclaveChallenge, MemberEvidence
 from quorate.model.evidence import Hello, Proven
 from quorate.model.friends import Tab, Vouched
 from quorate.model.holding import KeepMachines, MachinesKept, Stopping
+from quorate.model.keeping import (
+    LeaderDoubted,
+    MessageRefused,
+    MessageSent,
+    MessageServed,
+    SeatBeat,
+    SlotOpened,
+    SlotRan,
+    VowGiven,
+)
 from quorate.model.leaving import AskObligations, Goodbye, Obligations
 from quorate.model.ledger_events import Deployed, PanelDrawn, Registered, WindowsOpened
 from quorate.model.live import AskLog, LogPart, Pulse
 from quorate.model.members import AskMembers, Joined, MemberNews, Removed
 from quorate.model.money import AccountNews, AskAccount
+from quorate.model.release import AskServiceKey, GiveServiceKey
 from quorate.model.scores import AskScores, ScoreNews
+from quorate.model.service import AskServices, ServiceChanged, ServiceNews
+from quorate.model.service_calls import SealedCall, SealedReply
 from quorate.model.settlement import Settlement
 from quorate.model.ticket import AskTickets, TicketNews
 from quorate.model.transaction import Answer, AskContract, AskOffer, AskStanding, ContractHead, Standing
@@ -98,6 +111,20 @@ _PLAIN: tuple[type[Value], ...] = (
     AskHandovers,
     Handover,
     ValidatorPulse,
+    AskServiceKey,
+    AskServices,
+    GiveServiceKey,
+    LeaderDoubted,
+    MessageRefused,
+    MessageSent,
+    MessageServed,
+    SealedCall,
+    SealedReply,
+    SeatBeat,
+    ServiceNews,
+    SlotOpened,
+    SlotRan,
+    VowGiven,
 )
 PLAIN: frozenset[str] = frozenset(noun(kind) for kind in _PLAIN)
 """The nouns of statements that are not signed."""
@@ -110,6 +137,7 @@ _ANSWERS: tuple[type[Value], ...] = (
     ContractHead,
     Obligations,
     ScoreNews,
+    ServiceNews,
     Standing,
     TicketNews,
 )
@@ -135,6 +163,7 @@ class Events:
             Refuted,
             Registered,
             Removed,
+            ServiceChanged,
             Settlement,
             WindowsOpened,
         )

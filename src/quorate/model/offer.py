@@ -14,7 +14,19 @@ from quorate.model.buying import Hold
 from quorate.model.codec import Part, Value
 from quorate.model.program import FUNCTION, Program
 from quorate.model.stark import CLASSES
-from quorate.model.units import Count, FuelAmount, Hash, KeyBytes, Measurement, Micro, MicroCredits, Ms, Node, Word
+from quorate.model.units import (
+    Bytes32,
+    Count,
+    FuelAmount,
+    Hash,
+    KeyBytes,
+    Measurement,
+    Micro,
+    MicroCredits,
+    Ms,
+    Node,
+    Word,
+)
 
 DeviceClass = Literal["Minimal", "Community", "Gateway", "Backbone", "Inference"]
 DEVICE_CLASSES = ("Minimal", "Community", "Gateway", "Backbone", "Inference")
@@ -120,6 +132,16 @@ class EnclaveOffer(Part, frozen=True):
     measurement: Measurement
 
 
+class HostingOffer(Part, frozen=True):
+    """A provider that keeps services. It signs their slots with the Ed25519 `key`. Its prices are for a minute with a
+    message, for 10^9 of fuel, and for keeping a mebibyte for a day."""
+
+    key: Bytes32
+    minute_micro: Micro
+    giga_fuel_micro: Micro
+    mebibyte_day_micro: Micro
+
+
 class Offer(Value, frozen=True, tag="offer"):
     """`capabilities` has the profiles and tiers that passed the self-test, such as `wasm:command` and `tier:full`.
     `isolation` has the active jail layers. `simulated` names parts that every job would rely on, and is empty on
@@ -144,6 +166,7 @@ class Offer(Value, frozen=True, tag="offer"):
     isolation: Words
     simulated: Words
     enclave: EnclaveOffer | None
+    hosting: HostingOffer | None
     device_class: DeviceClass
     region: Word
     credentials: Annotated[tuple[Hash, ...], msgspec.Meta(max_length=CREDENTIALS_MAX)]

@@ -18,7 +18,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import TypeVar, cast
 
 from quorate.crypto.checkpoints import Lineage
 from quorate.crypto.digests import blob_digest
@@ -37,11 +37,12 @@ from quorate.node.complaints import Complaints, ends_node
 from quorate.node.contacts import Contacts
 from quorate.node.data_shelf import DataShelf
 from quorate.node.disk import Disk
-from quorate.node.fetching import Fetcher, Shelf
+from quorate.node.fetching import Fetcher
 from quorate.node.inbox import Inbox, Message
 from quorate.node.kept import KeptEvidence
 from quorate.node.membership import Membership
 from quorate.node.outbox import Outbox
+from quorate.node.own_ports import Ports
 from quorate.node.pacing import TURN_ITEMS_MAX, TURN_ITEMS_MIN, TURN_MS, Pacing
 from quorate.node.policies import NodePolicies
 from quorate.node.presence import Presence
@@ -56,10 +57,10 @@ from quorate.node.timers import Alarm, SteadyClock, TimerKey, Timers
 from quorate.node.transactions import Transactions, signed_first
 from quorate.node.turn import Turn, Work, attempted
 from quorate.node.voices import Voices
-from quorate.ports import Chain, Chunks, Clock, Copies, Entropy, Store, Transport
 
 log = logging.getLogger("quorate.node")
 OneRole = TypeVar("OneRole", bound=Role)
+SharedPart = TypeVar("SharedPart")
 
 SAVES_IN_FLIGHT_MAX = 2
 PEER_POLL_MS = 200
@@ -70,20 +71,6 @@ DATES_WAIT_MS = 1_000
 """How long the date of a new blob waits for a save that it can share."""
 STALL_MS = 1_000
 """If the clock loop wakes later than this, this process itself stalled: peers are not counted as silent."""
-
-
-class Ports(NamedTuple):
-    """The ports of one node. `lacking` says why the disk has too little room for new work, or returns an empty text."""
-
-    clock: Clock
-    entropy: Entropy
-    transport: Transport
-    chain: Chain
-    store: Store
-    blobs: Shelf
-    chunks: Chunks
-    lacking: Callable[[], str] = lambda: ""
-    copies: Copies | None = None
 
 
 class Shell:
@@ -100,6 +87,7 @@ class Shell:
         self.sweeper = Sweeper(self.calendar, keep_days, self._wake.set)
         self.ports = ports._replace(blobs=DatedBlobs(ports.blobs, self.calendar, self.sweeper, self._save_dates_soon))
         self.roles: list[Role] = []
+        self._parts: dict[object, object] = {}
         self.steady = SteadyClock(ports.clock)
         self.disk = Disk(ports.store, ports.blobs, ports.lacking, lambda: self.put(self._room_changed))
         self.data = DataShelf(ports.chunks, ports.store, ports.clock, keep_days)
@@ -158,6 +146,12 @@ class Shell:
         for kind, reader in role.letters().items():
             self.read(kind, reader)
         return role
+
+    def part(self, kind: Callable[[Shell], SharedPart]) -> SharedPart:
+        """The one object of this kind that roles and desks share. It is made at its first use."""
+        if kind not in self._parts:
+            self._parts[kind] = kind(self)
+        return cast(SharedPart, self._parts[kind])
 
     def read(self, kind: type[Value], reader: LetterReader) -> None:
         self._readers.setdefault(noun(kind), []).append(reader)

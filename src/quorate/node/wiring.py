@@ -53,6 +53,7 @@ from quorate.node.addresses import host_towards
 from quorate.node.admission.renewal import Papers
 from quorate.node.bandwidth import bandwidth_of
 from quorate.node.config import BUCKET_KEY, NodeConfig, load_genesis
+from quorate.node.own_ports import Ports
 from quorate.node.role import Role
 from quorate.node.roles.authority.role import AuthorityRole, Office
 from quorate.node.roles.ledger.pace import USUAL_PACE
@@ -64,7 +65,7 @@ from quorate.node.roles.provider.role import Provider
 from quorate.node.roles.provider.selftest import measured_offer
 from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.sequencer import Sequencer
-from quorate.node.shell import Ports, Shell
+from quorate.node.shell import Shell
 from quorate.node.trust_folder import TrustFolder
 from quorate.ports import Store
 from quorate.privacy.tiers import tier_prices

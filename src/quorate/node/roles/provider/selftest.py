@@ -104,6 +104,7 @@ async def measured_offer(
         isolation=shown.layers,
         simulated=(),
         enclave=None,
+        hosting=None,
         device_class=config.device_class,
         region=config.region,
         credentials=(),

@@ -16,9 +16,9 @@ from quorate.model.trap import RunStatus
 from quorate.model.units import DIGEST_BYTES, NodeId
 from quorate.mpc.faults import SENTENCES
 from quorate.mpc.session import TICK_MS, SlotHeld, Worked
+from quorate.node.own_ports import Ports
 from quorate.node.roles.provider.conversation import Conversation
 from quorate.node.roles.provider.offered_memory import OfferedMemory
-from quorate.node.shell import Ports
 
 log = logging.getLogger("quorate.node")
 

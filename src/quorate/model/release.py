@@ -1,0 +1,79 @@
+"""A release is one version of the program of a service. The folders that it names lie in pieces."""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal
+
+import msgspec
+
+from quorate.model.codec import Part, Value
+from quorate.model.units import KIB, MIB, Count, FuelAmount, Hash, KeyBytes, Ms, Node, Word
+from quorate.model.workspace import FILES_MAX, NAME_BYTES_MAX, FilePath
+
+TICK_MS_MIN = 20
+
+
+class FolderItem(Part, frozen=True):
+    """A file or a folder. `size_bytes` of a folder is what everything in it counts towards the limit of the state."""
+
+    name: Annotated[str, msgspec.Meta(min_length=1, max_length=NAME_BYTES_MAX)]
+    is_folder: bool
+    size_bytes: Count
+    piece: Hash
+
+
+class FolderListing(Value, frozen=True, tag="folder_listing"):
+    """The content of one folder, sorted by name."""
+
+    size_max = 2 * MIB
+
+    items: Annotated[tuple[FolderItem, ...], msgspec.Meta(max_length=FILES_MAX)]
+
+
+class Release(Value, frozen=True, tag="release"):
+    """`files` is the folder of the program. `entry` is `module:name` of a WSGI app, or the path of a WASI module; a
+    site has none. `runtime` is the digest of a Python runtime, or missing. `memory_bytes` and `fuel` hold for one
+    request. With `every_ms`, the service gets a tick so often. `environment` has entries of the form NAME=value."""
+
+    size_max = 32 * KIB
+
+    kind: Literal["python", "wasi", "site"]
+    files: Hash
+    entry: FilePath
+    runtime: Hash | None
+    environment: Annotated[tuple[Annotated[str, msgspec.Meta(max_length=4 * KIB)], ...], msgspec.Meta(max_length=64)]
+    memory_bytes: Count
+    fuel: FuelAmount
+    state_bytes: Count
+    every_ms: Ms
+    label: Word
+
+
+class ReleaseOrder(Value, frozen=True, tag="release_order"):
+    """The owner makes the piece `release` the program of the service. The first `version` is 1. An order counts only
+    right after the version before it, so nobody can bring an old one again."""
+
+    service: Hash
+    version: Count
+    release: Hash
+
+
+class OwnerPermit(Part, frozen=True):
+    """The owner lets `node` call the members until `expires_ms`."""
+
+    node: Node
+    expires_ms: Ms
+    signature: Annotated[bytes, msgspec.Meta(max_length=8 * KIB)]
+
+
+class GiveServiceKey(Value, frozen=True, tag="give_service_key"):
+    """The key of a service, wrapped for one member. The owner sends it, or another member."""
+
+    service: Hash
+    wrap: KeyBytes
+
+
+class AskServiceKey(Value, frozen=True, tag="ask_service_key"):
+    """A new member asks the others for the key."""
+
+    service: Hash

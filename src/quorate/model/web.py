@@ -1,0 +1,65 @@
+"""HTTP requests and replies, as a service gets and gives them."""
+
+from __future__ import annotations
+
+from typing import Annotated, TypeAlias
+
+import msgspec
+
+from quorate.model.codec import Part, Value
+from quorate.model.units import KIB, MIB, Word
+
+REQUEST_BYTES_MAX = MIB
+"""The largest body of a request."""
+MESSAGE_REPLY_BYTES_MAX = MIB
+"""The largest body of the reply to a message. It stays in the history."""
+READ_REPLY_BYTES_MAX = 3 * MIB
+HEADERS_MAX = 64
+HEADERS_BYTES_MAX = 32 * KIB
+"""For all headers together. Whoever makes a request or a reply keeps to it."""
+LINE_CHARACTERS_MAX = 8 * KIB
+OWN_PATHS = "/_quorate/"
+"""No visitor reaches a path of the app that begins so. Ticks and letters arrive there."""
+READING_METHODS = ("GET", "HEAD", "OPTIONS")
+
+WebLine: TypeAlias = Annotated[str, msgspec.Meta(max_length=LINE_CHARACTERS_MAX)]
+"""Each character stands for one byte, as in ISO 8859-1."""
+
+
+class WebHeader(Part, frozen=True):
+    """`name` is in lower case."""
+
+    name: Word
+    value: WebLine
+
+
+WebHeaders: TypeAlias = Annotated[tuple[WebHeader, ...], msgspec.Meta(max_length=HEADERS_MAX)]
+
+
+class WebRequest(Value, frozen=True, tag="web_request"):
+    """`target` has path and query, as they were sent."""
+
+    size_max = REQUEST_BYTES_MAX + 4 * HEADERS_BYTES_MAX
+
+    method: Word
+    target: WebLine
+    headers: WebHeaders
+    body: Annotated[bytes, msgspec.Meta(max_length=REQUEST_BYTES_MAX)]
+
+
+class WebReply(Value, frozen=True, tag="web_reply"):
+    """What an app has answered, or what Quorate answers in its place."""
+
+    status: Annotated[int, msgspec.Meta(ge=200, le=599)]
+    headers: WebHeaders
+    body: Annotated[bytes, msgspec.Meta(max_length=READ_REPLY_BYTES_MAX)]
+
+
+def header_of(value: WebRequest | WebReply, name: str) -> str:
+    """The first header of this name, or an empty text."""
+    return next((header.value for header in value.headers if header.name == name), "")
+
+
+def sentence(status: int, text: str) -> WebReply:
+    """A reply of one line of text."""
+    return WebReply(status, (WebHeader("content-type", "text/plain; charset=utf-8"),), text.encode() + b"\n")

@@ -1,0 +1,1 @@
+"""A provider as a member of services."""

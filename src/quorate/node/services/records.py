@@ -1,0 +1,76 @@
+"""What a node knows of services. It believes proven events, and the ledger's answers to its own questions."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import OrderedDict
+from collections.abc import Callable
+
+from quorate.errors import NoNetwork
+from quorate.mail.postbox import Letter
+from quorate.model.codec import decode, noun, noun_in
+from quorate.model.evidence import Proven
+from quorate.model.service import AskServices, ServiceChanged, ServiceNews, ServiceRecord
+from quorate.model.units import DIGEST_BYTES, Digest, NodeId
+from quorate.node.shell import Shell
+from quorate.node.turn import Turn
+
+RECORDS_MAX = 1024
+_EVENT = noun(ServiceChanged).encode()
+ASK_AGAIN_S, TRIES = 0.5, 10
+
+
+class ServiceRecords:
+    """Get it with `node.part`. The `listeners` get every record that arrives, also an old one again."""
+
+    def __init__(self, node: Shell) -> None:
+        self.listeners: list[Callable[[ServiceRecord, Turn], None]] = []
+        self._node = node
+        self._known: OrderedDict[Digest, ServiceRecord] = OrderedDict()
+        self._waiting: dict[bytes, asyncio.Future[ServiceNews]] = {}
+        node.read(Proven, self._proven)
+        node.read(ServiceNews, self._told)
+
+    def known(self, service: Digest) -> ServiceRecord | None:
+        """The newest record that has come here."""
+        return self._known.get(service)
+
+    async def ask(
+        self, *, service: Digest | None = None, name: str = "", account: NodeId | None = None
+    ) -> tuple[ServiceRecord, ...]:
+        """Raises NoNetwork if the ledger does not answer."""
+        node = self._node
+        ask = AskServices(node.network, service, name, account, node.ports.entropy.draw(DIGEST_BYTES))
+        waiting = self._waiting[ask.nonce] = asyncio.get_running_loop().create_future()
+        try:
+            for _ in range(TRIES):
+                node.put(lambda turn: turn.send(node.ports.chain.address, ask, after_save=False))
+                await asyncio.wait([waiting], timeout=ASK_AGAIN_S)
+                if waiting.done():
+                    return tuple(self._known.get(record.service, record) for record in waiting.result().records)
+        finally:
+            del self._waiting[ask.nonce]
+        raise NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status")
+
+    def _told(self, letter: Letter, turn: Turn) -> None:
+        if not self._node.ports.chain.speaks(letter.sender):
+            return
+        news = decode(letter.body, ServiceNews)
+        if (waiting := self._waiting.get(news.nonce)) and not waiting.done():
+            for record in news.records:
+                self._learn(record, turn)
+            waiting.set_result(news)
+
+    def _proven(self, letter: Letter, turn: Turn) -> None:
+        # Most events are of jobs. Their proofs need no second check here.
+        proven = self._node.transactions.proven(letter) if _EVENT in letter.body else None
+        if proven and noun_in(proven.event) == noun(ServiceChanged):
+            self._learn(decode(proven.event, ServiceChanged).record, turn)
+
+    def _learn(self, record: ServiceRecord, turn: Turn) -> None:
+        before = self._known.pop(record.service, record)
+        newest = self._known[record.service] = record if record.revision >= before.revision else before
+        if len(self._known) > RECORDS_MAX:
+            self._known.popitem(last=False)
+        for listener in self.listeners:
+            listener(newest, turn)
