@@ -70,6 +70,12 @@ type Ack struct {
 
 func (Ack) ValueNoun() string { return "ack" }
 
+// A result that enough members have signed.
+type AgreedSlot struct {
+	Result     SlotResult      `json:"result"`
+	Signatures []SeatSignature `json:"signatures"`
+}
+
 // The terms of one job. `price_max_micro` is the most that one agreeing member is paid. The escrow covers K x price
 // and the attempt fees of all rounds. A member or the requester's side loses `bond_micro` for proven misbehaviour.
 // `proof` always says how many members must agree, even if the job leaves this to the network. `audit_commitment`
@@ -274,6 +280,21 @@ type AskHandovers struct {
 
 func (AskHandovers) ValueNoun() string { return "ask_handovers" }
 
+// Asks for the member's last agreed head.
+type AskHead struct {
+}
+
+func (AskHead) ValueNoun() string { return "ask_head" }
+
+// Asks for the encoded entry that has message `number`, from byte `offset` on, and for those after or before it.
+type AskHistory struct {
+	Number    int64 `json:"number"`
+	Backwards bool  `json:"backwards"`
+	Offset    int64 `json:"offset"`
+}
+
+func (AskHistory) ValueNoun() string { return "ask_history" }
+
 // The requester's node asks a member for the bytes of a stream from `start` to before `end`.
 type AskLog struct {
 	Agreement Digest `json:"agreement"`
@@ -308,6 +329,28 @@ type AskOffer struct {
 
 func (AskOffer) ValueNoun() string { return "ask_offer" }
 
+// The owner sends a message. `MessageDone` answers it once it is agreed.
+type AskOrdered struct {
+	Message ServiceMessage `json:"message"`
+}
+
+func (AskOrdered) ValueNoun() string { return "ask_ordered" }
+
+// Answered by `PiecesGiven`, with those that the member has and that fit.
+type AskPieces struct {
+	Digests []Digest `json:"digests"`
+}
+
+func (AskPieces) ValueNoun() string { return "ask_pieces" }
+
+// The member starts this release on trial. It answers with the `PiecesLacking` that it knows of, which are none if the
+// release has started. Otherwise it declines, with the app's error.
+type AskPrepared struct {
+	Release Digest `json:"release"`
+}
+
+func (AskPrepared) ValueNoun() string { return "ask_prepared" }
+
 // A provider's signed offer for an ask, or else its `refusal`. In an auction, `salt` opens the bid.
 type AskReply struct {
 	Network Digest  `json:"network"`
@@ -327,6 +370,24 @@ type AskScores struct {
 }
 
 func (AskScores) ValueNoun() string { return "ask_scores" }
+
+// A new member asks the others for the key.
+type AskServiceKey struct {
+	Service Digest `json:"service"`
+}
+
+func (AskServiceKey) ValueNoun() string { return "ask_service_key" }
+
+// A node asks the ledger for the service with this id or this name, or for those that an account owns or runs.
+type AskServices struct {
+	Network Digest  `json:"network"`
+	Service *Digest `json:"service"`
+	Name    string  `json:"name"`
+	Account *Digest `json:"account"`
+	Nonce   Digest  `json:"nonce"`
+}
+
+func (AskServices) ValueNoun() string { return "ask_services" }
 
 // A node asks for the valid offers and the reputation of the `providers` that it names.
 type AskStanding struct {
@@ -501,6 +562,13 @@ type CallArguments struct {
 
 func (CallArguments) ValueNoun() string { return "call_arguments" }
 
+// The answer to any question that the member cannot serve.
+type CallDeclined struct {
+	Reason string `json:"reason"`
+}
+
+func (CallDeclined) ValueNoun() string { return "call_declined" }
+
 // How the call ended, with its exact cycles. `state` is the key of the new state, which is the old one with `changes`
 // applied. Unless the call ended `ok`, it changes nothing and has no results, logs, emitted bytes or transfers. `code`
 // is the argument of ABORT, and `pc` the place where the run ended.
@@ -626,6 +694,20 @@ type Cause struct {
 	Policy      string   `json:"policy"`
 	Rule        string   `json:"rule"`
 }
+
+// The owner pays `amount_micro` more, and may set other `terms`. A stopped service keeps its state and can run again.
+// One that has ended is gone, and its balance comes back. It expires like a transfer.
+type ChangeService struct {
+	Network     Digest        `json:"network"`
+	Service     Digest        `json:"service"`
+	AmountMicro int64         `json:"amount_micro"`
+	Terms       *ServiceTerms `json:"terms"`
+	Status      *string       `json:"status"`
+	ExpiresMs   int64         `json:"expires_ms"`
+	Nonce       Digest        `json:"nonce"`
+}
+
+func (ChangeService) ValueNoun() string { return "change_service" }
 
 // Ledger event: the payee got `amount_micro`, and has `drawn_micro` in all. `ends_ms` is the end of the payer's
 // window, or 0. If the channel has `ended`, the payer got `refund_micro` back.
@@ -1175,6 +1257,21 @@ type Expire struct {
 
 func (Expire) ValueNoun() string { return "expire" }
 
+// A file or a folder. `size_bytes` of a folder is what everything in it counts towards the limit of the state.
+type FolderItem struct {
+	Name      string `json:"name"`
+	IsFolder  bool   `json:"is_folder"`
+	SizeBytes int64  `json:"size_bytes"`
+	Piece     Digest `json:"piece"`
+}
+
+// The content of one folder, sorted by name.
+type FolderListing struct {
+	Items []FolderItem `json:"items"`
+}
+
+func (FolderListing) ValueNoun() string { return "folder_listing" }
+
 // A member's commitment inside the commit window. `sealed_opening` is as in ForceRound.
 type ForceCommit struct {
 	Network       Digest   `json:"network"`
@@ -1293,6 +1390,14 @@ type GenesisAccount struct {
 	StakeMicro    int64     `json:"stake_micro"`
 }
 
+// The key of a service, wrapped for one member. The owner sends it, or another member.
+type GiveServiceKey struct {
+	Service Digest `json:"service"`
+	Wrap    []byte `json:"wrap"`
+}
+
+func (GiveServiceKey) ValueNoun() string { return "give_service_key" }
+
 // A node says that its process ends now. The time of its clock shows whether a Hello was sent before or after.
 type Goodbye struct {
 	NowMs int64 `json:"now_ms"`
@@ -1354,6 +1459,14 @@ type Head struct {
 	Panel        Panel      `json:"panel"`
 }
 
+// The member has the history from message `history_from` on. A new member fetches the older part later.
+type HeadShown struct {
+	Head        ServiceHead `json:"head"`
+	HistoryFrom int64       `json:"history_from"`
+}
+
+func (HeadShown) ValueNoun() string { return "head_shown" }
+
 // Introduces a signer, with its key bundle, whose digest is its NodeId, and the time of its clock, so that the
 // receiver can notice a wrong clock. `service` says whether it takes new work.
 type Hello struct {
@@ -1364,6 +1477,14 @@ type Hello struct {
 }
 
 func (Hello) ValueNoun() string { return "hello" }
+
+// Whole entries, none if the member lacks the first. If the first is too large, a part of it, and its size.
+type HistoryPart struct {
+	Entries    [][]byte `json:"entries"`
+	FirstBytes int64    `json:"first_bytes"`
+}
+
+func (HistoryPart) ValueNoun() string { return "history_part" }
 
 // A `firm` job runs to its end. A `stoppable` one may be stopped after a notice. With `reserved`, so many `machines`
 // are kept from `from_ms` until `until_ms`. These three fields are 0 for the other kinds.
@@ -1394,6 +1515,15 @@ type Holdings struct {
 	Uptime        Uptime         `json:"uptime"`
 	Movements     []Movement     `json:"movements"`
 	Machines      []Earnings     `json:"machines"`
+}
+
+// A provider that keeps services. It signs their slots with the Ed25519 `key`. Its prices are for a minute with a
+// message, for 10^9 of fuel, and for keeping a mebibyte for a day.
+type HostingOffer struct {
+	Key              Digest `json:"key"`
+	MinuteMicro      int64  `json:"minute_micro"`
+	GigaFuelMicro    int64  `json:"giga_fuel_micro"`
+	MebibyteDayMicro int64  `json:"mebibyte_day_micro"`
 }
 
 // The input of one place, where each member gets another: its sealed blob, the salted commitment to the plain bytes,
@@ -1635,6 +1765,15 @@ type LastWordFile struct {
 
 func (LastWordFile) ValueNoun() string { return "last_word_file" }
 
+// The sender wishes for the next term, and for one `without` this member.
+type LeaderDoubted struct {
+	Service Digest  `json:"service"`
+	Term    int64   `json:"term"`
+	Without *Digest `json:"without"`
+}
+
+func (LeaderDoubted) ValueNoun() string { return "leader_doubted" }
+
 // One signed body of an envelope. The envelope's own stamp covers it.
 type Leaf struct {
 	Noun  string   `json:"noun"`
@@ -1642,6 +1781,14 @@ type Leaf struct {
 	Index int64    `json:"index"`
 	Salt  []byte   `json:"salt"`
 	Path  []Digest `json:"path"`
+}
+
+// The place of a leaf among the `size` leaves of an agreed slot.
+type LeafProof struct {
+	Agreed AgreedSlot `json:"agreed"`
+	Index  int64      `json:"index"`
+	Size   int64      `json:"size"`
+	Path   []Digest   `json:"path"`
 }
 
 // Stake that is on its way back. It can be slashed until `due_ms`, and is free from then on.
@@ -1716,6 +1863,84 @@ type MemberWrap struct {
 	Sealed []byte `json:"sealed"`
 }
 
+// A leaf: the message with this id had this `number`, and got this reply from this release. `request` and `reply` are
+// digests of the values. `rest` is a keyed digest of state, log and fuel, which a visitor must not guess.
+type MessageAnswered struct {
+	Service Digest  `json:"service"`
+	Number  int64   `json:"number"`
+	Message Digest  `json:"message"`
+	Request Digest  `json:"request"`
+	Release *Digest `json:"release"`
+	Reply   Digest  `json:"reply"`
+	TimeMs  int64   `json:"time_ms"`
+	Rest    Digest  `json:"rest"`
+}
+
+func (MessageAnswered) ValueNoun() string { return "message_answered" }
+
+// The agreed reply to the message of the owner.
+type MessageDone struct {
+	Answered MessageAnswered `json:"answered"`
+	Reply    WebReply        `json:"reply"`
+}
+
+func (MessageDone) ValueNoun() string { return "message_done" }
+
+// What one message has led to. `state` is the state after it.
+type MessageOutcome struct {
+	Answered MessageAnswered `json:"answered"`
+	Reply    WebReply        `json:"reply"`
+	State    Digest          `json:"state"`
+	Fuel     int64           `json:"fuel"`
+	Log      []byte          `json:"log"`
+	Events   []StreamEvent   `json:"events"`
+	Letters  []ServiceLetter `json:"letters"`
+}
+
+// The sender does not take the message with this id now, and `reply` says why. Another member may have taken it.
+type MessageRefused struct {
+	Service Digest   `json:"service"`
+	Message Digest   `json:"message"`
+	Reply   WebReply `json:"reply"`
+}
+
+func (MessageRefused) ValueNoun() string { return "message_refused" }
+
+// A gateway sends a message to the leader. Without an answer it sends it to all members, who pass it on.
+type MessageSent struct {
+	Service Digest         `json:"service"`
+	Message ServiceMessage `json:"message"`
+}
+
+func (MessageSent) ValueNoun() string { return "message_sent" }
+
+// The agreed reply to a message. A gateway believes it by its proof, or if more members say it than can lie.
+type MessageServed struct {
+	Answered MessageAnswered `json:"answered"`
+	Reply    WebReply        `json:"reply"`
+	Proof    *LeafProof      `json:"proof"`
+}
+
+func (MessageServed) ValueNoun() string { return "message_served" }
+
+// Messages in their order. The first has this `number`, and `before` is the digest of the head that they follow. A
+// slot does not name its term, so the next leader can bring it again.
+type MessageSlot struct {
+	Service  Digest           `json:"service"`
+	Number   int64            `json:"number"`
+	Before   Digest           `json:"before"`
+	TimeMs   int64            `json:"time_ms"`
+	Messages []ServiceMessage `json:"messages"`
+}
+
+func (MessageSlot) ValueNoun() string { return "message_slot" }
+
+// A place in the history: `count` messages have led to the head with this digest.
+type Milestone struct {
+	Count int64  `json:"count"`
+	Head  Digest `json:"head"`
+}
+
 // A signed `transfer`, `deposit`, `take_stake`, `open_channel` or `buy_ticket`, with the stamp and keys of its signer.
 type MoneyOrder struct {
 	Transaction Signed    `json:"transaction"`
@@ -1735,6 +1960,15 @@ type Movement struct {
 	Count       int64  `json:"count"`
 	TimeMs      int64  `json:"time_ms"`
 }
+
+// Asks the ledger to end the term of these vows, and to name the next leader.
+type NameLeader struct {
+	Network Digest      `json:"network"`
+	Service Digest      `json:"service"`
+	Vows    []SignedVow `json:"vows"`
+}
+
+func (NameLeader) ValueNoun() string { return "name_leader" }
 
 // An open agreement in which the node has to act. `may_cancel`: it made the agreement and has not ended it.
 // `sealed_opening`: it is a member whose bond is at stake, and has not shown this opening yet. It may do so after
@@ -1783,6 +2017,7 @@ type Offer struct {
 	Isolation          []string        `json:"isolation"`
 	Simulated          []string        `json:"simulated"`
 	Enclave            *EnclaveOffer   `json:"enclave"`
+	Hosting            *HostingOffer   `json:"hosting"`
 	DeviceClass        string          `json:"device_class"`
 	Region             string          `json:"region"`
 	Credentials        []Digest        `json:"credentials"`
@@ -1829,6 +2064,22 @@ type OpenEscrow struct {
 }
 
 func (OpenEscrow) ValueNoun() string { return "open_escrow" }
+
+// The signer opens a service, and pays `amount_micro` into it. Its name is unique in the network. The ledger draws
+// `members`, 4 or 1, from the offers. It expires like a transfer.
+type OpenService struct {
+	Network     Digest       `json:"network"`
+	Name        string       `json:"name"`
+	Members     int64        `json:"members"`
+	Needs       []string     `json:"needs"`
+	Terms       ServiceTerms `json:"terms"`
+	KeyCheck    Digest       `json:"key_check"`
+	AmountMicro int64        `json:"amount_micro"`
+	ExpiresMs   int64        `json:"expires_ms"`
+	Nonce       Digest       `json:"nonce"`
+}
+
+func (OpenService) ValueNoun() string { return "open_service" }
 
 // Opens a commitment. It needs no signature, because it must match the signed commitment. A member sends it only if
 // the RoundClose lists its commitment.
@@ -1909,6 +2160,13 @@ type OwnerKeys struct {
 
 func (OwnerKeys) ValueNoun() string { return "owner_keys" }
 
+// The owner lets `node` call the members until `expires_ms`.
+type OwnerPermit struct {
+	Node      Digest `json:"node"`
+	ExpiresMs int64  `json:"expires_ms"`
+	Signature []byte `json:"signature"`
+}
+
 // Only `proposer` learns the answer. The operators compute only with the keys of `least` owners or more. The last
 // input of each owner is the number 1, and the last output counts these. `sheet` is the digest of what operators do
 // not see: the names of the columns. No owner gives its keys after `expires_ms`.
@@ -1976,6 +2234,20 @@ type Payment struct {
 	AmountMicro int64  `json:"amount_micro"`
 	Reason      string `json:"reason"`
 }
+
+// Also a question: the owner sends the pieces of a release. `PiecesLacking` answers it, and names none.
+type PiecesGiven struct {
+	Pieces [][]byte `json:"pieces"`
+}
+
+func (PiecesGiven) ValueNoun() string { return "pieces_given" }
+
+// Pieces that the member asks for.
+type PiecesLacking struct {
+	Digests []Digest `json:"digests"`
+}
+
+func (PiecesLacking) ValueNoun() string { return "pieces_lacking" }
 
 // One unsigned body of an envelope. Only its receiver has to believe it, and the connection shows who sent it.
 type Plain struct {
@@ -2271,6 +2543,34 @@ type Registered struct {
 
 func (Registered) ValueNoun() string { return "registered" }
 
+// `files` is the folder of the program. `entry` is `module:name` of a WSGI app, or the path of a WASI module; a site
+// has none. `runtime` is the digest of a Python runtime, or missing. `memory_bytes` and `fuel` hold for one request.
+// With `every_ms`, the service gets a tick so often. `environment` has entries of the form NAME=value.
+type Release struct {
+	Kind        string   `json:"kind"`
+	Files       Digest   `json:"files"`
+	Entry       string   `json:"entry"`
+	Runtime     *Digest  `json:"runtime"`
+	Environment []string `json:"environment"`
+	MemoryBytes int64    `json:"memory_bytes"`
+	Fuel        int64    `json:"fuel"`
+	StateBytes  int64    `json:"state_bytes"`
+	EveryMs     int64    `json:"every_ms"`
+	Label       string   `json:"label"`
+}
+
+func (Release) ValueNoun() string { return "release" }
+
+// The owner makes the piece `release` the program of the service. The first `version` is 1. An order counts only right
+// after the version before it, so nobody can bring an old one again.
+type ReleaseOrder struct {
+	Service Digest `json:"service"`
+	Version int64  `json:"version"`
+	Release Digest `json:"release"`
+}
+
+func (ReleaseOrder) ValueNoun() string { return "release_order" }
+
 // Ends the membership of `account` for ever. The authority signs it, or the account itself. Its offers end, and all of
 // its stake begins to come back.
 type Remove struct {
@@ -2437,10 +2737,149 @@ type ScoreNews struct {
 
 func (ScoreNews) ValueNoun() string { return "score_news" }
 
+// A question for `member`. A sender that is no member needs a permit.
+type SealedCall struct {
+	Service Digest       `json:"service"`
+	Member  Digest       `json:"member"`
+	Nonce   Digest       `json:"nonce"`
+	Permit  *OwnerPermit `json:"permit"`
+	Sealed  []byte       `json:"sealed"`
+}
+
+func (SealedCall) ValueNoun() string { return "sealed_call" }
+
+// `sealed` is empty if the member does not have the key.
+type SealedReply struct {
+	Service Digest `json:"service"`
+	Nonce   Digest `json:"nonce"`
+	Sealed  []byte `json:"sealed"`
+}
+
+func (SealedReply) ValueNoun() string { return "sealed_reply" }
+
+// The sender is there, and this is the last slot that it saw agreed. A member that knows more answers.
+type SeatBeat struct {
+	Service Digest      `json:"service"`
+	Term    int64       `json:"term"`
+	Agreed  *AgreedSlot `json:"agreed"`
+}
+
+func (SeatBeat) ValueNoun() string { return "seat_beat" }
+
 // The public keys of a validator: its engine votes with `vote`, and its shares of the coin go to `draw`.
 type SeatKeys struct {
 	Vote []byte `json:"vote"`
 	Draw Digest `json:"draw"`
+}
+
+type SeatSignature struct {
+	Member    Digest `json:"member"`
+	Signature []byte `json:"signature"`
+}
+
+// Ledger event: the record of a service from `time_ms` on. Its members are told, and those that have just left.
+type ServiceChanged struct {
+	Network Digest        `json:"network"`
+	Record  ServiceRecord `json:"record"`
+	Height  int64         `json:"height"`
+	TimeMs  int64         `json:"time_ms"`
+}
+
+func (ServiceChanged) ValueNoun() string { return "service_changed" }
+
+// A service after `count` messages. `before` is the digest of the former head, and `slot` that of the slot between
+// them. `leaves` is the root over the answers, events and letters of that slot. `state`, `release` and `former` name
+// pieces. Fuel, minutes with a message, and bytes of history are sums since the first message. `tick_ms` is the time
+// of the last tick; no ticks come while the app has `paused` them.
+type ServiceHead struct {
+	Service      Digest  `json:"service"`
+	Count        int64   `json:"count"`
+	Before       Digest  `json:"before"`
+	Slot         Digest  `json:"slot"`
+	Leaves       Digest  `json:"leaves"`
+	TimeMs       int64   `json:"time_ms"`
+	State        Digest  `json:"state"`
+	StateBytes   int64   `json:"state_bytes"`
+	Version      int64   `json:"version"`
+	Release      *Digest `json:"release"`
+	Former       *Digest `json:"former"`
+	Fuel         int64   `json:"fuel"`
+	Minutes      int64   `json:"minutes"`
+	HistoryBytes int64   `json:"history_bytes"`
+	TickMs       int64   `json:"tick_ms"`
+	Paused       bool    `json:"paused"`
+}
+
+func (ServiceHead) ValueNoun() string { return "service_head" }
+
+// A leaf: message `number` has written the file `/out/send/NAME`, for the service of that name.
+type ServiceLetter struct {
+	Service Digest `json:"service"`
+	Number  int64  `json:"number"`
+	To      string `json:"to"`
+	Data    []byte `json:"data"`
+}
+
+func (ServiceLetter) ValueNoun() string { return "service_letter" }
+
+// A request that may change the state. Its `name` is secret: whoever knows it gets the reply. `warrant` proves an
+// origin other than `visitor` or `timer`.
+type ServiceMessage struct {
+	Name    Digest     `json:"name"`
+	Origin  string     `json:"origin"`
+	Request WebRequest `json:"request"`
+	Warrant []byte     `json:"warrant"`
+}
+
+func (ServiceMessage) ValueNoun() string { return "service_message" }
+
+// The ledger's answer. If the question named one service, the proof of its last event arrives as `Proven`.
+type ServiceNews struct {
+	Network Digest          `json:"network"`
+	Nonce   Digest          `json:"nonce"`
+	Records []ServiceRecord `json:"records"`
+}
+
+func (ServiceNews) ValueNoun() string { return "service_news" }
+
+// What the ledger knows of a service. Each change raises `revision`. `key_check` tells the service's key from others,
+// and the owner derives that key from `nonce`. Members need the capabilities in `needs`. `seats` vote, and `copies`
+// only read. `term` began at `start`; if `first` is set, no other slot may follow there.
+type ServiceRecord struct {
+	Service      Digest        `json:"service"`
+	Revision     int64         `json:"revision"`
+	Name         string        `json:"name"`
+	Owner        Digest        `json:"owner"`
+	OwnerKeys    KeyBundle     `json:"owner_keys"`
+	Nonce        Digest        `json:"nonce"`
+	KeyCheck     Digest        `json:"key_check"`
+	Needs        []string      `json:"needs"`
+	Terms        ServiceTerms  `json:"terms"`
+	Seats        []ServiceSeat `json:"seats"`
+	Copies       []ServiceSeat `json:"copies"`
+	Term         int64         `json:"term"`
+	Leader       Digest        `json:"leader"`
+	Start        Milestone     `json:"start"`
+	First        *Digest       `json:"first"`
+	Status       string        `json:"status"`
+	BalanceMicro int64         `json:"balance_micro"`
+}
+
+// A member, with keys and prices of the offer that it had when it was drawn.
+type ServiceSeat struct {
+	Member   Digest       `json:"member"`
+	Operator string       `json:"operator"`
+	SealKey  []byte       `json:"seal_key"`
+	Hosting  HostingOffer `json:"hosting"`
+}
+
+// What the owner may change. The load decides between `copies_min` and `copies_max`. The ledger pays at most
+// `spend_day_micro` in a day. A gateway may serve the service under its `domains`.
+type ServiceTerms struct {
+	CopiesMin     int64    `json:"copies_min"`
+	CopiesMax     int64    `json:"copies_max"`
+	SpendDayMicro int64    `json:"spend_day_micro"`
+	Domains       []string `json:"domains"`
 }
 
 // One party's account of its last attempt. It is the sealed log of its claim. `peer` is the place that `fault` names,
@@ -2550,6 +2989,16 @@ type SignedConsent struct {
 	Signature []byte    `json:"signature"`
 }
 
+type SignedLead struct {
+	Lead      SlotLead `json:"lead"`
+	Signature []byte   `json:"signature"`
+}
+
+type SignedVow struct {
+	Vow Vow           `json:"vow"`
+	By  SeatSignature `json:"by"`
+}
+
 // Ledger event: `offender` signed two contradictory statements about one agreement (protocol R8), or a claim whose
 // proof does not hold. It loses its bond.
 type Slashed struct {
@@ -2563,6 +3012,55 @@ type Slashed struct {
 }
 
 func (Slashed) ValueNoun() string { return "slashed" }
+
+// One slot in the history. The digest of `head` covers all of it but `agreed`, which may be missing.
+type SlotEntry struct {
+	Slot     MessageSlot      `json:"slot"`
+	Outcomes []MessageOutcome `json:"outcomes"`
+	Head     ServiceHead      `json:"head"`
+	Agreed   *AgreedSlot      `json:"agreed"`
+}
+
+func (SlotEntry) ValueNoun() string { return "slot_entry" }
+
+// The leader of `term` puts the slot with this digest after `before`.
+type SlotLead struct {
+	Service Digest    `json:"service"`
+	Term    int64     `json:"term"`
+	Before  Milestone `json:"before"`
+	Slot    Digest    `json:"slot"`
+}
+
+func (SlotLead) ValueNoun() string { return "slot_lead" }
+
+// A slot with its leader's signature. `agreed` proves the place that it follows, unless the term starts there.
+type SlotOpened struct {
+	Signed SignedLead  `json:"signed"`
+	Slot   MessageSlot `json:"slot"`
+	Agreed *AgreedSlot `json:"agreed"`
+}
+
+func (SlotOpened) ValueNoun() string { return "slot_opened" }
+
+// The sender's signature over a result. The lead comes along, so that members notice if they got different ones.
+type SlotRan struct {
+	Signed    SignedLead `json:"signed"`
+	Result    SlotResult `json:"result"`
+	Signature []byte     `json:"signature"`
+}
+
+func (SlotRan) ValueNoun() string { return "slot_ran" }
+
+// A member has run the slot in `term`, and reached `after`. `leaves` is as in that head.
+type SlotResult struct {
+	Service Digest    `json:"service"`
+	Term    int64     `json:"term"`
+	Slot    Digest    `json:"slot"`
+	After   Milestone `json:"after"`
+	Leaves  Digest    `json:"leaves"`
+}
+
+func (SlotResult) ValueNoun() string { return "slot_result" }
 
 // What the requester says about a split. Of the model's `layers`, those up to `first` ran before the job, and those
 // after `second` run after it. An attack on `samples` inputs has recovered `recovered_percent`; 0 samples mean that it
@@ -2673,6 +3171,16 @@ type Stopping struct {
 }
 
 func (Stopping) ValueNoun() string { return "stopping" }
+
+// A leaf: message `number` has written the file `/out/stream/NAME`.
+type StreamEvent struct {
+	Service Digest `json:"service"`
+	Number  int64  `json:"number"`
+	Stream  string `json:"stream"`
+	Data    []byte `json:"data"`
+}
+
+func (StreamEvent) ValueNoun() string { return "stream_event" }
 
 // Jobs to submit. The node saves all of them or none. `blobs` has small programs and inputs that the node lacks. The
 // answer may wait up to `wait_ms` for the draws of these jobs.
@@ -2912,6 +3420,52 @@ type Voucher struct {
 }
 
 func (Voucher) ValueNoun() string { return "voucher" }
+
+// The member signs no more results in `term`. `agreed` is the last slot that it saw agreed in this term, and `open`
+// the one that it holds after that, or after the start of the term. `twice` has two leads for one place, if it saw
+// such. It wishes the next term to be `without` this member.
+type Vow struct {
+	Service Digest       `json:"service"`
+	Term    int64        `json:"term"`
+	Agreed  *AgreedSlot  `json:"agreed"`
+	Open    *SignedLead  `json:"open"`
+	Twice   []SignedLead `json:"twice"`
+	Without *Digest      `json:"without"`
+}
+
+func (Vow) ValueNoun() string { return "vow" }
+
+// A vow, for the other members. Each of them brings enough vows to the ledger.
+type VowGiven struct {
+	Signed SignedVow `json:"signed"`
+}
+
+func (VowGiven) ValueNoun() string { return "vow_given" }
+
+// `name` is in lower case.
+type WebHeader struct {
+	Name  string `json:"name"`
+	Value string `json:"value"`
+}
+
+// What an app has answered, or what Quorate answers in its place.
+type WebReply struct {
+	Status  int64       `json:"status"`
+	Headers []WebHeader `json:"headers"`
+	Body    []byte      `json:"body"`
+}
+
+func (WebReply) ValueNoun() string { return "web_reply" }
+
+// `target` has path and query, as they were sent.
+type WebRequest struct {
+	Method  string      `json:"method"`
+	Target  string      `json:"target"`
+	Headers []WebHeader `json:"headers"`
+	Body    []byte      `json:"body"`
+}
+
+func (WebRequest) ValueNoun() string { return "web_request" }
 
 // The ledger has registered the newcomer, and this is what it needs to begin. `connect` has the addresses of the
 // founder's processes on the mesh.
@@ -4329,12 +4883,19 @@ var Nouns = map[string]func() Value{
 	"ask_engine":        func() Value { return new(AskEngine) },
 	"ask_exhibits":      func() Value { return new(AskExhibits) },
 	"ask_handovers":     func() Value { return new(AskHandovers) },
+	"ask_head":          func() Value { return new(AskHead) },
+	"ask_history":       func() Value { return new(AskHistory) },
 	"ask_log":           func() Value { return new(AskLog) },
 	"ask_members":       func() Value { return new(AskMembers) },
 	"ask_obligations":   func() Value { return new(AskObligations) },
 	"ask_offer":         func() Value { return new(AskOffer) },
+	"ask_ordered":       func() Value { return new(AskOrdered) },
+	"ask_pieces":        func() Value { return new(AskPieces) },
+	"ask_prepared":      func() Value { return new(AskPrepared) },
 	"ask_reply":         func() Value { return new(AskReply) },
 	"ask_scores":        func() Value { return new(AskScores) },
+	"ask_service_key":   func() Value { return new(AskServiceKey) },
+	"ask_services":      func() Value { return new(AskServices) },
 	"ask_standing":      func() Value { return new(AskStanding) },
 	"ask_tickets":       func() Value { return new(AskTickets) },
 	"ask_voucher":       func() Value { return new(AskVoucher) },
@@ -4348,6 +4909,7 @@ var Nouns = map[string]func() Value{
 	"brief":             func() Value { return new(Brief) },
 	"buy_ticket":        func() Value { return new(BuyTicket) },
 	"call_arguments":    func() Value { return new(CallArguments) },
+	"call_declined":     func() Value { return new(CallDeclined) },
 	"call_outcome":      func() Value { return new(CallOutcome) },
 	"call_roll":         func() Value { return new(CallRoll) },
 	"call_world":        func() Value { return new(CallWorld) },
@@ -4355,6 +4917,7 @@ var Nouns = map[string]func() Value{
 	"cancel_ack":        func() Value { return new(CancelAck) },
 	"cancel_order":      func() Value { return new(CancelOrder) },
 	"case_news":         func() Value { return new(CaseNews) },
+	"change_service":    func() Value { return new(ChangeService) },
 	"channel_drawn":     func() Value { return new(ChannelDrawn) },
 	"channel_news":      func() Value { return new(ChannelNews) },
 	"channel_opened":    func() Value { return new(ChannelOpened) },
@@ -4391,18 +4954,22 @@ var Nouns = map[string]func() Value{
 	"escrow_opened":     func() Value { return new(EscrowOpened) },
 	"evidence_order":    func() Value { return new(EvidenceOrder) },
 	"expire":            func() Value { return new(Expire) },
+	"folder_listing":    func() Value { return new(FolderListing) },
 	"force_commit":      func() Value { return new(ForceCommit) },
 	"force_reveal":      func() Value { return new(ForceReveal) },
 	"force_round":       func() Value { return new(ForceRound) },
 	"gathered_evidence": func() Value { return new(GatheredEvidence) },
 	"gathering":         func() Value { return new(Gathering) },
 	"genesis":           func() Value { return new(Genesis) },
+	"give_service_key":  func() Value { return new(GiveServiceKey) },
 	"goodbye":           func() Value { return new(Goodbye) },
 	"grant_order":       func() Value { return new(GrantOrder) },
 	"grantee":           func() Value { return new(Grantee) },
 	"greeting":          func() Value { return new(Greeting) },
 	"handover":          func() Value { return new(Handover) },
+	"head_shown":        func() Value { return new(HeadShown) },
 	"hello":             func() Value { return new(Hello) },
+	"history_part":      func() Value { return new(HistoryPart) },
 	"job":               func() Value { return new(Job) },
 	"job_core":          func() Value { return new(JobCore) },
 	"job_file":          func() Value { return new(JobFile) },
@@ -4417,16 +4984,25 @@ var Nouns = map[string]func() Value{
 	"key_bundle":        func() Value { return new(KeyBundle) },
 	"last_word":         func() Value { return new(LastWord) },
 	"last_word_file":    func() Value { return new(LastWordFile) },
+	"leader_doubted":    func() Value { return new(LeaderDoubted) },
 	"log":               func() Value { return new(Log) },
 	"log_part":          func() Value { return new(LogPart) },
 	"machines_kept":     func() Value { return new(MachinesKept) },
 	"member_evidence":   func() Value { return new(MemberEvidence) },
 	"member_news":       func() Value { return new(MemberNews) },
+	"message_answered":  func() Value { return new(MessageAnswered) },
+	"message_done":      func() Value { return new(MessageDone) },
+	"message_refused":   func() Value { return new(MessageRefused) },
+	"message_sent":      func() Value { return new(MessageSent) },
+	"message_served":    func() Value { return new(MessageServed) },
+	"message_slot":      func() Value { return new(MessageSlot) },
 	"money_order":       func() Value { return new(MoneyOrder) },
+	"name_leader":       func() Value { return new(NameLeader) },
 	"obligations":       func() Value { return new(Obligations) },
 	"offer":             func() Value { return new(Offer) },
 	"open_channel":      func() Value { return new(OpenChannel) },
 	"open_escrow":       func() Value { return new(OpenEscrow) },
+	"open_service":      func() Value { return new(OpenService) },
 	"opening":           func() Value { return new(Opening) },
 	"outcome":           func() Value { return new(Outcome) },
 	"output":            func() Value { return new(Output) },
@@ -4434,6 +5010,8 @@ var Nouns = map[string]func() Value{
 	"owner_keys":        func() Value { return new(OwnerKeys) },
 	"proposal":          func() Value { return new(OwnersProposal) },
 	"panel_drawn":       func() Value { return new(PanelDrawn) },
+	"pieces_given":      func() Value { return new(PiecesGiven) },
+	"pieces_lacking":    func() Value { return new(PiecesLacking) },
 	"plan":              func() Value { return new(Plan) },
 	"post_offer":        func() Value { return new(PostOffer) },
 	"presence_answer":   func() Value { return new(PresenceAnswer) },
@@ -4451,6 +5029,8 @@ var Nouns = map[string]func() Value{
 	"refuted":           func() Value { return new(Refuted) },
 	"register":          func() Value { return new(Register) },
 	"registered":        func() Value { return new(Registered) },
+	"release":           func() Value { return new(Release) },
+	"release_order":     func() Value { return new(ReleaseOrder) },
 	"remove":            func() Value { return new(Remove) },
 	"removed":           func() Value { return new(Removed) },
 	"renew_request":     func() Value { return new(RenewRequest) },
@@ -4461,6 +5041,14 @@ var Nouns = map[string]func() Value{
 	"run_input":         func() Value { return new(RunInput) },
 	"runtime":           func() Value { return new(Runtime) },
 	"score_news":        func() Value { return new(ScoreNews) },
+	"sealed_call":       func() Value { return new(SealedCall) },
+	"sealed_reply":      func() Value { return new(SealedReply) },
+	"seat_beat":         func() Value { return new(SeatBeat) },
+	"service_changed":   func() Value { return new(ServiceChanged) },
+	"service_head":      func() Value { return new(ServiceHead) },
+	"service_letter":    func() Value { return new(ServiceLetter) },
+	"service_message":   func() Value { return new(ServiceMessage) },
+	"service_news":      func() Value { return new(ServiceNews) },
 	"session_record":    func() Value { return new(SessionRecord) },
 	"settle":            func() Value { return new(Settle) },
 	"settlement":        func() Value { return new(Settlement) },
@@ -4470,12 +5058,18 @@ var Nouns = map[string]func() Value{
 	"signature":         func() Value { return new(Signature) },
 	"signed":            func() Value { return new(Signed) },
 	"slashed":           func() Value { return new(Slashed) },
+	"slot_entry":        func() Value { return new(SlotEntry) },
+	"slot_lead":         func() Value { return new(SlotLead) },
+	"slot_opened":       func() Value { return new(SlotOpened) },
+	"slot_ran":          func() Value { return new(SlotRan) },
+	"slot_result":       func() Value { return new(SlotResult) },
 	"stamp":             func() Value { return new(Stamp) },
 	"standing":          func() Value { return new(Standing) },
 	"stark_proof":       func() Value { return new(StarkProof) },
 	"stark_statement":   func() Value { return new(StarkStatement) },
 	"started":           func() Value { return new(Started) },
 	"stopping":          func() Value { return new(Stopping) },
+	"stream_event":      func() Value { return new(StreamEvent) },
 	"submission":        func() Value { return new(Submission) },
 	"submitted":         func() Value { return new(Submitted) },
 	"tab":               func() Value { return new(Tab) },
@@ -4494,6 +5088,10 @@ var Nouns = map[string]func() Value{
 	"verdict":           func() Value { return new(Verdict) },
 	"vouched":           func() Value { return new(Vouched) },
 	"voucher":           func() Value { return new(Voucher) },
+	"vow":               func() Value { return new(Vow) },
+	"vow_given":         func() Value { return new(VowGiven) },
+	"web_reply":         func() Value { return new(WebReply) },
+	"web_request":       func() Value { return new(WebRequest) },
 	"welcome":           func() Value { return new(Welcome) },
 	"windows_opened":    func() Value { return new(WindowsOpened) },
 	"withdraw_offer":    func() Value { return new(WithdrawOffer) },

@@ -68,6 +68,14 @@ export interface Ack {
 }
 
 /**
+ * A result that enough members have signed.
+ */
+export interface AgreedSlot {
+  readonly result: SlotResult;
+  readonly signatures: ReadonlyArray<SeatSignature>;
+}
+
+/**
  * The terms of one job. `price_max_micro` is the most that one agreeing member is paid. The escrow covers K x price
  * and the attempt fees of all rounds. A member or the requester's side loses `bond_micro` for proven misbehaviour.
  * `proof` always says how many members must agree, even if the job leaves this to the network. `audit_commitment`
@@ -290,6 +298,23 @@ export interface AskHandovers {
 }
 
 /**
+ * Asks for the member's last agreed head.
+ */
+export interface AskHead {
+  readonly type: "ask_head";
+}
+
+/**
+ * Asks for the encoded entry that has message `number`, from byte `offset` on, and for those after or before it.
+ */
+export interface AskHistory {
+  readonly type: "ask_history";
+  readonly number: bigint;
+  readonly backwards: boolean;
+  readonly offset: bigint;
+}
+
+/**
  * The requester's node asks a member for the bytes of a stream from `start` to before `end`.
  */
 export interface AskLog {
@@ -328,6 +353,31 @@ export interface AskOffer {
 }
 
 /**
+ * The owner sends a message. `MessageDone` answers it once it is agreed.
+ */
+export interface AskOrdered {
+  readonly type: "ask_ordered";
+  readonly message: ServiceMessage;
+}
+
+/**
+ * Answered by `PiecesGiven`, with those that the member has and that fit.
+ */
+export interface AskPieces {
+  readonly type: "ask_pieces";
+  readonly digests: ReadonlyArray<Uint8Array>;
+}
+
+/**
+ * The member starts this release on trial. It answers with the `PiecesLacking` that it knows of, which are none if the
+ * release has started. Otherwise it declines, with the app's error.
+ */
+export interface AskPrepared {
+  readonly type: "ask_prepared";
+  readonly release: Uint8Array;
+}
+
+/**
  * A provider's signed offer for an ask, or else its `refusal`. In an auction, `salt` opens the bid.
  */
 export interface AskReply {
@@ -346,6 +396,26 @@ export interface AskScores {
   readonly type: "ask_scores";
   readonly network: Uint8Array;
   readonly start: bigint;
+  readonly nonce: Uint8Array;
+}
+
+/**
+ * A new member asks the others for the key.
+ */
+export interface AskServiceKey {
+  readonly type: "ask_service_key";
+  readonly service: Uint8Array;
+}
+
+/**
+ * A node asks the ledger for the service with this id or this name, or for those that an account owns or runs.
+ */
+export interface AskServices {
+  readonly type: "ask_services";
+  readonly network: Uint8Array;
+  readonly service: Uint8Array | null;
+  readonly name: string;
+  readonly account: Uint8Array | null;
   readonly nonce: Uint8Array;
 }
 
@@ -544,6 +614,14 @@ export interface CallArguments {
 }
 
 /**
+ * The answer to any question that the member cannot serve.
+ */
+export interface CallDeclined {
+  readonly type: "call_declined";
+  readonly reason: string;
+}
+
+/**
  * How the call ended, with its exact cycles. `state` is the key of the new state, which is the old one with `changes`
  * applied. Unless the call ended `ok`, it changes nothing and has no results, logs, emitted bytes or transfers. `code`
  * is the argument of ABORT, and `pc` the place where the run ended.
@@ -682,6 +760,21 @@ export interface Cause {
   readonly parents: ReadonlyArray<Uint8Array>;
   readonly policy: string;
   readonly rule: string;
+}
+
+/**
+ * The owner pays `amount_micro` more, and may set other `terms`. A stopped service keeps its state and can run again.
+ * One that has ended is gone, and its balance comes back. It expires like a transfer.
+ */
+export interface ChangeService {
+  readonly type: "change_service";
+  readonly network: Uint8Array;
+  readonly service: Uint8Array;
+  readonly amount_micro: bigint;
+  readonly terms: ServiceTerms | null;
+  readonly status: "ended" | "running" | "stopped" | null;
+  readonly expires_ms: bigint;
+  readonly nonce: Uint8Array;
 }
 
 /**
@@ -1299,6 +1392,24 @@ export interface Expire {
 }
 
 /**
+ * A file or a folder. `size_bytes` of a folder is what everything in it counts towards the limit of the state.
+ */
+export interface FolderItem {
+  readonly name: string;
+  readonly is_folder: boolean;
+  readonly size_bytes: bigint;
+  readonly piece: Uint8Array;
+}
+
+/**
+ * The content of one folder, sorted by name.
+ */
+export interface FolderListing {
+  readonly type: "folder_listing";
+  readonly items: ReadonlyArray<FolderItem>;
+}
+
+/**
  * A member's commitment inside the commit window. `sealed_opening` is as in ForceRound.
  */
 export interface ForceCommit {
@@ -1429,6 +1540,15 @@ export interface GenesisAccount {
 }
 
 /**
+ * The key of a service, wrapped for one member. The owner sends it, or another member.
+ */
+export interface GiveServiceKey {
+  readonly type: "give_service_key";
+  readonly service: Uint8Array;
+  readonly wrap: Uint8Array;
+}
+
+/**
  * A node says that its process ends now. The time of its clock shows whether a Hello was sent before or after.
  */
 export interface Goodbye {
@@ -1497,6 +1617,15 @@ export interface Head {
 }
 
 /**
+ * The member has the history from message `history_from` on. A new member fetches the older part later.
+ */
+export interface HeadShown {
+  readonly type: "head_shown";
+  readonly head: ServiceHead;
+  readonly history_from: bigint;
+}
+
+/**
  * Introduces a signer, with its key bundle, whose digest is its NodeId, and the time of its clock, so that the
  * receiver can notice a wrong clock. `service` says whether it takes new work.
  */
@@ -1506,6 +1635,15 @@ export interface Hello {
   readonly role: string;
   readonly now_ms: bigint;
   readonly service: "drained" | "left" | "recovering" | "serving";
+}
+
+/**
+ * Whole entries, none if the member lacks the first. If the first is too large, a part of it, and its size.
+ */
+export interface HistoryPart {
+  readonly type: "history_part";
+  readonly entries: ReadonlyArray<Uint8Array>;
+  readonly first_bytes: bigint;
 }
 
 /**
@@ -1541,6 +1679,17 @@ export interface Holdings {
   readonly uptime: Uptime;
   readonly movements: ReadonlyArray<Movement>;
   readonly machines: ReadonlyArray<Earnings>;
+}
+
+/**
+ * A provider that keeps services. It signs their slots with the Ed25519 `key`. Its prices are for a minute with a
+ * message, for 10^9 of fuel, and for keeping a mebibyte for a day.
+ */
+export interface HostingOffer {
+  readonly key: Uint8Array;
+  readonly minute_micro: bigint;
+  readonly giga_fuel_micro: bigint;
+  readonly mebibyte_day_micro: bigint;
 }
 
 /**
@@ -1807,6 +1956,16 @@ export interface LastWordFile {
 }
 
 /**
+ * The sender wishes for the next term, and for one `without` this member.
+ */
+export interface LeaderDoubted {
+  readonly type: "leader_doubted";
+  readonly service: Uint8Array;
+  readonly term: bigint;
+  readonly without: Uint8Array | null;
+}
+
+/**
  * One signed body of an envelope. The envelope's own stamp covers it.
  */
 export interface Leaf {
@@ -1814,6 +1973,16 @@ export interface Leaf {
   readonly body: Uint8Array;
   readonly index: bigint;
   readonly salt: Uint8Array;
+  readonly path: ReadonlyArray<Uint8Array>;
+}
+
+/**
+ * The place of a leaf among the `size` leaves of an agreed slot.
+ */
+export interface LeafProof {
+  readonly agreed: AgreedSlot;
+  readonly index: bigint;
+  readonly size: bigint;
   readonly path: ReadonlyArray<Uint8Array>;
 }
 
@@ -1901,6 +2070,94 @@ export interface MemberWrap {
 }
 
 /**
+ * A leaf: the message with this id had this `number`, and got this reply from this release. `request` and `reply` are
+ * digests of the values. `rest` is a keyed digest of state, log and fuel, which a visitor must not guess.
+ */
+export interface MessageAnswered {
+  readonly type: "message_answered";
+  readonly service: Uint8Array;
+  readonly number: bigint;
+  readonly message: Uint8Array;
+  readonly request: Uint8Array;
+  readonly release: Uint8Array | null;
+  readonly reply: Uint8Array;
+  readonly time_ms: bigint;
+  readonly rest: Uint8Array;
+}
+
+/**
+ * The agreed reply to the message of the owner.
+ */
+export interface MessageDone {
+  readonly type: "message_done";
+  readonly answered: MessageAnswered;
+  readonly reply: WebReply;
+}
+
+/**
+ * What one message has led to. `state` is the state after it.
+ */
+export interface MessageOutcome {
+  readonly answered: MessageAnswered;
+  readonly reply: WebReply;
+  readonly state: Uint8Array;
+  readonly fuel: bigint;
+  readonly log: Uint8Array;
+  readonly events: ReadonlyArray<StreamEvent>;
+  readonly letters: ReadonlyArray<ServiceLetter>;
+}
+
+/**
+ * The sender does not take the message with this id now, and `reply` says why. Another member may have taken it.
+ */
+export interface MessageRefused {
+  readonly type: "message_refused";
+  readonly service: Uint8Array;
+  readonly message: Uint8Array;
+  readonly reply: WebReply;
+}
+
+/**
+ * A gateway sends a message to the leader. Without an answer it sends it to all members, who pass it on.
+ */
+export interface MessageSent {
+  readonly type: "message_sent";
+  readonly service: Uint8Array;
+  readonly message: ServiceMessage;
+}
+
+/**
+ * The agreed reply to a message. A gateway believes it by its proof, or if more members say it than can lie.
+ */
+export interface MessageServed {
+  readonly type: "message_served";
+  readonly answered: MessageAnswered;
+  readonly reply: WebReply;
+  readonly proof: LeafProof | null;
+}
+
+/**
+ * Messages in their order. The first has this `number`, and `before` is the digest of the head that they follow. A
+ * slot does not name its term, so the next leader can bring it again.
+ */
+export interface MessageSlot {
+  readonly type: "message_slot";
+  readonly service: Uint8Array;
+  readonly number: bigint;
+  readonly before: Uint8Array;
+  readonly time_ms: bigint;
+  readonly messages: ReadonlyArray<ServiceMessage>;
+}
+
+/**
+ * A place in the history: `count` messages have led to the head with this digest.
+ */
+export interface Milestone {
+  readonly count: bigint;
+  readonly head: Uint8Array;
+}
+
+/**
  * A signed `transfer`, `deposit`, `take_stake`, `open_channel` or `buy_ticket`, with the stamp and keys of its signer.
  */
 export interface MoneyOrder {
@@ -1921,6 +2178,16 @@ export interface Movement {
   readonly other: Uint8Array;
   readonly count: bigint;
   readonly time_ms: bigint;
+}
+
+/**
+ * Asks the ledger to end the term of these vows, and to name the next leader.
+ */
+export interface NameLeader {
+  readonly type: "name_leader";
+  readonly network: Uint8Array;
+  readonly service: Uint8Array;
+  readonly vows: ReadonlyArray<SignedVow>;
 }
 
 /**
@@ -1976,6 +2243,7 @@ export interface Offer {
   readonly isolation: ReadonlyArray<string>;
   readonly simulated: ReadonlyArray<string>;
   readonly enclave: EnclaveOffer | null;
+  readonly hosting: HostingOffer | null;
   readonly device_class: "Backbone" | "Community" | "Gateway" | "Inference" | "Minimal";
   readonly region: string;
   readonly credentials: ReadonlyArray<Uint8Array>;
@@ -2021,6 +2289,23 @@ export interface OpenEscrow {
   readonly roster: Roster | null;
   readonly ask: Ask | null;
   readonly offers: ReadonlyArray<Signed>;
+}
+
+/**
+ * The signer opens a service, and pays `amount_micro` into it. Its name is unique in the network. The ledger draws
+ * `members`, 4 or 1, from the offers. It expires like a transfer.
+ */
+export interface OpenService {
+  readonly type: "open_service";
+  readonly network: Uint8Array;
+  readonly name: string;
+  readonly members: bigint;
+  readonly needs: ReadonlyArray<string>;
+  readonly terms: ServiceTerms;
+  readonly key_check: Uint8Array;
+  readonly amount_micro: bigint;
+  readonly expires_ms: bigint;
+  readonly nonce: Uint8Array;
 }
 
 /**
@@ -2112,6 +2397,15 @@ export interface OwnerKeys {
 }
 
 /**
+ * The owner lets `node` call the members until `expires_ms`.
+ */
+export interface OwnerPermit {
+  readonly node: Uint8Array;
+  readonly expires_ms: bigint;
+  readonly signature: Uint8Array;
+}
+
+/**
  * Only `proposer` learns the answer. The operators compute only with the keys of `least` owners or more. The last
  * input of each owner is the number 1, and the last output counts these. `sheet` is the digest of what operators do
  * not see: the names of the columns. No owner gives its keys after `expires_ms`.
@@ -2187,6 +2481,22 @@ export interface Payment {
   readonly account: Uint8Array;
   readonly amount_micro: bigint;
   readonly reason: "attempt" | "deposit" | "price" | "refund" | "slash" | "transfer";
+}
+
+/**
+ * Also a question: the owner sends the pieces of a release. `PiecesLacking` answers it, and names none.
+ */
+export interface PiecesGiven {
+  readonly type: "pieces_given";
+  readonly pieces: ReadonlyArray<Uint8Array>;
+}
+
+/**
+ * Pieces that the member asks for.
+ */
+export interface PiecesLacking {
+  readonly type: "pieces_lacking";
+  readonly digests: ReadonlyArray<Uint8Array>;
 }
 
 /**
@@ -2519,6 +2829,36 @@ export interface Registered {
 }
 
 /**
+ * `files` is the folder of the program. `entry` is `module:name` of a WSGI app, or the path of a WASI module; a site
+ * has none. `runtime` is the digest of a Python runtime, or missing. `memory_bytes` and `fuel` hold for one request.
+ * With `every_ms`, the service gets a tick so often. `environment` has entries of the form NAME=value.
+ */
+export interface Release {
+  readonly type: "release";
+  readonly kind: "python" | "site" | "wasi";
+  readonly files: Uint8Array;
+  readonly entry: string;
+  readonly runtime: Uint8Array | null;
+  readonly environment: ReadonlyArray<string>;
+  readonly memory_bytes: bigint;
+  readonly fuel: bigint;
+  readonly state_bytes: bigint;
+  readonly every_ms: bigint;
+  readonly label: string;
+}
+
+/**
+ * The owner makes the piece `release` the program of the service. The first `version` is 1. An order counts only right
+ * after the version before it, so nobody can bring an old one again.
+ */
+export interface ReleaseOrder {
+  readonly type: "release_order";
+  readonly service: Uint8Array;
+  readonly version: bigint;
+  readonly release: Uint8Array;
+}
+
+/**
  * Ends the membership of `account` for ever. The authority signs it, or the account itself. Its offers end, and all of
  * its stake begins to come back.
  */
@@ -2707,11 +3047,164 @@ export interface ScoreNews {
 }
 
 /**
+ * A question for `member`. A sender that is no member needs a permit.
+ */
+export interface SealedCall {
+  readonly type: "sealed_call";
+  readonly service: Uint8Array;
+  readonly member: Uint8Array;
+  readonly nonce: Uint8Array;
+  readonly permit: OwnerPermit | null;
+  readonly sealed: Uint8Array;
+}
+
+/**
+ * `sealed` is empty if the member does not have the key.
+ */
+export interface SealedReply {
+  readonly type: "sealed_reply";
+  readonly service: Uint8Array;
+  readonly nonce: Uint8Array;
+  readonly sealed: Uint8Array;
+}
+
+/**
+ * The sender is there, and this is the last slot that it saw agreed. A member that knows more answers.
+ */
+export interface SeatBeat {
+  readonly type: "seat_beat";
+  readonly service: Uint8Array;
+  readonly term: bigint;
+  readonly agreed: AgreedSlot | null;
+}
+
+/**
  * The public keys of a validator: its engine votes with `vote`, and its shares of the coin go to `draw`.
  */
 export interface SeatKeys {
   readonly vote: Uint8Array;
   readonly draw: Uint8Array;
+}
+
+export interface SeatSignature {
+  readonly member: Uint8Array;
+  readonly signature: Uint8Array;
+}
+
+/**
+ * Ledger event: the record of a service from `time_ms` on. Its members are told, and those that have just left.
+ */
+export interface ServiceChanged {
+  readonly type: "service_changed";
+  readonly network: Uint8Array;
+  readonly record: ServiceRecord;
+  readonly height: bigint;
+  readonly time_ms: bigint;
+}
+
+/**
+ * A service after `count` messages. `before` is the digest of the former head, and `slot` that of the slot between
+ * them. `leaves` is the root over the answers, events and letters of that slot. `state`, `release` and `former` name
+ * pieces. Fuel, minutes with a message, and bytes of history are sums since the first message. `tick_ms` is the time
+ * of the last tick; no ticks come while the app has `paused` them.
+ */
+export interface ServiceHead {
+  readonly type: "service_head";
+  readonly service: Uint8Array;
+  readonly count: bigint;
+  readonly before: Uint8Array;
+  readonly slot: Uint8Array;
+  readonly leaves: Uint8Array;
+  readonly time_ms: bigint;
+  readonly state: Uint8Array;
+  readonly state_bytes: bigint;
+  readonly version: bigint;
+  readonly release: Uint8Array | null;
+  readonly former: Uint8Array | null;
+  readonly fuel: bigint;
+  readonly minutes: bigint;
+  readonly history_bytes: bigint;
+  readonly tick_ms: bigint;
+  readonly paused: boolean;
+}
+
+/**
+ * A leaf: message `number` has written the file `/out/send/NAME`, for the service of that name.
+ */
+export interface ServiceLetter {
+  readonly type: "service_letter";
+  readonly service: Uint8Array;
+  readonly number: bigint;
+  readonly to: string;
+  readonly data: Uint8Array;
+}
+
+/**
+ * A request that may change the state. Its `name` is secret: whoever knows it gets the reply. `warrant` proves an
+ * origin other than `visitor` or `timer`.
+ */
+export interface ServiceMessage {
+  readonly type: "service_message";
+  readonly name: Uint8Array;
+  readonly origin: "owner" | "service" | "timer" | "visitor";
+  readonly request: WebRequest;
+  readonly warrant: Uint8Array;
+}
+
+/**
+ * The ledger's answer. If the question named one service, the proof of its last event arrives as `Proven`.
+ */
+export interface ServiceNews {
+  readonly type: "service_news";
+  readonly network: Uint8Array;
+  readonly nonce: Uint8Array;
+  readonly records: ReadonlyArray<ServiceRecord>;
+}
+
+/**
+ * What the ledger knows of a service. Each change raises `revision`. `key_check` tells the service's key from others,
+ * and the owner derives that key from `nonce`. Members need the capabilities in `needs`. `seats` vote, and `copies`
+ * only read. `term` began at `start`; if `first` is set, no other slot may follow there.
+ */
+export interface ServiceRecord {
+  readonly service: Uint8Array;
+  readonly revision: bigint;
+  readonly name: string;
+  readonly owner: Uint8Array;
+  readonly owner_keys: KeyBundle;
+  readonly nonce: Uint8Array;
+  readonly key_check: Uint8Array;
+  readonly needs: ReadonlyArray<string>;
+  readonly terms: ServiceTerms;
+  readonly seats: ReadonlyArray<ServiceSeat>;
+  readonly copies: ReadonlyArray<ServiceSeat>;
+  readonly term: bigint;
+  readonly leader: Uint8Array;
+  readonly start: Milestone;
+  readonly first: Uint8Array | null;
+  readonly status: "ended" | "running" | "stopped";
+  readonly balance_micro: bigint;
+}
+
+/**
+ * A member, with keys and prices of the offer that it had when it was drawn.
+ */
+export interface ServiceSeat {
+  readonly member: Uint8Array;
+  readonly operator: string;
+  readonly seal_key: Uint8Array;
+  readonly hosting: HostingOffer;
+}
+
+/**
+ * What the owner may change. The load decides between `copies_min` and `copies_max`. The ledger pays at most
+ * `spend_day_micro` in a day. A gateway may serve the service under its `domains`.
+ */
+export interface ServiceTerms {
+  readonly copies_min: number;
+  readonly copies_max: number;
+  readonly spend_day_micro: bigint;
+  readonly domains: ReadonlyArray<string>;
 }
 
 /**
@@ -2831,6 +3324,16 @@ export interface SignedConsent {
   readonly signature: Uint8Array;
 }
 
+export interface SignedLead {
+  readonly lead: SlotLead;
+  readonly signature: Uint8Array;
+}
+
+export interface SignedVow {
+  readonly vow: Vow;
+  readonly by: SeatSignature;
+}
+
 /**
  * Ledger event: `offender` signed two contradictory statements about one agreement (protocol R8), or a claim whose
  * proof does not hold. It loses its bond.
@@ -2844,6 +3347,60 @@ export interface Slashed {
   readonly reputation: ReadonlyArray<ReputationEvent>;
   readonly height: bigint;
   readonly time_ms: bigint;
+}
+
+/**
+ * One slot in the history. The digest of `head` covers all of it but `agreed`, which may be missing.
+ */
+export interface SlotEntry {
+  readonly type: "slot_entry";
+  readonly slot: MessageSlot;
+  readonly outcomes: ReadonlyArray<MessageOutcome>;
+  readonly head: ServiceHead;
+  readonly agreed: AgreedSlot | null;
+}
+
+/**
+ * The leader of `term` puts the slot with this digest after `before`.
+ */
+export interface SlotLead {
+  readonly type: "slot_lead";
+  readonly service: Uint8Array;
+  readonly term: bigint;
+  readonly before: Milestone;
+  readonly slot: Uint8Array;
+}
+
+/**
+ * A slot with its leader's signature. `agreed` proves the place that it follows, unless the term starts there.
+ */
+export interface SlotOpened {
+  readonly type: "slot_opened";
+  readonly signed: SignedLead;
+  readonly slot: MessageSlot;
+  readonly agreed: AgreedSlot | null;
+}
+
+/**
+ * The sender's signature over a result. The lead comes along, so that members notice if they got different ones.
+ */
+export interface SlotRan {
+  readonly type: "slot_ran";
+  readonly signed: SignedLead;
+  readonly result: SlotResult;
+  readonly signature: Uint8Array;
+}
+
+/**
+ * A member has run the slot in `term`, and reached `after`. `leaves` is as in that head.
+ */
+export interface SlotResult {
+  readonly type: "slot_result";
+  readonly service: Uint8Array;
+  readonly term: bigint;
+  readonly slot: Uint8Array;
+  readonly after: Milestone;
+  readonly leaves: Uint8Array;
 }
 
 /**
@@ -2968,6 +3525,17 @@ export interface Stopping {
   readonly agreement: Uint8Array;
   readonly cause: "draining" | "needed" | "reservation over";
   readonly notice_ms: bigint;
+}
+
+/**
+ * A leaf: message `number` has written the file `/out/stream/NAME`.
+ */
+export interface StreamEvent {
+  readonly type: "stream_event";
+  readonly service: Uint8Array;
+  readonly number: bigint;
+  readonly stream: string;
+  readonly data: Uint8Array;
 }
 
 /**
@@ -3239,6 +3807,58 @@ export interface Voucher {
   readonly agreement: Uint8Array;
   readonly part_micro: bigint;
   readonly last: boolean;
+}
+
+/**
+ * The member signs no more results in `term`. `agreed` is the last slot that it saw agreed in this term, and `open`
+ * the one that it holds after that, or after the start of the term. `twice` has two leads for one place, if it saw
+ * such. It wishes the next term to be `without` this member.
+ */
+export interface Vow {
+  readonly type: "vow";
+  readonly service: Uint8Array;
+  readonly term: bigint;
+  readonly agreed: AgreedSlot | null;
+  readonly open: SignedLead | null;
+  readonly twice: ReadonlyArray<SignedLead>;
+  readonly without: Uint8Array | null;
+}
+
+/**
+ * A vow, for the other members. Each of them brings enough vows to the ledger.
+ */
+export interface VowGiven {
+  readonly type: "vow_given";
+  readonly signed: SignedVow;
+}
+
+/**
+ * `name` is in lower case.
+ */
+export interface WebHeader {
+  readonly name: string;
+  readonly value: string;
+}
+
+/**
+ * What an app has answered, or what Quorate answers in its place.
+ */
+export interface WebReply {
+  readonly type: "web_reply";
+  readonly status: number;
+  readonly headers: ReadonlyArray<WebHeader>;
+  readonly body: Uint8Array;
+}
+
+/**
+ * `target` has path and query, as they were sent.
+ */
+export interface WebRequest {
+  readonly type: "web_request";
+  readonly method: string;
+  readonly target: string;
+  readonly headers: ReadonlyArray<WebHeader>;
+  readonly body: Uint8Array;
 }
 
 /**
@@ -4904,12 +5524,19 @@ export interface Nouns {
   ask_engine: AskEngine;
   ask_exhibits: AskExhibits;
   ask_handovers: AskHandovers;
+  ask_head: AskHead;
+  ask_history: AskHistory;
   ask_log: AskLog;
   ask_members: AskMembers;
   ask_obligations: AskObligations;
   ask_offer: AskOffer;
+  ask_ordered: AskOrdered;
+  ask_pieces: AskPieces;
+  ask_prepared: AskPrepared;
   ask_reply: AskReply;
   ask_scores: AskScores;
+  ask_service_key: AskServiceKey;
+  ask_services: AskServices;
   ask_standing: AskStanding;
   ask_tickets: AskTickets;
   ask_voucher: AskVoucher;
@@ -4923,6 +5550,7 @@ export interface Nouns {
   brief: Brief;
   buy_ticket: BuyTicket;
   call_arguments: CallArguments;
+  call_declined: CallDeclined;
   call_outcome: CallOutcome;
   call_roll: CallRoll;
   call_world: CallWorld;
@@ -4930,6 +5558,7 @@ export interface Nouns {
   cancel_ack: CancelAck;
   cancel_order: CancelOrder;
   case_news: CaseNews;
+  change_service: ChangeService;
   channel_drawn: ChannelDrawn;
   channel_news: ChannelNews;
   channel_opened: ChannelOpened;
@@ -4966,18 +5595,22 @@ export interface Nouns {
   escrow_opened: EscrowOpened;
   evidence_order: EvidenceOrder;
   expire: Expire;
+  folder_listing: FolderListing;
   force_commit: ForceCommit;
   force_reveal: ForceReveal;
   force_round: ForceRound;
   gathered_evidence: GatheredEvidence;
   gathering: Gathering;
   genesis: Genesis;
+  give_service_key: GiveServiceKey;
   goodbye: Goodbye;
   grant_order: GrantOrder;
   grantee: Grantee;
   greeting: Greeting;
   handover: Handover;
+  head_shown: HeadShown;
   hello: Hello;
+  history_part: HistoryPart;
   job: Job;
   job_core: JobCore;
   job_file: JobFile;
@@ -4992,16 +5625,25 @@ export interface Nouns {
   key_bundle: KeyBundle;
   last_word: LastWord;
   last_word_file: LastWordFile;
+  leader_doubted: LeaderDoubted;
   log: Log;
   log_part: LogPart;
   machines_kept: MachinesKept;
   member_evidence: MemberEvidence;
   member_news: MemberNews;
+  message_answered: MessageAnswered;
+  message_done: MessageDone;
+  message_refused: MessageRefused;
+  message_sent: MessageSent;
+  message_served: MessageServed;
+  message_slot: MessageSlot;
   money_order: MoneyOrder;
+  name_leader: NameLeader;
   obligations: Obligations;
   offer: Offer;
   open_channel: OpenChannel;
   open_escrow: OpenEscrow;
+  open_service: OpenService;
   opening: Opening;
   outcome: Outcome;
   output: Output;
@@ -5009,6 +5651,8 @@ export interface Nouns {
   owner_keys: OwnerKeys;
   proposal: OwnersProposal;
   panel_drawn: PanelDrawn;
+  pieces_given: PiecesGiven;
+  pieces_lacking: PiecesLacking;
   plan: Plan;
   post_offer: PostOffer;
   presence_answer: PresenceAnswer;
@@ -5026,6 +5670,8 @@ export interface Nouns {
   refuted: Refuted;
   register: Register;
   registered: Registered;
+  release: Release;
+  release_order: ReleaseOrder;
   remove: Remove;
   removed: Removed;
   renew_request: RenewRequest;
@@ -5036,6 +5682,14 @@ export interface Nouns {
   run_input: RunInput;
   runtime: Runtime;
   score_news: ScoreNews;
+  sealed_call: SealedCall;
+  sealed_reply: SealedReply;
+  seat_beat: SeatBeat;
+  service_changed: ServiceChanged;
+  service_head: ServiceHead;
+  service_letter: ServiceLetter;
+  service_message: ServiceMessage;
+  service_news: ServiceNews;
   session_record: SessionRecord;
   settle: Settle;
   settlement: Settlement;
@@ -5045,12 +5699,18 @@ export interface Nouns {
   signature: Signature;
   signed: Signed;
   slashed: Slashed;
+  slot_entry: SlotEntry;
+  slot_lead: SlotLead;
+  slot_opened: SlotOpened;
+  slot_ran: SlotRan;
+  slot_result: SlotResult;
   stamp: Stamp;
   standing: Standing;
   stark_proof: StarkProof;
   stark_statement: StarkStatement;
   started: Started;
   stopping: Stopping;
+  stream_event: StreamEvent;
   submission: Submission;
   submitted: Submitted;
   tab: Tab;
@@ -5069,6 +5729,10 @@ export interface Nouns {
   verdict: Verdict;
   vouched: Vouched;
   voucher: Voucher;
+  vow: Vow;
+  vow_given: VowGiven;
+  web_reply: WebReply;
+  web_request: WebRequest;
   welcome: Welcome;
   windows_opened: WindowsOpened;
   withdraw_offer: WithdrawOffer;
