@@ -12,7 +12,7 @@ from itertools import groupby
 from msgspec.structs import replace
 
 from quorate.crypto.digests import digest, value_digest
-from quorate.execute.apps.pieces import Pieces, release_of
+from quorate.execute.apps.pieces import Pieces, listing_of, release_of
 from quorate.execute.apps.runner import AppCall, AppEnd, AppRunner, AppState
 from quorate.hosting.chain import leaf_tree, message_id, rest_digest
 from quorate.hosting.keys import ServiceKey
@@ -28,7 +28,7 @@ from quorate.model.slot import (
     SlotEntry,
     StreamEvent,
 )
-from quorate.model.units import Digest, Fuel, Millis
+from quorate.model.units import AMOUNT_MAX, Digest, Fuel, Millis
 from quorate.model.web import OWN_PATHS, WebRequest, header_of, sentence
 
 MINUTE_MS = 60_000
@@ -118,6 +118,8 @@ class ServiceProgram:
         if release.kind != "site" and (fault := await self.runner.trial(release, self.pieces)):
             return head, [AppEnd(sentence(422, f"it does not start: {fault}"), state)]
         switched = replace(head, version=order.version, release=order.release, former=head.release, tick_ms=now)
+        files_bytes = sum(item.size_bytes for item in listing_of(self.pieces, release.files))
+        switched = replace(switched, history_bytes=min(AMOUNT_MAX // 2, head.history_bytes + files_bytes))
         return switched, [AppEnd(sentence(200, f"version {order.version} runs"), state)]
 
     def _outcome(self, head: ServiceHead, message: ServiceMessage, end: AppEnd, now: Millis) -> MessageOutcome:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable
+from contextlib import suppress
 
 from quorate.errors import NoNetwork
 from quorate.mail.postbox import Letter
@@ -17,6 +18,7 @@ from quorate.node.turn import Turn
 
 RECORDS_MAX = 1024
 _EVENT = noun(ServiceChanged).encode()
+REFRESH_S = 0.25
 ASK_AGAIN_S, TRIES = 0.5, 10
 
 
@@ -28,6 +30,7 @@ class ServiceRecords:
         self._node = node
         self._known: OrderedDict[Digest, ServiceRecord] = OrderedDict()
         self._waiting: dict[bytes, asyncio.Future[ServiceNews]] = {}
+        self._refreshing: set[bytes] = set()
         node.read(Proven, self._proven)
         node.read(ServiceNews, self._told)
 
@@ -51,6 +54,20 @@ class ServiceRecords:
         finally:
             del self._waiting[ask.nonce]
         raise NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status")
+
+    def refresh(self, service: Digest, source: bytes = b"") -> None:
+        """Asks without waiting. Each `source` causes at most one question at a time, whatever services it names."""
+        if (source := source or service) not in self._refreshing:
+            self._refreshing.add(source)
+            self._node.errand(source, self._refresh(service, source))
+
+    async def _refresh(self, service: Digest, source: bytes) -> None:
+        try:
+            with suppress(NoNetwork):
+                await self.ask(service=service)
+            await asyncio.sleep(REFRESH_S)
+        finally:
+            self._refreshing.discard(source)
 
     def _told(self, letter: Letter, turn: Turn) -> None:
         if not self._node.ports.chain.speaks(letter.sender):

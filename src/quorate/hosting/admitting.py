@@ -1,0 +1,72 @@
+"""Which messages may be in a slot. A member holds no slot that has another."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from urllib.parse import unquote
+
+from quorate.hosting.applying import tick_after, tick_due_ms
+from quorate.hosting.chain import message_id
+from quorate.hosting.owner import is_owners_order
+from quorate.model.release import Release
+from quorate.model.service import ServiceRecord
+from quorate.model.slot import SLOT_BYTES_MAX, SLOT_MESSAGES_MAX, MessageSlot, ServiceHead, ServiceMessage
+from quorate.model.units import Digest
+from quorate.model.web import HEADERS_BYTES_MAX, OWN_PATHS, WebRequest
+
+TIME_OFF_MS_MAX = 2_000
+MESSAGE_OVERHEAD_BYTES = 512
+_METHOD = re.compile(r"[A-Z-]{1,32}")
+_TARGET = re.compile(r"/[\x21-\x7e\x80-\xff]*")
+_HEADER_NAME = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]+")
+_HEADER_VALUE = re.compile(r"[\t\x20-\x7e\x80-\xff]*")
+
+
+def is_visitors_request(request: WebRequest) -> bool:
+    """Any node can be a gateway, so members do not rely on one to have checked this."""
+    path = unquote(request.target.partition("?")[0])
+    names = [name for name in path.split("/") if name not in ("", ".")]
+    return bool(
+        _METHOD.fullmatch(request.method)
+        and _TARGET.fullmatch(request.target)
+        and ".." not in names
+        and names[:1] != [OWN_PATHS.strip("/")]
+        and sum(len(header.name) + len(header.value) for header in request.headers) <= HEADERS_BYTES_MAX
+        and all(_HEADER_NAME.fullmatch(one.name) and _HEADER_VALUE.fullmatch(one.value) for one in request.headers)
+    )
+
+
+def is_warranted(record: ServiceRecord, network: Digest, message: ServiceMessage) -> bool:
+    """Whether a message from outside comes from where it says. Only the leader makes ticks."""
+    if message.origin == "owner":
+        return is_owners_order(record, network, message)
+    return message.origin == "visitor" and not message.warrant and is_visitors_request(message.request)
+
+
+def message_bytes(message: ServiceMessage) -> int:
+    """At least the size of its encoding."""
+    request = message.request
+    texts = sum(32 + len(header.name) + len(header.value) for header in request.headers) + len(request.target)
+    return MESSAGE_OVERHEAD_BYTES + 2 * texts + len(request.body) + len(message.warrant)
+
+
+def has_room(slot: MessageSlot) -> bool:
+    """Whether any other message would have fitted."""
+    size_bytes = sum(map(message_bytes, slot.messages))
+    return len(slot.messages) + 1 < SLOT_MESSAGES_MAX and size_bytes + 2 * ServiceMessage.size_max <= SLOT_BYTES_MAX
+
+
+def may_follow(
+    head: ServiceHead, release: Release | None, slot: MessageSlot, is_new: Callable[[Digest, ServiceMessage], bool]
+) -> bool:
+    """`is_new` gets each message but a tick, with its id. It says whether that is warranted and has no number yet."""
+    due_ms = tick_due_ms(head, release)
+    has_tick = due_ms is not None and due_ms <= slot.time_ms and slot.messages[0] == tick_after(slot.before)
+    others = {message_id(message): message for message in slot.messages[has_tick:]}
+    return (
+        (slot.service, slot.number) == (head.service, head.count)
+        and slot.time_ms >= head.time_ms
+        and len(others) + has_tick == len(slot.messages)
+        and all(is_new(*other) for other in others.items())
+    )

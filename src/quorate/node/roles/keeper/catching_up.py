@@ -1,0 +1,124 @@
+"""Fetches from other members what this one has missed. Everything is checked against the digest of an agreed head."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from itertools import islice
+from typing import TypeVar
+
+from msgspec.structs import replace
+
+from quorate.crypto.digests import blob_digest
+from quorate.errors import MalformedBytes, NoNetwork, NotServing, PeerError
+from quorate.execute.apps.pieces import RELEASE, Branch, lacking
+from quorate.hosting.calling import answer_in, entries_from, sealed_call
+from quorate.hosting.chain import is_entry_of, roots_of
+from quorate.hosting.keys import ServiceKey
+from quorate.hosting.owner import order_in
+from quorate.model.codec import Value
+from quorate.model.service import ServiceRecord
+from quorate.model.service_calls import CALL_PIECES_MAX, AskPieces, HistoryPart, PiecesGiven
+from quorate.model.slot import Milestone, SlotEntry
+from quorate.model.units import DIGEST_BYTES, Digest, NodeId
+from quorate.node.roles.keeper.history import HistoryGap, ServiceHistory
+from quorate.node.roles.keeper.shelf import PieceShelf
+from quorate.node.services.calls import MemberCalls
+from quorate.node.shell import Shell
+from quorate.node.turn import Turn, in_turn
+
+V = TypeVar("V", bound=Value)
+T = TypeVar("T")
+ASK_S = 3.0
+PIECES_AHEAD_MAX = 16 * CALL_PIECES_MAX
+ENTRIES_A_SAVE = 64
+NOT_THERE = (NoNetwork, NotServing, PeerError)
+"""What asking a member may end with."""
+
+
+def releases_in(entry: SlotEntry) -> tuple[Digest, ...]:
+    """Those that were tried, also in vain."""
+    return tuple(order.release for order in map(order_in, entry.slot.messages) if order)
+
+
+class CatchingUp:
+    """Each method raises NotServing if no member can help now."""
+
+    def __init__(
+        self, node: Shell, key: ServiceKey, record: Callable[[], ServiceRecord], shelf: PieceShelf, history: ServiceHistory
+    ) -> None:
+        self._node, self._key, self._record, self._shelf, self._history = node, key, record, shelf, history
+        self._asked = 0
+
+    async def snapshot(self, target: Milestone) -> SlotEntry:
+        """The entry that has led to `target`, once all pieces of its head are here."""
+
+        async def entry_at(member: NodeId) -> SlotEntry:
+            async for entry in entries_from(partial(self._ask, member, HistoryPart), target.count - 1):
+                return self._checked(entry, target.head)
+            raise NotServing("it lacks the entry", field="member")
+
+        entry = await self._from_anyone(entry_at)
+        await self.pieces([*roots_of(entry.head), *(Branch(one, RELEASE) for one in releases_in(entry))])
+        return entry
+
+    async def pieces(self, roots: Sequence[Branch]) -> None:
+        while wanted := dict.fromkeys(islice(lacking(self._shelf, roots), PIECES_AHEAD_MAX)):
+            while wanted:
+                await self._from_anyone(partial(self._some_pieces, wanted))
+                await self._saved()
+
+    async def _some_pieces(self, wanted: dict[Digest, None], member: NodeId) -> None:
+        before = len(wanted)
+        for piece in (await self._ask(member, PiecesGiven, AskPieces(tuple(islice(wanted, CALL_PIECES_MAX))))).pieces:
+            if blob_digest(piece) in wanted:
+                del wanted[self._shelf.store(piece)]
+        if len(wanted) == before:
+            raise NotServing("it lacks the pieces", field="member")
+
+    async def history(self) -> None:
+        """Fills the gaps, the newest first."""
+        while self._history.gaps:
+            await self._from_anyone(partial(self._fill, self._history.gaps[-1]))
+
+    async def _fill(self, gap: HistoryGap, member: NodeId) -> None:
+        history, count = self._history, 0
+        async for sent in entries_from(partial(self._ask, member, HistoryPart), gap.end - 1, backwards=True):
+            entry = self._checked(sent, gap.head)
+            await self.pieces([Branch(one, RELEASE) for one in releases_in(entry)])
+            history.add(entry, releases_in(entry))
+            rest = HistoryGap(gap.start, entry.slot.number, entry.head.before, entry.slot.time_ms)
+            history.set_gaps(tuple(rest if one == gap else one for one in history.gaps))
+            gap, count = rest, count + 1
+            if gap.end <= gap.start:
+                return await self._saved()
+            if count % ENTRIES_A_SAVE == 0:
+                await self._saved()
+        raise NotServing("it lacks the entries", field="member")
+
+    def _checked(self, entry: SlotEntry, head: Digest) -> SlotEntry:
+        if not is_entry_of(self._key, entry, head):
+            raise MalformedBytes("an entry that does not lead to the agreed head", field="entries")
+        return replace(entry, agreed=None)
+
+    async def _from_anyone(self, work: Callable[[NodeId], Awaitable[T]]) -> T:
+        """The members take turns, so that a slow one does not set the pace."""
+        others = [one for one in self._record().members if one != self._node.node_id and one in self._node.peers()]
+        for _ in others:
+            self._asked += 1
+            with suppress(*NOT_THERE):
+                return await work(others[self._asked % len(others)])
+        raise NotServing("no member has what is missing here", field="service")
+
+    async def _ask(self, member: NodeId, kind: type[V], question: Value) -> V:
+        node = self._node
+        call = sealed_call(self._key, self._record().service, member, node.ports.entropy.draw(DIGEST_BYTES), question)
+        return answer_in(self._key, call, await node.part(MemberCalls).call(call, ASK_S), kind)
+
+    async def _saved(self) -> None:
+        await in_turn(self._node.put, save_rows)
+
+
+def save_rows(turn: Turn) -> None:
+    turn.saves_side_rows = True

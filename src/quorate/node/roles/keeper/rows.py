@@ -1,0 +1,56 @@
+"""The rows of one service in the node's store. All but the record are sealed under the key of the service."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import takewhile
+
+from quorate.errors import BadSeal
+from quorate.hosting.keys import ServiceKey
+from quorate.model.units import Digest
+from quorate.node.rows import SideRows
+from quorate.ports import Store
+
+RECORD = "kept_service"
+OWN, ENTRY, NAME, PIECE, PIECE_NAME = SEALED_KINDS = (
+    "service_own",
+    "service_entry",
+    "service_name",
+    "service_piece",
+    "service_piece_name",
+)
+"""A piece has a second, empty row, so that a sweep does not have to read it."""
+SCAN_ROWS = 256
+
+
+class ServiceRows:
+    """A row is written with the next save of the node, and can be read at once."""
+
+    def __init__(self, rows: SideRows, service: Digest, key: ServiceKey) -> None:
+        self.key = key
+        self._rows, self._service = rows, service
+
+    def put(self, kind: str, name: bytes, value: bytes | None) -> None:
+        sealed = self.key.seal(kind.encode() + name, value) if value else value
+        self._rows.put(kind, self._service + name, sealed)
+
+    def has(self, kind: str, name: bytes) -> bool:
+        return self._rows.load(kind, self._service + name) is not None
+
+    def load(self, kind: str, name: bytes) -> bytes | None:
+        """A damaged row counts as missing, since other members have its content."""
+        sealed = self._rows.load(kind, self._service + name)
+        try:
+            return self.key.open(kind.encode() + name, sealed) if sealed else sealed
+        except BadSeal:
+            return None
+
+    def saved_names(self, kind: str) -> Iterator[bytes]:
+        return (key[len(self._service) :] for key in keys_of(self._rows.store, kind, self._service))
+
+
+def keys_of(store: Store, kind: str, service: Digest) -> Iterator[bytes]:
+    after: bytes = service
+    while rows := list(takewhile(lambda row: row[0].startswith(service), store.scan(kind, after=after, limit=SCAN_ROWS))):
+        after = rows[-1][0]
+        yield from (key for key, _ in rows)
