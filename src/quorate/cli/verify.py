@@ -255,6 +255,8 @@ def print_report(report: ReceiptCheck, source: str) -> None:
         render.say(f"agreement  {report.agreement}")
         seen = "opened its channel" if report.channel else "settled" if report.settled else "not settled yet"
         render.say(f"ledger     {seen} at height {report.height}")
+        for build in report.builds if any(report.builds) else ():
+            render.say(f"build      {build} (the members' own word)" if build else "build      some members name none")
     render.title("Steps")
     steps = [(step.number, step.name, "holds" if step.holds else "fails", step.sentence) for step in report.steps]
     if report.proof and not report.seal:

@@ -153,7 +153,8 @@ class Offer(Value, frozen=True, tag="offer"):
     ledger does. The provider promises to post an offer in `uptime_per_mille` of all hours; 0 promises nothing.
     `answers` is the digest of an `Ask`, and empty in a standing offer. An offer that answers one serves only that ask,
     and at most `slots` of its jobs. Each of the `functions` is also a capability, such as `function:search`.
-    `region` is the provider's own word. `credentials` are the digests of blobs with presentations that prove claims."""
+    `region` is the provider's own word. `credentials` are the digests of blobs with presentations that prove claims.
+    `build` is the provider's own word too: the SHA-256 of the list of its installed files, or empty without a list."""
 
     network: Hash
     provider: Node
@@ -162,6 +163,7 @@ class Offer(Value, frozen=True, tag="offer"):
     functions: Annotated[tuple[FunctionOffer, ...], msgspec.Meta(max_length=FUNCTIONS_MAX)]
     seal_key: KeyBytes
     engine: Word
+    build: Annotated[bytes, msgspec.Meta(max_length=32)]
     capabilities: Annotated[tuple[Word, ...], msgspec.Meta(max_length=32 + FUNCTIONS_MAX)]
     isolation: Words
     simulated: Words

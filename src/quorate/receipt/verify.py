@@ -81,7 +81,8 @@ class ReceiptCheck(msgspec.Struct, frozen=True, kw_only=True):
     """The result of a check. `step` is the number of the step that failed, or -1. Show `line` first. `accepted` says
     whether the job has a result, by this receipt or by the word of the ledger. `given` is what the program
     could use beside its input. `session` has the lines of `trust` about members that computed together.
-    `seal` is `stark` if this check has verified a proof of the run. `proof` is the digest of that proof's file."""
+    `seal` is `stark` if this check has verified a proof of the run. `proof` is the digest of that proof's file.
+    `builds` has the lists of files that the asked members name in their offers; an empty one stands for no list."""
 
     outcome: Finding
     step: int
@@ -101,6 +102,7 @@ class ReceiptCheck(msgspec.Struct, frozen=True, kw_only=True):
     notes: tuple[str, ...] = ()
     seal: str = ""
     proof: str = ""
+    builds: tuple[str, ...] = ()
 
     def to_dict(self) -> dict[str, Any]:
         plain: dict[str, Any] = msgspec.to_builtins(self)
@@ -227,6 +229,7 @@ def _consistent(exam: Exam, pins: Pins, steps: tuple[StepResult, ...], now_ms: M
         trust=exam.receipt.trust,
         seal=SEAL if proof and not lacks_proof else "",
         proof=proof.hex() if proof else "",
+        builds=tuple(sorted({offer.build.hex() for member, offer in exam.offers.items() if member in exam.asked})),
         notes=(*_notes(exam, now_ms), *advisories(exam)),
     )
 

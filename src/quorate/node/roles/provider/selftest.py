@@ -27,6 +27,7 @@ from quorate.model.program import TIER_LIMITS
 from quorate.model.trap import RunStatus
 from quorate.model.units import HOUR_MS, Digest, Fuel, Millis, NodeId
 from quorate.node.config import NodeConfig
+from quorate.node.own_build import own_build
 from quorate.node.roles.provider.measuring import offered_machine, steady
 from quorate.node.roles.provider.memory import memory_for_a_guest, power_of_two_in
 from quorate.privacy.tiers import tier_prices
@@ -100,6 +101,7 @@ async def measured_offer(
         functions=(),
         seal_key=seal_public,
         engine=shown.engine_version,
+        build=own_build(),
         capabilities=shown.capabilities,
         isolation=shown.layers,
         simulated=(),

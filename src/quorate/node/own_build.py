@@ -1,0 +1,39 @@
+"""The list of files that lies in an installation, and the digest by which an offer names it (ADR 0142)."""
+
+from __future__ import annotations
+
+import logging
+import sys
+from pathlib import Path
+
+from quorate.errors import BadText, UnreadableFile
+from quorate.texts.file_list import FIELD, FILE_LIST_BYTES_MAX, read_file_list
+from quorate.texts.signed import SignedText
+
+log = logging.getLogger("quorate.node")
+
+LIST_NAME = "quorate-files.json"
+"""It lies in the top folder of the virtual environment."""
+
+
+def file_list_at(path: Path) -> SignedText:
+    """Raises UnreadableFile or BadText."""
+    fix = "scripts/release.py makes one for a release; a checkout has none"
+    if not path.is_file():
+        raise UnreadableFile(f"there is no list of files at {path}", field=FIELD, fix=fix)
+    try:
+        with path.open("rb") as file:
+            return read_file_list(file.read(FILE_LIST_BYTES_MAX + 1))
+    except OSError as fault:
+        raise UnreadableFile(f"{path}: {fault.strerror}", field=FIELD) from None
+
+
+def own_build() -> bytes:
+    """The digest of this installation's list; empty without one. No file is compared: that takes seconds, and would
+    prove nothing to others."""
+    path = Path(sys.prefix, LIST_NAME)
+    try:
+        return bytes.fromhex(file_list_at(path).digest) if path.exists() else b""
+    except (UnreadableFile, BadText) as fault:
+        log.error("the offer names no build: %s", fault)
+        return b""

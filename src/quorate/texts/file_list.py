@@ -1,0 +1,47 @@
+"""The list of a release: the SHA-256 of each file that its wheels put into site-packages, in a signed text.
+
+The text has the form that `sha256sum` writes and checks, sorted by path. So one set of files has one digest.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+from quorate.errors import BadText
+from quorate.texts.signed import SignedText
+from quorate.texts.strict import read_json, typed
+
+FILE_LIST_TYPE = "application/vnd.quorate.files+sha256sum"
+FILE_LIST_BYTES_MAX = 8 << 20
+FIELD = "list"
+_LINE = re.compile(r"([0-9a-f]{64})  ([^\x00-\x1f\x7f\\]+)")
+
+
+def list_text(digests: Mapping[str, str]) -> bytes:
+    """The text for these paths and their digests. Raises BadText for a path that a list cannot hold."""
+    lines = [f"{digests[path]}  {path}" for path in sorted(digests)]
+    return "".join(f"{digest}  {path}\n" for path, digest in map(_entry, lines)).encode()
+
+
+def listed_files(text: bytes) -> dict[str, str]:
+    """The digest of each path. Raises BadText."""
+    digests = dict(map(_entry, text.decode(errors="replace").removesuffix("\n").split("\n")))
+    if list_text(digests) != text:
+        raise BadText("its lines are not sorted, or repeat a path", field=FIELD, fix="scripts/release.py makes a list")
+    return digests
+
+
+def read_file_list(data: bytes) -> SignedText:
+    """The envelope of a list. It checks no signature. Raises BadText."""
+    text = typed(read_json(data, FIELD, BadText, FILE_LIST_BYTES_MAX), SignedText, FIELD, BadText)
+    if text.payload_type != FILE_LIST_TYPE:
+        raise BadText(f"holds {text.payload_type!r}", field=FIELD, limit=FILE_LIST_TYPE)
+    return text
+
+
+def _entry(line: str) -> tuple[str, str]:
+    found = _LINE.fullmatch(line)
+    if found is None or {"", ".", ".."} & set(found[2].split("/")):
+        raise BadText(f"has the line {line[:160]!r}", field=FIELD, limit="a SHA-256 and a path inside site-packages")
+    return found[2], found[1]
