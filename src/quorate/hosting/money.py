@@ -1,13 +1,113 @@
-"""Whether a service may work, by its money."""
+"""What a service costs, and whether it may work (docs/adr/0138). The ledger and the members reckon alike.
+
+A seat is paid for each minute with a message, for fuel, and for storage. A copy is paid for every minute, and for
+storage. Reads are not paid, because only one member sees each.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from quorate.model.offer import HostingOffer
 from quorate.model.service import ServiceRecord
 from quorate.model.slot import ServiceHead
+from quorate.model.units import AMOUNT_MAX, DAY_MS, MIB, MicroCredits, Millis, NodeId
+
+MINUTE_MS = 60_000
+DAY_MINUTES = DAY_MS // MINUTE_MS
+GIGA = 10**9
+KEPT_DAYS = 30
+"""So long a service keeps its state after a stop, or after its money has ended."""
+USUAL_DAY_FUEL, USUAL_STORED_BYTES = 2_000 * GIGA, 256 * MIB
+"""The default limit of a day pays for this, and for a message in every minute."""
+NO_MONEY = "the money of this service is used up"
+DAY_USED = "this service has reached its limit of spending for today; it goes on at 00:00 UTC"
 
 
-def why_halted(record: ServiceRecord, head: ServiceHead, now_ms: int) -> str:
-    """The sentence with which the service refuses visitors, or an empty text."""
+class ServiceUse(NamedTuple):
+    """The sums of a head, and the bytes that members keep, at `until_ms`."""
+
+    until_ms: int
+    fuel: int
+    minutes: int
+    stored_bytes: int
+
+
+def costs_of(record: ServiceRecord, use: ServiceUse) -> dict[NodeId, int]:
+    """What each member has earned since the last bill. Each amount is a difference of two rounded sums, so many small
+    bills pay the same as one large bill."""
+    meter = record.meter
+    until, stored = max(use.until_ms, meter.until_ms), max(use.stored_bytes, MIB)
+    costs: dict[NodeId, int] = {}
+    for seat in (*record.seats, *record.copies):
+        price = seat.hosting
+        cost = _between(meter.until_ms, until, stored * price.mebibyte_day_micro, MIB * DAY_MS)
+        if seat in record.seats:
+            cost += _between(meter.fuel, use.fuel, price.giga_fuel_micro, GIGA)
+            cost += _between(meter.minutes, use.minutes, price.minute_micro, 1)
+        else:
+            cost += _between(meter.until_ms, until, price.minute_micro, MINUTE_MS)
+        costs[seat.member] = cost
+    return costs
+
+
+def _between(start: int, end: int, price: int, unit: int) -> int:
+    return max(0, end * price // unit - start * price // unit)
+
+
+def spent_today(record: ServiceRecord, now_ms: int) -> int:
+    """What the ledger has paid since 00:00 UTC."""
+    return record.meter.day_micro if now_ms // DAY_MS <= record.meter.day else 0
+
+
+def left_today(record: ServiceRecord, now_ms: int) -> int:
+    return max(0, record.terms.spend_day_micro - spent_today(record, now_ms))
+
+
+def why_halted(record: ServiceRecord, head: ServiceHead, now_ms: int, fuel: int = 0) -> str:
+    """The sentence with which the service refuses visitors, or an empty text. It halts unless the ledger would pay for
+    all that is not billed yet, and for one more minute with so much `fuel`. That holds without the ledger too."""
     if record.status != "running":
-        return "the owner has stopped this service"
-    return "" if record.balance_micro else "the money of this service is used up"
+        return "the owner has stopped this service" if record.status == "stopped" else "this service has ended"
+    stored = max(record.meter.stored_bytes, head.state_bytes + head.history_bytes)
+    use = ServiceUse(now_ms + MINUTE_MS, head.fuel + fuel, max(head.minutes, record.meter.minutes) + 1, stored)
+    due = record.meter.owed_micro + sum(costs_of(record, use).values())
+    if due > record.balance_micro or not record.balance_micro:
+        return NO_MONEY
+    return DAY_USED if due > left_today(record, now_ms) else ""
+
+
+def with_idleness(record: ServiceRecord, now_ms: Millis) -> ServiceRecord:
+    """Starts or ends the days for which the state of an idle service is kept."""
+    least = record.meter.owed_micro + sum(seat.hosting.minute_micro for seat in record.seats)
+    is_idle = record.status != "running" or record.balance_micro < max(1, least)
+    idle_ms = (record.meter.idle_ms or now_ms) if is_idle else Millis(0)
+    return replace(record, meter=replace(record.meter, idle_ms=idle_ms))
+
+
+def ends_ms(record: ServiceRecord) -> Millis | None:
+    """When the service ends, unless its owner pays or starts it again."""
+    return Millis(record.meter.idle_ms + KEPT_DAYS * DAY_MS) if record.meter.idle_ms else None
+
+
+def usual_day_micro(offers: Iterable[HostingOffer], members: int, copies: int = 0) -> MicroCredits:
+    """A default for `spend_day_micro`: a busy day, if the dearest of `offers` are drawn."""
+    days = sorted((_busy_day(offer) for offer in offers), reverse=True)
+    return MicroCredits(min(AMOUNT_MAX, max(1, sum(days[: members + copies]))))
+
+
+def _busy_day(price: HostingOffer) -> int:
+    work = DAY_MINUTES * price.minute_micro + USUAL_DAY_FUEL * price.giga_fuel_micro // GIGA
+    return work + USUAL_STORED_BYTES * price.mebibyte_day_micro // MIB
+
+
+def most_micro(
+    offers: Iterable[HostingOffer], days: int, members: int, copies: int = 0, spend_day_micro: int | None = None
+) -> MicroCredits:
+    """What the owner pays in for so many days. The ledger never takes more than that, and gives back what is left.
+    For a service that runs, pass the `hosting` of its seats."""
+    day = usual_day_micro(offers, members, copies) if spend_day_micro is None else spend_day_micro
+    return MicroCredits(min(AMOUNT_MAX, days * day))

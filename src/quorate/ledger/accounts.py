@@ -13,7 +13,7 @@ from quorate.ledger.expiry import freed
 from quorate.ledger.movements import movement, noted
 from quorate.ledger.quotas import MOVES, OFFERS, used
 from quorate.ledger.reputation import score_of
-from quorate.ledger.stakes import sent_back
+from quorate.ledger.stakes import seats_of, sent_back
 from quorate.ledger.state import (
     RETAIN_MS,
     State,
@@ -29,6 +29,7 @@ from quorate.model.codec import decode
 from quorate.model.members import UNINVITED
 from quorate.model.money import MACHINES_MAX, Earnings, Holdings
 from quorate.model.offer import Offer
+from quorate.model.service import ChangeService, OpenService
 from quorate.model.ticket import BuyTicket
 from quorate.model.transaction import DepositStake, PostOffer, TakeStake, TransferCredits, WithdrawOffer
 from quorate.model.units import DAY_MS, HOUR_MS, MicroCredits, NodeId
@@ -36,7 +37,9 @@ from quorate.model.units import DAY_MS, HOUR_MS, MicroCredits, NodeId
 OFFERS_MAX = 16
 """The most valid offers of one account. An offer is binding until it expires; a newer one does not end it."""
 OFFER_TERM_MS_MAX = 30 * DAY_MS
-_Expiring = TypeVar("_Expiring", TransferCredits, DepositStake, TakeStake, BuyTicket, OpenChannel)
+_Expiring = TypeVar(
+    "_Expiring", TransferCredits, DepositStake, TakeStake, BuyTicket, OpenChannel, OpenService, ChangeService
+)
 
 
 def transfer(state: State, call: Incoming[TransferCredits]) -> Done:
@@ -64,7 +67,8 @@ def deposit(state: State, call: Incoming[DepositStake]) -> Done:
 
 
 def take_stake(state: State, call: Incoming[TakeStake]) -> Done:
-    """Puts stake on its way back. What the treasury has lent stays, and so does one bond while an offer stands."""
+    """Puts stake on its way back. What the treasury has lent stays, and so does one bond while an offer stands
+    or the account has a seat."""
     amount, account, bond = call.value.amount_micro, state.accounts[call.signer], state.genesis.bond_micro
     left = account.stake_micro - amount
     refuse_if(amount == 0, Status.AMOUNT_ZERO)
@@ -73,6 +77,7 @@ def take_stake(state: State, call: Incoming[TakeStake]) -> Done:
     refuse_if(left < account.lent_micro, Status.STAKE_LENT, f"lent {account.lent_micro}")
     stands = any(state.offers[offer].expires_ms > call.block.time_ms for offer in account.offers)
     refuse_if(stands and left < bond, Status.STAKE_IN_USE, f"bond {bond}")
+    refuse_if(left < bond and bool(seats_of(state, call.signer)), Status.STAKE_IN_USE, f"bond {bond}")
     return Done(sent_back(used(state, MOVES, call.signer), call.signer, amount))
 
 

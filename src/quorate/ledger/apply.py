@@ -29,6 +29,7 @@ from quorate.ledger import (
     registry,
     roll,
     seats,
+    services,
     slashing,
     tickets,
     uptime,
@@ -44,6 +45,7 @@ from quorate.model.agreement import EscrowOpened
 from quorate.model.anchor import Anchor
 from quorate.model.channel import DrawChannel, OpenChannel
 from quorate.model.codec import Value, encode
+from quorate.model.service import ChangeService, NameLeader, OpenService
 from quorate.model.settlement import Settlement
 from quorate.model.ticket import BuyTicket, RedeemTicket, SignTicket, TicketKey
 from quorate.model.transaction import (
@@ -102,8 +104,22 @@ RULES: dict[type[Value], Rule[Any]] = {
     OpenChannel: channels.open_channel,
     DrawChannel: channels.draw_channel,
     Anchor: anchors.anchor,
+    OpenService: services.open_service,
+    ChangeService: services.change_service,
+    NameLeader: services.name_leader,
 }
-CLOSED_TO_REMOVED = (DepositStake, Deploy, PostOffer, OpenEscrow, DrawPanel, CallRoll, TicketKey, OpenChannel, Anchor)
+CLOSED_TO_REMOVED = (
+    DepositStake,
+    Deploy,
+    PostOffer,
+    OpenEscrow,
+    DrawPanel,
+    CallRoll,
+    TicketKey,
+    OpenChannel,
+    Anchor,
+    OpenService,
+)
 """A removed account begins nothing new. Through a member, it can still send its money away and end its jobs."""
 OPEN_TO_SEQUENCERS = (Expire, CloseForced)
 """The ledger's own keys may post these without an account, so that no escrow stays open because a party is gone."""
@@ -146,7 +162,7 @@ def begin(state: State, block: BlockContext) -> Begun | None:
         for key in keys:
             after = _remembered(after, key, answer, (event,))
     chained = digest("ledger draw", now.digest, _when(now), *events)
-    after = replace(after, digest=chained, events=place + len(events))
+    after = replace(services.placed(after, said, place), digest=chained, events=place + len(events))
     return Begun(Applied(after, Status.OK, events, place, "", fresh=True, said=said), late)
 
 
@@ -212,7 +228,7 @@ def _recorded(state: State, tx: AuthenticatedTx, status: Status, detail: str, sa
     chained = digest("ledger step", state.digest, _when(state), tx.signer, tx.id, status.encode(), *events)
     answer = Answered(status, events, place, state.time_ms + RETAIN_MS)
     state = _remembered(state, tx.signer + tx.id, answer, said)
-    state = replace(state, digest=chained, events=place + len(events))
+    state = replace(services.placed(state, said, place), digest=chained, events=place + len(events))
     return Applied(state, status, events, place, detail, fresh=True, said=said)
 
 

@@ -16,6 +16,7 @@ from quorate.model.channel import DrawChannel, OpenChannel
 from quorate.model.codec import Value, decode, noun
 from quorate.model.demands import Proof
 from quorate.model.evidence import Signed
+from quorate.model.service import ChangeService, NameLeader, OpenService
 from quorate.model.ticket import BuyTicket, RedeemTicket, SignTicket, TicketKey
 from quorate.model.transaction import (
     CallRoll,
@@ -76,6 +77,9 @@ Transaction: TypeAlias = (
     | OpenChannel
     | DrawChannel
     | Anchor
+    | OpenService
+    | ChangeService
+    | NameLeader
 )
 KINDS: dict[str, type[Transaction]] = {noun(kind): kind for kind in Transaction.__args__}
 

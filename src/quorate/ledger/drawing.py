@@ -18,6 +18,7 @@ from quorate.ledger.ballots import terms_of
 from quorate.ledger.call import BlockContext, Done
 from quorate.ledger.jury import seated
 from quorate.ledger.panels import drawn_panel
+from quorate.ledger.services import opened
 from quorate.ledger.state import Answered, Escrow, State, Undrawn, credited, replace, with_escrow
 from quorate.ledger.status import Refusal
 from quorate.ledger.table import Table
@@ -78,6 +79,11 @@ def draw_all(state: State, block: BlockContext) -> tuple[State, tuple[Late, ...]
         with contextlib.suppress(Refusal):
             state, events = drawn_panel(state, contract, block)
             late += (Late(event, keys) for event in events)
+    for key, wish in sorted(state.undrawn_services.items(), key=lambda item: item[0]):
+        state = replace(state, undrawn_services=state.undrawn_services.without(key), answered=_without(state, [key]))
+        with contextlib.suppress(Refusal):
+            state, events = opened(state, key, wish, block)
+            late += (Late(event, (key,)) for event in events)
     for agreement, undrawn in sorted(state.undrawn.items(), key=lambda item: item[0]):
         keys = (undrawn.key,)
         state = replace(state, undrawn=state.undrawn.without(agreement), answered=_without(state, keys))

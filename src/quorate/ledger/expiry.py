@@ -8,11 +8,17 @@ from functools import reduce
 import msgspec
 
 from quorate.errors import InvalidField
-from quorate.ledger.state import State, credited, replace, with_account
+from quorate.hosting.money import ends_ms
+from quorate.ledger.movements import movement, noted
+from quorate.ledger.service_row import ServiceRow
+from quorate.ledger.state import RETAIN_MS, State, credited, replace, with_account, with_service
 from quorate.ledger.table import K, Table, V
 from quorate.model.offer import Offer
 from quorate.model.ticket import valid_until_ms
-from quorate.model.units import HOUR_MS, Digest
+from quorate.model.units import HOUR_MS, Digest, MicroCredits
+
+LAST_BILL_MS = HOUR_MS
+"""So long at least the balance of a service that has ended waits for the last bill of its members."""
 
 
 def advanced(state: State, height: int, time_ms: int) -> State:
@@ -61,7 +67,35 @@ def _swept(state: State, hour: int) -> State:
 def freed(state: State, now_ms: int) -> State:
     """Pays out what only had to wait."""
     ended = [key for key, fund in state.ticket_funds.items() if valid_until_ms(fund.key.epoch) <= now_ms]
-    return reduce(_tickets_ended, ended, stake_freed(state, now_ms))
+    return _services_swept(reduce(_tickets_ended, ended, stake_freed(state, now_ms)), now_ms)
+
+
+def _services_swept(state: State, now_ms: int) -> State:
+    """Ends services that were idle for too long. An ended one is still shown for a day, so that its members hear it."""
+    for key, before in sorted(state.services.items(), key=lambda item: item[0]):
+        row, due_ms = before, ends_ms(before.record)
+        if row.is_live and due_ms and due_ms <= now_ms:
+            state = replace(state, service_names=state.service_names.without(row.record.name))
+            row = msgspec.structs.replace(
+                row, record=msgspec.structs.replace(row.record, status="ended"), ended_ms=now_ms
+            )
+        if not row.is_live and not row.is_refunded and row.ended_ms + LAST_BILL_MS <= now_ms:
+            state, row = refunded(state, row)
+        if row.is_refunded and row.ended_ms + RETAIN_MS <= now_ms:
+            state = replace(state, services=state.services.without(key))
+        elif row is not before:
+            record = msgspec.structs.replace(row.record, revision=row.record.revision + 1)
+            state = with_service(state, msgspec.structs.replace(row, record=record, place=None))
+    return state
+
+
+def refunded(state: State, row: ServiceRow) -> tuple[State, ServiceRow]:
+    """Gives the owner what is left in a service that has ended. The caller stores the row."""
+    record = row.record
+    moved = movement(state, record.balance_micro, "service back", other=record.service)
+    state = noted(credited(state, record.owner, record.balance_micro), record.owner, moved)
+    record = msgspec.structs.replace(record, balance_micro=MicroCredits(0))
+    return state, msgspec.structs.replace(row, record=record, is_refunded=True)
 
 
 def _tickets_ended(state: State, key: Digest) -> State:

@@ -15,7 +15,7 @@ from quorate.model.contract import ID_BYTES
 
 
 def held_micro(state: State) -> int:
-    """All money in balances, stakes, escrows, pledges, contracts, tickets and channels."""
+    """All money in balances, stakes, escrows, pledges, contracts, tickets, channels and services."""
     accounts = sum(item.balance_micro + item.stake_micro + item.leaving_micro for item in state.accounts.values())
     contracts = sum(record.balance_micro + record.storage_micro for record in state.contracts.values())
     escrows = sum(escrow.balance_micro + escrow.deposit_micro for escrow in state.escrows.values())
@@ -24,6 +24,7 @@ def held_micro(state: State) -> int:
     unsigned = sum(state.ticket_funds[one.key].key.amount_micro for one in state.purchases.values() if one.blinded)
     tickets = unsigned + sum(fund.left_micro for fund in state.ticket_funds.values())
     channels = sum(channel.held_micro for channel in state.channels.values())
+    channels += sum(row.record.balance_micro for row in state.services.values())
     return accounts + contracts + escrows + undrawn + tickets + channels + state.pot_micro + state.council.burnt_micro
 
 
@@ -38,7 +39,7 @@ def faults(state: State) -> list[str]:
         if any(offer not in state.offers for offer in account.offers):
             found.append(f"account {key.hex()[:16]}: an offer that does not stand")
     found += (f"operator {name}: score {score}" for name, score in state.scores.items() if not 0 <= score <= SCORE_MAX)
-    found += _member_faults(state) + _ticket_faults(state) + _channel_faults(state)
+    found += _member_faults(state) + _ticket_faults(state) + _channel_faults(state) + _service_faults(state)
     for contract, record in state.contracts.items():
         if record.balance_micro < 0:
             found.append(f"contract {contract.hex()[:16]}: negative")
@@ -76,6 +77,23 @@ def _channel_faults(state: State) -> list[str]:
     found = [f"channel {key.hex()[:16]}: not listed with its payer" for _, key in listed ^ held]
     overdrawn = (key for key, one in state.channels.items() if not 0 <= one.drawn_micro <= one.opened.amount_micro)
     return found + [f"channel {key.hex()[:16]}: overdrawn" for key in overdrawn]
+
+
+def _service_faults(state: State) -> list[str]:
+    named = {row.record.name: key for key, row in state.services.items() if row.is_live}
+    found = [] if named == dict(state.service_names.items()) else ["services: a name leads elsewhere"]
+    for row in state.services.values():
+        record = row.record
+        broken = {
+            "negative": record.balance_micro < 0,
+            "refunded, not empty": row.is_refunded and record.balance_micro,
+            "its leader has no seat": record.seat_of(record.leader) is None,
+            "two members of one operator": len({one.operator for one in record.seats + record.copies})
+            < len(record.members),
+            "owes another sum": record.meter.owed_micro != sum(amount for _, amount in row.debts),
+        }
+        found += (f"service {record.name}: {fault}" for fault, is_so in broken.items() if is_so)
+    return found
 
 
 def _escrow_faults(state: State, escrow: Escrow) -> list[str]:

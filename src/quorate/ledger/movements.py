@@ -10,7 +10,7 @@ from quorate.model.money import MOVEMENTS_MAX, Movement
 from quorate.model.settlement import Settlement
 from quorate.model.units import AMOUNT_MAX, Millis, NodeId
 
-EARNINGS = ("price", "attempt", "channel", "reward")
+EARNINGS = ("price", "attempt", "channel", "hosting", "reward")
 """What an account gets for one of these reasons, it has earned."""
 
 

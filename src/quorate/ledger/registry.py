@@ -11,7 +11,7 @@ from quorate.errors import PeerError
 from quorate.ledger.call import Done, Incoming
 from quorate.ledger.quotas import REGISTRATIONS, used
 from quorate.ledger.seats import is_indispensable
-from quorate.ledger.stakes import sent_back, stake_due_ms
+from quorate.ledger.stakes import seats_of, sent_back, stake_due_ms
 from quorate.ledger.state import Account, KeptEvent, State, credited, key_parts, replace, with_account, withdrawn
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.model.codec import encode
@@ -120,6 +120,8 @@ def remove(state: State, call: Incoming[Remove]) -> Done:
     refuse_if(call.signer not in (key, rule.authority), Status.NOT_AUTHORISED)
     if account.removed:
         return Done(state)
+    seats = seats_of(state, key) if call.signer == key else []
+    refuse_if(bool(seats), Status.IRREMOVABLE, f"it has a seat in {', '.join(seats)}")
     state = with_account(withdrawn(state, key, AMOUNT_MAX), key, removed=True, answer_by_ms=0)
     event = Removed(
         network=state.network,

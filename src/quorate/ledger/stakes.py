@@ -22,6 +22,11 @@ def stake_due_ms(genesis: Genesis, now_ms: int) -> Millis:
     return Millis((last_ms // HOUR_MS + 1) * HOUR_MS)
 
 
+def seats_of(state: State, key: NodeId) -> list[str]:
+    """The names of the services in which the account has a seat. Its bond backs them for as long as it has."""
+    return sorted(row.record.name for row in state.services.values() if row.is_live and row.record.seat_of(key))
+
+
 def sent_back(state: State, key: NodeId, amount_micro: int) -> State:
     """Puts so much of the stake of `key` on its way back."""
     if not amount_micro:

@@ -25,13 +25,14 @@ from quorate.crypto.signing import check_bundle, node_id
 from quorate.errors import InvalidField
 from quorate.ledger.ballots import Ballots, JudgedTerms
 from quorate.ledger.council import Council, first_council
+from quorate.ledger.money_rows import ChannelRecord, Purchase, TicketFund
+from quorate.ledger.service_row import ServiceRow
 from quorate.ledger.status import Status
 from quorate.ledger.table import Table
 from quorate.market.pricing import NO_METER, Meter
 from quorate.model.agreement import Agreement, EscrowOpened, PanelMembers, Roster
 from quorate.model.anchor import Anchored
 from quorate.model.call import ContractCall
-from quorate.model.channel import ChannelOpened
 from quorate.model.claim import Vote
 from quorate.model.contract import ID_BYTES, Deployment
 from quorate.model.dispute import Dispute
@@ -39,8 +40,8 @@ from quorate.model.identity import KeyBundle
 from quorate.model.money import LeavingStake, Movement
 from quorate.model.network import Genesis, require_spoken
 from quorate.model.offer import Offer, Prices
+from quorate.model.service import OpenService
 from quorate.model.settlement import Settlement
-from quorate.model.ticket import TicketKey, TicketsSold
 from quorate.model.units import AMOUNT_MAX, DAY_MS, HOUR_MS, Digest, JobId, NodeId
 
 RETAIN_MS = DAY_MS
@@ -284,43 +285,6 @@ class LostScore(msgspec.Struct, frozen=True):
     until_ms: int
 
 
-class TicketFund(msgspec.Struct, frozen=True):
-    """The tickets of one key. `sales` is its newest event, at `place` in the log."""
-
-    sales: TicketsSold
-    place: int
-    redeemed: int = 0
-
-    @property
-    def key(self) -> TicketKey:
-        return self.sales.key
-
-    @property
-    def left_micro(self) -> int:
-        return (self.sales.sold - self.redeemed) * self.key.amount_micro
-
-
-class Purchase(msgspec.Struct, frozen=True):
-    """A ticket that is paid. `blinded` is empty once it is signed; until then, its money is not in the fund."""
-
-    key: Digest
-    buyer: NodeId
-    blinded: bytes
-
-
-class ChannelRecord(msgspec.Struct, frozen=True):
-    """An open channel. `opened` is at `place` in the log. `ends_ms` is the end of the payer's window, or 0."""
-
-    opened: ChannelOpened
-    place: int
-    drawn_micro: int = 0
-    ends_ms: int = 0
-
-    @property
-    def held_micro(self) -> int:
-        return self.opened.amount_micro - self.drawn_micro
-
-
 class Past(Protocol):
     """The archive of rows that are no longer in memory (`ledger.archive`)."""
 
@@ -336,7 +300,8 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     the transactions that asked for it. `changes` has the changes of members, by their numbers. `roll` is the latest
     roll call; an answer to it counts for all earlier ones too. `scores` has those that have changed, by operator.
     `lost_scores` has what appeals could give back, the oldest first. `active_hours` counts the hours that had a block.
-    The pot has the network fees of `pot_hour`, and `earners` what each was paid in it."""
+    The pot has the network fees of `pot_hour`, and `earners` what each was paid in it. `service_names` has the
+    services that have not ended. `undrawn_services` are opened in the next block, by signer and id."""
 
     network: Digest
     genesis: Genesis
@@ -359,6 +324,9 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     jobs: Table[JobId, Taken]
     asks: Table[Digest, AskUse]
     channels: Table[Digest, ChannelRecord]
+    services: Table[Digest, ServiceRow]
+    service_names: Table[str, Digest]
+    undrawn_services: Table[bytes, OpenService]
     answered: Table[bytes, Answered]
     used: Table[tuple[bytes, str], int]
     ticket_funds: Table[Digest, TicketFund]
@@ -381,7 +349,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def awaits_block(self) -> bool:
         """Whether something waits for the entropy of the next block."""
-        return bool(self.undrawn or self.undrawn_panels)
+        return bool(self.undrawn or self.undrawn_panels or self.undrawn_services)
 
     def bundle(self, account: NodeId) -> KeyBundle | None:
         """The present keys of `account`, for checking signatures."""
@@ -404,6 +372,10 @@ def with_contract(state: State, key: Digest, record: ContractRecord) -> State:
 
 def with_escrow(state: State, escrow: Escrow) -> State:
     return replace(state, escrows=state.escrows.put(escrow.terms.agreement_id, escrow))
+
+
+def with_service(state: State, row: ServiceRow) -> State:
+    return replace(state, services=state.services.put(row.record.service, row))
 
 
 def credited(state: State, key: NodeId, amount_micro: int) -> State:
@@ -463,6 +435,9 @@ def genesis_state(genesis: Genesis, past: Past | None = None) -> State:
         jobs=Table(),
         asks=Table(),
         channels=Table(),
+        services=Table(),
+        service_names=Table(),
+        undrawn_services=Table(),
         answered=Table(),
         used=Table(),
         ticket_funds=Table(),

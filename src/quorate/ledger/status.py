@@ -50,6 +50,7 @@ class Status(StrEnum):
     # which agreement, and who may speak for it
     UNKNOWN_AGREEMENT = "unknown_agreement"
     UNKNOWN_CHANNEL = "unknown_channel"
+    UNKNOWN_SERVICE = "unknown_service"
     ALREADY_SETTLED = "already_settled"
     NOT_AUTHORISED = "not_authorised"
     JOB_MISMATCH = "job_mismatch"
@@ -64,6 +65,7 @@ class Status(StrEnum):
     WINDOW_OPEN = "window_open"
     TOO_EARLY = "too_early"
     TOO_LATE = "too_late"
+    TERM_OVER = "term_over"
 
     # the terms of a new agreement
     LEDGER_TRUST_REFUSED = "ledger_trust_refused"
@@ -87,6 +89,7 @@ class Status(StrEnum):
     OFFER_CHANGED = "offer_changed"
     OFFER_USED = "offer_used"
     PANEL_TOO_SMALL = "panel_too_small"
+    TOO_FEW_HOSTS = "too_few_hosts"
     OPERATOR_MISMATCH = "operator_mismatch"
     DEMANDS_UNMET = "demands_unmet"
     ENGINE_MISMATCH = "engine_mismatch"
@@ -104,6 +107,7 @@ class Status(StrEnum):
     REPUTATION_TOO_LOW = "reputation_too_low"
     TOO_MANY_OFFERS = "too_many_offers"
     TOO_MANY_CHANNELS = "too_many_channels"
+    TOO_MANY_SERVICES = "too_many_services"
     TOO_MANY_LOGS = "too_many_logs"
     LOG_FORKED = "log_forked"
     NO_SEAT = "no_seat"
@@ -169,6 +173,9 @@ NOT_YET = frozenset(
         Status.IRREMOVABLE,
         Status.UNKNOWN_AGREEMENT,
         Status.UNKNOWN_CHANNEL,
+        Status.UNKNOWN_SERVICE,
+        Status.TERM_OVER,
+        Status.TOO_FEW_HOSTS,
         Status.ALREADY_SETTLED,
         Status.REQUESTER_UNREGISTERED,
         Status.ALREADY_OPEN,

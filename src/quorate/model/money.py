@@ -60,6 +60,9 @@ WHY = {
     "fee": "network fee",
     "pledge": "pledged for a jury; it comes back only if the result is refuted",
     "pledge back": "your pledge, because a jury refuted the result",
+    "service": "paid into service {other}",
+    "service back": "what was left in service {other}",
+    "hosting": "for keeping service {other}",
     "reward": "your share of the network fee",
 }
 """The reasons for a movement, and how to say each."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Annotated, Literal, TypeAlias
 
 import msgspec
@@ -10,12 +11,33 @@ from quorate.model.codec import Part, Value
 from quorate.model.identity import KeyBundle
 from quorate.model.offer import HostingOffer, Words
 from quorate.model.slot import SEATS_MAX, Milestone, SignedVow
-from quorate.model.units import Bytes32, Count, Hash, KeyBytes, Micro, Ms, Node, Word
+from quorate.model.units import (
+    MIB,
+    Bytes32,
+    Count,
+    Fuel,
+    FuelAmount,
+    Hash,
+    KeyBytes,
+    Micro,
+    MicroCredits,
+    Millis,
+    Ms,
+    Node,
+    Word,
+)
 
 COPIES_MAX = 8
 SERVICES_MAX = 64
 """The most services of one account."""
 CopyCount: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=COPIES_MAX)]
+NAME_RULE = "1 to 63 small letters, digits or hyphens; no hyphen first or last"
+_LABEL = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
+
+
+def is_service_name(text: str) -> bool:
+    """The name of a service is a label of its host name."""
+    return _LABEL.fullmatch(text) is not None
 
 
 class ServiceTerms(Part, frozen=True):
@@ -35,6 +57,26 @@ class ServiceSeat(Part, frozen=True):
     operator: Word
     seal_key: KeyBytes
     hosting: HostingOffer
+
+
+class ServiceMeter(Part, frozen=True):
+    """What is billed: the time until `until_ms`, and the `fuel` and `minutes` of a head. The last bill counted
+    `stored_bytes`. The ledger has paid `day_micro` on `day`, counted in days of UTC since 1970. It has held back
+    `owed_micro`, for lack of money or for the limit of a day. From `idle_ms` on, the service was stopped or had no
+    money; otherwise that is 0."""
+
+    stored_bytes: Count
+    until_ms: Ms
+    minutes: Count
+    fuel: FuelAmount
+    bills: Count
+    day: Count
+    day_micro: Micro
+    owed_micro: Micro
+    idle_ms: Ms
+
+
+NO_BILLS = ServiceMeter(0, Millis(0), 0, Fuel(0), 0, 0, MicroCredits(0), MicroCredits(0), Millis(0))
 
 
 class ServiceRecord(Part, frozen=True):
@@ -59,6 +101,7 @@ class ServiceRecord(Part, frozen=True):
     first: Hash | None
     status: Literal["running", "stopped", "ended"]
     balance_micro: Micro
+    meter: ServiceMeter
 
     @property
     def needed(self) -> int:
@@ -136,6 +179,8 @@ class AskServices(Value, frozen=True, tag="ask_services"):
 
 class ServiceNews(Value, frozen=True, tag="service_news"):
     """The ledger's answer. If the question named one service, the proof of its last event arrives as `Proven`."""
+
+    size_max = 2 * MIB
 
     network: Hash
     nonce: Bytes32

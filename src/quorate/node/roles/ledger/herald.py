@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 
 from quorate.ledger.accounts import holdings_of
 from quorate.ledger.anchors import last_anchor
+from quorate.ledger.services import event_of, rows_for
 from quorate.ledger.state import State
 from quorate.ledger.tickets import funds_of
 from quorate.mail.postbox import Letter
@@ -20,6 +21,7 @@ from quorate.model.codec import Value, decode, encode
 from quorate.model.evidence import Hello, Proven
 from quorate.model.members import NEWS_MAX, AskMembers, MemberNews, Removed
 from quorate.model.money import AccountNews, AskAccount
+from quorate.model.service import AskServices, ServiceNews
 from quorate.model.ticket import AskTickets, TicketNews
 from quorate.model.units import MicroCredits, Millis, NodeId
 from quorate.node.role import LetterReader
@@ -52,6 +54,7 @@ class Herald:
             AskTickets: self._asked_tickets,
             AskChannel: self._asked_channel,
             AskAnchor: self._asked_anchor,
+            AskServices: self._asked_services,
         }
 
     def end_of_turn(self, turn: Turn) -> None:
@@ -127,6 +130,15 @@ class Herald:
         if found and (proven := self._prove(encode(found.anchored), found.place)):
             turn.send(letter.sender, proven, after_save=True)
         news = AnchorNews(self._node.network, ask.nonce, found.anchored if found else None)
+        turn.send(letter.sender, news, after_save=True)
+
+    def _asked_services(self, letter: Letter, turn: Turn) -> None:
+        ask, state = decode(letter.body, AskServices), self._state()
+        rows = rows_for(state, ask)
+        for row in rows if ask.service or ask.name else ():
+            if row.place is not None and (proven := self._prove(encode(event_of(state, row)), row.place)):
+                turn.send(letter.sender, proven, after_save=True)
+        news = ServiceNews(self._node.network, ask.nonce, tuple(row.record for row in rows))
         turn.send(letter.sender, news, after_save=True)
 
     def _asked_tickets(self, letter: Letter, turn: Turn) -> None:

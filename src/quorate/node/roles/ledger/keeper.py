@@ -46,6 +46,7 @@ from quorate.model.dispute import Refuted
 from quorate.model.evidence import Proven, Signed
 from quorate.model.leaving import AskObligations
 from quorate.model.ledger_events import Registered, WindowsOpened
+from quorate.model.service import OpenService, ServiceChanged
 from quorate.model.settlement import Settlement
 from quorate.model.signature import Stamp
 from quorate.model.ticket import BuyTicket, TicketKey
@@ -92,6 +93,7 @@ NEW_WORK = (
     BuyTicket,
     OpenChannel,
     Anchor,
+    OpenService,
 )
 
 
@@ -119,6 +121,8 @@ class LedgerKeeper(Role, ABC):
             system_named(node.genesis.verifier)
         self._unsaved: dict[int, tuple[Final, ...]] = {}
         """The rows for the archive that are still in the state, by the height of their block."""
+        self._awaiting: dict[bytes, set[NodeId]] = {}
+        """Who brought the transactions that get their answer with the next block."""
         self.pace = pace
         self.records = LedgerRecords(node.ports.store, node.genesis, node.identity.bundle)
         self.snapshots = Snapshots(self.records, node.identity, pace)
@@ -137,6 +141,7 @@ class LedgerKeeper(Role, ABC):
         self.state, self.journal = self.snapshots.resume()
         self._check = HistoryCheck(self.records, self.pace)
         self._resumed_ms = self.state.time_ms
+        self._services_before = self.state.services
         self.overdue = Overdue(self.state)
         self.rolls = RollCalls(self.state)
         for key, account in self.state.accounts.items():
@@ -278,13 +283,15 @@ class LedgerKeeper(Role, ABC):
 
     def record(self, produced: Produced, batch: Sequence[AuthenticatedTx], brought: Brought, turn: Turn) -> None:
         """Takes the state after `batch`, saves its block, and answers."""
-        self.state = produced.state
+        self._services_before, self.state = self.state.services, produced.state
         if produced.block is not None:
             assert produced.checkpoint is not None
             self._save_block(produced, produced.block, brought, turn)
             self._checkpoint = self.node.postbox.sign([produced.checkpoint])[0]
         for reply in produced.drawn:
-            self._tell(reply, {NodeId(reply.answer.account)}, turn)
+            couriers = self._awaiting.get(reply.answer.account + reply.answer.transaction)
+            self._tell(reply, couriers or {NodeId(reply.answer.account)}, turn)
+        self._awaiting = {key: nodes for key, nodes in self._awaiting.items() if key in self.state.undrawn_services}
         for reply, tx in zip(produced.replies, batch, strict=True):
             self._answer(reply, tx, brought.couriers[tx.signer + tx.id], turn)
         self._note(produced)
@@ -336,7 +343,13 @@ class LedgerKeeper(Role, ABC):
             self.node.telemetry.add([Span(event.job, key, ROOT, "escrow", escrow.opened.time_ms, event.time_ms, facts)])
 
     def _answer(self, reply: Reply, tx: AuthenticatedTx, couriers: set[NodeId], turn: Turn) -> None:
-        if isinstance(tx.value, OpenEscrow | DrawPanel) and reply.answer.status == "ok" and not reply.events:
+        if (
+            isinstance(tx.value, OpenEscrow | DrawPanel | OpenService)
+            and reply.answer.status == "ok"
+            and not reply.events
+        ):
+            if isinstance(tx.value, OpenService):
+                self._awaiting.setdefault(tx.signer + tx.id, set()).update(couriers)
             return  # the next block draws the members, and brings answer and event together
         if reply.answer.status != "ok":
             text = f"{tx.signed.noun} refused: {reply.answer.status} {reply.answer.detail}"
@@ -367,6 +380,9 @@ class LedgerKeeper(Role, ABC):
             self.node.postbox.directory.hold(NodeId(value.account), self.state.accounts[value.account].bundle)
         if isinstance(value, ChannelOpened | ChannelDrawn):
             return {value.node, value.payee}
+        if isinstance(value, ServiceChanged):
+            before = self._services_before.get(value.record.service)
+            return {*value.record.members, *(before.record.members if before else ())}
         if not isinstance(value, (EscrowOpened, Settlement, WindowsOpened)):
             return set()
         escrow = self.state.escrows.get(value.agreement)

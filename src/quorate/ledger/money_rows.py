@@ -1,0 +1,46 @@
+"""What the ledger keeps of tickets and channels."""
+
+from __future__ import annotations
+
+import msgspec
+
+from quorate.model.channel import ChannelOpened
+from quorate.model.ticket import TicketKey, TicketsSold
+from quorate.model.units import Digest, NodeId
+
+
+class TicketFund(msgspec.Struct, frozen=True):
+    """The tickets of one key. `sales` is its newest event, at `place` in the log."""
+
+    sales: TicketsSold
+    place: int
+    redeemed: int = 0
+
+    @property
+    def key(self) -> TicketKey:
+        return self.sales.key
+
+    @property
+    def left_micro(self) -> int:
+        return (self.sales.sold - self.redeemed) * self.key.amount_micro
+
+
+class Purchase(msgspec.Struct, frozen=True):
+    """A ticket that is paid. `blinded` is empty once it is signed; until then, its money is not in the fund."""
+
+    key: Digest
+    buyer: NodeId
+    blinded: bytes
+
+
+class ChannelRecord(msgspec.Struct, frozen=True):
+    """An open channel. `opened` is at `place` in the log. `ends_ms` is the end of the payer's window, or 0."""
+
+    opened: ChannelOpened
+    place: int
+    drawn_micro: int = 0
+    ends_ms: int = 0
+
+    @property
+    def held_micro(self) -> int:
+        return self.opened.amount_micro - self.drawn_micro

@@ -1,0 +1,28 @@
+"""What the ledger keeps of a service, beside the record that it shows."""
+
+from __future__ import annotations
+
+import msgspec
+
+from quorate.model.service import ServiceRecord
+from quorate.model.units import NodeId
+
+
+class ServiceRow(msgspec.Struct, frozen=True):
+    """`reserve` has the operators that are next for a seat or a copy. Members that have `joined` since the last bill
+    get nothing of the next one. `debts` are what the ledger has held back from members. The last event was made at
+    `height` and `time_ms`, and lies at `place` in the log; there is none if time alone has changed the record."""
+
+    record: ServiceRecord
+    reserve: tuple[str, ...]
+    joined: tuple[NodeId, ...] = ()
+    debts: tuple[tuple[NodeId, int], ...] = ()
+    ended_ms: int = 0
+    is_refunded: bool = False
+    height: int = 0
+    time_ms: int = 0
+    place: int | None = None
+
+    @property
+    def is_live(self) -> bool:
+        return self.record.status != "ended"

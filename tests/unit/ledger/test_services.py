@@ -1,0 +1,219 @@
+"""The ledger opens services, draws their members, and names their leaders."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+from tests.support.ledger_members import removal, take
+from tests.support.ledger_services import MINUTE, TERMS, Hosted, host, hosts, opening, slot_named
+from tests.support.ledger_world import BALANCE, BOND, World
+
+from quorate.hosting.chain import first_head, milestone_of
+from quorate.ledger import invariants
+from quorate.ledger.services import event_of, rows_for
+from quorate.ledger.state import with_account
+from quorate.model.codec import encode
+from quorate.model.service import AskServices
+from quorate.model.transaction import WithdrawOffer
+from quorate.model.units import DAY_MS, HOUR_MS
+
+
+def asked(world: World, service: Any = None, name: str = "", account: Any = None) -> list[str]:
+    rows = rows_for(world.state, AskServices(world.network, service, name, account, bytes(32)))
+    return [row.record.status for row in rows]
+
+
+def pass_time(world: World, ms: int) -> None:
+    world.wait(ms)
+    world.stand(world.node, hosting=None)  # a quiet ledger makes no block
+    invariants.check(world.state)
+
+
+@pytest.mark.parametrize("draw_blocks", [0, 1])
+def test_a_service_opens_with_four_operators_and_a_provable_event(draw_blocks: int) -> None:
+    world = hosts(draw_blocks=draw_blocks, archived=True)
+    height = world.state.height
+    book = Hosted(world)
+    record, row = book.record, world.state.services[book.id]
+    assert len({seat.operator for seat in record.seats}) == 4
+    assert (record.term, record.start, record.first) == (1, milestone_of(first_head(book.id)), None)
+    assert world.balance(book.owner) == BALANCE - record.balance_micro
+    assert row.height == height + 1 + draw_blocks
+    [again] = world.post(book.owner, book.order).events
+    assert (again.event, again.place) == (encode(event_of(world.state, row)), row.place)
+    assert asked(world, name="book") == asked(world, account=record.leader) == asked(world, book.id) == ["running"]
+    assert asked(world, account=world.node.node_id) == asked(world, name="other") == []
+    world.crash()
+
+
+def test_of_two_that_want_one_name_in_one_block_the_second_keeps_its_money() -> None:
+    world = hosts(draw_blocks=1)
+    wishes = [(who, opening(world)) for who in (world.requester, world.node)]
+    world.block([world.tx(*wish) for wish in wishes])
+    world.crash()
+    assert len(world.block().drawn) == 1
+    assert sorted(world.status(*wish) for wish in wishes) == ["name_taken", "ok"]
+    assert BALANCE in (world.balance(world.requester), world.balance(world.node))
+
+
+@pytest.mark.parametrize(
+    "unfit",
+    [{"hosting": None}, {"minute": 11 * MINUTE}, {"engine": "other"}, {"capabilities": ()}, {"simulated": ("jail",)}],
+    ids=str,
+)
+def test_an_unfit_offer_is_not_drawn(unfit: dict[str, Any]) -> None:
+    world = hosts(4)
+    host(world, world.providers[0], **unfit)
+    assert world.status(world.requester, opening(world, needs=("bytecode:contract",))) == "too_few_hosts"
+
+
+def test_an_operator_with_two_nodes_gets_one_seat() -> None:
+    world = hosts(4)
+    first, second = (who.node_id for who in world.providers[:2])
+    world.state = with_account(world.state, second, operator=world.state.accounts[first].operator)
+    assert world.status(world.requester, opening(world)) == "too_few_hosts"
+
+
+@pytest.mark.parametrize(
+    ("changes", "status"),
+    [
+        *(({"name": name}, "name_invalid") for name in ("", "Book", "a.b", "-a", "a-", "a\n", "a" * 64)),
+        ({"members": 3}, "malformed"),
+        ({"terms": replace(TERMS, copies_min=1)}, "malformed"),
+        ({"terms": replace(TERMS, domains=("a b",))}, "malformed"),
+        ({"amount_micro": 0}, "amount_zero"),
+        ({"amount_micro": BALANCE + 1}, "balance_too_low"),
+        ({"expires_ms": 1}, "too_late"),
+    ],
+    ids=str,
+)
+def test_a_wrong_opening_is_refused(changes: dict[str, Any], status: str) -> None:
+    world = hosts(4)
+    assert world.status(world.requester, opening(world, **changes)) == status
+
+
+def test_only_the_owner_changes_a_service_and_an_end_frees_name_and_money() -> None:
+    world = hosts()
+    book = Hosted(world)
+    assert book.status(book.change(status="ended")) == "not_authorised"
+    book.set(amount=5, copies_min=1, copies_max=2)
+    assert (book.record.balance_micro, len(book.record.copies), book.record.revision) == (1_000_005, 1, 2)
+    book.set(status="ended")
+    assert book.status(book.change(status="running"), book.owner) == "unknown_service"
+    assert (asked(world, name="book"), asked(world, book.id)) == ([], ["ended"])
+    pass_time(world, 2 * HOUR_MS)
+    assert (world.balance(book.owner), asked(world, book.id)) == (BALANCE, ["ended"])
+    pass_time(world, DAY_MS)
+    assert asked(world, book.id) == []
+    Hosted(world)
+
+
+def test_a_stopped_service_ends_after_thirty_days() -> None:
+    world = hosts()
+    book, shop = Hosted(world), Hosted(world, name="shop")
+    book.set(status="stopped")
+    shop.set(status="stopped")
+    pass_time(world, 30 * DAY_MS - HOUR_MS)
+    shop.set(status="running")
+    assert book.record.status == "stopped"
+    pass_time(world, 2 * HOUR_MS)
+    assert (book.record.status, shop.record.status) == ("ended", "running")
+    world.crash()
+
+
+def test_three_vows_name_the_next_leader_once() -> None:
+    book = Hosted(hosts())
+    _, second, third, fourth = book.seated
+    agreed = book.agreed(7)
+    ahead = book.vow(third, agreed=agreed, open=book.lead("x", agreed.result.after))
+    vows = [book.vow(second, agreed=book.agreed(5)), ahead, book.vow(fourth)]
+    assert book.status(book.naming(*vows[:2])) == "undecided"
+    assert book.status(book.naming(*vows[:2], vows[0])) == "malformed"
+    assert book.status(book.naming(*vows)) == "ok"
+    record = book.record
+    assert (record.term, record.leader, record.start, record.first) == (2, second, agreed.result.after, slot_named("x"))
+    assert book.status(book.naming(*reversed(vows))) == "term_over"
+    assert book.status(book.take_over()) == "ok"
+    assert (book.record.leader, book.record.first) == (third, slot_named("x"))
+
+
+def test_a_vow_must_prove_what_it_shows() -> None:
+    world = hosts()
+    book = Hosted(world)
+    assert book.status(book.take_over(agreed=book.agreed(3))) == "ok"
+    _, second, third, fourth = book.seated
+    stranger = next(who.node_id for who in world.providers if who.node_id not in book.seated)
+    for unsound in (
+        book.vow(stranger),
+        replace(book.vow(second), vow=book.vow(second, without=third).vow),
+        book.vow(second, service=bytes(32)),
+        book.vow(second, agreed=book.agreed(5, signers=2)),
+        book.vow(second, agreed=book.agreed(5, term=1)),
+        book.vow(second, agreed=book.agreed(2)),
+        book.vow(second, open=book.lead("x", by=second)),
+        book.vow(second, agreed=book.agreed(5), open=book.lead("x")),
+        book.vow(second, twice=(book.lead("x"), book.lead("y", by=second))),
+    ):
+        assert book.status(book.naming(unsound, book.vow(third), book.vow(fourth))) == "bad_signature"
+
+
+def test_a_slot_that_only_the_leader_shows_does_not_count() -> None:
+    book = Hosted(hosts())
+    leader, second, third, fourth = book.seated
+    vows = [book.vow(leader, open=book.lead("x")), book.vow(second), book.vow(third)]
+    assert book.status(book.naming(*vows)) == "undecided"
+    assert book.status(book.naming(*vows, book.vow(fourth))) == "ok"
+    assert book.record.first is None
+
+
+@pytest.mark.parametrize("providers", [4, 5])
+def test_a_leader_with_two_slots_loses_its_bond_and_its_seat_if_there_is_a_substitute(providers: int) -> None:
+    world = hosts(providers)
+    book = Hosted(world)
+    leader, *others = book.seated
+    stake, balance = world.stake(leader), world.balance(book.owner)
+    vows = [book.vow(member, open=book.lead(slot)) for member, slot in zip(others, "xyy", strict=True)]
+    assert book.status(book.naming(book.vow(leader), *vows[:2])) == "undecided"
+    assert book.status(book.naming(*vows)) == "ok"
+    assert book.status(book.naming(*reversed(vows))) == "term_over"
+    assert (world.stake(leader), world.balance(book.owner), world.score(leader)) == (stake - BOND, balance + BOND, 0)
+    assert (book.record.first, book.record.leader) == (slot_named("y"), others[0])
+    assert (leader in book.seated) == (providers == 4)
+
+
+def test_a_member_goes_if_three_say_so_or_itself_or_the_authority() -> None:
+    world = hosts(8)
+    book = Hosted(world)
+    first, second, third, fourth = book.seated
+    two = [book.vow(second, without=first), book.vow(third, without=first), book.vow(fourth)]
+    assert book.status(book.naming(*two)) == "ok"
+    assert book.seated == [second, third, fourth, first]
+    reserve = world.state.services[book.id].reserve
+    assert book.status(book.take_over(without=second)) == "ok"
+    assert second not in book.seated
+    assert reserve[0] in {seat.operator for seat in book.record.seats}
+    assert book.status(book.naming(book.vow(third), book.vow(fourth, without=fourth), book.vow(first))) == "ok"
+    assert (fourth in book.seated, book.record.leader) == (False, first)
+    assert book.status(removal(world, world.identities[third])) == "ok"
+    assert book.status(book.take_over()) == "ok"
+    assert third not in book.seated
+
+
+def test_the_only_member_names_itself_again_with_its_open_slot() -> None:
+    book = Hosted(hosts(), members=1)
+    [only] = book.seated
+    assert book.status(book.naming(book.vow(only, open=book.lead("x"), without=only))) == "ok"
+    assert (book.seated, book.record.term, book.record.first) == ([only], 2, slot_named("x"))
+
+
+def test_a_member_keeps_its_bond_while_it_has_a_seat() -> None:
+    world = hosts()
+    book = Hosted(world)
+    member = world.identities[book.record.leader]
+    assert book.status(WithdrawOffer(world.network, world.now), member) == "ok"
+    assert book.status(take(world, world.stake(member)), member) == "stake_in_use"
+    assert book.status(removal(world, member), member) == "irremovable"
+    assert book.status(book.take_over(without=member.node_id)) == "ok"
+    assert book.status(removal(world, member), member) == "ok"
