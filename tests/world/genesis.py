@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import cache
+from random import Random
 from typing import NamedTuple
 
 from tests.support.values import made
@@ -11,7 +13,9 @@ from tests.world.guests import ENGINE, LAYERS, SLOTS
 
 from quorate.crypto.coin import public_key
 from quorate.crypto.digests import digest
+from quorate.crypto.secp256k1 import EvmKey
 from quorate.crypto.signing import Identity
+from quorate.model.identity import Suite
 from quorate.model.job import JobLimits
 from quorate.model.network import CHANNEL_WINDOW_MS, PROTOCOL_VERSION, Caps, Genesis, GenesisAccount, Joining, Windows
 from quorate.model.offer import Offer, TierPrice, prices_of
@@ -44,6 +48,7 @@ def genesis_of(identities: Mapping[str, Identity], operators: Mapping[str, str],
         name="world",
         ledger=tuple(identities[name].bundle for name in validators or ["sequencer"]),
         validators=tuple(map(seat_keys, validators)),
+        sequencer_evm=None if validators else EvmKey(identities["sequencer"]).public,
         suites=("ed25519",),
         caps=Caps(limits=LIMITS, input_bytes=4 * MIB, program_bytes=MIB, replicas=15),
         windows=Windows(commit_ms=Millis(WINDOW_MS), reveal_ms=Millis(WINDOW_MS), cancel_ms=Millis(WINDOW_MS)),
@@ -69,8 +74,14 @@ def draw_seed(name: str) -> bytes:
     return digest("draw seed", name.encode())
 
 
+@cache
+def identity_of(name: str) -> Identity:
+    return Identity.generate(Suite.ED25519, Random(name).randbytes)
+
+
+@cache
 def seat_keys(name: str) -> SeatKeys:
-    return SeatKeys(vote=digest("vote key", name.encode()), draw=public_key(draw_seed(name)))
+    return SeatKeys(digest("vote key", name.encode()), public_key(draw_seed(name)), EvmKey(identity_of(name)).public)
 
 
 def _account(name: str, identity: Identity, operator: str | None) -> GenesisAccount:

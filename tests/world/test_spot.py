@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Callable
 
 import pytest
+from tests.world.genesis import identity_of
 from tests.world.test_placing import owner, reverse
-from tests.world.town import _identity
 from tests.world.world import World, play
 
 from quorate.client.client import Client
@@ -91,6 +91,6 @@ def test_without_a_known_answer_the_result_says_that_it_is_unchecked() -> None:
 
 def test_about_one_job_in_twenty_is_drawn_and_only_the_client_knows_which() -> None:
     jobs = [JobId(number.to_bytes(32)) for number in range(4000)]
-    mine, yours = ({job for job in jobs if is_drawn(_identity(name), job, 20)} for name in ("me", "you"))
+    mine, yours = ({job for job in jobs if is_drawn(identity_of(name), job, 20)} for name in ("me", "you"))
     assert 160 < len(mine) < 240
     assert len(mine & yours) < 30

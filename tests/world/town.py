@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from tests.world import cheats, liars
 from tests.world.enclaves import launcher_in_world, with_models
 from tests.world.engines import Engines, WorldEngine
-from tests.world.genesis import Promise, draw_seed, genesis_of, seat_keys
+from tests.world.genesis import Promise, draw_seed, genesis_of, identity_of, seat_keys
 from tests.world.guests import Guests
 from tests.world.parties import ThreadParties
 from tests.world.provers import OF_LIARS, WorldProver
@@ -22,7 +22,6 @@ from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
 from quorate.crypto.wrapping import SealKey
 from quorate.execute.engine import Engine
-from quorate.model.identity import Suite
 from quorate.model.offer import Offer
 from quorate.model.units import NodeId
 from quorate.node.own_ports import Ports
@@ -94,7 +93,7 @@ class Town:
         self.names = [*keepers, *self.nodes, *self.providers]
         self.offering = [*self.providers, *self.nodes[: cast.both]]
         self.strangers = [f"customer{cast.nodes + number}" for number in range(cast.strangers)]
-        self.identities = {name: _identity(name) for name in (*self.names, *self.customers, *self.strangers)}
+        self.identities = {name: identity_of(name) for name in (*self.names, *self.customers, *self.strangers)}
         operators = {name: self._operator(number) for number, name in enumerate(self.offering)}
         self.genesis = genesis_of(self.identities, operators, cast.draw_blocks)
         self.genesis = replace(self.genesis, joining=replace(self.genesis.joining, puzzle_bits=cast.puzzle_bits))
@@ -107,13 +106,13 @@ class Town:
 
     def settle(self, name: str) -> Identity | None:
         """Makes the keys of a latecomer: a provider, or the next `nodeN`. Returns those of a node's customer."""
-        self.identities[name] = _identity(name)
+        self.identities[name] = identity_of(name)
         self.names.append(name)
         if name.startswith("node"):
             user = name.replace("node", "customer")
             self.nodes.append(name)
             self.customers.append(user)
-            return self.identities.setdefault(user, _identity(user))
+            return self.identities.setdefault(user, identity_of(user))
         if name.startswith("p"):
             self.providers.append(name)
             self.offering.append(name)
@@ -170,11 +169,6 @@ class Town:
             self.provers[name] = (self.cast.provers.get(name) or OF_LIARS.get(self.ways.get(name, ""), WorldProver))()
         parties = ThreadParties() if self.cast.shares else None
         return Duty(engine, seal_key, measure, None, parties, launcher, prover=self.provers.get(name))
-
-
-@cache
-def _identity(name: str) -> Identity:
-    return Identity.generate(Suite.ED25519, Random(name).randbytes)
 
 
 @cache

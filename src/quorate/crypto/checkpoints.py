@@ -16,7 +16,7 @@ from quorate.model.codec import decode
 from quorate.model.evidence import Proven, Signed
 from quorate.model.network import Checkpoint, Genesis
 from quorate.model.units import NodeId
-from quorate.model.validators import Handover, ValidatorSeat, ValidatorSet
+from quorate.model.validators import EVM_KEY_BYTES, Handover, ValidatorSeat, ValidatorSet
 
 HANDOVER_DOMAIN = "validator handover"
 POWER_MICRO = 1_000
@@ -28,15 +28,16 @@ def trust_of(genesis: Genesis) -> LedgerTrust:
     return LedgerTrust(kind=genesis.ledger_kind, signers=tuple(sorted(node_id(bundle) for bundle in genesis.ledger)))
 
 
-def seat_of(account: NodeId, operator: str, stake_micro: int) -> ValidatorSeat:
-    return ValidatorSeat(account=account, operator=operator, power=max(1, stake_micro // POWER_MICRO))
+def seat_of(account: NodeId, operator: str, stake_micro: int, evm: bytes) -> ValidatorSeat:
+    return ValidatorSeat(account=account, operator=operator, power=max(1, stake_micro // POWER_MICRO), evm=evm)
 
 
 def first_validators(genesis: Genesis) -> ValidatorSet:
     """The validators of era 0. A sequencer counts as the only one."""
     stakes = {item.bundle: (item.operator, item.stake_micro) for item in genesis.accounts}
-    bundles = sorted(genesis.ledger[: len(genesis.validators) or 1], key=node_id)
-    seats = tuple(seat_of(node_id(bundle), *stakes.get(bundle, ("", 0))) for bundle in bundles)
+    evm_keys = [keys.evm for keys in genesis.validators] or [genesis.sequencer_evm or bytes(EVM_KEY_BYTES)]
+    founders = sorted(zip(genesis.ledger, evm_keys, strict=False), key=lambda founder: node_id(founder[0]))
+    seats = tuple(seat_of(node_id(bundle), *stakes.get(bundle, ("", 0)), evm) for bundle, evm in founders)
     return ValidatorSet(era=0, seats=seats, time_ms=genesis.created_ms)
 
 

@@ -96,7 +96,7 @@ def _bad_key_file(fault: str) -> InvalidField:
 
 
 class Identity:
-    """The private keys of one node or person. Its repr shows no secret. Only `to_bytes` returns the secrets, for a file
+    """The private keys of one node or person. Its repr shows no secret. Only `to_bytes` returns these keys, for a file
     of mode 0600."""
 
     __slots__ = ("_classical", "_quantum", "_seeds", "bundle", "node_id")
@@ -150,6 +150,10 @@ class Identity:
         statement = _statement(domain, network, self.bundle.suite, self.node_id, signed)
         parts = (key.sign(statement) for key in (self._classical, self._quantum) if key is not None)
         return b"".join(parts)
+
+    def seed_for(self, purpose: str) -> bytes:
+        """The secret of another key of this identity. Whoever breaks that key learns nothing about these."""
+        return digest("identity derived seed", purpose.encode(), *self._seeds)
 
     def __repr__(self) -> str:
         return f"Identity({self.bundle.suite}, {self.node_id.hex()[:16]})"

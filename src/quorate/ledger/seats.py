@@ -48,6 +48,7 @@ def take_seat(state: State, call: Incoming[TakeSeat]) -> Done:
     refuse_if(len(keys.vote) != len(council.keys[0][1].vote), Status.WEAK_KEY, "vote")
     refuse_if(council.keys_of(call.signer) is not None, Status.ALREADY_REGISTERED, "with other keys")
     refuse_if(any(keys.vote == other.vote or keys.draw == other.draw for _, other in council.keys), Status.KEY_SHARED)
+    refuse_if(any(keys.evm == other.evm for _, other in council.keys), Status.KEY_SHARED, "evm")
     refuse_if(account.role != VALIDATOR or account.removed, Status.NOT_ADMITTED, "as a validator")
     seats = _deserved(state)
     refuse_if(any(seat.operator == account.operator for seat in seats), Status.NO_SEAT, "its operator has one")
@@ -75,10 +76,10 @@ def reviewed(state: State) -> State:
 
 def _deserved(state: State) -> tuple[ValidatorSeat, ...]:
     seats: dict[str, ValidatorSeat] = {}
-    for key, _ in state.council.keys:
+    for key, keys in state.council.keys:
         account = state.accounts[key]
         if _may_sit(state, key) and len(seats) < LEDGER_KEYS_MAX:
-            seats.setdefault(account.operator, seat_of(key, account.operator, account.stake_micro))
+            seats.setdefault(account.operator, seat_of(key, account.operator, account.stake_micro, keys.evm))
     return _capped(sorted(seats.values(), key=lambda seat: seat.account))
 
 

@@ -26,7 +26,7 @@ from quorate.model.units import (
     Node,
     Word,
 )
-from quorate.model.validators import SeatKeys
+from quorate.model.validators import EvmPublicKey, SeatKeys
 
 PROTOCOL_VERSION = 8
 """The version of the protocol that this program speaks. Raise it with every change of a value or of a rule."""
@@ -102,6 +102,7 @@ class Windows(Part, frozen=True):
 class Genesis(Value, frozen=True, tag="genesis"):
     """The rules of a network. `version` is the version of the protocol. `ledger` has the keys that sign checkpoints.
     If they are validators, `validators` has their other keys, in the same order; it is empty for a sequencer.
+    With `sequencer_evm`, a sequencer signs receipts for EVM contracts.
     `suites` has the accepted signature suites. `threshold` is the fraction of members that must agree if a job names no
     number, such as (7, 10); the number is rounded up. `reputation_gate` is the lowest reputation, of 10,000, with which
     a provider may be drawn. Providers give `fee_per_mille` of their pay to a pot for rewards. `kibibyte_micro` is the
@@ -117,6 +118,7 @@ class Genesis(Value, frozen=True, tag="genesis"):
     name: Word
     ledger: Annotated[tuple[KeyBundle, ...], msgspec.Meta(min_length=1, max_length=LEDGER_KEYS_MAX)]
     validators: Annotated[tuple[SeatKeys, ...], msgspec.Meta(max_length=LEDGER_KEYS_MAX)]
+    sequencer_evm: EvmPublicKey | None
     suites: Annotated[tuple[Word, ...], msgspec.Meta(min_length=1, max_length=8)]
     caps: Caps
     windows: Windows

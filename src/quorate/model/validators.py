@@ -17,21 +17,27 @@ ERAS_MAX = 4096
 ENTRY_TRANSACTIONS_MAX = 4096
 DRAW_SHARE_BYTES_MAX = 32 * KIB
 _EACH = msgspec.Meta(max_length=LEDGER_KEYS_MAX)
+EVM_KEY_BYTES = 64
+EvmPublicKey = Annotated[bytes, msgspec.Meta(min_length=EVM_KEY_BYTES, max_length=EVM_KEY_BYTES)]
+"""x and y of a point of secp256k1."""
 
 
 class SeatKeys(Part, frozen=True):
-    """The public keys of a validator: its engine votes with `vote`, and its shares of the coin go to `draw`."""
+    """The public keys of a validator: its engine votes with `vote`, and its shares of the coin go to `draw`. With
+    `evm` it signs receipts for EVM contracts."""
 
     vote: KeyBytes
     draw: Bytes32
+    evm: EvmPublicKey
 
 
 class ValidatorSeat(Part, frozen=True):
-    """One validator. `power` follows from its stake."""
+    """One validator. `power` follows from its stake. `evm` is that of its `SeatKeys`, so a handover proves it."""
 
     account: Node
     operator: Word
     power: Count
+    evm: EvmPublicKey
 
 
 class ValidatorSet(Value, frozen=True, tag="validator_set"):

@@ -26,7 +26,9 @@ SEEDS = [draw_seed(f"v{seat}") for seat in range(9)]
 
 
 def voted(powers: tuple[int, ...], coin: DealtCoin = NO_COIN, block: bytes = b"hash") -> VotedBlock:
-    seats = tuple(ValidatorSeat(NodeId(bytes([at]) * 32), f"v{at}", power) for at, power in enumerate(powers))
+    seats = tuple(
+        ValidatorSeat(NodeId(bytes([at]) * 32), f"v{at}", power, bytes(64)) for at, power in enumerate(powers)
+    )
     keys = tuple((seat.account, seat_keys(seat.operator)) for seat in seats)
     return VotedBlock(Digest(bytes(32)), Council(ValidatorSet(0, seats, Millis(0)), keys), 0, coin, (7, block))
 

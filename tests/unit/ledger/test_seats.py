@@ -67,6 +67,7 @@ def test_who_gets_no_seat() -> None:
     assert Ledger().seat(operator="v1") == "no_seat"
     assert Ledger().seat(replace(seat_keys("v4"), vote=b"short")) == "weak_key"
     assert Ledger().seat(replace(seat_keys("v4"), vote=seat_keys("v0").vote)) == "key_shared"
+    assert Ledger().seat(replace(seat_keys("v4"), evm=seat_keys("v0").evm)) == "key_shared"
     assert Ledger().seat(replace(seat_keys("v4"), draw=bytes(32))) == "weak_key"
     assert Ledger().post("v0", TakeSeat(NETWORK, seat_keys("v4"))) == "already_registered"
 

@@ -1004,10 +1004,12 @@ def _dispute_with_other_arguments() -> tuple[World, Identity, Value]:
 def second_seat_of_an_operator() -> tuple[World, Identity, Value]:
     world = World()
     first, second = world.providers[:2]
-    council = msgspec.structs.replace(world.state.council, keys=((first.node_id, SeatKeys(b"1", bytes(32))),))
+    council = msgspec.structs.replace(
+        world.state.council, keys=((first.node_id, SeatKeys(b"1", bytes(32), bytes(64))),)
+    )
     state = msgspec.structs.replace(world.state, council=council)
     world.state = with_account(state, second.node_id, role="validator", operator=state.accounts[first.node_id].operator)
-    return world, second, TakeSeat(world.network, SeatKeys(b"2", NONCE))
+    return world, second, TakeSeat(world.network, SeatKeys(b"2", NONCE, NONCE * 2))
 
 
 @pytest.mark.parametrize(

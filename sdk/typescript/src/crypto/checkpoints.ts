@@ -7,7 +7,7 @@ import { type Verifier, bodyOf, byDigest, checkPath } from "./batch.js";
 import { digest, valueDigest } from "./digests.js";
 import { checkBundle, checkSignature } from "./signing.js";
 
-export type Seats = readonly ValidatorSeat[];
+export type Seats = readonly Pick<ValidatorSeat, "account" | "operator" | "power">[];
 const POWER_MICRO = 1000n;
 
 export const accountsOf = (seats: readonly { account: Bytes }[]): Bytes[] => seats.map(({ account }) => account);

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from quorate.adapters.files import make_private_folder, replace_file
 from quorate.adapters.keys import write_secret
 from quorate.crypto.credentials import AUTHORITY_MS, CERTIFICATE_MS, Authority, Lifetime
+from quorate.crypto.secp256k1 import EvmKey
 from quorate.crypto.signing import Identity
 from quorate.errors import AlreadyJoined, InvalidField, PolicyRefused
 from quorate.model.codec import encode
@@ -208,6 +209,7 @@ def _genesis(name: str, identities: dict[str, Identity], now: Millis, founding: 
         name=name[:64] or "quorate",
         ledger=tuple(identities[name].bundle for name in LEDGER_FOLDERS if name in identities),
         validators=(),
+        sequencer_evm=EvmKey(identities["sequencer"]).public if "sequencer" in identities else None,
         suites=(str(DEFAULT_SUITE),),
         caps=Caps(
             limits=LIMITS_MAX,

@@ -9,8 +9,10 @@ from quorate.adapters.consensus.cometbft.files import KEY_KINDS, EngineFiles, ke
 from quorate.adapters.consensus.cometbft.process import find_engine
 from quorate.adapters.keys import read_secret, write_secret
 from quorate.crypto.coin import public_key
+from quorate.crypto.secp256k1 import EvmKey
 from quorate.errors import InvalidField
 from quorate.model.validators import SeatKeys
+from quorate.node.site.member_keys import identity_in
 
 
 def engine_for(key_file: Path | None) -> str:
@@ -34,7 +36,8 @@ def make_seat_keys(folder: Path, key_file: Path | None, *, founds: bool) -> Seat
         files.note_first_block(1)
     if not (folder / "draw.key").exists():
         write_secret(folder / "draw.key", os.urandom(32))
-    return SeatKeys(vote=files.public_key(), draw=public_key(read_secret(folder / "draw.key")))
+    draw = public_key(read_secret(folder / "draw.key"))
+    return SeatKeys(vote=files.public_key(), draw=draw, evm=EvmKey(identity_in(folder)).public)
 
 
 def _kind(key_file: Path | None) -> str:

@@ -13,6 +13,7 @@ from functools import partial
 from quorate.crypto.checkpoints import HANDOVER_DOMAIN
 from quorate.crypto.coin import public_key
 from quorate.crypto.digests import value_digest
+from quorate.crypto.secp256k1 import EvmKey
 from quorate.errors import InvalidField, MalformedBytes
 from quorate.ledger.blocks import Overdue, Produced
 from quorate.ledger.call import AuthenticatedTx, read_transaction
@@ -61,7 +62,7 @@ class Validator(LedgerKeeper):
         self.application = LedgerApplication(self, draw_seed, self._committed)
         self.refusal = ""
         self.has_caught_up = False
-        self._keys = SeatKeys(vote=consensus.key, draw=public_key(draw_seed))
+        self._keys = SeatKeys(vote=consensus.key, draw=public_key(draw_seed), evm=EvmKey(node.identity).public)
         self._waiting: defaultdict[tuple[NodeId, bytes], list[AuthenticatedTx]] = defaultdict(list)
         self._under_way: dict[bytes, int] = {}
         self._budget = WasteBudget(node.now)
