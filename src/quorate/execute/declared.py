@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from quorate.errors import BadContract
-from quorate.model.contract import Contract
+
+if TYPE_CHECKING:
+    from quorate.model.contract import Contract
 
 WASM_MAGIC = b"\0asm"
 

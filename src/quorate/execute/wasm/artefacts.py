@@ -11,9 +11,7 @@ from __future__ import annotations
 import contextlib
 import hmac
 import os
-import shutil
 import stat
-import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import IO
@@ -118,6 +116,8 @@ class ArtefactStore:
     @contextlib.contextmanager
     def draft(self) -> Iterator[IO[bytes]]:
         """A new file, which is removed unless it is kept. One that a crash leaves behind goes like an old artefact."""
+        import tempfile  # here and below: a command that only reads the store starts sooner without them
+
         with tempfile.NamedTemporaryFile(dir=self.folder, suffix=".draft", delete=False) as file:
             try:
                 yield file
@@ -138,6 +138,8 @@ class ArtefactStore:
         return self.folder / f"{blake3.blake3(kind.encode()).hexdigest()[:16]}-{digest.hex()}.artefact"
 
     def _make_room(self) -> None:
+        import shutil
+
         files = []
         for path in self.folder.iterdir():
             with contextlib.suppress(FileNotFoundError):  # other providers may use the folder too

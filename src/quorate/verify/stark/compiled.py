@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import tempfile
 from pathlib import Path
 from typing import Final
 
@@ -18,6 +17,8 @@ STORE_BYTES_MAX: Final = 128 * MIB
 def _own_key(path: Path) -> bytes | None:
     """None if somebody else could have written or read it: he could then seal code of his own."""
     if not os.path.lexists(path):
+        import tempfile
+
         with tempfile.NamedTemporaryFile(dir=path.parent) as draft, contextlib.suppress(FileExistsError):
             draft.write(os.urandom(KEY_BYTES))
             draft.flush()

@@ -5,7 +5,6 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor, wait
 from typing import Final, NamedTuple
 
 from quorate.errors import Interrupted, RunTimeout
@@ -27,6 +26,8 @@ class ProverLimits(NamedTuple):
 def watched(work: Callable[[], bytes], end: Callable[[], None], limits: ProverLimits) -> bytes:
     """Does `work` in a thread, so that this one stays awake for Ctrl-C and for the limits. `end` must make `work`
     return. Raises RunTimeout or Interrupted."""
+    from concurrent.futures import ThreadPoolExecutor, wait  # it loads `logging`, which a check does not need
+
     began = time.monotonic()
     with ThreadPoolExecutor(1, "prover") as pool:
         future = pool.submit(work)

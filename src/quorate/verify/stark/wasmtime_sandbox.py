@@ -6,6 +6,7 @@ proving only looks at a flag, which is faster and lets another thread end it.
 
 from __future__ import annotations
 
+import contextlib
 import platform
 import threading
 import weakref
@@ -49,7 +50,7 @@ class Sandbox:
         with self._lock:
             if self._metered is None:
                 engine = _engine(_METERED)
-                self._metered = engine, wasmtime.Module.deserialize(engine, self._code(_METERED))
+                self._metered = engine, self._module(engine, _METERED)
                 for part in self._metered:  # at the exit, wasmtime's library would be gone before them
                     weakref.finalize(self, part.close)
         engine, module = self._metered
@@ -60,38 +61,31 @@ class Sandbox:
     def stoppable(self, request: bytes, limits: ProverLimits) -> bytes:
         """Raises WireRefusal, RunTimeout or Interrupted."""
         with self._lock:
-            self._stoppable = self._stoppable or self._code(_STOPPABLE)
+            if not self._stoppable:
+                with self._module(_engine(_STOPPABLE), _STOPPABLE) as module:
+                    self._stoppable = bytes(module.serialize())
         # The flag belongs to the engine. With a shared one, the end of one proof would end all.
         engine = _engine(_STOPPABLE)
         with wasmtime.Module.deserialize(engine, self._stoppable) as module, wasmtime.Store(engine) as store:
             store.set_epoch_deadline(1)
             return watched(lambda: _answer(store, module, request, limits.memory_bytes), engine.increment_epoch, limits)
 
-    def _code(self, chosen: dict[str, Any]) -> bytes:
+    def _module(self, engine: wasmtime.Engine, chosen: dict[str, Any]) -> wasmtime.Module:
         """Machine code, from the cache if it is there. Raises MalformedModule or ForbiddenImport."""
-        engine, cache = _engine(chosen), user_store()
+        cache = user_store()
         kind = f"{settings.version_with(chosen)} {settings.layout_name()} {platform.machine()}"
-        if cache is not None and (code := cache.read(self._digest, kind)) is not None and _loads(engine, code):
-            return code
+        if cache is not None and (code := cache.read(self._digest, kind)) is not None:
+            with contextlib.suppress(wasmtime.WasmtimeError):  # it may come from a machine with another processor
+                return wasmtime.Module.deserialize(engine, code)
         try:
             module = wasmtime.Module(engine, self._file)
         except wasmtime.WasmtimeError as fault:
             raise MalformedModule(text_in(str(fault).encode()), field="verifier") from None
         if module.imports:
             raise ForbiddenImport("the file has imports", field="verifier", limit="a proof system has none")
-        code = bytes(module.serialize())
         if cache is not None:
-            cache.write(self._digest, kind, code)
-        return code
-
-
-def _loads(engine: wasmtime.Engine, code: bytes) -> bool:
-    """A cache may have come from a machine with another processor."""
-    try:
-        wasmtime.Module.deserialize(engine, code).close()
-    except wasmtime.WasmtimeError:
-        return False
-    return True
+            cache.write(self._digest, kind, bytes(module.serialize()))
+        return module
 
 
 def _answer(store: wasmtime.Store, module: wasmtime.Module, request: bytes, memory_bytes: int) -> bytes:
