@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Coroutine
 
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
@@ -31,20 +31,25 @@ class EventStream(Response):
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         await send({"type": "http.response.start", "status": self.status_code, "headers": self.raw_headers})
-        tasks = asyncio.create_task(self._send_all(send)), asyncio.create_task(_until_gone(receive))
-        try:
-            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-        finally:
-            for task in tasks:
-                task.cancel()
-        for task in done:
-            task.result()
+        await send_until_gone(self._send_all(send), receive)
 
     async def _send_all(self, send: Send) -> None:
         async with contextlib.aclosing(self._events):
             async for event in self._events:
                 await send({"type": "http.response.body", "body": event, "more_body": True})
         await send({"type": "http.response.body"})
+
+
+async def send_until_gone(sending: Coroutine[None, None, None], receive: Receive) -> None:
+    """Ends `sending` when the reader is gone."""
+    tasks = asyncio.create_task(sending), asyncio.create_task(_until_gone(receive))
+    try:
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        for task in tasks:
+            task.cancel()
+    for task in done:
+        task.result()
 
 
 async def _until_gone(receive: Receive) -> None:

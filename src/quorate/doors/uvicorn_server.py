@@ -160,7 +160,7 @@ class _Crowd:
         self.settings.load()
         self.state = ServerState()
         self.tls = tls
-        self._patience = patience._replace(connections=_affordable(patience.connections))
+        self._patience = patience._replace(connections=affordable(patience.connections))
         self._all: dict[_Connection, None] = {}
         self._by_address: dict[str, dict[_Connection, None]] = {}
 
@@ -257,7 +257,8 @@ def address_group(host: str) -> str:
     return "" if address.is_loopback else address.packed[:8].hex()
 
 
-def _affordable(connections: int) -> int:
+def affordable(connections: int) -> int:
+    """How many of these connections the process can have. It raises its limit of open files for them."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     files = max(soft, min(hard, FILES_PER_CONNECTION * connections))
     resource.setrlimit(resource.RLIMIT_NOFILE, (files, hard))

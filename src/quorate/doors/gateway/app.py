@@ -1,0 +1,155 @@
+"""The ASGI app of a gateway. `serve_gateway(listener, front)` answers at NAME.localhost."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import re
+import secrets
+import socket
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from ssl import SSLContext
+from typing import TypeAlias
+
+from starlette.requests import ClientDisconnect, Request
+from starlette.types import Receive, Scope, Send
+
+from quorate.doors.bodies import FREE_BYTES, SENT_BYTES, SharedBytes, whole_body
+from quorate.doors.events import send_until_gone
+from quorate.doors.gateway.cleaning import (
+    has_body,
+    headers_for_visitor,
+    is_own_path,
+    name_by_key,
+    refusal_of,
+    request_of,
+    steps_of,
+)
+from quorate.doors.uvicorn_server import Patience, affordable, answer_on
+from quorate.errors import QuorateError, TooFast, TooLarge
+from quorate.hosting.front import Front, Served
+from quorate.model.slot import ServiceMessage
+from quorate.model.units import DIGEST_BYTES, MIB
+from quorate.model.web import OWN_PATHS, READING_METHODS, REQUEST_BYTES_MAX, sentence
+
+log = logging.getLogger("quorate.gateway")
+
+PORT = 7272
+LOCAL_DOMAIN = "localhost"
+CONNECTIONS = 16_384
+BODIES_BYTES = 256 * MIB
+NameOfHost: TypeAlias = Callable[[str], Awaitable[str | None]]
+"""The service that a host name stands for."""
+_LABEL = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
+_PORT = re.compile(r"\.?(:[0-9]{1,5})?\Z")
+_NUMBER = re.compile(r"[0-9]{1,15}")
+
+
+class Gateway:
+    """Serves the service NAME at NAME.`domain`, and at the hosts that `others` knows."""
+
+    def __init__(self, front: Front, domain: str, streams_max: int, others: NameOfHost | None = None) -> None:
+        self._front, self._domain, self._others = front, domain, others
+        self._streams, self._streams_max = 0, streams_max
+        self._room = SharedBytes(BODIES_BYTES, "bodies")
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        with contextlib.ExitStack() as held:
+            try:
+                served = await self._served(Request(scope, receive), held)
+            except ClientDisconnect:
+                return
+            except QuorateError as fault:
+                served = Served(sentence({TooLarge: 413, TooFast: 429}.get(type(fault), 503), str(fault)))
+            headers = headers_for_visitor(served, scope["method"], scope["scheme"])
+            await send({"type": "http.response.start", "status": served.reply.status, "headers": headers})
+            if not has_body(served.reply.status, scope["method"]):
+                await send({"type": "http.response.body"})
+            elif served.rest is None:
+                await _send_whole(served.reply.body, send)
+            else:
+                await _send_while_read(served.rest, receive, send)
+
+    async def _served(self, asked: Request, held: contextlib.ExitStack) -> Served:
+        scope, method = asked.scope, asked.method
+        target = (scope["raw_path"] + (b"?" + scope["query_string"] if scope["query_string"] else b"")).decode(
+            "latin-1"
+        )
+        if (name := await self._name_at(asked.headers.get("host", ""))) is None:
+            return Served(sentence(421, f"this gateway does not know that Host: a service is at NAME.{self._domain}"))
+        if refusal := refusal_of(method, target, scope["headers"]):
+            return Served(refusal)
+        if is_own_path(target):
+            return await self._listened(name, asked, steps_of(target)[1:], held)
+        body = await whole_body(asked, REQUEST_BYTES_MAX, self._room, name.encode(), held)
+        request, mark = request_of(method, target, scope["headers"], body, scope["scheme"])
+        if method in READING_METHODS:
+            served, count = await self._front.read(name, request, mark), self._room.take
+        else:
+            message = ServiceMessage(name_by_key(request) or secrets.token_bytes(DIGEST_BYTES), "visitor", request, b"")
+            served, count = await self._front.send(name, message), self._room.note
+        if len(served.reply.body) > FREE_BYTES:
+            count(name.encode(), len(served.reply.body), held)
+        return served
+
+    async def _name_at(self, header: str) -> str | None:
+        host = _PORT.sub("", header.lower())
+        label, _, domain = host.partition(".")
+        if domain == self._domain and _LABEL.fullmatch(label):
+            return label
+        return await self._others(host) if self._others else None
+
+    async def _listened(self, name: str, asked: Request, steps: list[str], held: contextlib.ExitStack) -> Served:
+        if asked.method != "GET" or len(steps) != 2 or steps[0] != "stream" or len(steps[1].encode()) > 64:
+            return Served(sentence(404, f"{OWN_PATHS} belongs to the gateway: it has only GET {OWN_PATHS}stream/NAME"))
+        after = asked.headers.get("last-event-id") or asked.query_params.get("after", "")
+        if after and not _NUMBER.fullmatch(after):
+            return Served(sentence(400, "Last-Event-ID and ?after= take the number of a message"))
+        if self._streams >= self._streams_max:
+            return Served(sentence(503, f"this gateway has {self._streams_max} open streams: try again later"))
+        self._streams += 1
+        held.callback(self._stream_ended)
+        return await self._front.listen(name, steps[1], int(after) if after else None)
+
+    def _stream_ended(self) -> None:
+        self._streams -= 1
+
+
+async def serve_gateway(
+    listener: socket.socket,
+    front: Front,
+    domain: str = LOCAL_DOMAIN,
+    tls: SSLContext | None = None,
+    others: NameOfHost | None = None,
+) -> None:
+    """Answers until it is cancelled. Streams never give way to a newcomer, so they get only a part of the places."""
+    connections = affordable(CONNECTIONS)
+    app = Gateway(front, domain, connections * 3 // 4, others)
+    await answer_on(listener, app, tls, Patience(connections=connections))
+
+
+async def _send_whole(body: bytes, send: Send) -> None:
+    """A large body counts as held until the reader has taken nearly all of it."""
+    if len(body) > FREE_BYTES:
+        for start in range(0, len(body), SENT_BYTES):
+            await send({"type": "http.response.body", "body": body[start : start + SENT_BYTES], "more_body": True})
+        body = b""
+    await send({"type": "http.response.body", "body": body})
+
+
+async def _send_while_read(parts: AsyncGenerator[bytes, None], receive: Receive, send: Send) -> None:
+    """Asks for the next part only when the reader has taken the last. Without its end, the connection is broken."""
+
+    async def send_all() -> None:
+        try:
+            async with contextlib.aclosing(parts):
+                async for part in parts:
+                    await send({"type": "http.response.body", "body": part, "more_body": True})
+                    await asyncio.sleep(0)  # a fast reader of a large file must not hold the loop
+        except QuorateError as fault:
+            log.warning("an answer broke off: %s", fault)
+        else:
+            await send({"type": "http.response.body"})
+
+    await send_until_gone(send_all(), receive)

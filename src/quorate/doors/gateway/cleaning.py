@@ -1,0 +1,142 @@
+"""What passes between a visitor and an app, and what does not. Neither of them is trusted."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from typing import TypeAlias
+from urllib.parse import unquote
+
+from quorate.crypto.digests import digest
+from quorate.hosting.front import Served, mark_of
+from quorate.model.web import (
+    HEADERS_BYTES_MAX,
+    HEADERS_MAX,
+    LINE_CHARACTERS_MAX,
+    OWN_PATHS,
+    WebHeader,
+    WebReply,
+    WebRequest,
+    sentence,
+)
+
+RawHeaders: TypeAlias = list[tuple[bytes, bytes]]
+
+MARK_COOKIE = "quorate-seen"
+MARK_KEPT_S = 3_600
+OWN_HEADERS = 2
+"""The gateway adds so many to a request."""
+METHODS = ("GET", "HEAD", "OPTIONS", "POST", "PUT", "PATCH", "DELETE")
+_HOP = ("connection", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade", "content-length")
+# In CGI, `Proxy` would become the variable HTTP_PROXY, and `Quorate_Origin` the same variable as `Quorate-Origin`.
+_NOT_FOR_APPS = re.compile(
+    "|".join(
+        (*_HOP, "proxy(-.*)?", "quorate-.*", "expect", "forwarded", "x-forwarded-.*", "x-real-ip", ".*[^a-z0-9-].*")
+    )
+)
+# The last three speak for the whole server, or for the domain that all services share.
+_NOT_FOR_VISITORS = re.compile(
+    "|".join((*_HOP, "proxy-.*", "quorate-.*", "date", "alt-svc", "clear-site-data", "origin-agent-cluster"))
+)
+_NAME = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]{1,64}")
+_VALUE = re.compile(r"[\t\x20-\x7e\x80-\xff]*")
+_DIGITS = re.compile(r"[0-9]{1,18}")
+
+
+def steps_of(target: str) -> list[str]:
+    """The names in a path, as the most lenient app would read them."""
+    return [step for step in re.split(r"[/\\]", unquote(target.partition("?")[0])) if step not in ("", ".")]
+
+
+def is_own_path(target: str) -> bool:
+    return steps_of(target)[:1] == [OWN_PATHS.strip("/")]
+
+
+def refusal_of(method: str, target: str, headers: RawHeaders) -> WebReply | None:
+    """Why no app gets this request."""
+    if any(name == b"upgrade" and b"websocket" in value.lower() for name, value in headers):
+        return sentence(501, f"a service has no WebSocket: send with POST, and listen at {OWN_PATHS}stream/NAME")
+    if method not in METHODS:
+        return sentence(501, f"a service knows only these methods: {', '.join(METHODS)}")
+    if len(target) > LINE_CHARACTERS_MAX:
+        return sentence(414, f"path and query may have {LINE_CHARACTERS_MAX} bytes: send the rest as a body")
+    if not target.startswith("/") or ".." in steps_of(target) or "%00" in target.partition("?")[0]:
+        return sentence(400, "a path must begin with / and have neither .. nor a zero byte in it")
+    count_max, bytes_max = HEADERS_MAX - OWN_HEADERS, HEADERS_BYTES_MAX // 2
+    sizes = [len(name) + len(value) for name, value in headers]
+    if len(sizes) > count_max or sum(sizes) > bytes_max or max(sizes, default=0) > LINE_CHARACTERS_MAX:
+        limit = f"{count_max} headers, each of {LINE_CHARACTERS_MAX} bytes and together of {bytes_max}"
+        return sentence(431, f"a request may have {limit}: send less, or delete cookies")
+    return None
+
+
+def request_of(method: str, target: str, raw: RawHeaders, body: bytes, scheme: str) -> tuple[WebRequest, str]:
+    """The request for the app, and the mark from the visitor's cookie. The app does not learn the visitor's address."""
+    mark, kept = "", []
+    for header in _passing([WebHeader(n.decode("latin-1"), v.decode("latin-1")) for n, v in raw], _NOT_FOR_APPS):
+        if header.name != "cookie":
+            kept.append(header)
+            continue
+        cookies = [one.strip(" \t") for one in header.value.split(";")]
+        mark = next((one.partition("=")[2] for one in cookies if _is_mark(one)), mark)
+        if others := "; ".join(one for one in cookies if not _is_mark(one)):
+            kept.append(WebHeader("cookie", others[:LINE_CHARACTERS_MAX]))
+    kept.append(WebHeader("x-forwarded-proto", scheme))
+    if body:
+        kept.append(WebHeader("content-length", str(len(body))))
+    return WebRequest(method, target, tuple(kept), body), mark
+
+
+def name_by_key(request: WebRequest) -> bytes | None:
+    """The name of a message with an `Idempotency-Key`. Who guesses the key of a visitor with a session gets nothing."""
+    named = ("idempotency-key", "authorization", "cookie")
+    key, *who = ("\n".join(one.value for one in request.headers if one.name == name).encode() for name in named)
+    return digest("idempotency key", key, *who) if key else None
+
+
+def headers_for_visitor(served: Served, method: str, scheme: str) -> RawHeaders:
+    """The gateway alone says how long a body is, and a cookie holds only for the host that has set it."""
+    reply, headers = served.reply, []
+    for header in _passing(reply.headers, _NOT_FOR_VISITORS):
+        if header.name != "set-cookie":
+            headers.append((header.name, header.value))
+        elif not _is_mark(header.value):
+            first, *rest = header.value.split(";")
+            kept = (one for one in rest if one.partition("=")[0].strip().lower() != "domain")
+            headers.append((header.name, ";".join((first, *kept)).strip(" \t")))
+    if (length := _length(served, method)) is not None:
+        headers.append(("content-length", length))
+    headers.append(("origin-agent-cluster", "?1"))  # or two services could share an origin by `document.domain`
+    if served.number is not None:
+        cookie = f"{MARK_COOKIE}={mark_of(served.service, served.number)}; Max-Age={MARK_KEPT_S}; Path=/; HttpOnly"
+        headers.append(("set-cookie", f"{cookie}; SameSite=Lax{'; Secure' if scheme == 'https' else ''}"))
+        headers.append(("Quorate-Message", str(served.number)))
+    return [(name.encode(), value.encode("latin-1")) for name, value in headers]
+
+
+def has_body(status: int, method: str) -> bool:
+    return method != "HEAD" and status not in (204, 304)
+
+
+def _length(served: Served, method: str) -> str | None:
+    reply = served.reply
+    if reply.status in (204, 304):
+        return None
+    if served.rest is None and (reply.body or method != "HEAD"):
+        return str(len(reply.body))
+    return next(
+        (one.value for one in reply.headers if one.name == "content-length" and _DIGITS.fullmatch(one.value)), None
+    )
+
+
+def _is_mark(cookie: str) -> bool:
+    return cookie.partition("=")[0].strip() == MARK_COOKIE
+
+
+def _passing(headers: Sequence[WebHeader], barred: re.Pattern[str]) -> Iterable[WebHeader]:
+    hops = {name.strip().lower() for one in headers if one.name == "connection" for name in one.value.split(",")}
+    for header in headers:
+        name, value = header.name.lower(), header.value.strip(" \t")
+        is_hop = name in hops and name != "host"
+        if _NAME.fullmatch(name) and _VALUE.fullmatch(value) and not barred.fullmatch(name) and not is_hop:
+            yield WebHeader(name, value)
