@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from random import Random
 
 from msgspec.structs import replace
 from tests.world import cheats, liars
+from tests.world.apps import WorldApp
 from tests.world.enclaves import launcher_in_world, with_models
 from tests.world.engines import Engines, WorldEngine
 from tests.world.genesis import Promise, draw_seed, genesis_of, identity_of, seat_keys
@@ -46,6 +47,7 @@ class Cast:
     `enclaves`, they have simulated enclaves, whose code is in `packages` by their names, or else the installed one.
     With `models`, they offer models and splits, which their pretended engines run like any guest. With
     `proofs`, the genesis names the shipped verifier and providers prove; `provers` has special ones by their names.
+    With `hosts`, providers keep services, whose app is a `WorldApp`.
     The `suspects` may lose a bond although they are of no kind of liar."""
 
     providers: int = 6
@@ -60,6 +62,7 @@ class Cast:
     enclaves: bool = False
     models: bool = False
     proofs: bool = False
+    hosts: bool = False
     provers: Mapping[str, type[WorldProver]] = field(default_factory=dict)
     suspects: tuple[str, ...] = ()
     uptime_per_mille: int = 0
@@ -168,7 +171,8 @@ class Town:
         if self.cast.proofs:
             self.provers[name] = (self.cast.provers.get(name) or OF_LIARS.get(self.ways.get(name, ""), WorldProver))()
         parties = ThreadParties() if self.cast.shares else None
-        return Duty(engine, seal_key, measure, None, parties, launcher, prover=self.provers.get(name))
+        apps = partial(WorldApp, Random(ports.entropy.draw(8))) if self.cast.hosts else None
+        return Duty(engine, seal_key, measure, None, parties, launcher, prover=self.provers.get(name), apps=apps)
 
 
 @cache

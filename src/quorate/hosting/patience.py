@@ -1,4 +1,4 @@
-"""When a member doubts its leader, and when it gives up the term. These clocks decide only how soon a service goes on."""
+"""When a member doubts its leader, and when it gives up the term. No clock here can make a service lose an answer."""
 
 from __future__ import annotations
 

@@ -46,7 +46,12 @@ class CatchingUp:
     """Each method raises NotServing if no member can help now."""
 
     def __init__(
-        self, node: Shell, key: ServiceKey, record: Callable[[], ServiceRecord], shelf: PieceShelf, history: ServiceHistory
+        self,
+        node: Shell,
+        key: ServiceKey,
+        record: Callable[[], ServiceRecord],
+        shelf: PieceShelf,
+        history: ServiceHistory,
     ) -> None:
         self._node, self._key, self._record, self._shelf, self._history = node, key, record, shelf, history
         self._asked = 0

@@ -82,7 +82,9 @@ class MessageIntake:
         new, self._new = self._new, []
         for waiting in () if self._place.leads else new:
             waiting.passed_on_ms = self._now()
-            turn.send(self._place.record.leader, MessageSent(self._place.record.service, waiting.message), after_save=False)
+            turn.send(
+                self._place.record.leader, MessageSent(self._place.record.service, waiting.message), after_save=False
+            )
 
     def served(self, entry: SlotEntry, turn: Turn) -> None:
         self._answer(entry, turn)

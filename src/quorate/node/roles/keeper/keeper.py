@@ -92,7 +92,10 @@ class ServiceKeeper:
         self._stirred |= self.services
 
     def _read(
-        self, kind: type[V], about: Callable[[V], Any], reader: Callable[[KeptService], Callable[[NodeId, V, Turn], None]]
+        self,
+        kind: type[V],
+        about: Callable[[V], Any],
+        reader: Callable[[KeptService], Callable[[NodeId, V, Turn], None]],
     ) -> None:
         """`about` finds the part of a member's letter that names service and term."""
 

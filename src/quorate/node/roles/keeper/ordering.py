@@ -198,7 +198,11 @@ class SlotOrder:
         news = self._intake.waiting.next_slot(lambda key, message: not has(key) and replica.can_run(message))
         messages = (*([tick_after(replica.at.head)] if is_due else []), *news)
         time_ms = Millis(max(self._civil(), replica.head.time_ms))
-        return MessageSlot(replica.head.service, replica.at.count, replica.at.head, time_ms, messages) if messages else None
+        return (
+            MessageSlot(replica.head.service, replica.at.count, replica.at.head, time_ms, messages)
+            if messages
+            else None
+        )
 
     def _follow(self, turn: Turn) -> None:
         if self._offered is None:
@@ -262,7 +266,9 @@ class SlotOrder:
 
     def look(self, turn: Turn) -> None:
         place, now = self._place, self._now()
-        if now - self._beat_ms >= (BEAT_MS if place.leads and (self.is_awake or self._intake.waiting) else SLEEPING_BEAT_MS):
+        if now - self._beat_ms >= (
+            BEAT_MS if place.leads and (self.is_awake or self._intake.waiting) else SLEEPING_BEAT_MS
+        ):
             self._beat_ms = now
             self._beat(place.others, turn)
         if now - self._said_ms < AGAIN_MS or self.opened is None:

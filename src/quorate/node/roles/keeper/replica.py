@@ -28,7 +28,6 @@ from quorate.node.roles.keeper.shelf import PieceShelf
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn, Work
 
-
 RECENT_HEADS = 32
 BACKLOG_SLOTS, BACKLOG_BYTES = 256, 32 * MIB
 SNAPSHOT_MS, SNAPSHOT_BYTES = 5_000, 32 * MIB

@@ -51,6 +51,8 @@ class ServiceRows:
 
 def keys_of(store: Store, kind: str, service: Digest) -> Iterator[bytes]:
     after: bytes = service
-    while rows := list(takewhile(lambda row: row[0].startswith(service), store.scan(kind, after=after, limit=SCAN_ROWS))):
+    while rows := list(
+        takewhile(lambda row: row[0].startswith(service), store.scan(kind, after=after, limit=SCAN_ROWS))
+    ):
         after = rows[-1][0]
         yield from (key for key, _ in rows)

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, NamedTuple
 
 from quorate.crypto.wrapping import SealKey
+from quorate.execute.apps.runner import AppRunner
 from quorate.execute.engine import Engine
 from quorate.execute.parties.task import PartyWorkers
 from quorate.execute.runtimes.shelf import RuntimeShelf
@@ -20,7 +21,8 @@ if TYPE_CHECKING:
 
 class Duty(NamedTuple):
     """An engine for guests, the private key that opens their inputs, and `measure`, which makes the offer from a
-    self-test. `runtimes` has those that the operator installs. `parties` compute on shares."""
+    self-test. `runtimes` has those that the operator installs. `parties` compute on shares.
+    With `apps`, it keeps services, at the `hosting_micro` of a `HostingOffer`."""
 
     engine: Engine
     seal_key: SealKey
@@ -31,3 +33,5 @@ class Duty(NamedTuple):
     functions: SoldFunctions | None = None
     credentials: TrustFolder | None = None
     prover: Prover | None = None
+    apps: Callable[[], AppRunner] | None = None
+    hosting_micro: tuple[int, int, int] = (25, 5, 20)

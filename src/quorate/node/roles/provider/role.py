@@ -42,7 +42,7 @@ from quorate.model.evidence import Proven, Signed
 from quorate.model.leaving import Obligations
 from quorate.model.ledger_events import WindowsOpened
 from quorate.model.live import AskLog
-from quorate.model.offer import Offer
+from quorate.model.offer import HostingOffer, Offer
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import (
     POSTED_RESULT_BYTES_MAX,
@@ -55,13 +55,14 @@ from quorate.model.transaction import (
     Present,
     Settle,
 )
-from quorate.model.units import Digest, Millis, NodeId
+from quorate.model.units import Digest, MicroCredits, Millis, NodeId
 from quorate.node.bandwidth import bandwidth_of
 from quorate.node.complaints import ends_node
 from quorate.node.fetching import Allowance
 from quorate.node.host import Machines
 from quorate.node.retention.heads import hold_head_after, hold_until_newer_head
 from quorate.node.role import LetterReader, Role, RoleCondition
+from quorate.node.roles.keeper.keeper import ServiceKeeper
 from quorate.node.roles.provider.briefs import Briefs, HeldBrief
 from quorate.node.roles.provider.checking import policy_refusal, refusal_of
 from quorate.node.roles.provider.duty import Duty
@@ -101,6 +102,8 @@ class Provider(Role):
         self._sold = duty.functions
         self._showing = Showing(node, duty.credentials) if duty.credentials else None
         self.enclave = EnclaveHost(node, duty.enclave) if duty.enclave else None
+        self.keeper = ServiceKeeper(node, duty.seal_key, duty.apps) if duty.apps else None
+        self._hosting_micro = duty.hosting_micro
         self.promise: Promise
         self.runs: Runs
         self.held = HeldBlobs(node)
@@ -134,6 +137,9 @@ class Provider(Role):
             measured = msgspec.structs.replace(measured, functions=await self._sold.survey())
         if self._showing is not None:
             measured = msgspec.structs.replace(measured, credentials=await self._showing.digests())
+        if self.keeper is not None:
+            hosting = HostingOffer(self.keeper.slot_key.public, *map(MicroCredits, self._hosting_micro))
+            measured = msgspec.structs.replace(measured, hosting=hosting)
         self.promise = Promise(
             self.node, self.prices.open(measured, self.proving.known_prices()), self._installed(measured)
         )
@@ -144,6 +150,8 @@ class Provider(Role):
 
     def restore(self, turn: Turn) -> None:
         self.promise.begin(turn)
+        if self.keeper is not None:
+            self.keeper.restore(turn)
         if not self.promise.offer.prices.prove_micro:
             self.node.spawn(self.proving.test(self.prices.add_proofs))
         if self.enclave is not None:
@@ -174,10 +182,16 @@ class Provider(Role):
         uncounted = ((key, msgspec.structs.replace(state, runs=state.runs - 1)) for key, state in running)
         with contextlib.suppress(WorldError):
             await self.node.ports.store.save([Row(LEASE.noun, key, pack(state)) for key, state in uncounted])
+        if self.keeper is not None:
+            await self.keeper.close()
         await self.proving.close()
         await self.engine.close()
         if self.enclave is not None:
             await self.enclave.launcher.close()
+
+    def end_of_turn(self, turn: Turn) -> None:
+        if self.keeper is not None:
+            self.keeper.end_of_turn(turn)
 
     def staked(self, turn: Turn) -> None:
         self.promise.renew(turn)
@@ -190,6 +204,8 @@ class Provider(Role):
         return RoleCondition(self.promise.awaited(), len(self.leases.live), offered)
 
     def service_changed(self, turn: Turn) -> None:
+        if self.keeper is not None:
+            self.keeper.stir()
         self.promise.reconsider(turn)
 
     def wind_up(self, found: Obligations, turn: Turn) -> None:
