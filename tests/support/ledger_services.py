@@ -16,6 +16,7 @@ from quorate.crypto.wrapping import SealKey
 from quorate.hosting.keys import SlotKey
 from quorate.ledger import invariants
 from quorate.ledger.services import service_id
+from quorate.model.bill import PostBill, ServiceBill
 from quorate.model.codec import Value
 from quorate.model.offer import HostingOffer
 from quorate.model.service import ChangeService, NameLeader, OpenService, ServiceRecord, ServiceTerms
@@ -107,6 +108,18 @@ class Hosted:
     def take_over(self, **shown: Any) -> NameLeader:
         """All but the leader vow."""
         return self.naming(*(self.vow(member, **shown) for member in self.seated[1:]))
+
+    def bill(self, **changes: Any) -> ServiceBill:
+        """The next bill, for no new work unless `changes` say so."""
+        meter, now = self.record.meter, self.world.now
+        bill = ServiceBill(self.id, meter.bills + 1, now, meter.count, meter.fuel, meter.minutes, 0, (), 0)
+        return replace(bill, **changes)
+
+    def posting(self, bill: ServiceBill, signers: int = 3) -> PostBill:
+        return PostBill(self.world.network, bill, signatures(bill, self.seated[:signers]))
+
+    def pay(self, **changes: Any) -> None:
+        assert self.status(self.posting(self.bill(**changes))) == "ok"
 
 
 def slot_named(name: str) -> Digest:

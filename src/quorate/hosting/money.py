@@ -80,11 +80,22 @@ def why_halted(record: ServiceRecord, head: ServiceHead, now_ms: int, fuel: int 
     return DAY_USED if due > left_today(record, now_ms) else ""
 
 
+def can_work(record: ServiceRecord, now_ms: int) -> bool:
+    """Whether the ledger, by what it knows, would pay the seats for another minute today."""
+    return not _is_idle(record) and left_today(record, now_ms) >= _least_micro(record)
+
+
+def _least_micro(record: ServiceRecord) -> int:
+    return record.meter.owed_micro + sum(seat.hosting.minute_micro for seat in record.seats)
+
+
+def _is_idle(record: ServiceRecord) -> bool:
+    return record.status != "running" or record.balance_micro < max(1, _least_micro(record))
+
+
 def with_idleness(record: ServiceRecord, now_ms: Millis) -> ServiceRecord:
     """Starts or ends the days for which the state of an idle service is kept."""
-    least = record.meter.owed_micro + sum(seat.hosting.minute_micro for seat in record.seats)
-    is_idle = record.status != "running" or record.balance_micro < max(1, least)
-    idle_ms = (record.meter.idle_ms or now_ms) if is_idle else Millis(0)
+    idle_ms = (record.meter.idle_ms or now_ms) if _is_idle(record) else Millis(0)
     return replace(record, meter=replace(record.meter, idle_ms=idle_ms))
 
 

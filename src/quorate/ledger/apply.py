@@ -18,6 +18,7 @@ from quorate.crypto.digests import digest
 from quorate.ledger import (
     accounts,
     anchors,
+    bills,
     channels,
     closing,
     contracts,
@@ -43,6 +44,7 @@ from quorate.ledger.state import RETAIN_MS, Answered, State, Told, replace, with
 from quorate.ledger.status import NOT_YET, Refusal, Status
 from quorate.model.agreement import EscrowOpened
 from quorate.model.anchor import Anchor
+from quorate.model.bill import PostBill
 from quorate.model.channel import DrawChannel, OpenChannel
 from quorate.model.codec import Value, encode
 from quorate.model.service import ChangeService, NameLeader, OpenService
@@ -107,6 +109,7 @@ RULES: dict[type[Value], Rule[Any]] = {
     OpenService: services.open_service,
     ChangeService: services.change_service,
     NameLeader: services.name_leader,
+    PostBill: bills.post_bill,
 }
 CLOSED_TO_REMOVED = (
     DepositStake,

@@ -12,6 +12,7 @@ from quorate.ledger.ballots import Verify
 from quorate.ledger.state import State
 from quorate.ledger.status import Refusal, Status
 from quorate.model.anchor import Anchor
+from quorate.model.bill import PostBill
 from quorate.model.channel import DrawChannel, OpenChannel
 from quorate.model.codec import Value, decode, noun
 from quorate.model.demands import Proof
@@ -80,6 +81,7 @@ Transaction: TypeAlias = (
     | OpenService
     | ChangeService
     | NameLeader
+    | PostBill
 )
 KINDS: dict[str, type[Transaction]] = {noun(kind): kind for kind in Transaction.__args__}
 

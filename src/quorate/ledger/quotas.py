@@ -37,6 +37,7 @@ ACCUSATIONS = Quota("accusations", 16, "reports of false proofs of one provider"
 OWN_PROOFS = Quota("own_proofs", 64, "checks of a provider's own proofs")
 """Both are counted for the provider, because only providers need an admission and a stake."""
 TERMS = Quota("terms", 1_000, "new leaders of one service")
+BILLS = Quota("bills", 120, "bills of one service")
 
 
 def used_up(state: State, quota: Quota, owner: NodeId | Digest) -> bool:

@@ -15,7 +15,7 @@ import msgspec
 
 from quorate.crypto.digests import digest
 from quorate.hosting.chain import first_head, milestone_of
-from quorate.hosting.money import with_idleness
+from quorate.hosting.money import can_work, with_idleness
 from quorate.hosting.takeover import Takeover, is_sound_vow, next_start
 from quorate.ledger.accounts import refuse_out_of_term
 from quorate.ledger.call import BlockContext, Done, Incoming
@@ -176,11 +176,11 @@ def with_copies(
     state: State, row: ServiceRow, wanted: int, block: BlockContext, missing: Iterable[NodeId] = ()
 ) -> ServiceRow:
     """The service with as many copies as its terms allow of `wanted`, and as there are. The newest go first. A copy
-    that was missing or has no offer any more makes room for another."""
+    that was missing or has no offer any more makes room for another. A service that cannot work has none."""
     record, gone = row.record, set(missing)
     if not row.is_live:
         return row  # the last bill pays them
-    count = min(max(wanted, record.terms.copies_min), record.terms.copies_max) if record.status == "running" else 0
+    count = min(max(wanted, record.terms.copies_min), record.terms.copies_max) if can_work(record, state.time_ms) else 0
     copies = [seat for seat in record.copies if seat.member not in gone and _stands(state, seat.member)]
     if len(copies) < count:
         copies += newcomers(state, row, block)
@@ -207,12 +207,12 @@ def changed(row: ServiceRow, **changes: Any) -> ServiceRow:
     return msgspec.structs.replace(row, record=msgspec.structs.replace(row.record, **changes))
 
 
-def published(state: State, row: ServiceRow) -> Done:
+def published(state: State, row: ServiceRow, *, is_billed: bool = False) -> Done:
     """Stores the row with its next revision, and makes the event."""
     before, now = state.services.get(row.record.service), Millis(state.time_ms)
     record = msgspec.structs.replace(with_idleness(row.record, now), revision=row.record.revision + 1)
     known = set(before.record.members if before else record.members) - set(row.joined)
-    joined = tuple(member for member in record.members if member not in known)
+    joined = () if is_billed else tuple(member for member in record.members if member not in known)
     ended_ms = 0 if row.is_live else row.ended_ms or now
     row = msgspec.structs.replace(
         row, record=record, joined=joined, ended_ms=ended_ms, height=state.height, time_ms=now

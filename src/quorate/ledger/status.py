@@ -66,6 +66,7 @@ class Status(StrEnum):
     TOO_EARLY = "too_early"
     TOO_LATE = "too_late"
     TERM_OVER = "term_over"
+    BILL_OLD = "bill_old"
 
     # the terms of a new agreement
     LEDGER_TRUST_REFUSED = "ledger_trust_refused"
@@ -175,6 +176,7 @@ NOT_YET = frozenset(
         Status.UNKNOWN_CHANNEL,
         Status.UNKNOWN_SERVICE,
         Status.TERM_OVER,
+        Status.BILL_OLD,
         Status.TOO_FEW_HOSTS,
         Status.ALREADY_SETTLED,
         Status.REQUESTER_UNREGISTERED,

@@ -13,6 +13,7 @@ from quorate.model.agreement import EscrowOpened
 from quorate.model.anchor import Anchored, AnchorNews, AskAnchor
 from quorate.model.ask import AskReply
 from quorate.model.assignment import Ack, Assignment, Brief, CancelAck, CancelOrder, Started
+from quorate.model.bill import BillSigned, MemberTally
 from quorate.model.channel import AskChannel, AskVoucher, ChannelDrawn, ChannelNews, ChannelOpened, Voucher
 from quorate.model.claim import Commit, Delivery, DeliveryAck, Opening, RoundAbort, RoundClose
 from quorate.model.codec import Value, noun, noun_in
@@ -125,6 +126,8 @@ _PLAIN: tuple[type[Value], ...] = (
     SlotOpened,
     SlotRan,
     VowGiven,
+    BillSigned,
+    MemberTally,
 )
 PLAIN: frozenset[str] = frozenset(noun(kind) for kind in _PLAIN)
 """The nouns of statements that are not signed."""

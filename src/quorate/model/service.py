@@ -60,23 +60,24 @@ class ServiceSeat(Part, frozen=True):
 
 
 class ServiceMeter(Part, frozen=True):
-    """What is billed: the time until `until_ms`, and the `fuel` and `minutes` of a head. The last bill counted
+    """What is billed: the time until `until_ms`, and `count`, `fuel` and `minutes` of a head. The last bill had
     `stored_bytes`. The ledger has paid `day_micro` on `day`, counted in days of UTC since 1970. It has held back
     `owed_micro`, for lack of money or for the limit of a day. From `idle_ms` on, the service was stopped or had no
     money; otherwise that is 0."""
 
-    stored_bytes: Count
-    until_ms: Ms
-    minutes: Count
-    fuel: FuelAmount
     bills: Count
+    until_ms: Ms
+    count: Count
+    fuel: FuelAmount
+    minutes: Count
+    stored_bytes: Count
     day: Count
     day_micro: Micro
     owed_micro: Micro
     idle_ms: Ms
 
 
-NO_BILLS = ServiceMeter(0, Millis(0), 0, Fuel(0), 0, 0, MicroCredits(0), MicroCredits(0), Millis(0))
+NO_BILLS = ServiceMeter(0, Millis(0), 0, Fuel(0), 0, 0, 0, MicroCredits(0), MicroCredits(0), Millis(0))
 
 
 class ServiceRecord(Part, frozen=True):

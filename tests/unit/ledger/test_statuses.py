@@ -15,6 +15,7 @@ from tests.support.ledger_channels import Pipe, opened
 from tests.support.ledger_juries import CAPABLE, accusation, case_of, decided, jury_of, settled
 from tests.support.ledger_members import admission, removal, take
 from tests.support.ledger_proofs import ProvedDeal
+from tests.support.ledger_services import Hosted, hosts, opening
 from tests.support.ledger_tickets import Booth
 from tests.support.ledger_world import BOND, LIMITS, START_MS, Claim, Deal, Notes, World, seeded
 from tests.support.proved_jobs import too_long
@@ -41,6 +42,7 @@ from quorate.model.evidence import Signed
 from quorate.model.identity import KeyBundle, Suite
 from quorate.model.members import UNINVITED
 from quorate.model.network import TERM_MS_MAX
+from quorate.model.service import SERVICES_MAX
 from quorate.model.transaction import (
     CloseForced,
     DepositStake,
@@ -1010,6 +1012,40 @@ def second_seat_of_an_operator() -> tuple[World, Identity, Value]:
     state = msgspec.structs.replace(world.state, council=council)
     world.state = with_account(state, second.node_id, role="validator", operator=state.accounts[first.node_id].operator)
     return world, second, TakeSeat(world.network, SeatKeys(b"2", NONCE, NONCE * 2))
+
+
+@case(Status.UNKNOWN_SERVICE)
+def _change_of_no_service() -> tuple[World, Identity, Value]:
+    book = Hosted(hosts(4))
+    return book.world, book.owner, msgspec.structs.replace(book.change(), service=NONCE)
+
+
+@case(Status.TERM_OVER)
+def _vows_of_the_last_term() -> tuple[World, Identity, Value]:
+    book = Hosted(hosts(4))
+    naming = book.take_over()
+    assert book.status(naming) == "ok"
+    return book.world, book.owner, naming
+
+
+@case(Status.BILL_OLD)
+def _bill_of_another_number() -> tuple[World, Identity, Value]:
+    book = Hosted(hosts(4))
+    return book.world, book.owner, book.posting(book.bill(number=0))
+
+
+@case(Status.TOO_FEW_HOSTS)
+def _three_hosts() -> tuple[World, Identity, Value]:
+    world = hosts(3)
+    return world, world.requester, opening(world)
+
+
+@case(Status.TOO_MANY_SERVICES)
+def _one_service_more() -> tuple[World, Identity, Value]:
+    world = hosts(2)
+    for number in range(SERVICES_MAX):
+        Hosted(world, name=str(number), members=1, amount_micro=1)
+    return world, world.requester, opening(world, members=1)
 
 
 @pytest.mark.parametrize(
