@@ -262,7 +262,7 @@ ROWS = {
     "revoke_invitation": Row("node:operate", lambda scene: {"invitation": scene.invitation.id}),
     "remove_member": Row("node:operate", lambda scene: RemovalOrder("late")),
     **dict.fromkeys(("back_up", "backups", "leave"), not_here()),
-    **dict.fromkeys(("own_price", "set_price"), not_here()),
+    **dict.fromkeys(("own_price", "set_price", "open_gateway"), not_here()),
     "check_backup": not_here(name="one"),
     "restore": not_here(name="one")._replace(scope="owner"),
     **dict.fromkeys(("invitations", "drain", "resume"), plain("node:operate")),

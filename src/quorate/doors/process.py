@@ -20,9 +20,10 @@ import uvloop
 from quorate.crypto import ristretto
 from quorate.doors import rest
 from quorate.doors.desks import desks_of
+from quorate.doors.own_gateway import OwnGateway
 from quorate.doors.relay import AgentRelay
 from quorate.doors.verbs.operating import BACKUPS
-from quorate.doors.verbs.table import REGISTRY, RELAY
+from quorate.doors.verbs.table import GATEWAY, REGISTRY, RELAY
 from quorate.errors import QuorateError
 from quorate.node.config import NodeConfig, load_config
 from quorate.node.home import AGENT_SOCKET, AGENTS, MAIN_AGENT
@@ -57,6 +58,8 @@ async def serve(config: NodeConfig, change: NodeChange | None = None) -> int:
     desks = {**desks_of(node), **({BACKUPS: BackupShelf(config, node, stop.set)} if config.name == "node" else {})}
     if "requester" in desks:
         desks[RELAY] = AgentRelay(Path(config.home) / AGENTS / MAIN_AGENT / AGENT_SOCKET)
+    desks[GATEWAY] = gateway = OwnGateway(config, node)
+    gateway.resume()
     door = asyncio.ensure_future(rest.serve(desks, config.folder / "door.sock", config.door))
     waits = [asyncio.ensure_future(stop.wait()), asyncio.ensure_future(node.failed()), door]
     done, _ = await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
@@ -64,7 +67,7 @@ async def serve(config: NodeConfig, change: NodeChange | None = None) -> int:
     if door in done and door.exception() is not None:
         print(f"quorate: {door.exception()}", file=sys.stderr)
     door.cancel()
-    await asyncio.gather(door, return_exceptions=True)
+    await asyncio.gather(door, gateway.close(), return_exceptions=True)
     for wait in waits:
         wait.cancel()
     if asked:

@@ -54,8 +54,8 @@ class AgentRelay:
             async with asyncio.timeout(ANSWER_S):
                 reader, writer = await asyncio.open_unix_connection(self._path)
                 with contextlib.closing(writer):
-                    await _write(writer, sent)
-                    returned = msgspec.msgpack.decode(await _read(reader), type=_Returned)
+                    await write_message(writer, sent)
+                    returned = msgspec.msgpack.decode(await read_message(reader), type=_Returned)
         except TimeoutError:
             raise WorldError("the agent does not answer in time", field="agent", fix="ask again") from None
         except (OSError, asyncio.IncompleteReadError):
@@ -70,14 +70,14 @@ async def answer_relayed(desks: Desks, reader: asyncio.StreamReader, writer: asy
     """The agent's end of one connection. Only the owner can open its socket, so the caller is believed."""
     with contextlib.closing(writer), contextlib.suppress(OSError, asyncio.IncompleteReadError):
         try:
-            returned = _Returned(b"", _raw(await _answer(desks, await _read(reader))))
+            returned = _Returned(b"", _raw(await _answer(desks, await read_message(reader))))
         except asyncio.IncompleteReadError:
             raise
         except Exception as fault:
             if not isinstance(fault, QuorateError):
                 log.exception("a verb failed")
             returned = _Returned(msgspec.json.encode(problem_of(fault)), _raw(None))
-        await _write(writer, returned)
+        await write_message(writer, returned)
 
 
 async def _answer(desks: Desks, message: bytes) -> Any:
@@ -92,13 +92,13 @@ def _raw(item: Any) -> msgspec.Raw:
     return msgspec.Raw(msgspec.msgpack.encode(item))
 
 
-async def _write(writer: asyncio.StreamWriter, message: msgspec.Struct) -> None:
+async def write_message(writer: asyncio.StreamWriter, message: msgspec.Struct) -> None:
     data = msgspec.msgpack.encode(message)
     writer.write(len(data).to_bytes(4) + data)
     await writer.drain()
 
 
-async def _read(reader: asyncio.StreamReader) -> bytes:
+async def read_message(reader: asyncio.StreamReader) -> bytes:
     size = int.from_bytes(await reader.readexactly(4))
     if size > MESSAGE_BYTES_MAX:
         raise TooLarge(f"{size} bytes", field="message", limit=f"{MESSAGE_BYTES_MAX} bytes", fix="ask for less")

@@ -31,7 +31,7 @@ async def serve(desks: Desks, socket_path: Path, tcp: TcpDoor | None = None) -> 
     Raises PathTooLong, NetworkRunning if another process answers there, WorldError, or the errors of `open_tcp_door`.
     """
     with ExitStack() as held:
-        listener = held.enter_context(_listen(socket_path))
+        listener = held.enter_context(listen_unix(socket_path))
         held.callback(socket_path.unlink, missing_ok=True)
         desks[ACCESS].address = DoorAddress(f"unix:{socket_path}")
         opened = _open_tcp(desks, socket_path.parent, tcp, held)
@@ -76,7 +76,7 @@ async def _first_caller(listener: socket.socket) -> None:
         loop.remove_reader(listener.fileno())
 
 
-def _listen(path: Path) -> socket.socket:
+def listen_unix(path: Path) -> socket.socket:
     check_socket_path(path)
     _remove_stale(path)
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)

@@ -23,6 +23,8 @@ from quorate.model.slot import (
     SlotEntry,
 )
 from quorate.model.units import Digest, Fuel, Millis
+from quorate.model.visiting import AskRead, ReadMoment, ReadStatement
+from quorate.model.web import WebReply
 
 
 def first_head(service: Digest) -> ServiceHead:
@@ -126,3 +128,7 @@ def _is_whole(key: ServiceKey, outcome: MessageOutcome) -> bool:
         and answered.rest == rest_digest(key, answered.number, outcome.state, outcome.fuel, outcome.log)
         and all(leaf.number == answered.number for leaves in (outcome.events, outcome.letters) for leaf in leaves)
     )
+
+
+def read_statement(ask: AskRead, moment: ReadMoment, reply: WebReply) -> ReadStatement:
+    return ReadStatement(ask.service, ask.nonce, moment, value_digest(ask.request), value_digest(reply))

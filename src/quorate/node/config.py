@@ -32,6 +32,8 @@ BASE_MICRO, MEGA_FUEL_MICRO = 100, 10
 BUCKET_KEY = "bucket.key"
 BUCKET_REGION = "us-east-1"
 DOOR_URL = "door.url"
+GATEWAY_PORT = 7272
+GATEWAY_SOCKET = "gate.sock"
 
 
 class TcpDoor(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -110,6 +112,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     ray: str = ""
     """HOST:PORT of the Ray cluster on which a provider runs its guests."""
     door: TcpDoor = TcpDoor()
+    gateway_port: Annotated[int, msgspec.Meta(ge=0, le=65_535)] = GATEWAY_PORT
+    """Where the node shows services on 127.0.0.1, once it is asked to. 0 takes a free port."""
     wire_log: bool = False
 
     @property

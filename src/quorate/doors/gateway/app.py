@@ -73,9 +73,8 @@ class Gateway:
 
     async def _served(self, asked: Request, held: contextlib.ExitStack) -> Served:
         scope, method = asked.scope, asked.method
-        target = (scope["raw_path"] + (b"?" + scope["query_string"] if scope["query_string"] else b"")).decode(
-            "latin-1"
-        )
+        query = scope["query_string"]
+        target = (scope["raw_path"] + (b"?" + query if query else b"")).decode("latin-1")
         if (name := await self._name_at(asked.headers.get("host", ""))) is None:
             return Served(sentence(421, f"this gateway does not know that Host: a service is at NAME.{self._domain}"))
         if refusal := refusal_of(method, target, scope["headers"]):

@@ -6,16 +6,15 @@ import asyncio
 from bisect import bisect_right
 from collections import deque
 from collections.abc import AsyncGenerator
+from contextlib import aclosing
 from itertools import islice
 
 from quorate.hosting.front import Served
+from quorate.hosting.telling import EVENT_BYTES
 from quorate.model.slot import StreamEvent
 from quorate.model.units import KIB, MIB
 from quorate.model.web import WebHeader, WebReply
 
-RING_BYTES = MIB
-EVENT_BYTES = 128
-"""What an event counts beside its text."""
 BATCH_BYTES = 32 * KIB
 ALIVE_S = 15.0
 _HEAD = WebReply(200, (WebHeader("content-type", "text/event-stream"), WebHeader("cache-control", "no-store")), b"")
@@ -26,18 +25,14 @@ class EventRing:
     """It has every event of the messages from `first` to before `count`. A reader has no queue of its own, only a
     number. So a slow one costs nothing, and is told when it has missed something."""
 
-    def __init__(self, count: int = 0) -> None:
+    def __init__(self, count: int = 0, bytes_max: int = MIB) -> None:
+        self.readers, self._bytes_max = 0, bytes_max
         self.first = self.count = count
         self._streams: dict[str, deque[tuple[int, bytes]]] = {}
         self._order: deque[str] = deque()
         self._bytes = 0
         self._waiting: dict[str, set[asyncio.Future[int]]] = {}
         self._is_closed = False
-
-    @property
-    def has_readers(self) -> bool:
-        """Whether somebody waits for an event now."""
-        return bool(self._waiting)
 
     def add(self, event: StreamEvent) -> None:
         """Events must come in the order of their messages."""
@@ -47,7 +42,7 @@ class EventRing:
         self._order.append(event.stream)
         self._bytes += EVENT_BYTES + len(text)
         self.count = max(self.count, event.number + 1)
-        while self._bytes > RING_BYTES:
+        while self._bytes > self._bytes_max:
             self._drop_oldest()
         self._wake(event.stream, event.number - 1)
 
@@ -64,7 +59,16 @@ class EventRing:
             self._wake(stream)
 
     def follow(self, stream: str, after: int | None) -> Served:
-        return Served(_HEAD, rest=self._texts(stream, self.count - 1 if after is None else after))
+        return Served(_HEAD, rest=self._counted(self._texts(stream, self.count - 1 if after is None else after)))
+
+    async def _counted(self, texts: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
+        self.readers += 1
+        try:
+            async with aclosing(texts):
+                async for text in texts:
+                    yield text
+        finally:
+            self.readers -= 1
 
     async def _texts(self, stream: str, after: int) -> AsyncGenerator[bytes, None]:
         # With this id a browser misses nothing, even if its connection breaks before the first event.

@@ -84,6 +84,18 @@ def listen_tcp(address: str, field: str) -> socket.socket:
     return listener
 
 
+def listen_near(wished: int, last: int, field: str) -> socket.socket:
+    """On 127.0.0.1: at the wished port, else at the last one, which people may have noted, else at any."""
+    for port in filter(None, (wished, last)):
+        with contextlib.suppress(PortTaken):
+            return listen_tcp(f"127.0.0.1:{port}", field)
+    return listen_tcp("127.0.0.1:0", field)
+
+
+def note_port(path: Path, port: int) -> None:
+    replace_file(path, f"{port}\n".encode())
+
+
 def _endpoint(address: str, field: str) -> Endpoint:
     if address.endswith(":0"):
         return parse_endpoint(address[:-1] + "1", field)._replace(port=0)

@@ -1,0 +1,107 @@
+"""Follows the streams that have readers at this gateway. All readers of a stream share one feed."""
+
+from __future__ import annotations
+
+import asyncio
+
+from quorate.hosting.front import Served
+from quorate.hosting.telling import StreamTally
+from quorate.mail.postbox import Letter
+from quorate.model.codec import decode
+from quorate.model.slot import StreamEvent
+from quorate.model.units import KIB, Digest, NodeId
+from quorate.model.visiting import LEASE_MS, AskEvents, EventsShown
+from quorate.model.web import sentence
+from quorate.node.services.event_ring import EventRing
+from quorate.node.services.visited import VisitedService, set_within
+from quorate.node.shell import Shell
+from quorate.node.turn import Turn
+
+FEEDS_MAX, SERVICE_FEEDS_MAX = 1_024, 256
+FEED_BYTES = 512 * KIB
+FIRST_MS = 500
+RENEW_MS = LEASE_MS // 4
+BEGIN_MS = 5_000
+TOO_MANY = sentence(503, f"this gateway follows {SERVICE_FEEDS_MAX} streams of a service, and {FEEDS_MAX} in all")
+TOO_FEW = sentence(503, "too few members of this service answer: try again later")
+
+
+class _Feed:
+    def __init__(self, visited: VisitedService, stream: str) -> None:
+        self.visited, self.stream = visited, stream
+        self.ring, self.tally = EventRing(bytes_max=FEED_BYTES), StreamTally(visited.record.liars_max)
+        self.begun = asyncio.Event()
+        self.read_ms: int = visited.node.now()
+        self._asked_again: set[NodeId] = set()
+
+    def ask(self, member: NodeId) -> None:
+        self.visited.tell([member], AskEvents(self.visited.record.service, self.stream, self.tally.wanted_of(member)))
+
+    def renew(self) -> None:
+        seats = self.visited.seats
+        # A member that has lost its seat no longer counts among those of which only one can lie.
+        self.tally.told = {member: told for member, told in self.tally.told.items() if member in seats}
+        self._asked_again.clear()
+        self._advance(may_skip=True)
+        for member in seats:
+            self.ask(member)
+
+    def shown(self, member: NodeId, shown: EventsShown) -> None:
+        record = self.visited.record
+        if record.seat_of(member) is None:
+            return
+        if not self.tally.take(member, shown) and member not in self._asked_again:
+            self._asked_again.add(member)
+            self.ask(member)
+        self._advance(may_skip=len(self.tally.told) >= record.needed)
+
+    def _advance(self, *, may_skip: bool) -> None:
+        self._hand_on()
+        if may_skip and self.tally.skip_lost():
+            self.ring.skip_to(self.tally.count)
+            self._hand_on()
+        if self.tally.reached is not None:
+            self.begun.set()
+
+    def _hand_on(self) -> None:
+        for event in self.tally.agreed():
+            self.ring.add(StreamEvent(self.visited.record.service, event.number, self.stream, event.data))
+
+
+class StreamFeeds:
+    def __init__(self, node: Shell) -> None:
+        self._node = node
+        self._feeds: dict[tuple[Digest, str], _Feed] = {}
+        node.read(EventsShown, self._shown)
+
+    async def listen(self, visited: VisitedService, stream: str, after: int | None) -> Served:
+        service = visited.record.service
+        if (feed := self._feeds.get((service, stream))) is None:
+            if len(self._feeds) >= FEEDS_MAX or sum(key[0] == service for key in self._feeds) >= SERVICE_FEEDS_MAX:
+                return Served(TOO_MANY)
+            feed = self._feeds[service, stream] = _Feed(visited, stream)
+            self._node.errand(service, self._follow(feed))
+        feed.read_ms = self._node.now()
+        await set_within(feed.begun, BEGIN_MS)
+        if (reached := feed.tally.reached) is None:
+            return Served(TOO_FEW)
+        return feed.ring.follow(stream, max(reached, feed.tally.count) - 1 if after is None else after)
+
+    async def _follow(self, feed: _Feed) -> None:
+        now, wait_ms = self._node.now, FIRST_MS
+        try:
+            while now() < feed.read_ms + LEASE_MS and not feed.visited.is_forgotten:
+                feed.renew()
+                feed.visited.look()  # the standings say when the seats have changed
+                await asyncio.sleep(wait_ms / 1000)
+                wait_ms = RENEW_MS if feed.begun.is_set() else FIRST_MS
+                if feed.ring.readers:
+                    feed.read_ms = now()
+        finally:
+            del self._feeds[feed.visited.record.service, feed.stream]
+            feed.ring.close()
+
+    def _shown(self, letter: Letter, turn: Turn) -> None:
+        shown = decode(letter.body, EventsShown)
+        if feed := self._feeds.get((shown.service, shown.stream)):
+            feed.shown(letter.sender, shown)
