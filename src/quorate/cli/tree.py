@@ -166,6 +166,7 @@ app.command(
 )
 app.command("quorate.cli.data:app", name="data", help="Send large files once, for many jobs.")
 app.command("quorate.cli.contracts.commands:app", name="contract", help="Build, run, deploy and call contracts.")
+app.command("quorate.cli.gateway:app", name="gateway", help="Show the services of the network to browsers.")
 app.command("quorate.cli.dashboard:app", name="dashboard", help="See your jobs and the network in a browser.")
 app.command("quorate.cli.market.dispute:app", name="dispute", help="Have a public result judged by a jury.")
 app.command(

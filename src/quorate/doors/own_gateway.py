@@ -6,11 +6,10 @@ import asyncio
 import contextlib
 import logging
 import os
-import socket
 
 from quorate.doors.rest import listen_unix
 from quorate.doors.verbs.gateway import GatewayAddress
-from quorate.errors import InvalidField, PortTaken, QuorateError
+from quorate.errors import InvalidField, QuorateError
 from quorate.node.config import GATEWAY_SOCKET, NodeConfig
 from quorate.node.shell import Shell
 
@@ -54,7 +53,9 @@ class OwnGateway:
                 note_port(folder / PORT_FILE, port)
             self._held = held.pop_all()
         front = self._node.part(NetworkFront)
-        self._serving = [asyncio.create_task(one) for one in (serve_gateway(listener, front), serve_front(inner, front))]
+        self._serving = [
+            asyncio.create_task(one) for one in (serve_gateway(listener, front), serve_front(inner, front))
+        ]
         note = "" if wished in (0, port) else f"port {wished} is in use, so the gateway has port {port}"
         self._address = GatewayAddress(port, note)
         return self._address

@@ -1,4 +1,4 @@
-"""Which member a gateway asks first, and what it believes of the members' standings. Times are in milliseconds."""
+"""Which member a gateway asks first, and what it believes of the members' outlooks. Times are in milliseconds."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from quorate.model.service import ServiceRecord
 from quorate.model.units import Digest, NodeId
-from quorate.model.visiting import FULL_LOAD, StandingShown
+from quorate.model.visiting import FULL_LOAD, OutlookShown
 
 SILENCE_MS = 300
 """A gateway waits at least so long for one member before it also asks others."""
@@ -26,7 +26,7 @@ class MemberGauge:
     asked: int = 0
     slow_until: int = 0
     barred_until: int = 0
-    shown: StandingShown | None = None
+    shown: OutlookShown | None = None
     shown_ms: int = 0
 
 
@@ -68,18 +68,18 @@ class MemberGauges(defaultdict[NodeId, MemberGauge]):
         work_ms = max(1.0, (took_ms - (self[member].trip_ms or 0)) / (1 + queued))
         self.work_ms += (work_ms - self.work_ms) / 4
 
-    def standings(self, record: ServiceRecord, now: int) -> list[StandingShown]:
+    def outlooks(self, record: ServiceRecord, now: int) -> list[OutlookShown]:
         """Only seats count. Nothing limits how many copies lie."""
         gauges = (self[seat.member] for seat in record.seats)
         return [gauge.shown for gauge in gauges if gauge.shown and now - gauge.shown_ms <= SHOWN_FOR_MS]
 
 
-def confirmed_version(standings: Sequence[StandingShown], liars_max: int) -> SiteVersion | None:
+def confirmed_version(outlooks: Sequence[OutlookShown], liars_max: int) -> SiteVersion | None:
     """The newest that an honest member has among those who say it."""
-    said = Counter(SiteVersion(one.version, one.site) for one in standings)
+    said = Counter(SiteVersion(one.version, one.site) for one in outlooks)
     return max((one for one, count in said.items() if count > liars_max), key=lambda one: one.version, default=None)
 
 
-def confirmed_halt(standings: Sequence[StandingShown], liars_max: int) -> str:
-    said = Counter(one.halted for one in standings if one.halted)
+def confirmed_halt(outlooks: Sequence[OutlookShown], liars_max: int) -> str:
+    said = Counter(one.halted for one in outlooks if one.halted)
     return next((text for text, count in said.items() if count > liars_max), "")

@@ -44,6 +44,17 @@ from quorate.model.settlement import Settlement
 from quorate.model.ticket import AskTickets, TicketNews
 from quorate.model.transaction import Answer, AskContract, AskOffer, AskStanding, ContractHead, Standing
 from quorate.model.validators import AskEngine, AskHandovers, EngineAnswer, Handover, ValidatorPulse
+from quorate.model.visiting import (
+    AskEvents,
+    AskOutlook,
+    AskRead,
+    AskSitePieces,
+    EventsShown,
+    OutlookShown,
+    ReadPassed,
+    ReadServed,
+    SitePiecesGiven,
+)
 
 _LETTERS: tuple[type[Value], ...] = (
     Ack,
@@ -125,6 +136,15 @@ _PLAIN: tuple[type[Value], ...] = (
     SlotOpened,
     SlotRan,
     VowGiven,
+    AskEvents,
+    AskOutlook,
+    AskRead,
+    AskSitePieces,
+    EventsShown,
+    OutlookShown,
+    ReadPassed,
+    ReadServed,
+    SitePiecesGiven,
 )
 PLAIN: frozenset[str] = frozenset(noun(kind) for kind in _PLAIN)
 """The nouns of statements that are not signed."""

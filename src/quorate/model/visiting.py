@@ -23,14 +23,14 @@ ReadLoad: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=FULL_LOAD)]
 PassReason: TypeAlias = Literal["behind", "busy", "halted", "site", "unknown", "unable"]
 
 
-class AskStanding(Value, frozen=True, tag="ask_standing"):
+class AskOutlook(Value, frozen=True, tag="ask_outlook"):
     """A gateway measures how long a member needs to answer this."""
 
     service: Hash
     nonce: Bytes32
 
 
-class StandingShown(Value, frozen=True, tag="standing_shown"):
+class OutlookShown(Value, frozen=True, tag="outlook_shown"):
     """`revision` is that of the member's record. If release `version` is a site, `site` is its folder. `halted` says
     why the service refuses visitors. After a new release, the member says all this again."""
 

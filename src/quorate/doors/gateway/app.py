@@ -41,6 +41,7 @@ CONNECTIONS = 16_384
 BODIES_BYTES = 256 * MIB
 NameOfHost: TypeAlias = Callable[[str], Awaitable[str | None]]
 """The service that a host name stands for."""
+_STATUS: dict[type[QuorateError], int] = {TooLarge: 413, TooFast: 429}
 _LABEL = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 _PORT = re.compile(r"\.?(:[0-9]{1,5})?\Z")
 _NUMBER = re.compile(r"[0-9]{1,15}")
@@ -61,7 +62,7 @@ class Gateway:
             except ClientDisconnect:
                 return
             except QuorateError as fault:
-                served = Served(sentence({TooLarge: 413, TooFast: 429}.get(type(fault), 503), str(fault)))
+                served = Served(sentence(_STATUS.get(type(fault), 503), str(fault)))
             headers = headers_for_visitor(served, scope["method"], scope["scheme"])
             await send({"type": "http.response.start", "status": served.reply.status, "headers": headers})
             if not has_body(served.reply.status, scope["method"]):

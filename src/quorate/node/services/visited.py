@@ -22,12 +22,12 @@ from quorate.model.codec import Value, decode
 from quorate.model.keeping import MessageRefused, MessageServed
 from quorate.model.service import ServiceRecord
 from quorate.model.units import DIGEST_BYTES, NodeId
-from quorate.model.visiting import AskStanding, ReadPassed, ReadServed, SitePiecesGiven, StandingShown
+from quorate.model.visiting import AskOutlook, OutlookShown, ReadPassed, ReadServed, SitePiecesGiven
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 
 LOOK_MS = 1_000
-"""While visitors come, the gateway asks all members for their standing so often."""
+"""While visitors come, the gateway asks all members for their outlook so often."""
 LOOKS_KEPT = 4
 CURRENT_MS = 2_500
 ASK_AGAIN_MS = 1_000
@@ -110,7 +110,7 @@ class VisitedService:
 
     @property
     def halted(self) -> str:
-        return confirmed_halt(self.gauges.standings(self.record, self.node.now()), self.record.liars_max)
+        return confirmed_halt(self.gauges.outlooks(self.record, self.node.now()), self.record.liars_max)
 
     def nonce(self) -> bytes:
         return self.node.ports.entropy.draw(DIGEST_BYTES)
@@ -128,7 +128,7 @@ class VisitedService:
     def look(self, *, at_once: bool = False) -> None:
         now = self.node.now()
         if at_once or now >= self._looked_ms + LOOK_MS:
-            self._looked_ms, ask = now, AskStanding(self.record.service, self.nonce())
+            self._looked_ms, ask = now, AskOutlook(self.record.service, self.nonce())
             self._looks[ask.nonce] = now, set()
             if len(self._looks) > LOOKS_KEPT:
                 self._looks.popitem(last=False)
@@ -141,14 +141,14 @@ class VisitedService:
             self.look(at_once=True)
 
     async def current(self) -> None:
-        """Waits a moment for enough standings, unless it has recent ones."""
+        """Waits a moment for enough outlooks, unless it has recent ones."""
         self.look()
         until = self._looked_ms + LOOK_MS
         while (now := self.node.now()) >= self._confirmed_ms + CURRENT_MS and now < until:
             self._shown.clear()
             await set_within(self._shown, until - now)
 
-    def shown(self, member: NodeId, shown: StandingShown) -> None:
+    def shown(self, member: NodeId, shown: OutlookShown) -> None:
         if member not in self.record.members or shown.nonce not in self._looks:
             return
         now, gauge, (asked_ms, answered) = self.node.now(), self.gauges[member], self._looks[shown.nonce]
@@ -159,7 +159,7 @@ class VisitedService:
             gauge.shown, gauge.shown_ms = shown, now
         if shown.revision > self.record.revision:
             self.refresh()
-        version = confirmed_version(self.gauges.standings(self.record, now), self.record.liars_max)
+        version = confirmed_version(self.gauges.outlooks(self.record, now), self.record.liars_max)
         if version and (self.version is None or version.version >= self.version.version):
             self.version = version
             if self._is_settled(answered.intersection(self.seats), version):

@@ -13,7 +13,7 @@ from quorate.model.codec import decode
 from quorate.model.service import ServiceRecord
 from quorate.model.slot import ServiceMessage
 from quorate.model.units import Digest
-from quorate.model.visiting import StandingShown
+from quorate.model.visiting import OutlookShown
 from quorate.model.web import WebReply, WebRequest, sentence
 from quorate.node.services.records import ServiceRecords
 from quorate.node.services.visited import VisitedService
@@ -46,7 +46,7 @@ class NetworkFront:
         self._second, self._looked_up = 0, dict[str, WebReply]()
         self._sites, self._feeds = SiteCache(), StreamFeeds(node)
         self._records.listeners.append(self._learned)
-        node.read(StandingShown, self._shown)
+        node.read(OutlookShown, self._shown)
 
     async def read(self, name: str, request: WebRequest, mark: str) -> Served:
         if isinstance(visited := await self.visited(name), WebReply):
@@ -156,6 +156,6 @@ class NetworkFront:
                 self._refresh(self._named[record.name])
 
     def _shown(self, letter: Letter, turn: Turn) -> None:
-        shown = decode(letter.body, StandingShown)
+        shown = decode(letter.body, OutlookShown)
         if visited := self._by_id.get(shown.service):
             visited.shown(letter.sender, shown)

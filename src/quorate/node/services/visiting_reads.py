@@ -30,7 +30,11 @@ async def read_app(visited: VisitedService, request: WebRequest, least: int) -> 
         if isinstance(answer, ReadPassed):
             reasons[answer.reason] += visited.record.seat_of(member) is not None
             return max(reasons["site"], reasons["halted"]) > visited.record.liars_max
-        if isinstance(answer, ReadServed) and answer.moment.at.count >= least and _is_signed(visited, member, ask, answer):
+        if (
+            isinstance(answer, ReadServed)
+            and answer.moment.at.count >= least
+            and _is_signed(visited, member, ask, answer)
+        ):
             found.append((member, answer))
         return bool(found)
 

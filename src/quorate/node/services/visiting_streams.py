@@ -92,7 +92,7 @@ class StreamFeeds:
         try:
             while now() < feed.read_ms + LEASE_MS and not feed.visited.is_forgotten:
                 feed.renew()
-                feed.visited.look()  # the standings say when the seats have changed
+                feed.visited.look()  # the outlooks say when the seats have changed
                 await asyncio.sleep(wait_ms / 1000)
                 wait_ms = RENEW_MS if feed.begun.is_set() else FIRST_MS
                 if feed.ring.readers:
