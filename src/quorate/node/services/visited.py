@@ -198,7 +198,7 @@ class VisitedService:
                 silent.remove(got[0])
                 if takes(*got):
                     for member in overtaken:
-                        self.gauges[member].slow_until = now() + SLOW_FOR_MS
+                        self.gauges[member].slow_until = max(self.gauges[member].slow_until, now() + SLOW_FOR_MS)
                     return
                 if (declined := declined + 1) > self.record.liars_max and not ahead:
                     until = min(until, now() + LAST_WAIT_MS)

@@ -73,7 +73,7 @@ async def _check(visited: VisitedService, ask: AskRead, reader: NodeId, served: 
     now, truth = visited.node.now(), true_reply()
     if truth is None and len(unknown) >= record.needed:
         # It may have invented the moment, or may only be far behind.
-        visited.gauges[reader].barred_until = now + DOUBTED_FOR_MS
+        visited.gauges[reader].slow_until = now + DOUBTED_FOR_MS
     for member, one in given.items():
         if truth is not None and one.reply != truth:
             visited.gauges[member].barred_until = now + LIAR_FOR_MS

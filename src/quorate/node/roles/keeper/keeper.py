@@ -23,8 +23,10 @@ from quorate.model.release import AskServiceKey, GiveServiceKey
 from quorate.model.service import ServiceRecord
 from quorate.model.service_calls import SealedCall, SealedReply
 from quorate.model.units import Digest, NodeId
+from quorate.model.visiting import AskReadNotes
 from quorate.node.roles.keeper.kept import KeeperTools, KeptService
 from quorate.node.roles.keeper.questions import SealedQuestions
+from quorate.node.roles.keeper.reading import MemberReading
 from quorate.node.roles.keeper.rows import RECORD, SCAN_ROWS, SEALED_KINDS, keys_of
 from quorate.node.rows import pack, unpack
 from quorate.node.services.calls import MemberCalls
@@ -54,6 +56,9 @@ class ServiceKeeper:
         self.questions = SealedQuestions(node)
         self._tools = KeeperTools(node, self.slot_key, runner, [])
         self.listeners = self._tools.listeners
+        self.reading = MemberReading(node, self.services)
+        self.listeners.append(self.reading.committed)
+        self.questions.add(AskReadNotes, self.reading.notes)
         self._seal_key, self._records = seal_key, node.part(ServiceRecords)
         self._keys: dict[Digest, GiveServiceKey] = {}
         self._unkeyed: dict[Digest, ServiceRecord] = {}
