@@ -45,10 +45,7 @@ class MappedRuntime:
         self._image = files.get(IMAGE, -1)
         self._image_bytes = len(_mapped(self._image)) if IMAGE in files else 0
         self._entry = PRELUDE_ENTRY if runtime.prelude and IMAGE not in files else SCRIPT_ENTRY
-        self._library = f"/usr/local/lib/python{runtime.version.replace('.', '')}.zip"
-        self._contents: list[tuple[str, HeldContent]] = []
-        if LIBRARY in files:
-            self._contents = [(self._library, HeldContent(_mapped(files[LIBRARY]))), *_fonts(files[FONTS])]
+        self._contents = library_of(runtime, files)
 
     def run(self, program: CompiledProgram, task: Task, dependencies: Libraries, world: GuestWorld) -> RunEnd:
         """Runs the script that the workspace names. While the runtime is being installed it has no image yet: it then
@@ -105,7 +102,7 @@ class MappedRuntime:
 
     def _offer_fonts(self, session: WasiSession) -> None:
         """matplotlib opens its data as plain files beside its code, which lies in an archive."""
-        session.preopen(FONTS_FOLDER, f"{self._library}/matplotlib/mpl-data")
+        session.preopen(FONTS_FOLDER, fonts_path(self._runtime))
 
     def _turn(self, store: wasmtime.Store, exports: Any, source: str) -> int:
         data = source.encode()
@@ -113,6 +110,22 @@ class MappedRuntime:
         if not pointer or not self._engine.memory.write(pointer, data):
             raise GuestStopped(RunStatus.MEMORY_LIMIT, "the arguments do not fit into the memory")
         return int(exports["turn"](store, pointer, len(data)) != 0)
+
+
+def library_of(runtime: Runtime, files: Mapping[str, int]) -> list[tuple[str, HeldContent]]:
+    """The files that a guest of the runtime finds under `/usr`."""
+    if LIBRARY not in files:
+        return []
+    return [(_library_path(runtime), HeldContent(_mapped(files[LIBRARY]))), *_fonts(files[FONTS])]
+
+
+def fonts_path(runtime: Runtime) -> str:
+    """Where the guest looks for the files of `FONTS_FOLDER`."""
+    return f"{_library_path(runtime)}/matplotlib/mpl-data"
+
+
+def _library_path(runtime: Runtime) -> str:
+    return f"/usr/local/lib/python{runtime.version.replace('.', '')}.zip"
 
 
 def _mapped(descriptor: int) -> memoryview:

@@ -107,6 +107,11 @@ class LinearMemories:
     def count(self) -> int:
         return len(self._regions)
 
+    @property
+    def mapped_bytes(self) -> int:
+        """The present size of all memories."""
+        return sum(region.size for region in self._regions.values())
+
     def choose(self, address: int) -> None:
         """Takes the memory at `address`, which the program exports, as its own."""
         self.own = next(region for region in self._regions.values() if region.address == address)
@@ -143,6 +148,16 @@ class LinearMemories:
             self.host_failed = True
             raise MemoryRefused("the host has no memory left")
         region.size = size
+
+
+def file_view(descriptor: int, size: int) -> memoryview | None:
+    """The start of a file, mapped for good. Python's `mmap` copies the descriptor, which a jail does not allow."""
+    address = _mmap(None, size, mmap.PROT_READ, _MAP_PRIVATE, descriptor, 0)
+    return None if address == _MAP_FAILED else view_at(address, size).toreadonly()
+
+
+def view_at(address: int, size: int) -> memoryview:
+    return memoryview((ctypes.c_ubyte * size).from_address(address)).cast("B")
 
 
 def _whole_pages(size: int) -> int:

@@ -1,4 +1,4 @@
-"""The wasmtime engine for programs. Only this file and `contract_wasm/engine.py`, which uses it for contracts, run
+"""The wasmtime engine for programs. Only this file, `contract_wasm/engine.py` and `apps/machine.py`, which use it, run
 WebAssembly modules of others. `contracts/` has the engines for bytecode contracts.
 
 Each worker process has one `WasmtimeEngine`, which runs one guest at a time. Each guest has its own store, so that
@@ -285,11 +285,8 @@ class WasmtimeEngine:
             return RunEnd(RunStatus.MEMORY_LIMIT, 0)
         if program.link_fuel > limits.fuel:
             return RunEnd(RunStatus.OUT_OF_FUEL, limits.fuel)
-        self._memory.begin(limits.memory_bytes, program.memory_bytes_min)
-        store = wasmtime.Store(self._engine)
+        store = self.store_for(program, limits.memory_bytes)
         try:
-            parts = 1 + len(program.libraries)
-            store.set_limits(table_elements=TABLE_ELEMENTS_MAX, instances=parts, tables=TABLES_MAX, memories=parts)
             store.set_fuel(limits.fuel + FUEL_RESERVE - program.link_fuel)
             if task.profile == COMMAND:
                 ended = self._command(store, program, task, world)
@@ -301,6 +298,13 @@ class WasmtimeEngine:
         if self._memory.host_failed:
             raise HostFault("this machine could not deliver the memory that the limit allows")
         return msgspec.structs.replace(ended, guest_memory_bytes=self._memory.peak_bytes)
+
+    def store_for(self, program: CompiledProgram, memory_bytes: int) -> wasmtime.Store:
+        """A new store. The one before it must be closed."""
+        self._memory.begin(memory_bytes, program.memory_bytes_min)
+        store, parts = wasmtime.Store(self._engine), 1 + len(program.libraries)
+        store.set_limits(table_elements=TABLE_ELEMENTS_MAX, instances=parts, tables=TABLES_MAX, memories=parts)
+        return store
 
     def _pure(self, store: wasmtime.Store, program: CompiledProgram, task: Task) -> RunEnd:
         try:
@@ -315,16 +319,16 @@ class WasmtimeEngine:
         instance = self._instantiate(store, program)
         outline, entry = program.outline, policy.entry_of(task)
         if outline.function_named("_initialize") == policy.NOTHING and entry != "_initialize":
-            _call(store, instance, "_initialize", (), 0)
+            call_export(store, instance, "_initialize", (), 0)
         if not policy.takes_buffer(outline, entry):
             signature = outline.function_named(entry)
             assert signature is not None
             exports: Any = instance.exports(store)
             return _little_endian(signature.results, exports[entry](store))
-        pointer = _call(store, instance, "alloc", (len(task.stdin),), 1).i32 & 0xFFFFFFFF
+        pointer = call_export(store, instance, "alloc", (len(task.stdin),), 1).i32 & 0xFFFFFFFF
         if not self._memory.write(pointer, task.stdin):
             raise _Stop(RunStatus.OUT_OF_BOUNDS)
-        packed = _call(store, instance, entry, (pointer, len(task.stdin)), 1).i64 & 0xFFFFFFFFFFFFFFFF
+        packed = call_export(store, instance, entry, (pointer, len(task.stdin)), 1).i64 & 0xFFFFFFFFFFFFFFFF
         pointer, size = packed >> 32, packed & 0xFFFFFFFF
         if size > task.limits.output_bytes:
             raise _Stop(RunStatus.OUTPUT_LIMIT)
@@ -339,7 +343,7 @@ class WasmtimeEngine:
         try:
             instance, code = self._instantiate(store, program), 0
             if world.enter is None:
-                _call(store, instance, policy.entry_of(task), (), 0)
+                call_export(store, instance, policy.entry_of(task), (), 0)
             else:
                 code = world.enter(store, instance, session) & abi.U32_MAX
             status = RunStatus.NONZERO_EXIT if code else RunStatus.SUCCESS
@@ -361,7 +365,7 @@ class WasmtimeEngine:
         for digest, library in program.libraries:
             alive[digest] = self._instance(store, library, alive)
             if library.outline.function_named("_initialize") == policy.NOTHING:
-                _call(store, alive[digest], "_initialize", (), 0)
+                call_export(store, alive[digest], "_initialize", (), 0)
         instance = self._instance(store, program, alive)
         if self._memory.count > 1 and program.outline.exports.get("memory", ("", 0))[0] == "memory":
             data = bindings.wasmtime_memory_data(store._context(), _export(store, instance, "memory").of.memory)
@@ -432,7 +436,7 @@ def _export(store: wasmtime.Store, instance: wasmtime.Instance, name: str) -> An
     return item
 
 
-def _call(
+def call_export(
     store: wasmtime.Store, instance: wasmtime.Instance, name: str, operands: tuple[int, ...], results: int
 ) -> Any:
     """Calls an export that takes 32-bit numbers and has at most one result. Returns the union that holds the result.

@@ -95,7 +95,7 @@ def _package_files(wanted: list[Requirement], runtime: PublishedRuntime) -> tupl
     """The files of the packages that the runtime lacks, and all requirements, direct or not."""
     versions, files = dict(runtime.packages), dict[str, bytes]()
     needs: dict[str, list[Requirement]] = {}
-    due = [each for each in wanted if _applies(each, runtime, set())]
+    due = [each for each in wanted if applies(each, runtime, set())]
     for each in due:
         name = canonicalize_name(each.name)
         if each.url:
@@ -112,11 +112,11 @@ def _package_files(wanted: list[Requirement], runtime: PublishedRuntime) -> tupl
             fix = f"add {name}{each.specifier} to the dependencies" if name in needs else "allow that version"
             reason = f"{name}{each.specifier} is needed, but {holder} {versions[name]}"
             raise MissingPackage(reason, field="dependencies", fix=fix)
-        due += [need for need in needs.get(name, ()) if need not in due and _applies(need, runtime, each.extras)]
+        due += [need for need in needs.get(name, ()) if need not in due and applies(need, runtime, each.extras)]
     return files, due
 
 
-def _applies(requirement: Requirement, runtime: PublishedRuntime, extras: set[str]) -> bool:
+def applies(requirement: Requirement, runtime: PublishedRuntime, extras: set[str]) -> bool:
     guest = {
         "python_version": runtime.runtime.version,
         "python_full_version": f"{runtime.runtime.version}.0",

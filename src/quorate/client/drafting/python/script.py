@@ -59,7 +59,7 @@ def packed_script(script: Script, runtime: str, sent: Sequence[str], note: Calla
         wanted, pythons = dependencies.declared(script.path, whole)
         is_newer = not pythons.contains("{}.{}.{}".format(*sys.version_info))
         packages, runtimes = dependencies.resolved(wanted, pythons, runtimes)
-    sources = _Sources(script, sent, is_newer)
+    sources = ScriptSources(script, sent, is_newer)
     if script.function or any(module.name == "quorate" for module in sources.imported):
         names = "*.py" if script.function else "__init__.py"
         packages |= {f"quorate/{path.name}": path.read_bytes() for path in Path(guest.__file__).parent.glob(names)}
@@ -70,11 +70,11 @@ def packed_script(script: Script, runtime: str, sent: Sequence[str], note: Calla
     lacks = {each.name: [module for module in needed if module.name not in each.modules] for each in runtimes}
     worst = {name: sorted((each.reach for each in found if each.reach), reverse=True) for name, found in lacks.items()}
     best = [each for each in reversed(runtimes) if worst[each.name] == min(worst.values())]
-    _report([*(module.missing(best[0].name) for module in lacks[best[0].name]), *sources.problems], note)
+    report_faults([*(module.missing(best[0].name) for module in lacks[best[0].name]), *sources.problems], note)
     return PackedScript(sources.files | {PACKAGES + path: content for path, content in packages.items()}, best)
 
 
-def _report(problems: list[ScriptFault], note: Callable[[str], None]) -> None:
+def report_faults(problems: list[ScriptFault], note: Callable[[str], None]) -> None:
     for problem in problems:
         if problem.reach is Reach.SURELY:
             raise problem.error
@@ -85,7 +85,7 @@ def _report(problems: list[ScriptFault], note: Callable[[str], None]) -> None:
         note(f"{len(rest)} more warnings, the next at {rest[0].partition(': ')[0]}")
 
 
-class _Sources:
+class ScriptSources:
     """The script and the user's modules that it imports. If it `is_newer` than this Python, its syntax may be too."""
 
     def __init__(self, script: Script, sent: Sequence[str], is_newer: bool) -> None:

@@ -1,0 +1,1 @@
+"""Puts up services, and talks to them."""

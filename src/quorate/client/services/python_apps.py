@@ -1,0 +1,129 @@
+"""Reads a Python web app without running it: its WSGI object, its own modules, and the packages that it needs."""
+
+from __future__ import annotations
+
+import ast
+import re
+from collections.abc import Callable, Iterator
+from importlib import metadata
+from pathlib import Path
+from typing import NamedTuple
+
+from packaging.requirements import InvalidRequirement, Requirement
+from packaging.specifiers import SpecifierSet
+from packaging.utils import canonicalize_name
+
+from quorate.client.drafting.python import dependencies
+from quorate.client.drafting.python.reading import parsed
+from quorate.client.drafting.python.script import Script, ScriptSources, report_faults
+from quorate.client.drafting.sources import content_of
+from quorate.errors import BadScript, MissingEntry
+from quorate.execute.runtimes.published import PublishedRuntime
+from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.workspace import PACKAGES
+
+FRAMEWORKS = ("bottle", "django", "falcon", "flask", "flask_cors", "flask_login", "flask_sqlalchemy", "werkzeug")
+"""An import of these is enough to fetch them. Any other name could be a stranger's package."""
+ASYNC_FRAMEWORKS = ("aiohttp", "fastapi", "litestar", "quart", "sanic", "starlette")
+_FACTORIES = ("create_app", "make_app")
+_FILE_NAME = re.compile(r"\w[\w./-]{0,200}\.(sql|html|css|js|txt|md|csv|json|svg|png|jpg|ico)")
+_INSTALLER_FILES = ("INSTALLER", "RECORD", "REQUESTED", "direct_url.json")
+
+
+class PythonApp(NamedTuple):
+    """`beside` has paths in the folder of the app that it seems to need: its packages, and files that it names."""
+
+    entry: str
+    files: dict[str, bytes]
+    beside: set[str]
+
+
+def python_app(path: Path, name: str, runtime: PublishedRuntime, note: Callable[[str], None]) -> PythonApp:
+    """`name` is that of the WSGI object, or empty. Raises a UserError."""
+    source, folder = content_of(path, "program", INPUT_BYTES_MAX), path.resolve().parent
+    tree = parsed(path.name, source)
+    sources = ScriptSources(Script(path.name, source, folder), (), is_newer=False)
+    imported = [module for module in sources.imported if module.name not in runtime.modules]
+    for module in imported:
+        if module.name in ASYNC_FRAMEWORKS:
+            fix = "write it with Flask or another WSGI framework"
+            raise BadScript(f"{module.name} needs an event loop with sockets", field=module.place, fix=fix)
+    entry = f"{path.stem}:{name or _wsgi_name(path.name, tree)}"
+    wanted = _declared(path, source)
+    named = {canonicalize_name(one.name) for one in wanted}
+    frameworks = sorted({module.name for module in imported if module.name in FRAMEWORKS})
+    wanted += [Requirement(one) for one in frameworks if canonicalize_name(one) not in named]
+    packages = _installed(wanted, runtime)
+    if packages is None:
+        note(f"fetching {', '.join(one.name for one in wanted)}")
+        packages = dependencies.resolved(wanted, SpecifierSet(), [runtime])[0]
+    brought = {inner.partition("/")[0].removesuffix(".py") for inner in packages}
+    lacking = [module for module in imported if module.name not in brought and not module.name.startswith("_")]
+    report_faults([module.missing(runtime.name) for module in lacking], note)
+    files = sources.files | {PACKAGES + inner: content for inner, content in packages.items()}
+    own_packages = {inner.partition("/")[0] for inner in sources.files if "/" in inner}
+    return PythonApp(entry, files, own_packages | set(_named_files(sources.files)))
+
+
+def _wsgi_name(path: str, tree: ast.Module) -> str:
+    bound, made = set[str](), list[str]()
+    for node in tree.body:
+        if isinstance(node, ast.Assign | ast.AnnAssign):
+            targets = node.targets if isinstance(node, ast.Assign) else [node.target]
+            bound.update(names := [target.id for target in targets if isinstance(target, ast.Name)])
+            if isinstance(node.value, ast.Call) and ast.unparse(node.value.func).endswith(("Flask", "Bottle")):
+                made += names
+        elif isinstance(node, ast.FunctionDef):
+            bound.add(node.name)
+        elif isinstance(node, ast.ImportFrom):
+            bound.update(alias.asname or alias.name for alias in node.names)
+    found = [name for name in ("application", "app") if name in bound] + made[: len(made) == 1]
+    for name in (*found, *(f"{factory}()" for factory in _FACTORIES if factory in bound)):
+        return name
+    raise MissingEntry("it has no `app`, `application` or `create_app`", field=path, fix=f"name it: {path}:NAME")
+
+
+def _declared(path: Path, source: bytes) -> list[Requirement]:
+    """The packages of the `# /// script` block, or else those of a requirements.txt beside the app."""
+    if b"# /// script" in source.splitlines():
+        return dependencies.declared(path.name, source)[0]
+    listed = path.with_name("requirements.txt")
+    text = content_of(listed, "program", INPUT_BYTES_MAX).decode(errors="replace") if listed.is_file() else ""
+    lines = (re.sub(r"#.*|--hash=\S+", "", line).strip() for line in text.replace("\\\n", " ").splitlines())
+    try:
+        return [Requirement(line) for line in lines if line]
+    except InvalidRequirement as fault:
+        reason = str(fault).partition("\n")[0]
+        raise BadScript(reason, field=str(listed), fix="write one package on each line, as flask>=3") from None
+
+
+def _installed(wanted: list[Requirement], runtime: PublishedRuntime) -> dict[str, bytes] | None:
+    """The files of the packages as they are installed beside Quorate. None unless all are there, and pure."""
+    files, due, seen = dict[str, bytes](), list(wanted), set(runtime.packages)
+    for one in due:
+        name = canonicalize_name(one.name)
+        if not dependencies.applies(one, runtime, set()):
+            continue
+        try:
+            package = None if name in runtime.packages else metadata.distribution(name)
+            version = package.version if package else runtime.packages[name]
+            if one.url or one.extras or not one.specifier.contains(version, prereleases=True):
+                return None
+            if package is not None and name not in seen:
+                seen.add(name)
+                paths = [path for path in package.files or () if not {"..", "__pycache__"} & set(path.parts)]
+                if not paths or any(path.suffix in (".so", ".pth") for path in paths):
+                    return None
+                files |= {str(path): path.read_binary() for path in paths if path.name not in _INSTALLER_FILES}
+                due += map(Requirement, package.requires or ())
+        except (metadata.PackageNotFoundError, OSError):
+            return None
+    return files
+
+
+def _named_files(sources: dict[str, bytes]) -> Iterator[str]:
+    """Texts in the source that look like the path of a page, a schema or data."""
+    for source in sources.values():
+        for text in re.findall(r"""["'](?:\./)?([^"'\s]+)["']""", source.decode(errors="replace")):
+            if _FILE_NAME.fullmatch(text) and ".." not in text:
+                yield text

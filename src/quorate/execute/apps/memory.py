@@ -1,0 +1,65 @@
+"""Makes the memory of a kept instance equal to its image again.
+
+Mapping the image anew does that, but then the next request has a page fault for each page that it uses. So the pages
+that requests have written are copied back instead, as long as they are few. The kernel says which they are. Source:
+Linux `Documentation/admin-guide/mm/pagemap.rst`.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+
+from quorate.execute.wasm.linear_memory import PAGE_BYTES, LinearMemories, file_view, view_at
+from quorate.execute.wasm.wasmtime_engine import HostFault
+
+COPIED_PAGES_MAX = 2_048
+_ENTRY_BYTES = 8
+_PRESENT, _SWAPPED, _OF_A_FILE = 0x80, 0x40, 0x20
+_IS_WRITTEN = bytes(bool(top & _SWAPPED or top & (_PRESENT | _OF_A_FILE) == _PRESENT) for top in range(256))
+"""By the highest byte of an entry."""
+_RUN = re.compile(b"\x01+")
+
+
+class AppImage:
+    """The image in the file `descriptor`, which may be empty until its first use. Make it before the jail stands."""
+
+    def __init__(self, descriptor: int) -> None:
+        self._descriptor = descriptor
+        self._view: memoryview | None = None
+        try:
+            self._pages = os.open("/proc/self/pagemap", os.O_RDONLY | os.O_CLOEXEC)
+        except OSError:
+            self._pages = -1
+
+    @property
+    def size_bytes(self) -> int:
+        return os.lseek(self._descriptor, 0, os.SEEK_END)
+
+    def cover(self, memory: LinearMemories) -> None:
+        if not memory.cover(self._descriptor):
+            raise HostFault("the image cannot be mapped")
+
+    def restore(self, memory: LinearMemories) -> None:
+        """For a memory that was covered, and has been used since."""
+        assert memory.own is not None
+        address, size = memory.own.address, memory.own.size
+        written = self._written(address, size)
+        image = self._view = self._view or file_view(self._descriptor, size)
+        # Each request writes something. A kernel that shows nothing does not keep this table.
+        if image is None or not 0 < written.count(1) <= COPIED_PAGES_MAX:
+            return self.cover(memory)
+        target = view_at(address, size)
+        for run in _RUN.finditer(written):
+            start, end = run.start() * PAGE_BYTES, run.end() * PAGE_BYTES
+            target[start:end] = image[start:end]
+        return None
+
+    def _written(self, address: int, size: int) -> bytes:
+        """One byte for each page, or nothing."""
+        wanted = size // PAGE_BYTES * _ENTRY_BYTES
+        try:
+            entries = os.pread(self._pages, wanted, address // PAGE_BYTES * _ENTRY_BYTES)
+        except OSError:
+            return b""
+        return entries[_ENTRY_BYTES - 1 :: _ENTRY_BYTES].translate(_IS_WRITTEN) if len(entries) == wanted else b""
