@@ -19,11 +19,9 @@ from quorate.crypto.digests import digest
 from quorate.errors import NotServing
 from quorate.hosting.calling import answer_in, sealed_call
 from quorate.hosting.chain import message_id
-from quorate.hosting.patience import ABSENT_MS
 from quorate.model.keeping import MessageSent
 from quorate.model.service_calls import AskHead, AskOrdered, HeadShown, MessageDone
-from quorate.node.roles.keeper import replica
-from quorate.node.roles.keeper.keeper import HANDING_OVER_S
+from quorate.node.roles.keeper import keeper, replica, vowing
 from quorate.node.roles.keeper.rows import PIECE, RECORD, SEALED_KINDS
 from quorate.node.services.calls import MemberCalls
 
@@ -222,7 +220,10 @@ def test_ticks_keep_their_pace_go_on_under_the_next_leader_and_can_be_paused() -
     hosted(story)
 
 
-def test_a_member_that_stays_away_is_replaced_and_later_forgets_the_service() -> None:
+def test_a_member_that_stays_away_is_replaced_and_later_forgets_the_service(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(vowing, "ABSENT_MS", 40_000)
+    monkeypatch.setattr(keeper, "HANDING_OVER_S", 5)
+
     async def story(world: World) -> None:
         service = await opened(world)
         first = await service.send(b"early", b"name")
@@ -230,7 +231,7 @@ def test_a_member_that_stays_away_is_replaced_and_later_forgets_the_service() ->
         await service.release()
         gone = service.followers[0]
         await gone.kill()
-        await asyncio.sleep(ABSENT_MS / 1000 + 40)
+        await asyncio.sleep(50)
         assert gone.node_id not in service.record.members
         assert await service.check() == 1
         assert all(len(kept.history.releases) == 3 for kept in await service.settled())
@@ -238,8 +239,8 @@ def test_a_member_that_stays_away_is_replaced_and_later_forgets_the_service() ->
         assert await service.send(b"early", b"name") == first
         assert (await service.send(b"late"))[1].body == b"2 late"
         await gone.start()
-        await asyncio.sleep(HANDING_OVER_S + 10)
-        assert not any(list(gone.disk.store.scan(kind)) for kind in (*SEALED_KINDS, RECORD))
+        await asyncio.sleep(10)
+        assert [kind for kind in (*SEALED_KINDS, RECORD) if list(gone.disk.store.scan(kind))] == []
 
     hosted(story, providers=5)
 
@@ -314,9 +315,9 @@ def test_a_member_with_three_wrong_results_is_replaced() -> None:
         LyingHost.liars[liar.node_id] = "wrong_results"
         await visitors(service, 1, 2, pause_s=1)
         assert liar.node_id in service.record.members
-        await visitors(service, 1, 2, pause_s=1)
+        await visitors(service, 1, 8, pause_s=1)  # a member that is the slowest does not sign
         assert liar.node_id not in service.record.members
-        assert await service.check() == 4
+        assert await service.check() == 10
 
     with_liar(story, providers=5)
 

@@ -43,7 +43,7 @@ def doubts(wait: Wait, now_ms: int) -> bool:
 
 def ends_term(record: ServiceRecord, wishes: Mapping[NodeId, NodeId | None], vowed: Set[NodeId]) -> bool:
     """`wishes` has those who want the next term, each with the member that it should be without. One liar cannot end a
-    term, unless it leads. A member is replaced only if so many wish it that the ledger will do it."""
+    term, unless it leads. A member is replaced only if all others wish it, so that any three vows show it."""
     doubting = vowed | {member for member, without in wishes.items() if without is None}
     against = Counter(without for without in wishes.values() if without is not None)
     return (

@@ -86,10 +86,11 @@ def _most_held(held: Mapping[NodeId, Digest]) -> Digest | None:
 
 
 def _unwanted(record: ServiceRecord, said: Mapping[NodeId, Vow]) -> NodeId | None:
-    """The member that enough others want gone, or else one that wants to go."""
+    """The member that more want gone than can lie, or else one that wants to go. To ask for three wishes would let a
+    member stay by putting its own vow among the three."""
     wishes = Counter(vow.without for vow in said.values())
     seated = [seat.member for seat in record.seats]
-    voted = (member for member in seated if wishes[member] >= record.needed)
+    voted = (member for member in seated if wishes[member] > record.liars_max)
     willing = (member for member in seated if member in said and said[member].without == member)
     return next(voted, None) or next(willing, None)
 

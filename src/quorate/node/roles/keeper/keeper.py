@@ -144,11 +144,13 @@ class ServiceKeeper:
 
     async def _watch(self) -> None:
         while True:
+            pause_s = ASK_KEY_S
             with suppress(NoNetwork):
                 listed = {record.service for record in await self._records.ask(account=self.node.node_id)}
                 for service in list(self.services.keys() - listed - self._leaving):
                     await self._records.ask(service=service)
-            await asyncio.sleep(ASK_KEY_S if self._forgetful else ASK_LEDGER_S)
+                pause_s = ASK_LEDGER_S
+            await asyncio.sleep(pause_s)
 
     def _learned(self, record: ServiceRecord, turn: Turn) -> None:
         service = record.service
