@@ -4,6 +4,10 @@ from __future__ import annotations
 
 import sys
 import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -18,11 +22,13 @@ from quorate.cli.help_pages import epilogue
 from quorate.cli.proofs.checking import NO_DEMANDS, ProofDemands, check_proof, print_proof_check
 from quorate.client.proofs.files import PROOF_FILE_BYTES_MAX, PROOF_SUFFIX, is_proof, proof_beside
 from quorate.doors import problems
+from quorate.model.service_receipt import SERVICE_FORMAT
 from quorate.model.units import Millis, digest_named
 
 if TYPE_CHECKING:
     from quorate.audit.check import CaseCheck
     from quorate.model.units import Digest
+    from quorate.receipt.service import AnswerCheck
     from quorate.receipt.verify import ReceiptCheck
 
 CODES = {
@@ -74,6 +80,8 @@ def verify(
     say that the receipt is consistent with itself. That of a job with --proof stark also needs its proof, which lies
     beside it: receipt.proof for receipt.json.
 
+    The receipt of a service shows that its members gave one answer to one request.
+
     A proof is checked against the program that you name. Its maker chose all that you do not demand.
 
     The zip of a case is checked from its event to its payment. It needs the key of the office's log too.
@@ -83,7 +91,8 @@ def verify(
     Parameters
     ----------
     file
-        The file that `quorate receipt`, `quorate proof make` or `quorate case export` wrote, or a report.
+        What `quorate receipt`, `quorate service receipt`, `quorate proof make`
+        or `quorate case export` wrote, or a report.
     network_id
         The id of the network, 64 hexadecimal characters (default: the network under QUORATE_HOME, if there is one).
     log_key
@@ -91,26 +100,82 @@ def verify(
     archive_key
         For a case: the SLH-DSA key that must have sealed it, 64 hexadecimal characters.
     """
-    if log_key or archive_key or (file.suffix != PROOF_SUFFIX and _is_zip(file)):
-        _refuse(demands.given(), "is for a proof, not for a case")
-        if evidence != NO_EVIDENCE:
-            raise errors.ContradictoryOptions("a case is no report", field="file", fix="leave out the report's options")
-        return _verify_case(file, network_id, log_key, archive_key, output)
-    data = _read_some(file, PROOF_FILE_BYTES_MAX + 1) if _is_proof_file(file, demands) else _read(file)
-    if is_proof(data) or _is_proof_file(file, demands):
-        return _verify_proof(data, file, demands, evidence, network_id, output)
-    fix = f"leave it out, or check the proof of the job: quorate verify {proof_beside(file)}"
-    _refuse([name for name in demands.given() if name != "verifier"], "is for a proof, not for a receipt", fix)
-    if is_report(data, evidence):
-        _refuse(demands.given(), "is for a proof, not for a report")
-        if network_id:
-            raise errors.ContradictoryOptions("a report belongs to no network", field="network-id", fix="leave it out")
-        check = evidence.question().check(data)
-        print_check(check, COLOURS[check.outcome], output)
-        return CODES[check.outcome]
-    pinned, source = pinned_network(network_id)
-    report = _with_proof(check_data(data, pinned), data, pinned, file, demands.verifier)
-    if output.json:
+    asked = VerifyQuestion(file, network_id, log_key, archive_key, demands, evidence, output)
+    return next(check for is_such, check in FILE_KINDS if is_such(asked))(asked)
+
+
+@dataclass(frozen=True)
+class VerifyQuestion:
+    """A file, and all options of the command."""
+
+    file: Path
+    network_id: str
+    log_key: str
+    archive_key: str
+    demands: ProofDemands
+    evidence: EvidenceOptions
+    output: OutputOptions
+
+    @cached_property
+    def data(self) -> bytes:
+        """The file may be a pipe, so it is read once."""
+        is_large = _is_proof_file(self.file, self.demands)
+        return _read_some(self.file, PROOF_FILE_BYTES_MAX + 1) if is_large else _read(self.file)
+
+    def refuse_demands(self) -> None:
+        fix = f"leave it out, or check the proof of the job: quorate verify {proof_beside(self.file)}"
+        _refuse([name for name in self.demands.given() if name != "verifier"], "is for a proof, not for a receipt", fix)
+
+
+def _is_case(asked: VerifyQuestion) -> bool:
+    return bool(asked.log_key or asked.archive_key) or (asked.file.suffix != PROOF_SUFFIX and _is_zip(asked.file))
+
+
+def _is_answer(asked: VerifyQuestion) -> bool:
+    return SERVICE_FORMAT.encode() in asked.data[:256]
+
+
+def _verify_report(asked: VerifyQuestion) -> int:
+    asked.refuse_demands()
+    _refuse(asked.demands.given(), "is for a proof, not for a report")
+    if asked.network_id:
+        raise errors.ContradictoryOptions("a report belongs to no network", field="network-id", fix="leave it out")
+    check = asked.evidence.question().check(asked.data)
+    print_check(check, COLOURS[check.outcome], asked.output)
+    return CODES[check.outcome]
+
+
+def _verify_answer(asked: VerifyQuestion) -> int:
+    from quorate.receipt.service import check_service_receipt
+
+    _refuse(asked.demands.given(), "is for a proof, not for the receipt of a service")
+    pinned, source = pinned_network(asked.network_id)
+    report = check_service_receipt(asked.data, pinned)
+    if asked.output.json:
+        render.say_json({**msgspec.to_builtins(report), "pinned_by": source})
+    else:
+        _print_answer(report, source)
+    return CODES[report.outcome]
+
+
+def _print_answer(report: AnswerCheck, source: str) -> None:
+    _say_outcome(report.line, report.outcome)
+    if report.outcome == "invalid":
+        return
+    moment = datetime.fromtimestamp(report.time_ms // 1000, UTC)
+    render.say(f"request    {render.printable(report.request[:200])}, at {moment:%Y-%m-%d %H:%M:%S} UTC")
+    render.say(f"reply      {report.status}, signed by {', '.join(report.operators)}; --json shows both bodies")
+    render.say(f"network    {report.network}" + (f" (pinned by {source})" if source else " (not pinned)"))
+    _say_trust(report.trust)
+    if not source:
+        render.note("to authenticate it: quorate verify --network-id ID, with the id from someone you trust")
+
+
+def _verify_job(asked: VerifyQuestion) -> int:
+    asked.refuse_demands()
+    pinned, source = pinned_network(asked.network_id)
+    report = _with_proof(check_data(asked.data, pinned), asked.data, pinned, asked.file, asked.demands.verifier)
+    if asked.output.json:
         render.say_json({**report.to_dict(), "pinned_by": source})
     else:
         print_report(report, source)
@@ -124,13 +189,12 @@ def _is_proof_file(path: Path, demands: ProofDemands) -> bool:
     return path.is_file() and is_proof(_read_some(path, 32))
 
 
-def _verify_proof(
-    data: bytes, file: Path, demands: ProofDemands, evidence: EvidenceOptions, network_id: str, output: OutputOptions
-) -> int:
-    _refuse(["network-id"] if network_id else [], "a proof belongs to no network")
-    _refuse([name for name, it in vars(evidence).items() if it and name != "nonce"], "is for the report of an enclave")
-    check = check_proof(data, file, demands, evidence.nonce)
-    print_proof_check(check, COLOURS[check.outcome], output)
+def _verify_proof(asked: VerifyQuestion) -> int:
+    _refuse(["network-id"] if asked.network_id else [], "a proof belongs to no network")
+    given = [name for name, it in vars(asked.evidence).items() if it and name != "nonce"]
+    _refuse(given, "is for the report of an enclave")
+    check = check_proof(asked.data, asked.file, asked.demands, asked.evidence.nonce)
+    print_proof_check(check, COLOURS[check.outcome], asked.output)
     return CODES[check.outcome]
 
 
@@ -144,30 +208,52 @@ def _is_zip(path: Path) -> bool:
     return path.suffix == ".zip" or (path.is_file() and _read_some(path, 4) == b"PK\x03\x04")
 
 
-def _verify_case(file: Path, network_id: str, log_key: str, archive_key: str, output: OutputOptions) -> int:
+def _verify_case(asked: VerifyQuestion) -> int:
     from quorate.client.exports import verify_case
 
-    network, source = pinned_network(network_id)
-    report = verify_case(file, network_id=(network or b"").hex(), log_key=log_key, archive_key=archive_key)
-    if output.json:
+    _refuse(asked.demands.given(), "is for a proof, not for a case")
+    if asked.evidence != NO_EVIDENCE:
+        raise errors.ContradictoryOptions("a case is no report", field="file", fix="leave out the report's options")
+    network, source = pinned_network(asked.network_id)
+    keys = {"network_id": (network or b"").hex(), "log_key": asked.log_key, "archive_key": asked.archive_key}
+    report = verify_case(asked.file, **keys)
+    if asked.output.json:
         render.say_json({**report.to_dict(), "pinned_by": source})
     else:
         _print_case(report)
     return CODES[report.outcome]
 
 
-def _print_case(report: CaseCheck) -> None:
+FILE_KINDS: tuple[tuple[Callable[[VerifyQuestion], bool], Callable[[VerifyQuestion], int]], ...] = (
+    (_is_case, _verify_case),
+    (lambda asked: is_proof(asked.data) or _is_proof_file(asked.file, asked.demands), _verify_proof),
+    (lambda asked: is_report(asked.data, asked.evidence), _verify_report),
+    (_is_answer, _verify_answer),
+    (lambda asked: True, _verify_job),
+)
+"""How a kind of file is told, and how it is checked. The first that fits counts."""
+
+
+def _say_outcome(line: str, outcome: str) -> None:
     if sys.stdout.isatty():
-        render.console().print(report.line, style=f"bold {COLOURS[report.outcome]}", soft_wrap=True)
+        render.console().print(line, style=f"bold {COLOURS[outcome]}", soft_wrap=True)
     else:
-        render.say(report.line)  # loading the console takes longer than checking a receipt
+        render.say(line)  # loading the console takes longer than checking a receipt
+
+
+def _say_trust(sentences: tuple[str, ...]) -> None:
+    if sentences:
+        render.say("\nWhat you still trust")
+    for sentence in sentences:
+        render.say_wrapped(sentence)
+
+
+def _print_case(report: CaseCheck) -> None:
+    _say_outcome(report.line, report.outcome)
     width = max(len(link.name) for link in report.links)
     for link in report.links if len(report.links) > 1 else ():
         render.say(f"{link.name:<{width}}  {link.standing:<20}  {link.sentence}")
-    if report.trust:
-        render.say("\nWhat you still trust")
-        for sentence in report.trust:
-            render.say_wrapped(sentence)
+    _say_trust(report.trust)
     if report.outcome == "unauthenticated":
         render.note("to authenticate it: --network-id ID --log-key KEY, with both from someone you trust")
 

@@ -11,6 +11,7 @@ from quorate.model.channel import OpenChannel
 from quorate.model.codec import encode, noun
 from quorate.model.members import is_name
 from quorate.model.money import MoneyOrder, Move
+from quorate.model.service import ChangeService, OpenService
 from quorate.model.units import AMOUNT_MAX, CLOCK_SKEW_MS_MAX, MicroCredits, NodeId
 
 VALID_MS = 2 * CLOCK_SKEW_MS_MAX
@@ -31,6 +32,6 @@ async def account_named(courier: Courier, text: str) -> NodeId:
     return NodeId(verbs.digest_named(text.lower(), "account"))
 
 
-def order_of(notary: Notary, move: Move | OpenChannel) -> MoneyOrder:
+def order_of(notary: Notary, move: Move | OpenChannel | OpenService | ChangeService) -> MoneyOrder:
     (signed,), stamp = notary.sign(noun(move), [(value_digest(move), encode(move))])
     return MoneyOrder(transaction=signed, stamp=stamp, bundle=notary.identity.bundle)

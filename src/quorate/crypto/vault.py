@@ -53,6 +53,10 @@ class Vault:
         """Raises BadSeal unless this vault has sealed `kept` for this job."""
         return open_chunks(digest("vault kept key", self._secret, job), kept, job)
 
+    def service_secret(self, network: bytes, nonce: bytes) -> bytes:
+        """The key of a service. Its nonce is on the ledger, so the vault alone brings the key back."""
+        return digest("vault service key", self._secret, network, nonce)
+
     def pseudonym(self, network: bytes, purpose: str) -> tuple[Identity, Vault]:
         """All pseudonyms have the same suite and no date, so that their keys show nothing about their owner."""
         named = (self._secret, network, purpose.encode())

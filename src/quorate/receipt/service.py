@@ -1,0 +1,231 @@
+"""Checks the receipt of one answer of a service offline, with the keys in it and a network id.
+
+    0 form      the one form of the file
+    1 network   the genesis is that of the pinned network id
+    2 seats     the record of the service is in the ledger's log, under a checkpoint that the ledger signed
+    3 members   enough of its seats have signed the same answer, each with its identity
+    4 answer    request and reply are those of that answer
+    5 trust     the trust list is whole
+
+The word of a single member is at best `unauthenticated`. The client checks records and members with the same functions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import cached_property
+
+import msgspec
+
+from quorate.crypto import merkle
+from quorate.crypto.batch import Verifier
+from quorate.crypto.checkpoints import Lineage, agreed_checkpoint, last_era, tolerance
+from quorate.crypto.digests import value_digest
+from quorate.crypto.signing import check_bundle, node_id
+from quorate.errors import BadSignature, MalformedBytes, QuorateError
+from quorate.ledger.journal import event_leaf
+from quorate.model.codec import V, decode, encode, noun
+from quorate.model.evidence import Signed
+from quorate.model.network import Genesis, require_spoken
+from quorate.model.service import ServiceChanged, ServiceRecord
+from quorate.model.service_receipt import SERVICE_FORMAT, MemberWord, RecordProof, ServiceReceipt
+from quorate.model.slot import MessageAnswered
+from quorate.model.units import Digest
+from quorate.receipt.exam import StepFailed, require, short
+from quorate.receipt.trust import OPERATORS
+from quorate.receipt.verify import UNPINNED, Finding, StepResult
+
+ALONE = "the word of one member proves nothing"
+HISTORY = (
+    "The members sign what their history has. The receipt does not show the state or the messages before, nor when "
+    "these members had their seats. A member that came later has taken the history from the others."
+)
+PROGRAM = "The owner chose the program. The receipt names it by its digest, and does not show what it does."
+VISITOR = "Nobody has signed the request, so the receipt does not say who sent it. The time is that of the members."
+KEYS = "Nobody has stolen the keys of a member. A reader without a node cannot see whether one was removed since."
+
+
+def proven_record(genesis: Genesis, proof: RecordProof) -> ServiceRecord:
+    """Raises PeerError unless the ledger of this genesis has recorded it."""
+    lineage, proven = Lineage(genesis, proof.handovers), proof.proven
+    verifier, stamps = Verifier(lineage.keys, lineage.network), {value_digest(one): one for one in proof.stamps}
+
+    def check(signed: Signed) -> None:
+        if signed.stamp not in stamps:
+            raise BadSignature("its stamp is missing", field="stamp")
+        verifier.check_signed(signed, stamps[signed.stamp])
+
+    checkpoint = agreed_checkpoint(proven.checkpoints, lineage, check)
+    merkle.verify(checkpoint.root, event_leaf(proven.event), proven.index, checkpoint.size, proven.path)
+    return decode(proven.event, ServiceChanged).record
+
+
+def said_in(word: MemberWord, kind: type[V], genesis: Genesis) -> V:
+    """What `word.signed.signer` has said. Raises PeerError unless it has signed that for this network."""
+    signed, bundle = word.signed, word.bundle
+    if node_id(bundle) != signed.signer or bundle.suite not in genesis.suites:
+        raise BadSignature(f"not the keys of {short(signed.signer)}", field="bundle")
+    if signed.noun != noun(kind) or signed.stamp != value_digest(word.stamp):
+        raise BadSignature(f"no {noun(kind)} under this stamp", field="signed")
+    check_bundle(bundle)
+    Verifier({signed.signer: bundle}, value_digest(genesis)).check_signed(signed, word.stamp)
+    return decode(signed.body, kind)
+
+
+def service_trust(genesis: Genesis, proof: RecordProof, record: ServiceRecord) -> tuple[str, ...]:
+    """Every assumption that a receipt rests on, in a fixed order."""
+    operators = ", ".join(seat.operator for seat in record.seats)
+    if record.needed > 1:
+        members = f"At most one of {operators} lies. Two together could make the service give two answers."
+    else:
+        members = f"Only {operators} runs this service. It can sign any answer that it likes."
+    ledger = f"One sequencer orders the ledger of network {genesis.name[:32]}. It could have seated members of its choice."
+    if genesis.validators:
+        validators = Lineage(genesis, proof.handovers).of(last_era([proof.proven]))
+        ledger = (
+            f"Validators order the ledger of network {genesis.name[:32]}. {tolerance(validators)} Those with over a "
+            "third of the stake, of this or any earlier era, could sign other seats."
+        )
+    return members, OPERATORS, ledger, HISTORY, PROGRAM, VISITOR, KEYS
+
+
+class AnswerCheck(msgspec.Struct, frozen=True, kw_only=True):
+    """The result of a check. Show `line` first. `request` has method and target, and `program` is a digest."""
+
+    outcome: Finding
+    line: str
+    steps: tuple[StepResult, ...]
+    network: str = ""
+    service: str = ""
+    name: str = ""
+    number: int = 0
+    time_ms: int = 0
+    program: str = ""
+    operators: tuple[str, ...] = ()
+    request: str = ""
+    request_body: str = ""
+    status: int = 0
+    reply_body: str = ""
+    trust: tuple[str, ...] = ()
+
+
+class _AnswerExam:
+    """One file. Each step returns what it has found, or raises."""
+
+    def __init__(self, data: bytes, pinned: Digest | None) -> None:
+        self._data, self._pinned = data, pinned
+
+    @cached_property
+    def receipt(self) -> ServiceReceipt:
+        return service_receipt_in(self._data)
+
+    @cached_property
+    def record(self) -> ServiceRecord:
+        return proven_record(self.receipt.genesis, self.receipt.seats)
+
+    @cached_property
+    def answered(self) -> MessageAnswered:
+        said = {said_in(word, MessageAnswered, self.receipt.genesis) for word in self.receipt.words}
+        require(len(said) == 1, "the members have signed different answers")
+        return said.pop()
+
+    @cached_property
+    def operators(self) -> tuple[str, ...]:
+        signers = {word.signed.signer for word in self.receipt.words}
+        return tuple(seat.operator for seat in self.record.seats if seat.member in signers)
+
+    def form(self) -> str:
+        return f"a receipt of a service, {len(encode(self.receipt))} bytes"
+
+    def network(self) -> str:
+        network = value_digest(self.receipt.genesis)
+        require(self._pinned in (None, network), f"it is of network {network.hex()}, not of the one that you mean")
+        return f"of network {network.hex()}" + ("" if self._pinned else ", which nothing vouches for")
+
+    def seats(self) -> str:
+        return f"the ledger has seated {', '.join(seat.operator for seat in self.record.seats)} for {self.record.name}"
+
+    def members(self) -> str:
+        count, needed = len(self.operators), max(1, self.record.needed)
+        require(count == len(self.receipt.words), "a signer has no seat, or is there twice")
+        require(count >= needed, f"{count} members have signed, and {needed} must")
+        require(self.answered.service == self.record.service, "the answer is of another service")
+        return f"{', '.join(self.operators)} have signed"
+
+    def answer(self) -> str:
+        require(value_digest(self.receipt.request) == self.answered.request, "the members have signed another request")
+        require(value_digest(self.receipt.reply) == self.answered.reply, "the members have signed another reply")
+        return "request and reply are those that they have signed"
+
+    def trust(self) -> str:
+        due = service_trust(self.receipt.genesis, self.receipt.seats, self.record)
+        require(self.receipt.trust == due, "the trust list is not what the receipt rests on")
+        return f"{len(due)} assumptions, all named"
+
+
+def check_service_receipt(data: bytes, network: Digest | None) -> AnswerCheck:
+    """The report on a file. A bad one gives a report too. Raises OtherVersion for one that this program cannot judge."""
+    exam, steps = _AnswerExam(data, network), list[StepResult]()
+    for number, step in enumerate((exam.form, exam.network, exam.seats, exam.members, exam.answer, exam.trust)):
+        steps.append(last := StepResult(number, step.__name__, *_tried(step)))
+        if not last.holds:
+            line = f"INVALID: step {number}, {last.name}: {last.sentence}"
+            return AnswerCheck(outcome="invalid", line=line, steps=tuple(steps))
+        require_spoken(exam.receipt.genesis.version)
+    receipt, record, answered = exam.receipt, exam.record, exam.answered
+    program = (answered.release or b"").hex()
+    said = (
+        f"{len(exam.operators)} of {len(record.seats)} members gave this answer; "
+        f"message {answered.number} of {record.name}, program {program[:12] or 'none'}"
+    )
+    doubt = ALONE if record.needed < 2 else "" if network else UNPINNED
+    return AnswerCheck(
+        outcome="unauthenticated" if doubt else "valid",
+        line=f"consistent, unauthenticated: {doubt}; it says: {said}" if doubt else f"valid: {said}",
+        steps=tuple(steps),
+        network=value_digest(receipt.genesis).hex(),
+        service=record.service.hex(),
+        name=record.name,
+        number=answered.number,
+        time_ms=answered.time_ms,
+        program=program,
+        operators=exam.operators,
+        request=f"{receipt.request.method} {receipt.request.target}",
+        request_body=receipt.request.body.decode(errors="replace"),
+        status=receipt.reply.status,
+        reply_body=receipt.reply.body.decode(errors="replace"),
+        trust=receipt.trust,
+    )
+
+
+def _tried(step: Callable[[], str]) -> tuple[bool, str]:
+    try:
+        return True, step()
+    except (StepFailed, QuorateError) as fault:
+        return False, str(fault)
+
+
+class _ServiceFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    format: str
+    receipt: ServiceReceipt
+
+
+def service_receipt_file(receipt: ServiceReceipt) -> bytes:
+    """Indented JSON, bytes in base64."""
+    return msgspec.json.format(_plain_json(receipt), indent=1) + b"\n"
+
+
+def _plain_json(receipt: ServiceReceipt) -> bytes:
+    return msgspec.json.encode(_ServiceFile(SERVICE_FORMAT, receipt))
+
+
+def service_receipt_in(data: bytes) -> ServiceReceipt:
+    """The file may differ from what `service_receipt_file` writes only in white space. Raises MalformedBytes."""
+    try:
+        receipt = decode(encode(msgspec.json.decode(data, type=_ServiceFile).receipt), ServiceReceipt)
+        if msgspec.json.format(data, indent=-1).strip() == _plain_json(receipt):
+            return receipt
+        said = "not the one form of a receipt file"
+    except (msgspec.MsgspecError, QuorateError, RecursionError, ValueError) as fault:
+        said = f"the file is damaged: {fault}"
+    raise MalformedBytes(said, field="receipt", fix="quorate service receipt NAME NUMBER writes one")
