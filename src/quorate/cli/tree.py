@@ -99,6 +99,8 @@ app.command(
     help="Watch a Python script run as a private job, and verify its receipt.\n\n"
     "The first time, it downloads and compiles the runtime python-small. Nothing else stays behind.",
 )
+app.command("quorate.cli.services.serve:app", name="serve", help="Put up a web app, a site or a game that stays.")
+app.command("quorate.cli.services.commands:app", name="service", help="Show, pay, replay and stop your services.")
 app.command("quorate.cli.localnet:app", name="localnet", help="Start, show and stop a network on this machine.")
 app.command(
     "quorate.cli.machines.groups:network",

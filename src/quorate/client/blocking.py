@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
 from pathlib import Path
 from threading import Thread
 from types import TracebackType
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from quorate.client.access import BlockingAccess
 from quorate.client.anonymous import aconnect_anonymously, client_of_job
@@ -52,6 +52,9 @@ from quorate.model.transaction import ContractHead
 from quorate.model.views import DeploymentQuote, Explanation, JobList, JobView, LedgerView, NetworkView, NodeView, Quote
 from quorate.model.watch_views import BackupView, Counts, JobChange, Period, ProviderList, Timeline
 from quorate.mpc.blame import Blame
+
+if TYPE_CHECKING:
+    from quorate.client.services.owning import BlockingServices
 
 T = TypeVar("T")
 
@@ -132,6 +135,12 @@ class Quorate:
     @property
     def channels(self) -> BlockingChannels:
         return BlockingChannels(self._client.channels, self._run)
+
+    @property
+    def services(self) -> BlockingServices:
+        from quorate.client.services.owning import BlockingServices
+
+        return BlockingServices(self._client.services, self._run, self._each)
 
     @property
     def tickets(self) -> BlockingTickets:

@@ -14,11 +14,11 @@ from __future__ import annotations
 import secrets
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
-from functools import partial
+from functools import cached_property, partial
 from os import PathLike
 from pathlib import Path
 from types import TracebackType
-from typing import Self
+from typing import TYPE_CHECKING, Self
 
 from quorate.client.access import Access
 from quorate.client.address import courier_for
@@ -93,6 +93,9 @@ from quorate.node.home import spans_machines
 from quorate.privacy.tier import JobKeys
 from quorate.verify.methods import method_of
 
+if TYPE_CHECKING:
+    from quorate.client.services.owning import Services
+
 WAIT_MS = 10_000
 COLLUDERS_PER_MILLE = 200
 Home = str | PathLike[str] | None
@@ -159,6 +162,14 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
         self.channels = Channels(parties, notary, courier, self._draw, lambda: time.time_ns() // 1_000_000)
         self.reservations = Reservations(courier, self.channels, lambda: time.time_ns() // 1_000_000)
         self.shares = OwnSessions(parties.network, keyring, courier, self._submitter.keys)
+
+    @cached_property
+    def services(self) -> Services:
+        """Loaded at its first use, so that a command for jobs does not wait for it."""
+        from quorate.client.services.owning import Services
+
+        tools = self._notary, self._keyring, self._courier, self._draw
+        return Services(self.parties.node, *tools, lambda: time.time_ns() // 1_000_000)
 
     async def __aenter__(self) -> Self:
         return self

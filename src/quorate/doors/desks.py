@@ -16,6 +16,7 @@ from quorate.doors.verbs.table import (
     REGISTRY,
     RESERVATIONS,
     SCORES,
+    SERVICES,
     TENANTS,
     Desks,
 )
@@ -34,6 +35,7 @@ from quorate.node.purse import Purse
 from quorate.node.roles.requester.desk import JobDesk
 from quorate.node.roles.requester.role import Requester
 from quorate.node.score_reader import ScoreReader
+from quorate.node.services.desk import ServiceDesk
 from quorate.node.shell import Shell
 
 
@@ -64,6 +66,7 @@ def desks_of(node: Shell) -> Desks:
         FRIENDS: friends,
         CHANNELS: channels,
         SCORES: ScoreReader(node, purse),
+        SERVICES: ServiceDesk(node, purse),
         ANCHORS: AnchorDesk(node, purse),
         LEAVING: LeavingDesk(node, purse, channels),
         **desks,

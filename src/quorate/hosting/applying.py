@@ -37,6 +37,7 @@ ENTRY_BYTES = 512
 TICK = WebRequest("POST", OWN_PATHS + "tick", (), b"")
 TICKS_HEADER = "quorate-ticks"
 """A reply with the value `pause` ends the ticks until the next message."""
+NO_START = "it does not start: "
 NO_RELEASE = sentence(503, "this service has no program yet")
 NO_WRITES = sentence(405, "this service is a folder of files; it answers only GET and HEAD")
 
@@ -116,7 +117,7 @@ class ServiceProgram:
             return head, [AppEnd(sentence(409, f"the next version is {head.version + 1}"), state)]
         release = release_of(self.pieces, order.release)
         if release.kind != "site" and (fault := await self.runner.trial(release, self.pieces)):
-            return head, [AppEnd(sentence(422, f"it does not start: {fault}"), state)]
+            return head, [AppEnd(sentence(422, NO_START + fault), state)]
         switched = replace(head, version=order.version, release=order.release, former=head.release, tick_ms=now)
         return switched, [AppEnd(sentence(200, f"version {order.version} runs"), state)]
 

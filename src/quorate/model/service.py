@@ -30,6 +30,7 @@ from quorate.model.units import (
 COPIES_MAX = 8
 SERVICES_MAX = 64
 """The most services of one account."""
+ServiceStatus: TypeAlias = Literal["running", "stopped", "ended"]
 CopyCount: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=COPIES_MAX)]
 NAME_RULE = "1 to 63 small letters, digits or hyphens; no hyphen first or last"
 _LABEL = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
@@ -99,7 +100,7 @@ class ServiceRecord(Part, frozen=True):
     leader: Node
     start: Milestone
     first: Hash | None
-    status: Literal["running", "stopped", "ended"]
+    status: ServiceStatus
     balance_micro: Micro
     meter: ServiceMeter
 
@@ -145,7 +146,7 @@ class ChangeService(Value, frozen=True, tag="change_service"):
     service: Hash
     amount_micro: Micro
     terms: ServiceTerms | None
-    status: Literal["running", "stopped", "ended"] | None
+    status: ServiceStatus | None
     expires_ms: Ms
     nonce: Bytes32
 

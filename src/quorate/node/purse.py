@@ -18,6 +18,7 @@ from quorate.model.channel import OpenChannel
 from quorate.model.codec import Value, decode
 from quorate.model.members import ID_DIGITS_MIN
 from quorate.model.money import AccountNews, AskAccount, Holdings, MoneyOrder, Move
+from quorate.model.service import ChangeService, OpenService
 from quorate.model.transaction import NOT_NOW, Answer, DepositStake, Register
 from quorate.model.units import DIGEST_BYTES, Digest, NodeId
 from quorate.node.membership import KnownMember
@@ -155,7 +156,7 @@ def _unknown(name: str) -> errors.UnknownAccount:
     return errors.UnknownAccount(f"no account {name[:64]!a} on this ledger", field="account", fix=fix)
 
 
-def refusal_of_move(answer: Answer, move: Move | OpenChannel, has: Holdings, bond_micro: int) -> errors.QuorateError:
+def refusal_of_move(answer: Answer, move: Move | OpenChannel | OpenService | ChangeService, has: Holdings, bond_micro: int) -> errors.QuorateError:
     """The ledger's refusal, with the amount that it would have taken."""
     earn = "wait for your leaving stake" if has.leaving else f"let somebody send to {has.name or 'your id'}"
     own_micro = max(0, has.stake_micro - has.lent_micro)

@@ -1,17 +1,106 @@
-"""How the commands of services print the lines of a log."""
+"""How the commands of services print records and logs."""
 
 from __future__ import annotations
 
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
+import time
+from typing import TYPE_CHECKING, Annotated, Any
+
+from cyclopts import Parameter
 
 from quorate.cli import render
 from quorate.cli.everywhere import OutputOptions
+from quorate.cli.options import whole_number
 
 if TYPE_CHECKING:
     from quorate.client.services.log_lines import MessageLine
+    from quorate.client.services.wishes import Serving
+    from quorate.model.service import ServiceRecord
+    from quorate.model.slot import ServiceHead
 
 REQUEST_CHARACTERS = 120
+SpendDay = Annotated[
+    int | None,
+    Parameter(
+        converter=whole_number,
+        help="The most micro-credits that a day may cost. Above it, visitors get 503 until 00:00 UTC "
+        "(default: enough for a message in every minute).",
+    ),
+]
+
+
+def operators(record: ServiceRecord) -> str:
+    return ", ".join(sorted(seat.operator for seat in record.seats))
+
+
+def standing(record: ServiceRecord) -> str:
+    from quorate.hosting.money import ends_ms
+
+    if record.status == "ended":
+        return "ended, its money is on the way back"
+    if (until_ms := ends_ms(record)) is None:
+        return "running"
+    day = datetime.fromtimestamp(until_ms / 1000, UTC).astimezone()
+    return f"{'stopped' if record.status == 'stopped' else 'without money'}, kept until {day.day} {day:%B}"
+
+
+def funds(record: ServiceRecord) -> str:
+    day = record.terms.spend_day_micro
+    days = render.plural(record.balance_micro // max(1, day), "day")
+    return f"{render.money(record.balance_micro)}: at least {days}, at most {day:,} a day"
+
+
+def version(head: ServiceHead) -> str:
+    return f"version {head.version}, program {render.short(head.release.hex())}" if head.release else "no program yet"
+
+
+def address(name: str) -> str:
+    return f"http://{name}.localhost:7272/"
+
+
+def plain_record(record: ServiceRecord) -> dict[str, Any]:
+    from quorate.hosting.money import ends_ms, spent_today
+
+    leader = record.seat_of(record.leader)
+    return {
+        "name": record.name,
+        "service": record.service,
+        "status": record.status,
+        "url": address(record.name),
+        "members": sorted(seat.operator for seat in record.seats),
+        "needed": record.needed,
+        "leader": leader and leader.operator,
+        "term": record.term,
+        "copies": sorted(seat.operator for seat in record.copies),
+        "terms": record.terms,
+        "balance_micro": record.balance_micro,
+        "spent_today_micro": spent_today(record, time.time_ns() // 1_000_000),
+        "ends_ms": ends_ms(record),
+    }
+
+
+def plain_serving(serving: Serving) -> dict[str, Any]:
+    head = serving.head
+    sizes = {"messages": head.count, "state_bytes": head.state_bytes, "history_bytes": head.history_bytes}
+    program = {"version": head.version, "program": head.release, "halted": serving.halted}
+    return {**plain_record(serving.record), **program, **sizes}
+
+
+def say_serving(serving: Serving) -> None:
+    record, head, plain = serving.record, serving.head, plain_record(serving.record)
+    render.say_field("service", f"{record.name}, {standing(record)}; {plain['url']}")
+    if serving.halted:
+        render.say_field("refuses", serving.halted)
+    render.say_field("program", version(head))
+    render.say_field("members", f"{operators(record)}; {record.needed} must agree; {plain['leader']} leads")
+    if record.terms.copies_max:
+        wanted = f"{record.terms.copies_min}..{record.terms.copies_max}"
+        render.say_field("copies", f"{', '.join(plain['copies']) or 'none'}, of {wanted}")
+    if record.terms.domains:
+        render.say_field("domains", ", ".join(record.terms.domains))
+    sizes = f"{render.size(head.state_bytes)} of state, {render.size(head.history_bytes)} of history"
+    render.say_field("messages", f"{head.count:,}; {sizes}")
+    render.say_field("money", f"{funds(record)}; {plain['spent_today_micro']:,} paid today")
 
 
 def say_line(line: MessageLine, output: OutputOptions) -> None:

@@ -21,6 +21,7 @@ from quorate.doors.verbs import (
     owning,
     policies,
     reservations,
+    services,
     tickets,
     witnesses,
 )
@@ -190,6 +191,7 @@ __all__ = [
     "result",
     "resume",
     "revoke_invitation",
+    "services",
     "set_price",
     "spot_checked",
     "status",

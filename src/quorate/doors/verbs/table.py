@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 
 EVERY_NODE = "node"
 """The role of a verb that every process answers. Its desk is the node itself."""
-PURSE, CHANNELS, SCORES = "purse", "channels", "scores"
-"""The roles of the verbs for money and scores. Every process has their desk too."""
+PURSE, CHANNELS, SCORES, SERVICES = "purse", "channels", "scores", "services"
+"""The roles of the verbs for money, scores and services. Every process has their desk too."""
 LEAVING = "leaving"
 """The same for verbs that take a node out of service."""
 RESERVATIONS = "reservations"

@@ -6,11 +6,13 @@ import asyncio
 from collections import OrderedDict
 from collections.abc import Callable
 
+from quorate.crypto.checkpoints import last_era
 from quorate.errors import NoNetwork
 from quorate.mail.postbox import Letter
 from quorate.model.codec import decode, noun, noun_in
 from quorate.model.evidence import Proven
 from quorate.model.service import AskServices, ServiceChanged, ServiceNews, ServiceRecord
+from quorate.model.service_receipt import RecordProof
 from quorate.model.units import DIGEST_BYTES, Digest, NodeId
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
@@ -27,6 +29,7 @@ class ServiceRecords:
         self.listeners: list[Callable[[ServiceRecord, Turn], None]] = []
         self._node = node
         self._known: OrderedDict[Digest, ServiceRecord] = OrderedDict()
+        self._proofs: dict[Digest, tuple[int, RecordProof]] = {}
         self._waiting: dict[bytes, asyncio.Future[ServiceNews]] = {}
         node.read(Proven, self._proven)
         node.read(ServiceNews, self._told)
@@ -34,6 +37,11 @@ class ServiceRecords:
     def known(self, service: Digest) -> ServiceRecord | None:
         """The newest record that has come here."""
         return self._known.get(service)
+
+    def proof_of(self, record: ServiceRecord) -> RecordProof | None:
+        """The ledger's proof of this record or of a newer one, if it has come here."""
+        revision, proof = self._proofs.get(record.service, (0, None))
+        return proof if revision >= record.revision else None
 
     async def ask(
         self, *, service: Digest | None = None, name: str = "", account: NodeId | None = None
@@ -65,12 +73,17 @@ class ServiceRecords:
         # Most events are of jobs. Their proofs need no second check here.
         proven = self._node.transactions.proven(letter) if _EVENT in letter.body else None
         if proven and noun_in(proven.event) == noun(ServiceChanged):
-            self._learn(decode(proven.event, ServiceChanged).record, turn)
+            record, node = decode(proven.event, ServiceChanged).record, self._node
+            if self.proof_of(record) is None:
+                handovers = tuple(node.lineage.handovers[: last_era([proven])])
+                proof = RecordProof(proven, handovers, node.stamps.of(proven.checkpoints))
+                self._proofs[record.service] = record.revision, proof
+            self._learn(record, turn)
 
     def _learn(self, record: ServiceRecord, turn: Turn) -> None:
         before = self._known.pop(record.service, record)
         newest = self._known[record.service] = record if record.revision >= before.revision else before
         if len(self._known) > RECORDS_MAX:
-            self._known.popitem(last=False)
+            self._proofs.pop(self._known.popitem(last=False)[0], None)
         for listener in self.listeners:
             listener(newest, turn)

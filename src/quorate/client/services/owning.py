@@ -1,0 +1,289 @@
+"""`client.services`: puts services up, pays for them, and reads what they have done.
+
+The key of a service follows from the owner's vault and the nonce in its record. So the client keeps no file for it, and
+each step can be repeated: what is done already stands on the ledger, or in the head that the members confirm.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
+from hmac import compare_digest
+from os import PathLike
+from pathlib import Path
+from typing import Any
+
+from quorate.client.access import Blocking
+from quorate.client.courier import Courier
+from quorate.client.draws import Notary
+from quorate.client.keyring import Keyring
+from quorate.client.money import VALID_MS, checked_amount, order_of
+from quorate.client.services import releasing, replaying
+from quorate.client.services.log_lines import MessageLine, lines_of
+from quorate.client.services.members import CallingTools, ServiceMembers
+from quorate.client.services.packing import PackedApp
+from quorate.client.services.wishes import USUAL, HostingWish, Serving, checked_request, require_service_name
+from quorate.doors import verbs
+from quorate.errors import (
+    BadScript,
+    BadSignature,
+    InvalidField,
+    MissingKey,
+    NameTaken,
+    NotAllowed,
+    NotServing,
+    TooFewCredits,
+    UnknownContract,
+)
+from quorate.execute.apps.pieces import put_release
+from quorate.hosting.keys import ServiceKey
+from quorate.hosting.money import why_halted
+from quorate.hosting.owner import order_message, permit_for
+from quorate.model.release import OwnerPermit, ReleaseOrder
+from quorate.model.service import ChangeService, OpenService, ServiceRecord, ServiceStatus, ServiceTerms
+from quorate.model.service_door import ServiceVisit
+from quorate.model.service_receipt import RecordProof, ServiceReceipt
+from quorate.model.slot import ServiceHead
+from quorate.model.units import DIGEST_BYTES, Digest, MicroCredits, Millis, NodeId
+from quorate.model.web import WebHeader, WebReply, WebRequest
+from quorate.receipt.service import proven_record, service_trust
+
+PERMIT_MS = 3_600_000
+FOLLOW_S = 0.5
+LINES_AT_ONCE = 1_000
+
+
+def _silent(*told: object) -> None:
+    """For a caller who wants no progress."""
+
+
+class Services:
+    """Name a service by its name."""
+
+    def __init__(
+        self,
+        node: NodeId,
+        notary: Notary,
+        keyring: Keyring,
+        courier: Courier,
+        draw: Callable[[int], bytes],
+        now_ms: Callable[[], int],
+    ) -> None:
+        self._node, self._notary, self._keyring, self._courier = node, notary, keyring, courier
+        self._draw, self._now_ms = draw, now_ms
+
+    async def serve(
+        self, app: PackedApp, name: str, wish: HostingWish = USUAL, progress: Callable[[str], None] = _silent
+    ) -> Serving:
+        """Opens the service, or gives it a new version. `pack` makes the `app`. The money goes in only after the members
+        have started it. Raises BadScript if it does not start: the former version stays, and a new service ends."""
+        require_service_name(name)
+        try:
+            record = await self.record(name)
+        except UnknownContract:
+            record = await self._opened(name, app, wish)
+        if record.owner != self._notary.identity.node_id:
+            raise NameTaken(f"{name} is the service of another account", field="name", fix="choose another")
+        wish.require_fit(record, app.needs)
+        members, release = self._members(record), put_release(app.pieces, app.release)
+        await asyncio.gather(*map(members.give_key, (*record.seats, *record.copies)))
+        before = await members.head()
+        try:
+            if before.release != release:
+                progress(f"starting it on {', '.join(seat.operator for seat in record.seats)}")
+                await releasing.prepare(members, release, app.pieces, releasing.upload_counter(progress))
+            terms, amount = wish.change_of(record, is_new=not before.version)
+            if amount or terms != record.terms or record.status != "running":
+                record = await self._changed(record, amount, terms, "running")
+        except (BadScript, TooFewCredits):
+            if not before.version:
+                await self._changed(record, status="ended")
+            raise
+        head = before if before.release == release else await self._ordered(members, before, release)
+        return Serving(record, head, amount, head.version > before.version, why_halted(record, head, self._now_ms()))
+
+    async def _opened(self, name: str, app: PackedApp, wish: HostingWish) -> ServiceRecord:
+        """With one micro-credit: the prices are known only when the ledger has drawn the members."""
+        nonce, network = self._draw(DIGEST_BYTES), self._notary.network
+        key = ServiceKey(self._keyring.vault(self._draw).service_secret(network, nonce))
+        terms, until = wish.first_terms(), Millis(self._now_ms() + VALID_MS)
+        opening = OpenService(network, name, wish.seats, app.needs, terms, key.check, MicroCredits(1), until, nonce)
+        with contextlib.suppress(NameTaken):  # perhaps by an earlier try of this user, which was interrupted
+            await self._courier.ask(verbs.services.post_service, order_of(self._notary, opening))
+        return await self.record(name)
+
+    async def _ordered(self, members: ServiceMembers, head: ServiceHead, release: Digest) -> ServiceHead:
+        order = ReleaseOrder(head.service, head.version + 1, release)
+        message = order_message(self._notary.identity, self._notary.network, order, self._draw(DIGEST_BYTES))
+        return await releasing.ordered(members, message, release)
+
+    async def rollback(self, name: str) -> ServiceHead:
+        """Orders the former program as the next version. The state stays as it is."""
+        members = self._members(await self.record(name))
+        if (former := (head := await members.head()).former) is None:
+            raise InvalidField(f"{name} has no former version", field="service", fix="quorate serve gives it a new one")
+        await releasing.prepare(members, former, {}, _silent)
+        return await self._ordered(members, head, former)
+
+    async def list(self) -> tuple[ServiceRecord, ...]:
+        """Your services by name, as your node tells them. One that has ended is there until its money is back."""
+        account = verbs.services.ServiceAccount(self._notary.identity.node_id.hex())
+        records = (await self._courier.ask(verbs.services.services_of, account)).records
+        return tuple(record for record in records if record.status != "ended" or record.balance_micro)
+
+    async def record(self, name: str) -> ServiceRecord:
+        """The record of anybody's service, as the ledger proves it. Raises UnknownContract."""
+        return (await self._proved(name))[0]
+
+    async def _proved(self, name: str) -> tuple[ServiceRecord, RecordProof]:
+        require_service_name(name)
+        proof = await self._courier.ask(verbs.services.service_record, verbs.services.ServiceName(name))
+        if (record := proven_record(self._notary.genesis, proof)).name != name:
+            raise BadSignature("the node shows the record of another service", field="service")
+        return record, proof
+
+    async def show(self, name: str) -> Serving:
+        """Your service, with the head that its members confirm. Raises NotServing if too few of them answer."""
+        head = await self._members(record := await self.record(name)).head()
+        return Serving(record, head, halted=why_halted(record, head, self._now_ms()))
+
+    async def pay(self, name: str, days: int = 0, spend_day_micro: int | None = None) -> ServiceRecord:
+        """Pays in what so many more days may cost at most, and may set another limit for a day."""
+        wish, record = HostingWish(days=days or None, spend_day_micro=spend_day_micro), await self._own(name)
+        terms = wish.change_of(record, is_new=False)[0]
+        return await self._changed(record, days and checked_amount(days * terms.spend_day_micro), terms)
+
+    async def stop(self, name: str, *, remove: bool = False) -> ServiceRecord:
+        """A stopped service keeps its state for 30 days. One that is removed is gone, and its money comes back."""
+        return await self._changed(await self._own(name), status="ended" if remove else "stopped")
+
+    async def start(self, name: str) -> ServiceRecord:
+        return await self._changed(await self._own(name), status="running")
+
+    async def _changed(
+        self, record: ServiceRecord, amount: int = 0, terms: ServiceTerms | None = None, status: ServiceStatus | None = None
+    ) -> ServiceRecord:
+        network, until = self._notary.network, Millis(self._now_ms() + VALID_MS)
+        change = ChangeService(
+            network, record.service, MicroCredits(amount), terms, status, until, self._draw(DIGEST_BYTES)
+        )
+        listing = await self._courier.ask(verbs.services.post_service, order_of(self._notary, change))
+        return next(iter(listing.records), record)
+
+    async def send(
+        self, name: str, body: bytes, path: str = "/", method: str = "POST", headers: Mapping[str, str] | None = None
+    ) -> WebReply:
+        """Sends a request to anybody's service. The header `quorate-message` of the reply has the message's number."""
+        require_service_name(name)
+        given = tuple(WebHeader(header.lower(), text) for header, text in (headers or {}).items())
+        visit = ServiceVisit(name, checked_request(WebRequest(method, path, given, body)), self._draw(DIGEST_BYTES))
+        return await self._courier.ask(verbs.services.visit_service, visit)
+
+    async def logs(self, name: str, last: int = 20) -> tuple[MessageLine, ...]:
+        """The last messages, with what the app has printed. Reads leave no log."""
+        members = self._members(await self.record(name))
+        count = await members.count()
+        return tuple([line async for line in _lines(members, max(0, count - last), count)])
+
+    async def follow(self, name: str, last: int = 20) -> AsyncIterator[MessageLine]:
+        """The same, and then each new message. It waits while members are away, and finds those who replace them."""
+        members = self._members(await self.record(name))
+        number = max(0, await members.count() - last)
+        while True:
+            try:
+                async for line in _lines(members, number, await members.count()):
+                    number += 1
+                    yield line
+            except NotServing:
+                members = self._members(await self.record(name))
+            await asyncio.sleep(FOLLOW_S)
+
+    async def receipt(self, name: str, number: int) -> ServiceReceipt:
+        """What proves the answer to one message. It shows the whole request, also its cookies."""
+        record, proof = await self._proved(name)
+        members, genesis = self._members(record), self._notary.genesis
+        await _require_message(members, number)
+        confirmed = await members.confirmed(number, record.needed)
+        (entry,) = await members.entries(number, confirmed)
+        place, trust = number - entry.slot.number, service_trust(genesis, proof, record)
+        request, reply = entry.slot.messages[place].request, entry.outcomes[place].reply
+        return ServiceReceipt(trust, request, reply, confirmed.words, proof, genesis)
+
+    async def replay(
+        self,
+        name: str,
+        to: int | None = None,
+        out: str | PathLike[str] | None = None,
+        progress: Callable[[int, int], None] = _silent,
+    ) -> replaying.Replayed:
+        """Runs all messages again on this machine, up to the last one or number `to`, and compares each head. The new
+        folder `out` gets the state after that message. Raises WrongResult if the members have recorded otherwise."""
+        if folder := None if out is None else Path(out):
+            replaying.require_empty(folder)
+        members = self._members(await self.record(name))
+        count = await _require_message(members, to or 0)
+        async with local_runner() as runner:
+            return await replaying.replay(members, runner, count - 1 if to is None else to, folder, progress)
+
+    async def _own(self, name: str) -> ServiceRecord:
+        self._require_owner(record := await self.record(name))
+        return record
+
+    def _require_owner(self, record: ServiceRecord) -> None:
+        if record.owner != self._notary.identity.node_id:
+            said = f"{record.name} is the service of another account"
+            raise NotAllowed(said, field="service", fix="quorate service list shows yours")
+
+    def _members(self, record: ServiceRecord) -> ServiceMembers:
+        self._require_owner(record)
+        identity, network, permits = self._notary.identity, self._notary.network, list[OwnerPermit]()
+
+        def permit() -> OwnerPermit:
+            if not permits or permits[0].expires_ms < self._now_ms() + PERMIT_MS // 2:
+                until = Millis(self._now_ms() + PERMIT_MS)
+                permits[:] = [permit_for(identity, network, record.service, self._node, until)]
+            return permits[0]
+
+        for vault in self._keyring.vaults():
+            if compare_digest((key := ServiceKey(vault.service_secret(network, record.nonce))).check, record.key_check):
+                return ServiceMembers(record, key, CallingTools(self._courier, self._notary.genesis, permit, self._draw))
+        fix = f"restore the vault file with which you opened it to {self._keyring.folder}"
+        raise MissingKey(f"no vault here gives the key of {record.name}", field="key", fix=fix)
+
+
+async def _require_message(members: ServiceMembers, number: int) -> int:
+    """Returns how many there are."""
+    if not 0 <= number < (count := await members.count()):
+        said, fix = f"{members.record.name} has no message {number}", "quorate service logs shows the numbers"
+        raise InvalidField(said, field="number", limit=f"0 to {count - 1}" if count else "", fix=fix)
+    return count
+
+
+async def _lines(members: ServiceMembers, start: int, end: int) -> AsyncIterator[MessageLine]:
+    for first in range(start, end, LINES_AT_ONCE):
+        numbers = range(first, min(end, first + LINES_AT_ONCE))
+        for entry in await members.entries(first, await members.confirmed(numbers[-1])):
+            for line in lines_of(entry):
+                if line.number in numbers:
+                    yield line
+
+
+class BlockingServices:
+    """`Services` without asyncio."""
+
+    def __init__(
+        self,
+        inner: Services,
+        run: Callable[[Coroutine[Any, Any, Any]], Any],
+        each: Callable[[AsyncIterator[MessageLine]], Iterator[MessageLine]],
+    ) -> None:
+        blocking, self._inner, self._each = Blocking(run), inner, each
+        self.serve, self.rollback = blocking(inner.serve), blocking(inner.rollback)
+        self.list, self.record, self.show = blocking(inner.list), blocking(inner.record), blocking(inner.show)
+        self.pay, self.stop, self.start = blocking(inner.pay), blocking(inner.stop), blocking(inner.start)
+        self.send, self.logs = blocking(inner.send), blocking(inner.logs)
+        self.receipt, self.replay = blocking(inner.receipt), blocking(inner.replay)
+
+    def follow(self, name: str, last: int = 20) -> Iterator[MessageLine]:
+        return self._each(self._inner.follow(name, last))
