@@ -156,7 +156,9 @@ def _unknown(name: str) -> errors.UnknownAccount:
     return errors.UnknownAccount(f"no account {name[:64]!a} on this ledger", field="account", fix=fix)
 
 
-def refusal_of_move(answer: Answer, move: Move | OpenChannel | OpenService | ChangeService, has: Holdings, bond_micro: int) -> errors.QuorateError:
+def refusal_of_move(
+    answer: Answer, move: Move | OpenChannel | OpenService | ChangeService, has: Holdings, bond_micro: int
+) -> errors.QuorateError:
     """The ledger's refusal, with the amount that it would have taken."""
     earn = "wait for your leaving stake" if has.leaving else f"let somebody send to {has.name or 'your id'}"
     own_micro = max(0, has.stake_micro - has.lent_micro)

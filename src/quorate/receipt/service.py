@@ -79,7 +79,9 @@ def service_trust(genesis: Genesis, proof: RecordProof, record: ServiceRecord) -
         members = f"At most one of {operators} lies. Two together could make the service give two answers."
     else:
         members = f"Only {operators} runs this service. It can sign any answer that it likes."
-    ledger = f"One sequencer orders the ledger of network {genesis.name[:32]}. It could have seated members of its choice."
+    ledger = (
+        f"One sequencer orders the ledger of network {genesis.name[:32]}. It could have seated members of its choice."
+    )
     if genesis.validators:
         validators = Lineage(genesis, proof.handovers).of(last_era([proof.proven]))
         ledger = (

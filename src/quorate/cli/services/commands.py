@@ -87,7 +87,7 @@ def show(name: Name, /, *, output: OutputOptions = PLAIN) -> int:
 
 @app.command(
     help_epilogue=epilogue(
-        "quorate service send ring '{\"turn\": \"left\"}'\nquorate service send book line=hello --path /sign",
+        'quorate service send ring \'{"turn": "left"}\'\nquorate service send book line=hello --path /sign',
         errors.TooLarge,
         errors.JobFailed,
         *WORLD,
@@ -128,7 +128,9 @@ def send(
         raise errors.JobFailed(render.printable(" ".join(said.split())), field="service")
     if output.json:
         shown = {one.name: one.value for one in reply.headers}
-        render.say_json({"message": int(number) if number else None, "status": reply.status, "headers": shown, "body": text})
+        render.say_json(
+            {"message": int(number) if number else None, "status": reply.status, "headers": shown, "body": text}
+        )
     else:
         render.say_bytes(reply.body, before_notes=True)
         render.note(f"status {reply.status}" + f", message {number}" * bool(number))
@@ -183,7 +185,9 @@ def logs(
 
 
 @app.command(
-    help_epilogue=epilogue("quorate service receipt book 412\nquorate verify receipt.json", errors.InvalidField, *CALLED)
+    help_epilogue=epilogue(
+        "quorate service receipt book 412\nquorate verify receipt.json", errors.InvalidField, *CALLED
+    )
 )
 def receipt(name: Name, number: int, /, *, out: Path = RECEIPT, output: OutputOptions = PLAIN) -> int:
     """Write what proves one answer to a file. Anyone can verify it offline, and read request and reply in it.

@@ -14,7 +14,7 @@ from quorate.crypto.digests import value_digest
 from quorate.errors import BadScript, CannotRunHere
 from quorate.execute.apps.pieces import put_release
 from quorate.execute.apps.runner import AppRunner
-from quorate.hosting.applying import ServiceProgram, tick_after, tick_due_ms
+from quorate.hosting.applying import NO_START, ServiceProgram, tick_after, tick_due_ms
 from quorate.hosting.chain import message_id
 from quorate.hosting.front import Served
 from quorate.hosting.owner import RELEASE_PATH
@@ -41,6 +41,10 @@ class HereService:
         self._has_warned = False
         self._elsewhere = Served(sentence(404, f"only {name} runs here: it is at {name}.localhost"))
 
+    @property
+    def version(self) -> int:
+        return self._store.head.version
+
     async def release(self, release: Release, pieces: Mapping[Digest, bytes]) -> bool:
         """Makes it the program, and says whether it is a new one. Raises BadScript if it does not start."""
         store = self._store
@@ -51,10 +55,13 @@ class HereService:
                 store.put(piece)
             if (digest := put_release(store, release)) == store.head.release:
                 return False
-            request = WebRequest("PUT", RELEASE_PATH, (), encode(ReleaseOrder(store.head.service, store.head.version + 1, digest)))
-            reply = (await self._applied(ServiceMessage(secrets.token_bytes(DIGEST_BYTES), "owner", request, b""))).reply
-        if reply.status != 200:
-            raise BadScript(reply.body.decode(errors="replace").strip(), field="target", fix="mend it and save it")
+            # Tried first, so that a version that does not start uses up no number.
+            if fault := release.kind != "site" and await self._program.runner.trial(release, store):
+                raise BadScript(NO_START + fault, field="target", fix="mend it, and save it")
+            request = WebRequest(
+                "PUT", RELEASE_PATH, (), encode(ReleaseOrder(store.head.service, store.head.version + 1, digest))
+            )
+            await self._applied(ServiceMessage(secrets.token_bytes(DIGEST_BYTES), "owner", request, b""))
         self._has_warned = False
         return True
 
@@ -82,7 +89,9 @@ class HereService:
                 served, log = Served(end.reply), end.log.decode(errors="replace")
                 if end.wrote and not self._has_warned:
                     self._has_warned, log = True, log + WROTE
-        self._tell(MessageLine(None, _now_ms(), "visitor", f"{request.method} {request.target}", served.reply.status, log))
+        self._tell(
+            MessageLine(None, _now_ms(), "visitor", f"{request.method} {request.target}", served.reply.status, log)
+        )
         return served
 
     async def send(self, name: str, message: ServiceMessage) -> Served:
@@ -99,7 +108,9 @@ class HereService:
 
     async def _applied(self, message: ServiceMessage) -> MessageOutcome:
         head = self._store.head
-        slot = MessageSlot(head.service, head.count, value_digest(head), Millis(max(_now_ms(), head.time_ms)), (message,))
+        slot = MessageSlot(
+            head.service, head.count, value_digest(head), Millis(max(_now_ms(), head.time_ms)), (message,)
+        )
         entry = await self._program.apply(head, slot)
         self._store.keep(entry)
         self._moved.set()

@@ -29,4 +29,6 @@ def lines_of(entry: SlotEntry) -> Iterator[MessageLine]:
     for message, outcome in zip(entry.slot.messages, entry.outcomes, strict=True):
         request = f"{message.request.method} {message.request.target}"
         log = (outcome.reply.body if message.origin == "owner" else outcome.log).decode(errors="replace")
-        yield MessageLine(outcome.answered.number, entry.slot.time_ms, message.origin, request, outcome.reply.status, log)
+        yield MessageLine(
+            outcome.answered.number, entry.slot.time_ms, message.origin, request, outcome.reply.status, log
+        )

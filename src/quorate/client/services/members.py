@@ -16,7 +16,8 @@ from quorate.crypto.digests import value_digest
 from quorate.doors import verbs
 from quorate.errors import BadSignature, NotServing, QuorateError, UnknownBlob, WrongResult
 from quorate.execute.apps.pieces import RELEASE, Branch, Pieces, lacking
-from quorate.hosting.calling import answer_in, entries_from, sealed_call
+from quorate.hosting.applying import NO_START
+from quorate.hosting.calling import NO_KEY, answer_in, entries_from, sealed_call
 from quorate.hosting.chain import first_head, is_entry_of
 from quorate.hosting.keys import ServiceKey
 from quorate.model.codec import V, Value
@@ -69,6 +70,17 @@ class ServiceMembers:
             await self.give_key(seat)
             await asyncio.sleep(AGAIN_S)
         return answer_in(self.key, call, reply, kind)
+
+    async def insist(self, seat: ServiceSeat, question: Value, kind: type[V]) -> V:
+        """Asks again for a while if the member declines, unless it blames the app."""
+        for _ in range(TRIES):
+            try:
+                return await self.ask(seat, question, kind)
+            except NotServing as refusal:
+                if refusal.message.startswith((NO_START, NO_KEY)):
+                    raise
+            await asyncio.sleep(AGAIN_S)
+        return await self.ask(seat, question, kind)
 
     async def give_key(self, seat: ServiceSeat) -> None:
         given = self.key.given_to(self.record.service, seat)
@@ -125,13 +137,7 @@ class ServiceMembers:
         raise self.too_few(f"confirm message {number}", max(map(len, words.values()), default=0), enough, faults)
 
     async def _attested(self, number: int, seat: ServiceSeat) -> ConfirmedAnswer:
-        for _ in range(TRIES):
-            with contextlib.suppress(NotServing):
-                given = await self.ask(seat, AskAttested(number), AnswerAttested)
-                break
-            await asyncio.sleep(AGAIN_S)
-        else:
-            given = await self.ask(seat, AskAttested(number), AnswerAttested)
+        given = await self.insist(seat, AskAttested(number), AnswerAttested)
         word, genesis, service = given.answered, self._tools.genesis, self.record.service
         answered = said_in(word, MessageAnswered, genesis)
         head = said_in(replace(word, signed=given.head), ServiceHead, genesis)

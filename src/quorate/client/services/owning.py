@@ -9,10 +9,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
+from dataclasses import replace
 from hmac import compare_digest
 from os import PathLike
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from quorate.client.access import Blocking
 from quorate.client.courier import Courier
@@ -22,11 +23,9 @@ from quorate.client.money import VALID_MS, checked_amount, order_of
 from quorate.client.services import releasing, replaying
 from quorate.client.services.log_lines import MessageLine, lines_of
 from quorate.client.services.members import CallingTools, ServiceMembers
-from quorate.client.services.packing import PackedApp
 from quorate.client.services.wishes import USUAL, HostingWish, Serving, checked_request, require_service_name
 from quorate.doors import verbs
 from quorate.errors import (
-    BadScript,
     BadSignature,
     InvalidField,
     MissingKey,
@@ -35,8 +34,10 @@ from quorate.errors import (
     NotServing,
     TooFewCredits,
     UnknownContract,
+    UserError,
 )
 from quorate.execute.apps.pieces import put_release
+from quorate.execute.apps.runner import AppRunner
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.money import why_halted
 from quorate.hosting.owner import order_message, permit_for
@@ -49,6 +50,9 @@ from quorate.model.units import DIGEST_BYTES, Digest, MicroCredits, Millis, Node
 from quorate.model.web import WebHeader, WebReply, WebRequest
 from quorate.receipt.service import proven_record, service_trust
 
+if TYPE_CHECKING:
+    from quorate.client.services.packing import PackedRelease
+
 PERMIT_MS = 3_600_000
 FOLLOW_S = 0.5
 LINES_AT_ONCE = 1_000
@@ -58,8 +62,14 @@ def _silent(*told: object) -> None:
     """For a caller who wants no progress."""
 
 
+def _local_runner() -> AppRunner:
+    from quorate.execute.apps.workers import local_runner  # only a replay needs the engine
+
+    return local_runner()
+
+
 class Services:
-    """Name a service by its name."""
+    """Name a service by its name. `runner` makes what runs the messages of a replay."""
 
     def __init__(
         self,
@@ -72,12 +82,14 @@ class Services:
     ) -> None:
         self._node, self._notary, self._keyring, self._courier = node, notary, keyring, courier
         self._draw, self._now_ms = draw, now_ms
+        self.runner: Callable[[], AppRunner] = _local_runner
 
     async def serve(
-        self, app: PackedApp, name: str, wish: HostingWish = USUAL, progress: Callable[[str], None] = _silent
+        self, app: PackedRelease, name: str, wish: HostingWish = USUAL, progress: Callable[[str], None] = _silent
     ) -> Serving:
-        """Opens the service, or gives it a new version. `pack` makes the `app`. The money goes in only after the members
-        have started it. Raises BadScript if it does not start: the former version stays, and a new service ends."""
+        """Opens the service, or gives it a new version. `packed` makes the `app`. A new service gets the money of one day,
+        and the rest when the members have started it. Raises BadScript if it does not start: the former version stays,
+        and a new service ends."""
         require_service_name(name)
         try:
             record = await self.record(name)
@@ -89,21 +101,35 @@ class Services:
         members, release = self._members(record), put_release(app.pieces, app.release)
         await asyncio.gather(*map(members.give_key, (*record.seats, *record.copies)))
         before = await members.head()
+        is_new = not before.version
         try:
+            record = await self._funded(record, replace(wish, days=1) if is_new else wish, is_new=is_new)
             if before.release != release:
-                progress(f"starting it on {', '.join(seat.operator for seat in record.seats)}")
+                self._require_open(record, before)
+                progress(f"starting it on {', '.join(sorted(seat.operator for seat in record.seats))}")
                 await releasing.prepare(members, release, app.pieces, releasing.upload_counter(progress))
-            terms, amount = wish.change_of(record, is_new=not before.version)
-            if amount or terms != record.terms or record.status != "running":
-                record = await self._changed(record, amount, terms, "running")
-        except (BadScript, TooFewCredits):
-            if not before.version:
+            record = await self._funded(record, wish, is_new=is_new)
+        except UserError:
+            if is_new:
                 await self._changed(record, status="ended")
             raise
         head = before if before.release == release else await self._ordered(members, before, release)
-        return Serving(record, head, amount, head.version > before.version, why_halted(record, head, self._now_ms()))
+        return Serving(record, head, head.version > before.version, why_halted(record, head, self._now_ms()))
 
-    async def _opened(self, name: str, app: PackedApp, wish: HostingWish) -> ServiceRecord:
+    async def _funded(self, record: ServiceRecord, wish: HostingWish, *, is_new: bool) -> ServiceRecord:
+        terms, amount = wish.change_of(record, is_new=is_new)
+        is_due = amount or terms != record.terms or record.status != "running"
+        return await self._changed(record, amount, terms, "running") if is_due else record
+
+    def _require_open(self, record: ServiceRecord, head: ServiceHead) -> None:
+        """A service that refuses visitors also refuses a new version."""
+        if reason := why_halted(record, head, self._now_ms()):
+            if record.status != "running":
+                raise NotServing(reason, field="service", fix=f"quorate service start {record.name}")
+            fix = "give quorate serve or quorate service pay more --days, or a higher --spend-day"
+            raise TooFewCredits(reason, field="service", fix=fix)
+
+    async def _opened(self, name: str, app: PackedRelease, wish: HostingWish) -> ServiceRecord:
         """With one micro-credit: the prices are known only when the ledger has drawn the members."""
         nonce, network = self._draw(DIGEST_BYTES), self._notary.network
         key = ServiceKey(self._keyring.vault(self._draw).service_secret(network, nonce))
@@ -123,6 +149,7 @@ class Services:
         members = self._members(await self.record(name))
         if (former := (head := await members.head()).former) is None:
             raise InvalidField(f"{name} has no former version", field="service", fix="quorate serve gives it a new one")
+        self._require_open(members.record, head)
         await releasing.prepare(members, former, {}, _silent)
         return await self._ordered(members, head, former)
 
@@ -162,7 +189,11 @@ class Services:
         return await self._changed(await self._own(name), status="running")
 
     async def _changed(
-        self, record: ServiceRecord, amount: int = 0, terms: ServiceTerms | None = None, status: ServiceStatus | None = None
+        self,
+        record: ServiceRecord,
+        amount: int = 0,
+        terms: ServiceTerms | None = None,
+        status: ServiceStatus | None = None,
     ) -> ServiceRecord:
         network, until = self._notary.network, Millis(self._now_ms() + VALID_MS)
         change = ChangeService(
@@ -223,8 +254,11 @@ class Services:
             replaying.require_empty(folder)
         members = self._members(await self.record(name))
         count = await _require_message(members, to or 0)
-        async with local_runner() as runner:
+        runner = self.runner()
+        try:
             return await replaying.replay(members, runner, count - 1 if to is None else to, folder, progress)
+        finally:
+            await runner.close()
 
     async def _own(self, name: str) -> ServiceRecord:
         self._require_owner(record := await self.record(name))
@@ -247,7 +281,9 @@ class Services:
 
         for vault in self._keyring.vaults():
             if compare_digest((key := ServiceKey(vault.service_secret(network, record.nonce))).check, record.key_check):
-                return ServiceMembers(record, key, CallingTools(self._courier, self._notary.genesis, permit, self._draw))
+                return ServiceMembers(
+                    record, key, CallingTools(self._courier, self._notary.genesis, permit, self._draw)
+                )
         fix = f"restore the vault file with which you opened it to {self._keyring.folder}"
         raise MissingKey(f"no vault here gives the key of {record.name}", field="key", fix=fix)
 

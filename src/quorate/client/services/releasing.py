@@ -82,7 +82,7 @@ async def _prepared(
 async def _lacking(members: ServiceMembers, seat: ServiceSeat, release: Digest) -> tuple[Digest, ...]:
     for _ in range(START_TRIES):
         try:
-            return (await members.ask(seat, AskPrepared(release), PiecesLacking)).digests
+            return (await members.insist(seat, AskPrepared(release), PiecesLacking)).digests
         except NoNetwork:
             await members.ask(seat, AskHead(), HeadShown)  # a member that is only busy answers this
     raise NoNetwork(f"{seat.operator} is still starting it", field="member")

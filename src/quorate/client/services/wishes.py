@@ -92,11 +92,10 @@ USUAL = HostingWish()
 
 
 class Serving(NamedTuple):
-    """A service as the ledger and its members show it. `halted` says why it refuses visitors, if it does. `serve` has
-    paid `paid_micro` in, and `is_new_version` unless that program ran already."""
+    """A service as the ledger and its members show it. `halted` says why it refuses visitors, if it does. After `serve`,
+    it `is_new_version` unless that program ran already."""
 
     record: ServiceRecord
     head: ServiceHead
-    paid_micro: int = 0
     is_new_version: bool = False
     halted: str = ""

@@ -63,4 +63,6 @@ async def call_member(desk: ServiceDesk, caller: Caller, ask: SealedCall) -> Sea
 @verb("POST", "/v1/service-visits", Scope.JOBS_SUBMIT, role=SERVICES)
 async def visit_service(desk: ServiceDesk, caller: Caller, ask: ServiceVisit) -> WebReply:
     """Sends a request to any service, as a gateway does. The node reads request and reply."""
-    return await desk.visit(ask)
+    from quorate.doors.gateway.visits import reply_to  # the client imports this file, and needs none of that
+
+    return await reply_to(desk.front, ask)

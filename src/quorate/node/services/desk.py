@@ -6,21 +6,20 @@ import asyncio
 
 from quorate import errors
 from quorate.access.caller import Caller
-from quorate.crypto.digests import digest
 from quorate.ledger.call import read_transaction
 from quorate.ledger.services import service_id
 from quorate.ledger.status import Status
 from quorate.model.money import Holdings, MoneyOrder
 from quorate.model.service import NAME_RULE, ChangeService, OpenService, ServiceRecord, is_service_name
 from quorate.model.service_calls import SealedCall, SealedReply
-from quorate.model.service_door import KeyForMember, ServiceListing, ServiceVisit
+from quorate.model.service_door import KeyForMember, ServiceListing
 from quorate.model.service_receipt import RecordProof
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest, NodeId
-from quorate.model.web import WebReply
 from quorate.node.purse import Purse, refusal_of_move
 from quorate.node.services.calls import MemberCalls
 from quorate.node.services.records import ASK_AGAIN_S, TRIES, ServiceRecords
+from quorate.node.services.visiting import NetworkFront
 from quorate.node.shell import Shell
 
 
@@ -96,8 +95,9 @@ class ServiceDesk:
             said = "no such member of a service of yours"
             raise errors.UnknownContract(said, field="service", fix="quorate service list")
 
-    async def visit(self, visit: ServiceVisit) -> WebReply:
-        raise NotImplementedError
+    @property
+    def front(self) -> NetworkFront:
+        return self._node.part(NetworkFront)
 
 
 def _unknown() -> errors.UnknownContract:
