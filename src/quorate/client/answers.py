@@ -5,9 +5,11 @@ from __future__ import annotations
 from quorate.client.courier import Courier
 from quorate.crypto.digests import value_digest
 from quorate.doors import verbs
-from quorate.errors import BadCommitment
+from quorate.errors import BadCommitment, PolicyRefused
+from quorate.model.network import Genesis
 from quorate.model.transaction import AskContract, ContractHead
-from quorate.model.views import JobView
+from quorate.model.units import NodeId, digest_named
+from quorate.model.views import JobView, NetworkView, NodeView
 
 
 def require_job(answered: str, asked: str) -> None:
@@ -33,3 +35,17 @@ async def head_of(courier: Courier, ask: AskContract) -> ContractHead:
 
 def _another(thing: str) -> BadCommitment:
     return BadCommitment(f"the node answered with another {thing}", field=thing, fix="check your node")
+
+
+async def node_behind(courier: Courier, genesis: Genesis) -> tuple[NodeId, bool]:
+    """The node at the door, and whether it runs jobs itself."""
+    overview: NetworkView | NodeView
+    try:
+        overview = await courier.ask(verbs.network, None)
+    except PolicyRefused:  # a provider's node takes no jobs, but it moves money
+        overview = await courier.ask(verbs.node_state, None)
+    if overview.network != value_digest(genesis).hex():
+        raise PolicyRefused(
+            "the node serves another network", field="network", fix="restart the network under this QUORATE_HOME"
+        )
+    return NodeId(digest_named(overview.node, "node")), isinstance(overview, NetworkView) and overview.runs_jobs

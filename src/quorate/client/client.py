@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Self
 
 from quorate.client.access import Access
 from quorate.client.address import courier_for
-from quorate.client.answers import head_of, require_job, status_of
+from quorate.client.answers import head_of, node_behind, require_job, status_of
 from quorate.client.audits import Audits
 from quorate.client.channels import Channels
 from quorate.client.clauses import Clauses
@@ -56,11 +56,11 @@ from quorate.client.spot import SpotChecks
 from quorate.client.submitting import ProposerTools, Submitter
 from quorate.client.tickets.trading import Tickets
 from quorate.client.watching import Watching
-from quorate.crypto.digests import blob_digest, body_digest, value_digest
+from quorate.crypto.digests import blob_digest, body_digest
 from quorate.doors import verbs
 from quorate.doors.problems import error_named
 from quorate.doors.verbs import JobName, digest_named, require_job_id
-from quorate.errors import BadCommitment, MissingKey, NoNetwork, PolicyRefused, ProofTooLong, QuorateError, WorldError
+from quorate.errors import BadCommitment, MissingKey, NoNetwork, ProofTooLong, QuorateError, WorldError
 from quorate.execute.declared import contract_of
 from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.guard import CONTRACTS
@@ -70,12 +70,11 @@ from quorate.model.codec import decode, encode
 from quorate.model.contract import Contract
 from quorate.model.demands import Proof
 from quorate.model.money import AccountView, Move
-from quorate.model.network import Genesis
 from quorate.model.outcome import Outcome
 from quorate.model.submission import Await, DeployOrder
 from quorate.model.tensors import TENSORS
 from quorate.model.transaction import AskContract, ContractHead, DepositStake, TakeStake, TransferCredits
-from quorate.model.units import DIGEST_BYTES, Digest, JobId, NodeId
+from quorate.model.units import DIGEST_BYTES, Digest, JobId
 from quorate.model.views import (
     DeploymentQuote,
     Explanation,
@@ -114,26 +113,13 @@ async def aconnect(home: Home = None, user: str = USER) -> Client:
     notary = Notary(keyring.identity(), genesis, secrets.token_bytes)
     courier = courier_for(folder, user)
     try:
-        node, runs_jobs = await _node_behind(courier, genesis)
+        node, runs_jobs = await node_behind(courier, genesis)
     except BaseException:
         await courier.close()
         raise
     client = Client(Parties(notary.network, notary.identity.node_id, node), notary, keyring, courier, folder)
     client.placer.may_ask = runs_jobs and not courier.signs_in
     return client
-
-
-async def _node_behind(courier: Courier, genesis: Genesis) -> tuple[NodeId, bool]:
-    overview: NetworkView | NodeView
-    try:
-        overview = await courier.ask(verbs.network, None)
-    except PolicyRefused:  # a provider's node takes no jobs, but it moves money
-        overview = await courier.ask(verbs.node_state, None)
-    if overview.network != value_digest(genesis).hex():
-        raise PolicyRefused(
-            "the node serves another network", field="network", fix="restart the network under this QUORATE_HOME"
-        )
-    return NodeId(digest_named(overview.node, "node")), isinstance(overview, NetworkView) and overview.runs_jobs
 
 
 class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watching):

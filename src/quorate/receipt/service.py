@@ -166,7 +166,7 @@ class _AnswerExam:
 
 
 def check_service_receipt(data: bytes, network: Digest | None) -> AnswerCheck:
-    """The report on a file. A bad one gives a report too. Raises OtherVersion for one that this program cannot judge."""
+    """The report on a file. A bad one gives a report too. Raises OtherVersion if this program cannot judge it."""
     exam, steps = _AnswerExam(data, network), list[StepResult]()
     for number, step in enumerate((exam.form, exam.network, exam.seats, exam.members, exam.answer, exam.trust)):
         steps.append(last := StepResult(number, step.__name__, *_tried(step)))

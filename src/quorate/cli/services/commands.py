@@ -289,7 +289,7 @@ def stop(name: Name, /, *, remove: bool = False, output: OutputOptions = PLAIN) 
 def start(name: Name, /, *, output: OutputOptions = PLAIN) -> int:
     """Run a stopped service again."""
     record = _change(name, lambda services: services.start(name))
-    return _done(record, f"{name} is {lines.standing(record)}; {lines.address(name)}", output)
+    return _done(record, f"{name} is {lines.standing(record)}; {lines.place(lines.address(name))}", output)
 
 
 @app.command(help_epilogue=epilogue("quorate service rollback book", errors.InvalidField, *CALLED))

@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 from cyclopts import Parameter
 
-from quorate.cli import render
+from quorate.cli import foreground, render
 from quorate.cli.everywhere import OutputOptions
 from quorate.cli.options import whole_number
+from quorate.errors import NotAllowed, PortTaken
 
 if TYPE_CHECKING:
     from quorate.client.services.log_lines import MessageLine
@@ -55,7 +56,20 @@ def version(head: ServiceHead) -> str:
 
 
 def address(name: str) -> str:
-    return f"http://{name}.localhost:7272/"
+    """Opens the gateway of the node. Empty for a tenant, whose node is on another machine."""
+    from quorate.doors.verbs.gateway import open_gateway
+
+    try:
+        gateway = foreground.ask(open_gateway, None)
+    except (NotAllowed, PortTaken):
+        return ""
+    if gateway.note:
+        render.note(gateway.note)
+    return gateway.url_of(name)
+
+
+def place(url: str) -> str:
+    return url or "every gateway of the network shows it"
 
 
 def plain_record(record: ServiceRecord) -> dict[str, Any]:
@@ -66,7 +80,6 @@ def plain_record(record: ServiceRecord) -> dict[str, Any]:
         "name": record.name,
         "service": record.service,
         "status": record.status,
-        "url": address(record.name),
         "members": sorted(seat.operator for seat in record.seats),
         "needed": record.needed,
         "leader": leader and leader.operator,
@@ -83,12 +96,12 @@ def plain_serving(serving: Serving) -> dict[str, Any]:
     head = serving.head
     sizes = {"messages": head.count, "state_bytes": head.state_bytes, "history_bytes": head.history_bytes}
     program = {"version": head.version, "program": head.release, "halted": serving.halted}
-    return {**plain_record(serving.record), **program, **sizes}
+    return {**plain_record(serving.record), "url": address(serving.record.name), **program, **sizes}
 
 
 def say_serving(serving: Serving) -> None:
     record, head, plain = serving.record, serving.head, plain_record(serving.record)
-    render.say_field("service", f"{record.name}, {standing(record)}; {plain['url']}")
+    render.say_field("service", f"{record.name}, {standing(record)}; {place(address(record.name))}")
     if serving.halted:
         render.say_field("refuses", serving.halted)
     render.say_field("program", version(head))

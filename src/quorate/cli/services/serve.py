@@ -192,7 +192,7 @@ def _say_served(serving: Serving) -> None:
     else:
         render.say(f"runs on {lines.operators(record)} alone: it can read it, and its answers prove nothing")
     limits = f"at most {render.money(record.balance_micro)}, {record.terms.spend_day_micro:,} a day"
-    render.say(f"{limits}; stays up when you close your laptop; {lines.address(record.name)}")
+    render.say(f"{limits}; stays up when you close your laptop; {lines.place(lines.address(record.name))}")
     if serving.halted:
         render.note(f"it refuses visitors: {serving.halted}")
 

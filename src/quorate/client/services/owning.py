@@ -87,9 +87,9 @@ class Services:
     async def serve(
         self, app: PackedRelease, name: str, wish: HostingWish = USUAL, progress: Callable[[str], None] = _silent
     ) -> Serving:
-        """Opens the service, or gives it a new version. `packed` makes the `app`. A new service gets the money of one day,
-        and the rest when the members have started it. Raises BadScript if it does not start: the former version stays,
-        and a new service ends."""
+        """Opens the service, or gives it a new version. `packed` makes the `app`. A new service gets the money of one
+        day, and the rest when the members have started it. Raises BadScript if it does not start: the former version
+        stays, and a new service ends."""
         require_service_name(name)
         try:
             record = await self.record(name)

@@ -22,7 +22,7 @@ PRUNE_PIECES = 2048
 
 
 class Replayed(NamedTuple):
-    """This machine has reached `head`, which the `operators` have signed. `state` is the folder after message `number`."""
+    """This machine has reached `head`, which the `operators` have signed. `state` is that after message `number`."""
 
     number: int
     state: Digest

@@ -92,8 +92,8 @@ USUAL = HostingWish()
 
 
 class Serving(NamedTuple):
-    """A service as the ledger and its members show it. `halted` says why it refuses visitors, if it does. After `serve`,
-    it `is_new_version` unless that program ran already."""
+    """A service as the ledger and its members show it. `halted` says why it refuses visitors, if it does. After
+    `serve`, it `is_new_version` unless that program ran already."""
 
     record: ServiceRecord
     head: ServiceHead
