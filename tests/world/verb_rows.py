@@ -194,6 +194,8 @@ ROWS = {
     **dict.fromkeys(("status", "events", "explain", "timeline"), of_job("jobs:read")),
     **dict.fromkeys(("live", "result", "receipt", "job_secrets"), of_job("results:read")),
     "case": of_job("jobs:submit")._replace(own="NotDisputable", owner="NotDisputable"),
+    "evm_receipt": of_job("results:read")._replace(own="InvalidField", owner="InvalidField"),
+    "evm_refutation": of_job("jobs:read")._replace(own="InvalidField", owner="InvalidField"),
     "score_feed": plain("signed-in"),
     "own_machine": plain("jobs:read"),
     "spot_checked": of_job("jobs:submit")._replace(own="InvalidField", owner="InvalidField"),

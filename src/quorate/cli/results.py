@@ -34,9 +34,12 @@ RESULT_PAGE = epilogue(
     *WORLD,
 )
 RECEIPT_PAGE = epilogue(
-    "quorate receipt 3fa41b2c --out receipt.json\nquorate verify receipt.json",
+    "quorate receipt 3fa41b2c --out receipt.json\nquorate verify receipt.json\nquorate receipt 3fa41b2c --evm",
     *FOUND,
     errors.NotFinished,
+    errors.NeverSettled,
+    errors.AlreadyRefuted,
+    errors.ResultGone,
     errors.DiskFull,
     *WORLD,
 )
@@ -95,7 +98,9 @@ async def _print_sealed(view: JobView, output: OutputOptions) -> int:
 def receipt(
     job: JobArgument = None,
     *,
-    out: Annotated[Path, Parameter(allow_leading_hyphen=True)] = RECEIPT,
+    out: Annotated[Path | None, Parameter(allow_leading_hyphen=True)] = None,
+    evm: bool = False,
+    refuted: bool = False,
     privacy: OfPrivacy = None,
     output: OutputOptions = PLAIN,
 ) -> int:
@@ -106,8 +111,28 @@ def receipt(
     Parameters
     ----------
     out
-        The file to write; - is standard output. The receipt holds no secret.
+        The file to write (default: receipt.json); - is standard output. The receipt holds no secret.
+    evm
+        Write receipt.evm.json for an EVM contract, and the source of that contract. For a public job, within a day of
+        its settlement. It trusts the ledger's signers, and is not post-quantum.
+    refuted
+        With --evm: write refutation.evm.json, which tells the contract that a jury has refuted the job. With its whole
+        id, that can be anybody's job.
     """
+    if refuted and not evm:
+        raise errors.ContradictoryOptions("given without --evm", field="refuted", fix="add --evm")
+    if not evm:
+        return _write_receipt(job, out or RECEIPT, privacy, output)
+    from quorate.cli.evm import write_for_evm
+
+    async def work(client: Client) -> int:
+        named = job if refuted and job and privacy is None else (await job_named(client, job, privacy)).job
+        return await write_for_evm(client, named, out, output, refuted=refuted)
+
+    return with_sender(job, work)
+
+
+def _write_receipt(job: str | None, out: Path, privacy: str | None, output: OutputOptions) -> int:
     from quorate.cli.files_out import write_whole
     from quorate.receipt.verify import to_json
 

@@ -40,6 +40,7 @@ from quorate.model.contract import Contract
 from quorate.model.dataset import DataSet
 from quorate.model.demands import Proof
 from quorate.model.dispute import Case
+from quorate.model.evm import EvmReceipt
 from quorate.model.friends import FriendView
 from quorate.model.leaving import DepartureView, ServiceView
 from quorate.model.market_views import MarketOrder, MarketView
@@ -212,6 +213,12 @@ class Quorate:
 
     def receipt(self, job: str) -> Receipt:
         return self._run(self._client.receipt(job))
+
+    def evm_receipt(self, job: str) -> EvmReceipt:
+        return self._run(self._client.evm_receipt(job))
+
+    def evm_refutation(self, job: str) -> EvmReceipt:
+        return self._run(self._client.evm_refutation(job))
 
     def proof(self, job: str) -> bytes:
         return self._run(self._client.proof(job))

@@ -1,4 +1,4 @@
-"""The verbs of the client for the receipt of a job, and for the proof that lies beside it."""
+"""The verbs of the client for the receipt of a job, for the proof that lies beside it, and for EVM contracts."""
 
 from __future__ import annotations
 
@@ -6,8 +6,12 @@ from quorate.client.answers import require_job
 from quorate.client.courier import Courier
 from quorate.client.results import Result
 from quorate.client.sealing import Parties
+from quorate.crypto.checkpoints import Lineage
 from quorate.crypto.digests import body_digest
 from quorate.doors import verbs
+from quorate.errors import BadCommitment
+from quorate.model.evm import EvmReceipt
+from quorate.model.network import Genesis
 from quorate.model.outcome import Receipt
 
 
@@ -15,6 +19,7 @@ class ReceiptVerbs:
     """A part of `Client`. The checks of proofs are loaded at their first use, because few jobs have one."""
 
     parties: Parties
+    genesis: Genesis
     _courier: Courier
 
     async def receipt(self, job: str) -> Receipt:
@@ -29,6 +34,28 @@ class ReceiptVerbs:
         from quorate.client.proved import proof_of
 
         return await proof_of(self._courier, await self.receipt(job))
+
+    async def evm_receipt(self, job: str) -> EvmReceipt:
+        """The word of the ledger's signers on a public job that was settled in the last day, for the contract of
+        `quorate.receipt.evm.contract_source`. It is not post-quantum."""
+        return await self._for_evm(job, refuted=False)
+
+    async def evm_refutation(self, job: str) -> EvmReceipt:
+        """Their word that a jury has refuted a job. With it, that contract refuses the job's receipt."""
+        return await self._for_evm(job, refuted=True)
+
+    async def _for_evm(self, job: str, *, refuted: bool) -> EvmReceipt:
+        """A contract believes its constructor for ever. So that is made here, from the genesis of this client."""
+        from quorate.receipt.evm import evm_receipt_of
+
+        verbs.require_job_id(named := job.strip().lower())
+        verb = verbs.evm.evm_refutation if refuted else verbs.evm.evm_receipt
+        told = await self._courier.ask(verb, verbs.JobName(named))
+        require_job(told.job.hex(), named)
+        if refuted != (told.statement is None):
+            raise BadCommitment("the node answered another question", field="statement", fix="check your node")
+        lineage = Lineage(self.genesis, told.handovers)
+        return evm_receipt_of(lineage, told.job, told.statement, told.stdout, told.signatures)
 
     async def _proved(self, found: Result) -> Result:
         from quorate.client.proved import proved_result

@@ -19,6 +19,7 @@ from quorate.model.codec import Value, noun, noun_in
 from quorate.model.dispute import AskCase, AskExhibits, CaseNews, Refuted
 from quorate.model.enclave import EnclaveChallenge, MemberEvidence
 from quorate.model.evidence import Hello, Proven
+from quorate.model.evm import AskEvmSignature, EvmSignatureGiven
 from quorate.model.friends import Tab, Vouched
 from quorate.model.holding import KeepMachines, MachinesKept, Stopping
 from quorate.model.keeping import (
@@ -77,6 +78,8 @@ _PLAIN: tuple[type[Value], ...] = (
     CaseNews,
     AskContract,
     AskEngine,
+    AskEvmSignature,
+    EvmSignatureGiven,
     AskLog,
     AskMembers,
     AskObligations,

@@ -70,6 +70,7 @@ from quorate.model.units import Millis, NodeId
 from quorate.node.role import LetterReader, Role
 from quorate.node.roles.ledger.checking import HistoryCheck
 from quorate.node.roles.ledger.consequences import Consequences
+from quorate.node.roles.ledger.evm_signer import EvmSigner
 from quorate.node.roles.ledger.herald import Herald
 from quorate.node.roles.ledger.pace import HistoryPace
 from quorate.node.roles.ledger.pruning import Pruner
@@ -131,6 +132,7 @@ class LedgerKeeper(Role, ABC):
         self._checkpoint: Signed | None = None
         self._herald = Herald(node, lambda: self.state, self._prove)
         self._consequences = Consequences(node, self.records, lambda: self.state, self._prove)
+        self._evm_signer = EvmSigner(node, lambda: self.state)
         self._close_overdue = node.alarm("overdue", self._overdue)
         self._call_roll = node.alarm("roll", self._call_again)
         self._next_look = node.alarm("history", self._look_back)

@@ -39,6 +39,7 @@ from quorate.node.retention.calendar import YEAR_DAYS
 from quorate.node.roles.requester import views
 from quorate.node.roles.requester.ageing import RESULT_DAYS, outputs_of
 from quorate.node.roles.requester.data import DataDesk
+from quorate.node.roles.requester.evm_desk import EvmDesk
 from quorate.node.roles.requester.history import Accounts
 from quorate.node.roles.requester.market import market, ranking
 from quorate.node.roles.requester.role import Requester
@@ -67,6 +68,7 @@ class JobDesk:
         self.data = DataDesk(self._node.data)
         self.watch = WatchDesk(requester)
         self.juries = requester.juries
+        self.evm = EvmDesk(self._node)
         self.policing = requester.policing
         self.genesis = self._node.genesis
         self.node_id = self._node.node_id

@@ -1,0 +1,83 @@
+"""What a signer of the ledger may say to an EVM contract (docs/adr/0143). It changes nothing in the ledger.
+
+All of it follows from the signer's own state. The asker only shows bytes whose digests that state has. The state keeps
+a settled escrow for a day, and a refutation for a day after its jury. Later, the signers say nothing.
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from hashlib import sha256
+
+from quorate.crypto.digests import body_digest, value_digest
+from quorate.crypto.sealing import public_result_tag
+from quorate.ledger.state import Escrow, State
+from quorate.model.codec import decode
+from quorate.model.evm import EvmExhibit, EvmStatement, EvmTask
+from quorate.model.job import Job, JobCore
+from quorate.model.output import Output
+from quorate.model.trap import RunStatus
+from quorate.model.units import JobId
+from quorate.privacy.tiers import tier_of
+
+
+class Unsigned(StrEnum):
+    """Why a signer does not sign."""
+
+    PRIVATE = "private"
+    ARRAY = "array"
+    CALL = "call"
+    FORGOTTEN = "forgotten"
+    OPEN = "open"
+    FAILED = "failed"
+    REFUTED = "refuted"
+    OTHER_BYTES = "other bytes"
+    NOT_REFUTED = "not refuted"
+
+
+def unfit_for_evm(core: JobCore) -> Unsigned | None:
+    """Why such a job never has one public output that follows from its task."""
+    if tier_of(core).wraps_keys:
+        return Unsigned.PRIVATE
+    if core.call is not None:
+        return Unsigned.CALL
+    return Unsigned.ARRAY if core.is_array else None
+
+
+def is_refuted(state: State, job: JobId) -> bool:
+    record = state.cases.get(job)
+    return record is not None and record.refuted is not None
+
+
+def statement_of(state: State, now_ms: int, key: JobId, exhibit: EvmExhibit) -> EvmStatement | Unsigned:
+    if is_refuted(state, key):
+        return Unsigned.REFUTED
+    taken = state.jobs.get(key)
+    escrow = state.escrows.get(taken.agreement) if taken else None
+    if escrow is None:
+        return Unsigned.OPEN if taken and taken.agreement in state.undrawn else Unsigned.FORGOTTEN
+    if max(now_ms, state.time_ms) > escrow.until_ms:
+        return Unsigned.FORGOTTEN
+    if body_digest("job", exhibit.job) != key:
+        return Unsigned.OTHER_BYTES
+    job = decode(exhibit.job, Job)
+    return unfit_for_evm(job.core) or _paid_for(escrow, job, exhibit.result)
+
+
+def _paid_for(escrow: Escrow, job: Job, result: bytes) -> EvmStatement | Unsigned:
+    settlement, vote, core = escrow.settlement, escrow.vote, job.core
+    if settlement is None:
+        return Unsigned.OPEN
+    if vote is None or vote.status != RunStatus.SUCCESS:
+        return Unsigned.FAILED
+    if public_result_tag(result) != vote.tag:
+        return Unsigned.OTHER_BYTES
+    return EvmStatement(
+        program=core.program.digest,
+        task=value_digest(EvmTask(core.program, core.arguments, job.input_digest)),
+        result=public_result_tag(result),
+        output=sha256(decode(result, Output).stdout).digest(),
+        agreed=len({event.account for event in settlement.reputation if event.kind == "agreed"}),
+        height=settlement.height,
+        disputable_until_s=0 if escrow.beyond_juries else -(-escrow.until_ms // 1000),
+    )

@@ -1,0 +1,49 @@
+"""A node that has the ledger signs for EVM contracts. `ledger/evm.py` says what it may sign."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import cached_property
+
+from quorate.crypto.secp256k1 import EvmKey
+from quorate.ledger.evm import Unsigned, is_refuted, statement_of
+from quorate.ledger.state import State
+from quorate.mail.postbox import Letter
+from quorate.model.codec import decode
+from quorate.model.evm import AskEvmSignature, EvmSignatureGiven, EvmStatement
+from quorate.node.allowances import Allowances
+from quorate.node.shell import Shell
+from quorate.node.turn import Turn
+from quorate.receipt.evm import evm_digest
+
+SIGNATURES_PER_S = 4
+"""For each member. A node that gets no answer asks again."""
+
+
+class EvmSigner:
+    def __init__(self, node: Shell, state: Callable[[], State]) -> None:
+        self._node = node
+        self._state = state
+        self._allowed = Allowances(node.now, SIGNATURES_PER_S)
+        node.read(AskEvmSignature, self._asked)
+
+    @cached_property
+    def _key(self) -> EvmKey:
+        return EvmKey(self._node.identity)
+
+    def _asked(self, letter: Letter, turn: Turn) -> None:
+        if not self._allowed.takes(letter.sender):
+            return
+        ask = decode(letter.body, AskEvmSignature)
+        found = self._finding(ask)
+        if isinstance(found, Unsigned):
+            given = EvmSignatureGiven(ask.nonce, found.value, None, b"")
+        else:
+            signature = self._key.sign(evm_digest(self._node.network, ask.job, found))
+            given = EvmSignatureGiven(ask.nonce, "", found, signature)
+        turn.send(letter.sender, given, after_save=True)  # a block that is not saved may never have been
+
+    def _finding(self, ask: AskEvmSignature) -> EvmStatement | Unsigned | None:
+        if ask.exhibit is None:
+            return None if is_refuted(self._state(), ask.job) else Unsigned.NOT_REFUTED
+        return statement_of(self._state(), self._node.ports.clock.now_ms(), ask.job, ask.exhibit)
