@@ -58,7 +58,7 @@ def statement_of(state: State, now_ms: int, key: JobId, exhibit: EvmExhibit) -> 
         return Unsigned.OPEN if taken and taken.agreement in state.undrawn else Unsigned.FORGOTTEN
     if max(now_ms, state.time_ms) > escrow.until_ms:
         return Unsigned.FORGOTTEN
-    if body_digest("job", exhibit.job) != key:
+    if JobId(body_digest("job", exhibit.job)) != key:
         return Unsigned.OTHER_BYTES
     job = decode(exhibit.job, Job)
     return unfit_for_evm(job.core) or _paid_for(escrow, job, exhibit.result)
