@@ -13,6 +13,7 @@ from quorate.model.agreement import EscrowOpened
 from quorate.model.anchor import Anchored, AnchorNews, AskAnchor
 from quorate.model.ask import AskReply
 from quorate.model.assignment import Ack, Assignment, Brief, CancelAck, CancelOrder, Started
+from quorate.model.bill import BillSigned, MemberTally
 from quorate.model.channel import AskChannel, AskVoucher, ChannelDrawn, ChannelNews, ChannelOpened, Voucher
 from quorate.model.claim import Commit, Delivery, DeliveryAck, Opening, RoundAbort, RoundClose
 from quorate.model.codec import Value, noun, noun_in
@@ -45,6 +46,17 @@ from quorate.model.settlement import Settlement
 from quorate.model.ticket import AskTickets, TicketNews
 from quorate.model.transaction import Answer, AskContract, AskOffer, AskStanding, ContractHead, Standing
 from quorate.model.validators import AskEngine, AskHandovers, EngineAnswer, Handover, ValidatorPulse
+from quorate.model.visiting import (
+    AskEvents,
+    AskOutlook,
+    AskRead,
+    AskSitePieces,
+    EventsShown,
+    OutlookShown,
+    ReadPassed,
+    ReadServed,
+    SitePiecesGiven,
+)
 
 _LETTERS: tuple[type[Value], ...] = (
     Ack,
@@ -128,6 +140,17 @@ _PLAIN: tuple[type[Value], ...] = (
     SlotOpened,
     SlotRan,
     VowGiven,
+    BillSigned,
+    MemberTally,
+    AskEvents,
+    AskOutlook,
+    AskRead,
+    AskSitePieces,
+    EventsShown,
+    OutlookShown,
+    ReadPassed,
+    ReadServed,
+    SitePiecesGiven,
 )
 PLAIN: frozenset[str] = frozenset(noun(kind) for kind in _PLAIN)
 """The nouns of statements that are not signed."""
