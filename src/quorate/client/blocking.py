@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
 from pathlib import Path
 from threading import Thread
 from types import TracebackType
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from quorate.client.access import BlockingAccess
 from quorate.client.anonymous import aconnect_anonymously, client_of_job
@@ -40,6 +40,7 @@ from quorate.model.contract import Contract
 from quorate.model.dataset import DataSet
 from quorate.model.demands import Proof
 from quorate.model.dispute import Case
+from quorate.model.evm import EvmReceipt
 from quorate.model.friends import FriendView
 from quorate.model.leaving import DepartureView, ServiceView
 from quorate.model.market_views import MarketOrder, MarketView
@@ -52,6 +53,9 @@ from quorate.model.transaction import ContractHead
 from quorate.model.views import DeploymentQuote, Explanation, JobList, JobView, LedgerView, NetworkView, NodeView, Quote
 from quorate.model.watch_views import BackupView, Counts, JobChange, Period, ProviderList, Timeline
 from quorate.mpc.blame import Blame
+
+if TYPE_CHECKING:
+    from quorate.client.services.owning import BlockingServices
 
 T = TypeVar("T")
 
@@ -134,6 +138,12 @@ class Quorate:
         return BlockingChannels(self._client.channels, self._run)
 
     @property
+    def services(self) -> BlockingServices:
+        from quorate.client.services.owning import BlockingServices
+
+        return BlockingServices(self._client.services, self._run, self._each)
+
+    @property
     def tickets(self) -> BlockingTickets:
         return BlockingTickets(self._client.tickets, self._run)
 
@@ -212,6 +222,12 @@ class Quorate:
 
     def receipt(self, job: str) -> Receipt:
         return self._run(self._client.receipt(job))
+
+    def evm_receipt(self, job: str) -> EvmReceipt:
+        return self._run(self._client.evm_receipt(job))
+
+    def evm_refutation(self, job: str) -> EvmReceipt:
+        return self._run(self._client.evm_refutation(job))
 
     def proof(self, job: str) -> bytes:
         return self._run(self._client.proof(job))

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable
+from functools import partial
 from itertools import islice
 from typing import Any, TypeVar
 
 from quorate.errors import NotAllowed, NotServing, QuorateError, TooLarge
 from quorate.execute.apps.pieces import RELEASE, Branch, lacking, release_of
+from quorate.hosting.applying import NO_START
 from quorate.hosting.calling import question_in, sealed_reply
 from quorate.hosting.chain import message_id
 from quorate.hosting.owner import is_owners_permit
@@ -29,8 +31,10 @@ from quorate.model.service_calls import (
     PiecesLacking,
     SealedCall,
 )
+from quorate.model.service_receipt import AskAttested
 from quorate.model.units import HOUR_MS, MIB, Digest, NodeId
 from quorate.model.web import LINE_CHARACTERS_MAX
+from quorate.node.roles.keeper.attesting import attested
 from quorate.node.roles.keeper.catching_up import save_rows
 from quorate.node.roles.keeper.kept import KeptService
 from quorate.node.shell import Shell
@@ -59,6 +63,7 @@ class SealedQuestions:
         self.add(PiecesGiven, self._upload)
         self.add(AskPrepared, self._prepared)
         self.add(AskOrdered, self._ordered)
+        self.add(AskAttested, partial(attested, node))
 
     def add(
         self, kind: type[Q], answer: Callable[[KeptService, Q], Awaitable[Value]], *, for_members: bool = False
@@ -114,7 +119,7 @@ class SealedQuestions:
             return PiecesLacking(missing)
         release, kept.used_ms = release_of(shelf, ask.release), self._node.now()
         if release.kind != "site" and (fault := runner.lacks(release) or await runner.trial(release, shelf)):
-            raise NotServing(fault, field="release")
+            raise NotServing(NO_START + fault, field="release")
         return PiecesLacking(())
 
     async def _ordered(self, kept: KeptService, ask: AskOrdered) -> MessageDone:
