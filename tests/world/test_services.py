@@ -19,10 +19,12 @@ from quorate.crypto.digests import digest
 from quorate.errors import NotServing
 from quorate.hosting.calling import answer_in, sealed_call
 from quorate.hosting.chain import message_id
+from quorate.hosting.letters import letter_message, named_letter
 from quorate.model.keeping import MessageSent
 from quorate.model.service_calls import AskHead, AskOrdered, HeadShown, MessageDone
+from quorate.model.slot import SeatSignature, ServiceLetter
 from quorate.node.roles.keeper import keeper, replica, vowing
-from quorate.node.roles.keeper.rows import PIECE, RECORD, SEALED_KINDS
+from quorate.node.roles.keeper.rows import PIECE, RECORD, SEALED_KINDS, UNSENT
 from quorate.node.services.calls import MemberCalls
 
 PROVIDERS = tuple(f"p{number:02}" for number in range(5))
@@ -216,6 +218,44 @@ def test_ticks_keep_their_pace_go_on_under_the_next_leader_and_can_be_paused() -
         paused, _ = await service.send(b"pause")
         await asyncio.sleep(3)
         assert await service.check(but=(dead,)) == paused.number
+
+    hosted(story)
+
+
+def test_a_letter_counts_once_at_its_receiver_whoever_is_killed_meanwhile() -> None:
+    async def story(world: World) -> None:
+        shop, book = await opened(world, "shop"), await opened(world, "book", members=1)
+        await shop.send(b"send:nobody")
+        await shop.send(b"send:book")
+        await asyncio.sleep(2)
+        assert await book.check() == 1
+        await book.leader.kill()
+        await shop.send(b"send:book")
+        for computer in (shop.leader, *shop.followers):
+            await computer.kill()
+        for computer in world.computers.values():
+            await (asyncio.sleep(0) if computer.up else computer.start())
+        await asyncio.sleep(25)
+        entry = book.kept(book.leader).history.entry_of(2)
+        assert await book.check() == 2
+        assert [(one.origin, one.request.target, one.request.body) for one in entry.slot.messages] == [
+            ("service", "/_quorate/letter/shop", b"3")
+        ]
+        assert not any(list(kept.rows.saved_names(UNSENT)) for kept in await shop.settled())
+
+    hosted(story)
+
+
+def test_two_members_cannot_write_a_letter_for_their_service() -> None:
+    async def story(world: World) -> None:
+        shop, book = await opened(world, "shop"), await opened(world, "book")
+        named = named_letter(shop.key, ServiceLetter(shop.service, 7, "book", b"forged"))
+        signatures = [SeatSignature(one.node_id, one.role.keeper.slot_key.sign(named)) for one in shop.followers]
+        for count, effects in ((2, 0), (3, 1)):
+            message = letter_message(shop.record, named, signatures[:count])
+            book.tell(book.record.leader, MessageSent(book.service, message))
+            await asyncio.sleep(1)
+            assert await book.check() == effects
 
     hosted(story)
 

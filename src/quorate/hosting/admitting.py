@@ -8,6 +8,7 @@ from urllib.parse import unquote
 
 from quorate.hosting.applying import tick_after, tick_due_ms
 from quorate.hosting.chain import message_id
+from quorate.hosting.letters import is_letter_for
 from quorate.hosting.owner import is_owners_order
 from quorate.model.release import Release
 from quorate.model.service import ServiceRecord
@@ -37,8 +38,12 @@ def is_visitors_request(request: WebRequest) -> bool:
     )
 
 
-def is_warranted(record: ServiceRecord, network: Digest, message: ServiceMessage) -> bool:
+def is_warranted(
+    record: ServiceRecord, network: Digest, message: ServiceMessage, record_of: Callable[[Digest], ServiceRecord | None]
+) -> bool:
     """Whether a message from outside comes from where it says. Only the leader makes ticks."""
+    if message.origin == "service":
+        return is_letter_for(record, message, record_of)
     if message.origin == "owner":
         return is_owners_order(record, network, message)
     return message.origin == "visitor" and not message.warrant and is_visitors_request(message.request)

@@ -25,6 +25,7 @@ from quorate.model.friends import Tab, Vouched
 from quorate.model.holding import KeepMachines, MachinesKept, Stopping
 from quorate.model.keeping import (
     LeaderDoubted,
+    LetterSent,
     MessageRefused,
     MessageSent,
     MessageServed,
@@ -130,6 +131,7 @@ _PLAIN: tuple[type[Value], ...] = (
     AskServices,
     GiveServiceKey,
     LeaderDoubted,
+    LetterSent,
     MessageRefused,
     MessageSent,
     MessageServed,

@@ -9,12 +9,14 @@ from quorate.model.slot import (
     LeafProof,
     MessageAnswered,
     MessageSlot,
+    SeatSignatures,
+    ServiceLetter,
     ServiceMessage,
     SignedLead,
     SignedVow,
     SlotResult,
 )
-from quorate.model.units import Count, Hash, Node
+from quorate.model.units import Bytes32, Count, Hash, Node
 from quorate.model.web import WebReply
 
 
@@ -77,3 +79,26 @@ class MessageRefused(Value, frozen=True, tag="message_refused"):
     service: Hash
     message: Hash
     reply: WebReply
+
+
+class NamedLetter(Value, frozen=True, tag="named_letter"):
+    """What each member of a service signs for a letter that it saw agreed. The receiver knows it by `name`."""
+
+    letter: ServiceLetter
+    name: Bytes32
+
+
+class LetterSent(Value, frozen=True, tag="letter_sent"):
+    """A member's signature, for the members of the service `to`. They answer with `MessageServed`."""
+
+    to: Hash
+    named: NamedLetter
+    signature: Ed25519Signature
+
+
+class LetterWarrant(Value, frozen=True, tag="letter_warrant"):
+    """The warrant of a message that message `number` of `service` has sent as a letter."""
+
+    service: Hash
+    number: Count
+    signatures: SeatSignatures

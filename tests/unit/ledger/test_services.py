@@ -183,15 +183,16 @@ def test_a_leader_with_two_slots_loses_its_bond_and_its_seat_if_there_is_a_subst
     assert (leader in book.seated) == (providers == 4)
 
 
-def test_a_member_goes_if_three_say_so_or_itself_or_the_authority() -> None:
+def test_a_member_goes_if_two_say_so_or_itself_or_the_authority() -> None:
     world = hosts(8)
     book = Hosted(world)
     first, second, third, fourth = book.seated
-    two = [book.vow(second, without=first), book.vow(third, without=first), book.vow(fourth)]
-    assert book.status(book.naming(*two)) == "ok"
+    one = [book.vow(second, without=first), book.vow(third), book.vow(fourth)]
+    assert book.status(book.naming(*one)) == "ok"
     assert book.seated == [second, third, fourth, first]
     reserve = world.state.services[book.id].reserve
-    assert book.status(book.take_over(without=second)) == "ok"
+    two = [book.vow(third, without=second), book.vow(fourth, without=second), book.vow(second)]
+    assert book.status(book.naming(*two)) == "ok"
     assert second not in book.seated
     assert reserve[0] in {seat.operator for seat in book.record.seats}
     assert book.status(book.naming(book.vow(third), book.vow(fourth, without=fourth), book.vow(first))) == "ok"

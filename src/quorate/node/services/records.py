@@ -46,6 +46,9 @@ class ServiceRecords:
         revision, proof = self._proofs.get(record.service, (0, None))
         return proof if revision >= record.revision else None
 
+    def known_as(self, name: str) -> ServiceRecord | None:
+        return next((one for one in reversed(self._known.values()) if one.name == name and one.status != "ended"), None)
+
     async def ask(
         self, *, service: Digest | None = None, name: str = "", account: NodeId | None = None
     ) -> tuple[ServiceRecord, ...]:

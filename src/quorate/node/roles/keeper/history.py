@@ -6,9 +6,9 @@ import msgspec
 
 from quorate.model.codec import decode, encode
 from quorate.model.service_calls import CALL_BYTES_MAX, CALL_PIECES_MAX, AskHistory, HistoryPart
-from quorate.model.slot import SLOT_MESSAGES_MAX, ServiceHead, SlotEntry
+from quorate.model.slot import SLOT_MESSAGES_MAX, ServiceHead, ServiceLetter, SlotEntry
 from quorate.model.units import AMOUNT_MAX, DAY_MS, Digest
-from quorate.node.roles.keeper.rows import ENTRY, NAME, OWN, ServiceRows
+from quorate.node.roles.keeper.rows import ENTRY, NAME, OWN, UNSENT, ServiceRows
 from quorate.node.rows import pack, unpack
 
 _OUTLINE = b"history"
@@ -51,10 +51,23 @@ class ServiceHistory:
         for message, outcome in zip(entry.slot.messages, entry.outcomes, strict=True):
             if message.origin != "timer":
                 self._rows.put(NAME, self._hidden(outcome.answered.message), first)
+        for row in self.letter_rows(entry):
+            self._rows.put(UNSENT, row, b"")
         self._last = entry
         if new := tuple(one for one in releases if one not in self.releases):
             self.releases += new
             self.set_gaps(self.gaps)
+
+    def letter_rows(self, entry: SlotEntry) -> list[bytes]:
+        """The names of the rows that stand for its letters until they have arrived."""
+        return [_name(one.answered.number) + bytes([at]) for one in entry.outcomes for at in range(len(one.letters))]
+
+    def letter_of(self, row: bytes) -> tuple[ServiceLetter, int] | None:
+        """A letter, and when it was written."""
+        entry = self.entry_of(number := int.from_bytes(row[:-1], "big"))
+        if entry is None:
+            return None
+        return entry.outcomes[number - entry.slot.number].letters[row[-1]], entry.slot.time_ms
 
     def set_gaps(self, gaps: tuple[HistoryGap, ...]) -> None:
         self.gaps = tuple(gap for gap in gaps if gap.start < gap.end)

@@ -10,12 +10,14 @@ from quorate.hosting.chain import leaf_proof, leaf_tree, message_id
 from quorate.hosting.money import why_halted
 from quorate.hosting.patience import BEAT_MS, CROWDED_OUT_MS, UNANSWERED_MS
 from quorate.model.keeping import MessageRefused, MessageSent, MessageServed
+from quorate.model.service import ServiceRecord
 from quorate.model.slot import MessageOutcome, ServiceMessage, SlotEntry
 from quorate.model.units import Digest, NodeId
 from quorate.model.web import WebReply, sentence
 from quorate.node.roles.keeper.place import MemberPlace
 from quorate.node.roles.keeper.replica import ServiceReplica
 from quorate.node.roles.keeper.waiting import FORGOTTEN_MS, WaitingMessage, WaitingMessages
+from quorate.node.services.records import ServiceRecords
 from quorate.node.turn import Turn
 
 PASS_ON_MS = 4 * BEAT_MS
@@ -38,11 +40,22 @@ class MessageIntake:
         return why_halted(self._place.record, self._replica.head, self._place.node.ports.clock.now_ms())
 
     def is_new(self, key: Digest, message: ServiceMessage) -> bool:
-        place, waiting = self._place, self.waiting.get(key)
+        waiting = self.waiting.get(key)
         is_checked = waiting is not None and waiting.message == message
-        return not self._replica.history.has_message(key) and (
-            is_checked or is_warranted(place.record, place.node.network, message)
-        )
+        return not self._replica.history.has_message(key) and (is_checked or self._is_warranted(message))
+
+    def _is_warranted(self, message: ServiceMessage) -> bool:
+        """A letter may fail only because this node knows the members of its sender too little."""
+        node, asked = self._place.node, list[Digest]()
+        records = node.part(ServiceRecords)
+
+        def record_of(service: Digest) -> ServiceRecord | None:
+            asked.append(service)
+            return records.known(service)
+
+        if not (is_proved := is_warranted(self._place.record, node.network, message, record_of)) and asked:
+            records.refresh(asked[0], self._place.record.service)
+        return is_proved
 
     def sent(self, sender: NodeId, message: ServiceMessage, turn: Turn) -> None:
         """A member may be a gateway too, so whoever sends a message gets the reply."""
@@ -63,7 +76,7 @@ class MessageIntake:
             return None
         if reason := self.why_halted():
             return sentence(503, reason)
-        if not place.votes or not is_warranted(place.record, place.node.network, message):
+        if not place.votes or not self._is_warranted(message):
             return NOT_WARRANTED if place.votes else sentence(503, "this member only reads")
         waiting = WaitingMessage(message, sender, now, now)
         if not self.waiting.take(key, waiting, is_member=place.record.seat_of(sender) is not None):
@@ -132,5 +145,5 @@ class MessageIntake:
         tree = leaf_tree(entry.outcomes) if gateways and entry.agreed else ()
         for index, outcome in enumerate(entry.outcomes):
             if receivers := gateways.get(outcome.answered.message):
-                proof = entry.agreed and leaf_proof(entry.agreed, tree, index)
+                proof = leaf_proof(entry.agreed, tree, index) if entry.agreed else None
                 self._place.tell(receivers, MessageServed(outcome.answered, outcome.reply, proof), turn)

@@ -25,6 +25,7 @@ from quorate.model.service_calls import SealedCall, SealedReply
 from quorate.model.units import Digest, NodeId
 from quorate.model.visiting import AskReadNotes
 from quorate.node.roles.keeper.kept import KeeperTools, KeptService
+from quorate.node.roles.keeper.letters import ServiceLetters
 from quorate.node.roles.keeper.questions import SealedQuestions
 from quorate.node.roles.keeper.reading import MemberReading
 from quorate.node.roles.keeper.rows import RECORD, SCAN_ROWS, SEALED_KINDS, keys_of
@@ -59,6 +60,7 @@ class ServiceKeeper:
         self.reading = MemberReading(node, self.services)
         self.listeners.append(self.reading.committed)
         self.questions.add(AskReadNotes, self.reading.notes)
+        self._letters = ServiceLetters(self._tools, self.services)
         self._seal_key, self._records = seal_key, node.part(ServiceRecords)
         self._keys: dict[Digest, GiveServiceKey] = {}
         self._unkeyed: dict[Digest, ServiceRecord] = {}
@@ -87,6 +89,7 @@ class ServiceKeeper:
                 kept.order.vow(turn)
             node.attempt(seated.record.service, partial(self._changed, kept, seated.record), turn)
         node.spawn(self._watch())
+        node.spawn(self._letters.watch())
 
     async def close(self) -> None:
         for kept in list(self.services.values()):

@@ -12,10 +12,11 @@ from quorate.node.rows import SideRows
 from quorate.ports import Store
 
 RECORD = "kept_service"
-OWN, ENTRY, NAME, PIECE, PIECE_NAME = SEALED_KINDS = (
+OWN, ENTRY, NAME, UNSENT, PIECE, PIECE_NAME = SEALED_KINDS = (
     "service_own",
     "service_entry",
     "service_name",
+    "service_unsent",
     "service_piece",
     "service_piece_name",
 )
