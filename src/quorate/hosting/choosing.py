@@ -69,8 +69,8 @@ class MemberGauges(defaultdict[NodeId, MemberGauge]):
         self.work_ms += (work_ms - self.work_ms) / 4
 
     def outlooks(self, record: ServiceRecord, now: int) -> list[OutlookShown]:
-        """Only seats count. Nothing limits how many copies lie."""
-        gauges = (self[seat.member] for seat in record.seats)
+        """The newest first. Only seats count, because nothing limits how many copies lie."""
+        gauges = sorted((self[seat.member] for seat in record.seats), key=lambda gauge: -gauge.shown_ms)
         return [gauge.shown for gauge in gauges if gauge.shown and now - gauge.shown_ms <= SHOWN_FOR_MS]
 
 
@@ -81,5 +81,10 @@ def confirmed_version(outlooks: Sequence[OutlookShown], liars_max: int) -> SiteV
 
 
 def confirmed_halt(outlooks: Sequence[OutlookShown], liars_max: int) -> str:
-    said = Counter(one.halted for one in outlooks if one.halted)
-    return next((text for text, count in said.items() if count > liars_max), "")
+    """What enough members have said last. The others may not have answered yet."""
+    said = Counter[str]()
+    for outlook in outlooks:
+        said[outlook.halted] += 1
+        if said[outlook.halted] > liars_max:
+            return outlook.halted
+    return ""

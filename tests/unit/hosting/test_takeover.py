@@ -24,7 +24,9 @@ from quorate.model.slot import AgreedSlot, Milestone, SeatSignature, SignedLead,
 
 SEATS: list[Any] = [bytes([number]) * 32 for number in range(4)]
 START = Milestone(0, bytes(32))
-RECORD = made(ServiceRecord, seats=tuple(made(ServiceSeat, member=one) for one in SEATS), term=1, start=START, first=None)
+RECORD = made(
+    ServiceRecord, seats=tuple(made(ServiceSeat, member=one) for one in SEATS), term=1, start=START, first=None
+)
 Judge = Callable[[ServiceRecord, list[SignedVow]], Takeover | None]
 
 
@@ -203,7 +205,10 @@ def _ignores_the_leaders_slot(record: ServiceRecord, vows: list[SignedVow]) -> T
     "flaw",
     [
         *({"without": rule} for rule in ("signing once", "the vow", "first")),
-        *({"judge": one} for one in (_forgets_first, _forgets_open_slots, _counts_the_leader, _ignores_the_leaders_slot)),
+        *(
+            {"judge": one}
+            for one in (_forgets_first, _forgets_open_slots, _counts_the_leader, _ignores_the_leaders_slot)
+        ),
     ],
     ids=lambda flaw: flaw.get("without") or flaw["judge"].__name__,
 )

@@ -135,7 +135,7 @@ class VisitedService:
             self.tell(self.record.members, ask)
 
     def doubt_version(self) -> None:
-        """A member has said that the service is of another kind, or halted."""
+        """Lets `current` wait for new outlooks."""
         if self.node.now() < self._confirmed_ms + CURRENT_MS:
             self._confirmed_ms = -CURRENT_MS
             self.look(at_once=True)
@@ -147,6 +147,8 @@ class VisitedService:
         while (now := self.node.now()) >= self._confirmed_ms + CURRENT_MS and now < until:
             self._shown.clear()
             await set_within(self._shown, until - now)
+        if now >= self._confirmed_ms + CURRENT_MS:
+            self.refresh()
 
     def shown(self, member: NodeId, shown: OutlookShown) -> None:
         if member not in self.record.members or shown.nonce not in self._looks:

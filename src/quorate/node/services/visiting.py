@@ -52,6 +52,8 @@ class NetworkFront:
         if isinstance(visited := await self.visited(name), WebReply):
             return Served(visited)
         least, reasons = count_in(mark, visited.record.service), set[str]()
+        if visited.halted:
+            visited.doubt_version()  # the owner may just have paid
         for _ in range(2):
             visited.look()
             if reasons or visited.version is None or visited.version.site or visited.halted:
@@ -71,6 +73,7 @@ class NetworkFront:
                 visited.count = 0
             else:
                 break
+        visited.refresh()
         return Served(BEHIND if "behind" in reasons else BUSY if "busy" in reasons else NOBODY)
 
     async def send(self, name: str, message: ServiceMessage) -> Served:
