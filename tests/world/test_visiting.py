@@ -325,7 +325,7 @@ def test_the_owner_learns_once_of_reads_that_write_or_fail() -> None:
         await front_of(world).read("book", WebRequest("GET", "/page?token=secret", (), b"fail"), "")
         wrote, failed = (await service.ask(service.record.leader, AskReadNotes(), ReadNotes)).notes
         assert (wrote.times, "changed /state" in wrote.text) == (3, True)
-        assert (failed.text, failed.log) == ("GET /page has failed with 500", b"a traceback")
+        assert (failed.text, failed.status, failed.log) == ("GET /page", 500, b"a traceback")
 
     hosted(story)
 

@@ -136,6 +136,7 @@ class ReadNote(Part, frozen=True):
     time_ms: Ms
     times: Count
     text: WebLine
+    status: Count
     log: SentBytes
 
 

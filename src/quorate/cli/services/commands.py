@@ -153,7 +153,7 @@ def logs(
     last: int = 20,
     output: OutputOptions = PLAIN,
 ) -> int:
-    """Show the last messages, and what the app has printed. Reads and silent ticks are not shown.
+    """Show the last messages, and what the app has printed. Of reads, only those that failed or tried to write.
 
     Parameters
     ----------

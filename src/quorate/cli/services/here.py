@@ -17,10 +17,10 @@ from quorate.client.services.here import HereService
 from quorate.client.services.here_store import HereStore
 from quorate.client.services.packing import PackOptions, packed
 from quorate.client.services.wishes import require_service_name
-from quorate.doors.gateway.app import PORT, serve_gateway
+from quorate.doors.gateway.app import serve_gateway
 from quorate.errors import PortTaken, UserError
 from quorate.execute.apps.workers import local_runner
-from quorate.node.config import home_folder
+from quorate.node.config import GATEWAY_PORT, home_folder
 from quorate.node.site.tcp_door import listen_tcp
 
 LOOK_S = 0.3
@@ -54,7 +54,7 @@ async def serve_here(target: str, name: str, options: PackOptions, port: int | N
 
 def _listener(port: int | None) -> socket.socket:
     try:
-        return listen_tcp(f"127.0.0.1:{PORT if port is None else port}", field="port")
+        return listen_tcp(f"127.0.0.1:{GATEWAY_PORT if port is None else port}", field="port")
     except PortTaken:
         if port is not None:
             raise

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 import msgspec
 
 from quorate.model.slot import SlotEntry
+from quorate.model.visiting import ReadNote
 
 
 class MessageLine(msgspec.Struct, frozen=True):
-    """`log` is what the app wrote to standard error. A read has no `number`, and only `serve --here` shows it."""
+    """`log` is what the app wrote to standard error. A read has no `number`."""
 
     number: int | None
     time_ms: int
@@ -22,6 +23,15 @@ class MessageLine(msgspec.Struct, frozen=True):
     @property
     def is_quiet_tick(self) -> bool:
         return self.origin == "timer" and self.status < 400 and not self.log
+
+
+def lines_of_reads(notes: Iterable[ReadNote]) -> list[MessageLine]:
+    """One line for each thing that members have noted of reads, with its latest case."""
+    latest = {note.text: note for note in sorted(notes, key=lambda note: note.time_ms)}
+    return [
+        MessageLine(None, note.time_ms, "visitor", note.text, note.status, note.log.decode(errors="replace"))
+        for note in latest.values()
+    ]
 
 
 def lines_of(entry: SlotEntry) -> Iterator[MessageLine]:

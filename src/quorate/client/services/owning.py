@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
 from dataclasses import replace
 from hmac import compare_digest
@@ -21,7 +22,7 @@ from quorate.client.draws import Notary
 from quorate.client.keyring import Keyring
 from quorate.client.money import VALID_MS, checked_amount, order_of
 from quorate.client.services import releasing, replaying
-from quorate.client.services.log_lines import MessageLine, lines_of
+from quorate.client.services.log_lines import MessageLine, lines_of, lines_of_reads
 from quorate.client.services.members import CallingTools, ServiceMembers
 from quorate.client.services.wishes import USUAL, HostingWish, Serving, checked_request, require_service_name
 from quorate.doors import verbs
@@ -32,6 +33,7 @@ from quorate.errors import (
     NameTaken,
     NotAllowed,
     NotServing,
+    QuorateError,
     TooFewCredits,
     UnknownContract,
     UserError,
@@ -42,11 +44,12 @@ from quorate.hosting.keys import ServiceKey
 from quorate.hosting.money import why_halted
 from quorate.hosting.owner import order_message, permit_for
 from quorate.model.release import OwnerPermit, ReleaseOrder
-from quorate.model.service import ChangeService, OpenService, ServiceRecord, ServiceStatus, ServiceTerms
+from quorate.model.service import ChangeService, OpenService, ServiceRecord, ServiceSeat, ServiceStatus, ServiceTerms
 from quorate.model.service_door import ServiceVisit
 from quorate.model.service_receipt import RecordProof, ServiceReceipt
 from quorate.model.slot import ServiceHead
 from quorate.model.units import DIGEST_BYTES, Digest, MicroCredits, Millis, NodeId
+from quorate.model.visiting import AskReadNotes, ReadNote, ReadNotes
 from quorate.model.web import WebHeader, WebReply, WebRequest
 from quorate.receipt.service import proven_record, service_trust
 
@@ -55,6 +58,7 @@ if TYPE_CHECKING:
 
 PERMIT_MS = 3_600_000
 FOLLOW_S = 0.5
+NOTES_S, NOTES_EVERY = 1, 8
 LINES_AT_ONCE = 1_000
 
 
@@ -212,20 +216,27 @@ class Services:
         return await self._courier.ask(verbs.services.visit_service, visit)
 
     async def logs(self, name: str, last: int = 20) -> tuple[MessageLine, ...]:
-        """The last messages, with what the app has printed. Reads leave no log."""
+        """The last messages, with what the app has printed. Then the reads that have failed or tried to write."""
         members = self._members(await self.record(name))
         count = await members.count()
-        return tuple([line async for line in _lines(members, max(0, count - last), count)])
+        messages = [line async for line in _lines(members, max(0, count - last), count)]
+        return (*messages, *await _read_lines(members))
 
     async def follow(self, name: str, last: int = 20) -> AsyncIterator[MessageLine]:
         """The same, and then each new message. It waits while members are away, and finds those who replace them."""
         members = self._members(await self.record(name))
         number = max(0, await members.count() - last)
-        while True:
+        said = set[str]()
+        for turn in itertools.count():
             try:
                 async for line in _lines(members, number, await members.count()):
                     number += 1
                     yield line
+                if turn % NOTES_EVERY == 0:
+                    noted = await _read_lines(members)
+                    for line in (one for one in noted if one.request not in said):
+                        yield line
+                    said.update(one.request for one in noted)
             except NotServing:
                 members = self._members(await self.record(name))
             await asyncio.sleep(FOLLOW_S)
@@ -294,6 +305,19 @@ async def _require_message(members: ServiceMembers, number: int) -> int:
         said, fix = f"{members.record.name} has no message {number}", "quorate service logs shows the numbers"
         raise InvalidField(said, field="number", limit=f"0 to {count - 1}" if count else "", fix=fix)
     return count
+
+
+async def _read_lines(members: ServiceMembers) -> list[MessageLine]:
+    """Only the member that ran a read knows of it. So nobody confirms these lines, and a slow member is left out."""
+    notes: list[ReadNote] = []
+
+    async def ask(seat: ServiceSeat) -> None:
+        with contextlib.suppress(QuorateError, TimeoutError):
+            async with asyncio.timeout(NOTES_S):
+                notes.extend((await members.ask(seat, AskReadNotes(), ReadNotes)).notes)
+
+    await asyncio.gather(*map(ask, (*members.record.seats, *members.record.copies)))
+    return lines_of_reads(notes)
 
 
 async def _lines(members: ServiceMembers, start: int, end: int) -> AsyncIterator[MessageLine]:

@@ -35,7 +35,6 @@ from quorate.model.web import OWN_PATHS, READING_METHODS, REQUEST_BYTES_MAX, sen
 
 log = logging.getLogger("quorate.gateway")
 
-PORT = 7272
 LOCAL_DOMAIN = "localhost"
 CONNECTIONS = 16_384
 BODIES_BYTES = 256 * MIB

@@ -54,7 +54,7 @@ AGAIN_MS = 30_000
 """A read is repeated only so long after its state was the present one. Otherwise a stranger could read the past."""
 FORMER_SITE_MS = 600_000
 """So long after a new version, downloads of the former one can go on."""
-WROTE = "a read has changed /state; the change was dropped, and only POST, PUT, PATCH and DELETE can keep one"
+WROTE = "a read has changed /state, and the change was dropped: use POST, PUT, PATCH or DELETE"
 
 
 class _Reads:
@@ -70,9 +70,9 @@ class _Reads:
         self.sites: dict[Digest, tuple[frozenset[Digest], int | None]] = {}
         self.streams = MemberStreams()
 
-    def note(self, text: str, log: bytes, now: Millis) -> None:
+    def note(self, text: str, status: int, log: bytes, now: Millis) -> None:
         times = self.notes.pop(text).times if text in self.notes else 0
-        self.notes[text] = ReadNote(now, times + 1, text, log[-SENT_BYTES_MAX:])
+        self.notes[text] = ReadNote(now, times + 1, text, status, log[-SENT_BYTES_MAX:])
         if len(self.notes) > READ_NOTES_MAX:
             del self.notes[next(one for one in self.notes if one != WROTE)]
 
@@ -186,7 +186,7 @@ class MemberReading:
         try:
             found = await self._read_in_turn(kept, ask)
         except QuorateError as fault:
-            reads.note(f"this member could not run a read: {fault}"[:400], b"", self._node.ports.clock.now_ms())
+            reads.note(f"this member could not run a read: {fault}"[:400], 503, b"", self._node.ports.clock.now_ms())
             found = "unable"
         finally:
             reads.under_way.remove((gateway, ask.nonce))
@@ -249,6 +249,6 @@ def _note_end(reads: _Reads, request: WebRequest, end: AppEnd, now: Millis) -> N
     reads.count += 1
     place = f"{request.method} {request.target.partition('?')[0][:200]}"
     if end.wrote:
-        reads.note(WROTE, f"last at {place}".encode(), now)
+        reads.note(WROTE, end.reply.status, f"last at {place}".encode(), now)
     if end.reply.status >= 500:
-        reads.note(f"{place} has failed with {end.reply.status}", end.log or end.reply.body, now)
+        reads.note(place, end.reply.status, end.log or end.reply.body, now)
