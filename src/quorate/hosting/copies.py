@@ -6,7 +6,7 @@ marks, so the number does not swing.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from quorate.model.service import ServiceRecord
@@ -46,3 +46,32 @@ def _last(samples: Sequence[LoadSample], span_ms: int) -> list[int]:
 
 def _readers_for(per_mille: int, readers: int) -> int:
     return -(-per_mille * readers // AIM_PER_MILLE)
+
+
+class BusyTime:
+    """The load of one member: the share of the time in which a read of the service is under way there."""
+
+    def __init__(self, now: Callable[[], int]) -> None:
+        self._now = now
+        self._reads = self._busy_ms = 0
+        self._since_ms = self._counted_ms = now()
+
+    def __enter__(self) -> None:
+        self._count()
+        self._reads += 1
+
+    def __exit__(self, *fault: object) -> None:
+        self._count()
+        self._reads -= 1
+
+    def per_mille(self) -> int:
+        """The load since the last call."""
+        self._count()
+        load = 1000 * self._busy_ms // max(1, self._counted_ms - self._since_ms)
+        self._since_ms, self._busy_ms = self._counted_ms, 0
+        return load
+
+    def _count(self) -> None:
+        now = self._now()
+        self._busy_ms += now - self._counted_ms if self._reads else 0
+        self._counted_ms = now

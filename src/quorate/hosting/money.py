@@ -67,13 +67,14 @@ def left_today(record: ServiceRecord, now_ms: int) -> int:
     return max(0, record.terms.spend_day_micro - spent_today(record, now_ms))
 
 
-def why_halted(record: ServiceRecord, head: ServiceHead, now_ms: int, fuel: int = 0) -> str:
+def why_halted(record: ServiceRecord, head: ServiceHead, now_ms: int) -> str:
     """The sentence with which the service refuses visitors, or an empty text. It halts unless the ledger would pay for
-    all that is not billed yet, and for one more minute with so much `fuel`. That holds without the ledger too."""
+    all that is not billed yet, and for one more minute and a usual message. That holds without the ledger too."""
     if record.status != "running":
         return "the owner has stopped this service" if record.status == "stopped" else "this service has ended"
     stored = max(record.meter.stored_bytes, head.state_bytes + head.history_bytes)
-    use = ServiceUse(now_ms + MINUTE_MS, head.fuel + fuel, max(head.minutes, record.meter.minutes) + 1, stored)
+    fuel = head.fuel + head.fuel // max(1, head.count)
+    use = ServiceUse(now_ms + MINUTE_MS, fuel, max(head.minutes, record.meter.minutes) + 1, stored)
     due = record.meter.owed_micro + sum(costs_of(record, use).values())
     if due > record.balance_micro or not record.balance_micro:
         return NO_MONEY

@@ -50,7 +50,8 @@ def _paid(state: State, row: ServiceRow, bill: ServiceBill) -> tuple[State, Serv
     record, now = row.record, state.time_ms
     until = max(record.meter.until_ms, min(bill.until_ms, row.ended_ms or now))
     due = Counter(dict(row.debts))
-    for member, cost in costs_of(record, ServiceUse(until, bill.fuel, bill.minutes, bill.stored_bytes)).items():
+    use = ServiceUse(until, bill.fuel, bill.minutes, bill.stored_bytes)
+    for member, cost in costs_of(replace(record, seats=(*record.seats, *row.parted)), use).items():
         if member not in bill.missing and member not in row.joined:
             due[member] += cost
     shares = _shares(due, min(record.balance_micro, left_today(record, now)))
@@ -71,7 +72,7 @@ def _paid(state: State, row: ServiceRow, bill: ServiceBill) -> tuple[State, Serv
         day_micro=MicroCredits(spent_today(record, now) + paid),
         owed_micro=MicroCredits(sum(left for _, left in debts)),
     )
-    return state, replace(changed(row, meter=meter, balance_micro=record.balance_micro - paid), debts=debts)
+    return state, replace(changed(row, meter=meter, balance_micro=record.balance_micro - paid), debts=debts, parted=())
 
 
 def _shares(due: Counter[NodeId], most_micro: int) -> Counter[NodeId]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from quorate.ledger.stakes import seats_of
 from quorate.ledger.state import Escrow, State, Undrawn
 from quorate.model.leaving import OBLIGATIONS_MAX, AskObligations, Obligation, Obligations
 from quorate.model.units import NodeId
@@ -23,6 +24,7 @@ def obligations_of(state: State, node: NodeId, ask: AskObligations) -> Obligatio
         offered_ms=max((state.offers[key].issued_ms for key in account.offers), default=0) if account else 0,
         agreements=len(found) + sum(_may_concern(undrawn, node) for undrawn in state.undrawn.values()),
         channels=tuple(sorted(channels)[:OBLIGATIONS_MAX]),
+        seats=tuple(seats_of(state, node)[:OBLIGATIONS_MAX]),
         due=tuple(sorted(due, key=lambda one: (not one.sealed_opening, one.agreement))[:OBLIGATIONS_MAX]),
     )
 

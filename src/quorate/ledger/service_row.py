@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import msgspec
 
-from quorate.model.service import ServiceRecord
+from quorate.model.service import ServiceRecord, ServiceSeat
 from quorate.model.units import NodeId
 
 
 class ServiceRow(msgspec.Struct, frozen=True):
     """`reserve` has the operators that are next for a seat or a copy. Members that have `joined` since the last bill
-    get nothing of the next one. `debts` are what the ledger has held back from members. The last event was made at
-    `height` and `time_ms`, and lies at `place` in the log; there is none if time alone has changed the record."""
+    get nothing of the next one, and seats that have `parted` by their own wish still get their part.
+    `debts` are what the ledger has held back from members. The last event was made at `height` and `time_ms`, and lies
+    at `place` in the log; there is none if time alone has changed the record."""
 
     record: ServiceRecord
     reserve: tuple[str, ...]
     joined: tuple[NodeId, ...] = ()
+    parted: tuple[ServiceSeat, ...] = ()
     debts: tuple[tuple[NodeId, int], ...] = ()
     ended_ms: int = 0
     is_refunded: bool = False

@@ -16,7 +16,7 @@ import msgspec
 from quorate.crypto.digests import digest
 from quorate.hosting.chain import first_head, milestone_of
 from quorate.hosting.money import can_work, with_idleness
-from quorate.hosting.takeover import Takeover, is_sound_vow, next_start
+from quorate.hosting.takeover import is_sound_vow, next_start
 from quorate.ledger.accounts import refuse_out_of_term
 from quorate.ledger.call import BlockContext, Done, Incoming
 from quorate.ledger.hosts import RESERVE_MAX, drawn_seats, newcomers
@@ -130,7 +130,8 @@ def name_leader(state: State, call: Incoming[NameLeader]) -> Done:
     if takeover is None:
         raise Refusal(Status.UNDECIDED, f"{record.needed} vows must count")
     state = used(state, TERMS, record.service)
-    row = _with_substitute(state, row, takeover, call.block)
+    willing = {one.by.member for one in vows if one.vow.without == one.by.member and not takeover.caught}
+    row = _with_substitute(state, row, takeover.leaving, willing, call.block)
     heirs = [member for member in takeover.heirs if row.record.seat_of(member)]
     leader = min(heirs, key=lambda member: member == takeover.leaving or state.accounts[member].removed)
     done = published(
@@ -139,11 +140,13 @@ def name_leader(state: State, call: Incoming[NameLeader]) -> Done:
     return _slashed(done, record) if takeover.caught else done
 
 
-def _with_substitute(state: State, row: ServiceRow, takeover: Takeover, block: BlockContext) -> ServiceRow:
+def _with_substitute(
+    state: State, row: ServiceRow, unwanted: NodeId | None, willing: set[NodeId], block: BlockContext
+) -> ServiceRow:
     """One seat at most changes with a term, so that the others can hand on the state. The only seat never does."""
     record = row.record
     removed = (seat.member for seat in record.seats if state.accounts[seat.member].removed)
-    leaving = takeover.leaving or next(removed, None)
+    leaving = unwanted or next(removed, None)
     if leaving is None or len(record.seats) == 1:
         return row
     # A copy has the state already.
@@ -153,7 +156,13 @@ def _with_substitute(state: State, row: ServiceRow, takeover: Takeover, block: B
         return row
     seats = tuple(new if seat.member == leaving else seat for seat in record.seats)
     row = changed(row, seats=seats, copies=tuple(seat for seat in record.copies if seat != new))
-    return msgspec.structs.replace(row, reserve=tuple(one for one in row.reserve if one != new.operator))
+    parted = (seat for seat in record.seats if seat.member == leaving and leaving in willing - set(row.joined))
+    return msgspec.structs.replace(
+        row,
+        reserve=tuple(one for one in row.reserve if one != new.operator),
+        joined=(*row.joined, new.member),
+        parted=(*row.parted, *parted),
+    )
 
 
 def _stands(state: State, member: NodeId) -> bool:

@@ -9,7 +9,7 @@ import msgspec
 from quorate.errors import BadBackup
 from quorate.model.codec import Part, Value
 from quorate.model.transaction import SealedOpening
-from quorate.model.units import Bytes32, Count, Hash, Small
+from quorate.model.units import Bytes32, Count, Hash, Small, Word
 
 OBLIGATIONS_MAX = 128
 
@@ -41,13 +41,14 @@ class Obligation(Part, frozen=True):
 class Obligations(Value, frozen=True, tag="obligations"):
     """The ledger's answer. `agreements` counts the open ones that the node has made or was drawn for. `due` has some of
     them. `offered_ms` is the time of the newest offer of the node that is not withdrawn, or 0. `channels` has some
-    of those whose vouchers the node signs or gets."""
+    of those whose vouchers the node signs or gets. `seats` has the names of the services in which it has a seat."""
 
     network: Hash
     nonce: Bytes32
     offered_ms: Count
     agreements: Count
     channels: Annotated[tuple[Hash, ...], msgspec.Meta(max_length=OBLIGATIONS_MAX)]
+    seats: Annotated[tuple[Word, ...], msgspec.Meta(max_length=OBLIGATIONS_MAX)]
     due: Annotated[tuple[Obligation, ...], msgspec.Meta(max_length=OBLIGATIONS_MAX)]
 
 

@@ -28,6 +28,7 @@ from quorate.node.home import home_path, spans_machines
 SOCKET_PATH_BYTES_MAX = 107
 """`sun_path` holds 108 bytes on Linux, the last one zero."""
 BASE_MICRO, MEGA_FUEL_MICRO = 100, 10
+HOSTING_MICRO = 25, 5, 20
 """The usual prices of a run and of a million of fuel, for programs and for functions."""
 BUCKET_KEY = "bucket.key"
 BUCKET_REGION = "us-east-1"
@@ -91,6 +92,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     """The price of a proof of 2^10, 2^12, 2^14, 2^16 and 2^18 rows. Without them, a provider makes no proofs."""
     tier_per_mille: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)] = 1000
     """A job on shares, or of another named privacy tier, costs so many thousandths of these prices."""
+    hosting_micro: tuple[Count, Count, Count] = HOSTING_MICRO
+    """What a seat in a service costs: a minute with a message, 10^9 of fuel, and a mebibyte for a day."""
     uptime_per_mille: Annotated[int, msgspec.Meta(ge=0, le=1000)] = 0
     """In how many thousandths of all hours a provider promises to be there. Further missed hours cost it."""
     free_bytes_min: Count = 64 * MIB

@@ -58,6 +58,7 @@ class LeavingDesk:
         async with self._alone:
             self._require_idle(await self._service.obligations())
             self._require_idle(await self._drained())  # it may have been drawn meanwhile
+            await self._seats_handed_over()
             await self._service.change("left")
             await self._channels.close_all()
             own, member = await self._stake_taken(), node.members.get(node.node_id)
@@ -92,6 +93,15 @@ class LeavingDesk:
                 return found
             await asyncio.sleep(LOOK_S)
         raise NoNetwork("the ledger has not withdrawn the offer yet", field="ledger", fix="try again later")
+
+    async def _seats_handed_over(self) -> None:
+        """A drained member asks the others of each service for a substitute. Its bond is bound until it has one."""
+        for _ in range(LOOKS_MAX):
+            if not (seats := (await self._service.obligations()).seats):
+                return
+            await asyncio.sleep(LOOK_S)
+        why = f"this node is drained, and nobody has taken its seat in {', '.join(seats[:4])}"
+        raise JobsUnderWay(why, field="node", fix="leave when another operator has joined, or the service has ended")
 
     async def _stake_taken(self) -> Holdings:
         """Puts the node's own stake on its way back. What the treasury has lent stays until the membership ends."""

@@ -55,6 +55,16 @@ def test_a_newcomer_is_not_paid_for_the_time_before_it_came() -> None:
     assert sorted(earned(book)) == [MINUTE, *[2 * MINUTE] * 3]
 
 
+def test_a_member_that_hands_over_is_paid_by_the_next_bill_in_place_of_its_substitute() -> None:
+    book = Hosted(hosts(), terms=replace(TERMS, copies_min=1, copies_max=1))
+    leaving, substitute = book.record.leader, book.record.copies[0].member
+    assert book.status(book.naming(*(book.vow(one, without=leaving) for one in book.seated[:3]))) == "ok"
+    book.pay(minutes=1)
+    book.pay(minutes=3)
+    accounts = book.world.state.accounts
+    assert (accounts[leaving].earned_micro, accounts[substitute].earned_micro) == (MINUTE, 2 * MINUTE)
+
+
 def test_no_bills_take_more_than_the_limit_of_a_day_or_the_balance() -> None:
     chance = random.Random(FRESH)
     book = Hosted(hosts(), amount_micro=5_000, terms=replace(TERMS, spend_day_micro=1_000, copies_max=2))
@@ -83,7 +93,8 @@ def test_members_halt_before_the_limit_also_without_the_ledger_and_go_on_the_nex
     assert head.minutes == 35
     book.set(amount=1_000)
     assert not why_halted(book.record, head, world.now)
-    assert why_halted(book.record, head, world.now, fuel=100 * GIGA)
+    assert not why_halted(book.record, replace(head, count=100, fuel=25 * GIGA), world.now)
+    assert why_halted(book.record, replace(head, count=1, fuel=25 * GIGA), world.now)
 
 
 def test_an_owner_who_lowers_the_limit_before_a_bill_owes_the_rest() -> None:
@@ -139,6 +150,6 @@ def test_the_quote_pays_for_a_message_in_every_minute() -> None:
     offers = [offer.hosting for offer in world.offers.values() if offer.hosting]
     most = most_micro(offers, days=2, members=4)
     book = Hosted(world, amount_micro=most, terms=replace(TERMS, spend_day_micro=most // 2))
-    head = replace(first_head(book.id), minutes=1_440, fuel=1_000 * GIGA, state_bytes=100 * MIB)
+    head = replace(first_head(book.id), count=1_440, minutes=1_440, fuel=1_000 * GIGA, state_bytes=100 * MIB)
     assert not why_halted(book.record, head, world.now + DAY_MS)
     assert most_micro(offers, days=30, members=4, spend_day_micro=7) == 210

@@ -12,9 +12,11 @@ from tests.support.ledger_world import BALANCE, BOND, World
 
 from quorate.hosting.chain import first_head, milestone_of
 from quorate.ledger import invariants
+from quorate.ledger.obligations import obligations_of
 from quorate.ledger.services import event_of, rows_for
 from quorate.ledger.state import with_account
 from quorate.model.codec import encode
+from quorate.model.leaving import AskObligations
 from quorate.model.service import AskServices
 from quorate.model.transaction import WithdrawOffer
 from quorate.model.units import DAY_MS, HOUR_MS
@@ -213,6 +215,7 @@ def test_a_member_keeps_its_bond_while_it_has_a_seat() -> None:
     book = Hosted(world)
     member = world.identities[book.record.leader]
     assert book.status(WithdrawOffer(world.network, world.now), member) == "ok"
+    assert obligations_of(world.state, member.node_id, AskObligations(world.network, bytes(32))).seats == ("book",)
     assert book.status(take(world, world.stake(member)), member) == "stake_in_use"
     assert book.status(removal(world, member), member) == "irremovable"
     assert book.status(book.take_over(without=member.node_id)) == "ok"

@@ -23,6 +23,7 @@ from quorate.model.release import AskServiceKey, GiveServiceKey
 from quorate.model.service import ServiceRecord
 from quorate.model.service_calls import SealedCall, SealedReply
 from quorate.model.units import Digest, NodeId
+from quorate.node.roles.keeper.billing import ServiceBills
 from quorate.node.roles.keeper.kept import KeeperTools, KeptService
 from quorate.node.roles.keeper.questions import SealedQuestions
 from quorate.node.roles.keeper.rows import RECORD, SCAN_ROWS, SEALED_KINDS, keys_of
@@ -60,6 +61,7 @@ class ServiceKeeper:
         self._leaving: set[Digest] = set()
         self._forgetful: set[Digest] = set()
         self._stirred: dict[Digest, KeptService] = {}
+        self._bills = ServiceBills(node, self.slot_key, self.services)
         self._records.listeners.append(self._learned)
         node.part(MemberCalls)
         node.read(GiveServiceKey, self._key_given)
@@ -202,6 +204,7 @@ class ServiceKeeper:
     def _keep(self, record: ServiceRecord, given: GiveServiceKey) -> KeptService:
         kept = KeptService(self._tools, record, ServiceKey.taken(given, record, self._seal_key))
         self.services[record.service], self._keys[record.service] = kept, given
+        self._bills.begin(kept)
         return kept
 
     # Leaving

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from quorate.execute.apps.runner import AppRunner
 from quorate.hosting.applying import ServiceProgram
+from quorate.hosting.copies import BusyTime
 from quorate.hosting.keys import ServiceKey, SlotKey
 from quorate.hosting.money import why_halted
 from quorate.model.codec import Value
@@ -52,6 +53,7 @@ class KeptService:
         self.order = SlotOrder(self.place, self.replica, self.intake, self.rows, self.go_on)
         self.vowing = Vowing(self.place, self.order, self.intake, self.replica)
         self.used_ms: int | None = None
+        self.reading = BusyTime(node.now)
         self._listeners = tools.listeners
         self._alarm: asyncio.TimerHandle | None = None
         self._alarm_ms = self._looked_ms = 0

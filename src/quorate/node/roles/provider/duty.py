@@ -11,6 +11,7 @@ from quorate.execute.engine import Engine
 from quorate.execute.parties.task import PartyWorkers
 from quorate.execute.runtimes.shelf import RuntimeShelf
 from quorate.model.offer import Offer
+from quorate.node.config import HOSTING_MICRO
 from quorate.node.roles.provider.functions import SoldFunctions
 from quorate.node.roles.provider.proving import Prover
 from quorate.node.trust_folder import TrustFolder
@@ -34,4 +35,4 @@ class Duty(NamedTuple):
     credentials: TrustFolder | None = None
     prover: Prover | None = None
     apps: Callable[[], AppRunner] | None = None
-    hosting_micro: tuple[int, int, int] = (25, 5, 20)
+    hosting_micro: tuple[int, int, int] = HOSTING_MICRO
