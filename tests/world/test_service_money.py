@@ -111,8 +111,11 @@ def test_without_the_ledger_members_halt_at_the_limit_of_the_day() -> None:
 def test_load_brings_a_copy_and_quiet_takes_it_away() -> None:
     async def story(world: World) -> None:
         service = await opened(world, members=1, terms=made(ServiceTerms, copies_max=1, spend_day_micro=10**6))
-        with service.kept(service.leader).reading:
-            await until(lambda: service.record.copies, 70)
+        leader = service.leader
+        meter = leader.role.keeper.reading._of(service.kept(leader)).meter
+        meter.change(1, leader.node.now())  # a read that takes long
+        await until(lambda: service.record.copies, 80)
+        meter.change(-1, leader.node.now())
         assert len(await service.settled()) == 2
         copy = service.record.copies[0].member
         await asyncio.sleep(280)

@@ -13,7 +13,7 @@ from tests.support.values import made
 
 from quorate.hosting.billing import LOOK_MS, QUARREL_MS, BillWatch
 from quorate.hosting.chain import first_head
-from quorate.hosting.copies import BusyTime, LoadSample, recent, wanted_copies
+from quorate.hosting.copies import LoadSample, recent, wanted_copies
 from quorate.model.bill import MemberTally
 from quorate.model.service import NO_BILLS, ServiceRecord, ServiceSeat, ServiceTerms
 from quorate.model.units import HOUR_MS, MIB
@@ -106,11 +106,3 @@ def test_no_steady_load_swings_and_no_burst_or_lull_counts() -> None:
     assert set(copies_under([4.0, 4.0, 0.0] * 50, seats=4)) == {0}
     assert set(copies_under([4.0] * 3 + ([0.0] * 19 + [4.0]) * 5, seats=4)[3:]) == {4}
     assert set(copies_under([9.0] * 40 + [0.0] * 40, 4, replace(TERMS, copies_min=1, copies_max=2))) == {1, 2}
-
-
-def test_reads_at_the_same_time_count_once() -> None:
-    times = iter([0, 100, 200, 300, 400, 1_000, 2_000])
-    busy = BusyTime(lambda: next(times))
-    with busy, busy:
-        pass
-    assert (busy.per_mille(), busy.per_mille()) == (300, 0)

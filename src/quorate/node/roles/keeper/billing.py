@@ -4,7 +4,7 @@ says when, and what is fair."""
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -43,8 +43,10 @@ class _BillDesk:
 class ServiceBills:
     """Nothing here is saved. A seat may sign several bills with one number, because the ledger pays only one."""
 
-    def __init__(self, node: Shell, key: SlotKey, services: Mapping[Digest, KeptService]) -> None:
-        self._node, self._key, self._services = node, key, services
+    def __init__(
+        self, node: Shell, key: SlotKey, services: Mapping[Digest, KeptService], load: Callable[[KeptService], int]
+    ) -> None:
+        self._node, self._key, self._services, self._load = node, key, services, load
         self._desks: dict[Digest, _BillDesk] = {}
         self._civil = node.ports.clock.now_ms
         self._alarm = node.alarm("service bills", self._look)
@@ -88,7 +90,7 @@ class ServiceBills:
         if own not in record.members:
             return
         kept = self._measure(desk)
-        tally = MemberTally(record.service, desk.head.count, kept.reading.per_mille() if kept else 0)
+        tally = MemberTally(record.service, desk.head.count, self._load(kept) if kept else 0)
         watch.hear(own, tally, now)
         if tally.load_per_mille or abs(now - desk.told_ms) >= TALLY_MS:
             desk.told_ms = now

@@ -23,9 +23,11 @@ from quorate.model.release import AskServiceKey, GiveServiceKey
 from quorate.model.service import ServiceRecord
 from quorate.model.service_calls import SealedCall, SealedReply
 from quorate.model.units import Digest, NodeId
+from quorate.model.visiting import AskReadNotes
 from quorate.node.roles.keeper.billing import ServiceBills
 from quorate.node.roles.keeper.kept import KeeperTools, KeptService
 from quorate.node.roles.keeper.questions import SealedQuestions
+from quorate.node.roles.keeper.reading import MemberReading
 from quorate.node.roles.keeper.rows import RECORD, SCAN_ROWS, SEALED_KINDS, keys_of
 from quorate.node.rows import pack, unpack
 from quorate.node.services.calls import MemberCalls
@@ -55,13 +57,16 @@ class ServiceKeeper:
         self.questions = SealedQuestions(node)
         self._tools = KeeperTools(node, self.slot_key, runner, [])
         self.listeners = self._tools.listeners
+        self.reading = MemberReading(node, self.services)
+        self.listeners.append(self.reading.committed)
+        self.questions.add(AskReadNotes, self.reading.notes)
         self._seal_key, self._records = seal_key, node.part(ServiceRecords)
         self._keys: dict[Digest, GiveServiceKey] = {}
         self._unkeyed: dict[Digest, ServiceRecord] = {}
         self._leaving: set[Digest] = set()
         self._forgetful: set[Digest] = set()
         self._stirred: dict[Digest, KeptService] = {}
-        self._bills = ServiceBills(node, self.slot_key, self.services)
+        self._bills = ServiceBills(node, self.slot_key, self.services, self.reading.load)
         self._records.listeners.append(self._learned)
         node.part(MemberCalls)
         node.read(GiveServiceKey, self._key_given)
