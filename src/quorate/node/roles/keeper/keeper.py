@@ -26,6 +26,7 @@ from quorate.model.units import Digest, NodeId
 from quorate.model.visiting import AskReadNotes
 from quorate.node.roles.keeper.billing import ServiceBills
 from quorate.node.roles.keeper.kept import KeeperTools, KeptService
+from quorate.node.roles.keeper.letters import ServiceLetters
 from quorate.node.roles.keeper.questions import SealedQuestions
 from quorate.node.roles.keeper.reading import MemberReading
 from quorate.node.roles.keeper.rows import RECORD, SCAN_ROWS, SEALED_KINDS, keys_of
@@ -60,6 +61,7 @@ class ServiceKeeper:
         self.reading = MemberReading(node, self.services)
         self.listeners.append(self.reading.committed)
         self.questions.add(AskReadNotes, self.reading.notes)
+        self._letters = ServiceLetters(self._tools, self.services)
         self._seal_key, self._records = seal_key, node.part(ServiceRecords)
         self._keys: dict[Digest, GiveServiceKey] = {}
         self._unkeyed: dict[Digest, ServiceRecord] = {}
@@ -89,6 +91,7 @@ class ServiceKeeper:
                 kept.order.vow(turn)
             node.attempt(seated.record.service, partial(self._changed, kept, seated.record), turn)
         node.spawn(self._watch())
+        node.spawn(self._letters.watch())
 
     async def close(self) -> None:
         for kept in list(self.services.values()):
@@ -146,11 +149,13 @@ class ServiceKeeper:
 
     async def _watch(self) -> None:
         while True:
+            pause_s = ASK_KEY_S
             with suppress(NoNetwork):
                 listed = {record.service for record in await self._records.ask(account=self.node.node_id)}
                 for service in list(self.services.keys() - listed - self._leaving):
                     await self._records.ask(service=service)
-            await asyncio.sleep(ASK_KEY_S if self._forgetful else ASK_LEDGER_S)
+                pause_s = ASK_LEDGER_S
+            await asyncio.sleep(pause_s)
 
     def _learned(self, record: ServiceRecord, turn: Turn) -> None:
         service = record.service
