@@ -17,6 +17,7 @@ from tests.world.hosts import WorldService, opened, visit
 from tests.world.weather import Weather
 from tests.world.world import Story, World, play
 
+from quorate.client.services.log_lines import lines_of_reads
 from quorate.crypto.digests import digest, value_digest
 from quorate.hosting.chain import message_id, milestone_of, read_statement
 from quorate.hosting.front import Served, mark_of
@@ -325,6 +326,10 @@ def test_the_owner_learns_once_of_reads_that_write_or_fail() -> None:
         await front_of(world).read("book", WebRequest("GET", "/page?token=secret", (), b"fail"), "")
         wrote, failed = (await service.ask(service.record.leader, AskReadNotes(), ReadNotes)).notes
         assert (wrote.times, "changed /state" in wrote.text) == (3, True)
+        assert [line.status for line in lines_of_reads([failed, wrote, wrote, replace(wrote, time_ms=2**60)])] == [
+            200,
+            500,
+        ]
         assert (failed.text, failed.status, failed.log) == ("GET /page", 500, b"a traceback")
 
     hosted(story)

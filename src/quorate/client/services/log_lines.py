@@ -9,6 +9,9 @@ import msgspec
 from quorate.model.slot import SlotEntry
 from quorate.model.visiting import ReadNote
 
+DATE_MS_MAX = 2**46
+"""A member could name a time that no calendar can print."""
+
 
 class MessageLine(msgspec.Struct, frozen=True):
     """`log` is what the app wrote to standard error. A read has no `number`."""
@@ -27,7 +30,8 @@ class MessageLine(msgspec.Struct, frozen=True):
 
 def lines_of_reads(notes: Iterable[ReadNote]) -> list[MessageLine]:
     """One line for each thing that members have noted of reads, with its latest case."""
-    latest = {note.text: note for note in sorted(notes, key=lambda note: note.time_ms)}
+    dated = sorted((note for note in notes if note.time_ms < DATE_MS_MAX), key=lambda note: note.time_ms)
+    latest = {note.text: note for note in dated}
     return [
         MessageLine(None, note.time_ms, "visitor", note.text, note.status, note.log.decode(errors="replace"))
         for note in latest.values()
