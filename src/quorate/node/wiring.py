@@ -30,6 +30,7 @@ from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity, node_id
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import ContradictoryOptions, InvalidField, UnreadableFile
+from quorate.execute.apps.workers import app_runners
 from quorate.execute.containers.engine import Containers, WithContainers
 from quorate.execute.cpu_share import WHOLE_CORE, Governor
 from quorate.execute.engine import FULL, Engine
@@ -168,9 +169,8 @@ def _duty(config: NodeConfig, node: Shell) -> Duty:
         )
 
     papers = TrustFolder(Path(config.home))
-    return Duty(
-        engine, seal_key, measure, runtimes, JailedParties(settings), enclave, sold, papers, _prover(config, node)
-    )
+    parties, apps = JailedParties(settings), None if profile else app_runners(settings, runtimes, artefacts)
+    return Duty(engine, seal_key, measure, runtimes, parties, enclave, sold, papers, _prover(config, node), apps)
 
 
 def _prover(config: NodeConfig, node: Shell) -> ProverProcesses | None:

@@ -70,7 +70,8 @@ def _wsgi_name(path: str, tree: ast.Module) -> str:
     for node in tree.body:
         if isinstance(node, ast.Assign | ast.AnnAssign):
             targets = node.targets if isinstance(node, ast.Assign) else [node.target]
-            bound.update(names := [target.id for target in targets if isinstance(target, ast.Name)])
+            names = [part.id for one in targets for part in getattr(one, "elts", [one]) if isinstance(part, ast.Name)]
+            bound.update(names)
             if isinstance(node.value, ast.Call) and ast.unparse(node.value.func).endswith(("Flask", "Bottle")):
                 made += names
         elif isinstance(node, ast.FunctionDef):

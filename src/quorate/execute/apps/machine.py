@@ -72,7 +72,7 @@ class AppMachine(WasmtimeEngine):
     def __init__(self, release: Release, files: Mapping[str, int], pieces: Pieces) -> None:
         super().__init__()
         self._release, self.pieces = release, pieces
-        self._code = self.map(files[CODE]) if CODE in files else None
+        self._code = self.map(files[CODE], has_functions=release.kind == "wasi") if CODE in files else None
         self._store: wasmtime.Store | None = None
         self._python: Any = None
         self._clean_bytes = 0

@@ -27,6 +27,8 @@ class AppImage:
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
         self._view: memoryview | None = None
+        self._last = 0, b""
+        self._copies: list[tuple[memoryview, memoryview]] = []
         try:
             self._pages = os.open("/proc/self/pagemap", os.O_RDONLY | os.O_CLOEXEC)
         except OSError:
@@ -49,10 +51,12 @@ class AppImage:
         # Each request writes something. A kernel that shows nothing does not keep this table.
         if image is None or not 0 < written.count(1) <= COPIED_PAGES_MAX:
             return self.cover(memory)
-        target = view_at(address, size)
-        for run in _RUN.finditer(written):
-            start, end = run.start() * PAGE_BYTES, run.end() * PAGE_BYTES
-            target[start:end] = image[start:end]
+        if self._last != (address, written):  # a page that was written once stays so, and the set soon stops growing
+            target, self._last = view_at(address, size), (address, written)
+            spans = (slice(run.start() * PAGE_BYTES, run.end() * PAGE_BYTES) for run in _RUN.finditer(written))
+            self._copies = [(target[span], image[span]) for span in spans]
+        for pages, clean in self._copies:
+            pages[:] = clean
         return None
 
     def _written(self, address: int, size: int) -> bytes:

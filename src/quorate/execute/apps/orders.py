@@ -12,7 +12,6 @@ from quorate.execute import frames
 from quorate.execute.apps.pieces import Branch, Pieces, item_branch, listing_of, read_file
 from quorate.execute.apps.runner import AppCall, AppState
 from quorate.execute.engine import MEMORY_BYTES_MAX, WASM_PAGE_BYTES
-from quorate.execute.residents.process import ResidentSetup
 from quorate.execute.runtimes.published import runtime_of
 from quorate.execute.wasm.guard import DEFAULT as GUARD
 from quorate.model.release import Release
@@ -30,11 +29,11 @@ _Sent: TypeAlias = Annotated[tuple[tuple[Word, SentBytes], ...], msgspec.Meta(ma
 
 
 class AppSetup(frames.Frame, frozen=True):
-    """`files` are the descriptors that the worker has inherited."""
+    """`files` are the names of the descriptors that the worker was given."""
 
-    jail: ResidentSetup
     release: Release
-    files: dict[str, int]
+    files: tuple[str, ...]
+    niceness: int
 
 
 class MakeAppImage(frames.Frame, frozen=True):

@@ -12,6 +12,7 @@ from collections import OrderedDict
 
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import MalformedBytes, UnknownBlob, UserError, WorldError
+from quorate.execute.apps.forking import AppForker
 from quorate.execute.apps.orders import module_branch, module_in, release_fault
 from quorate.execute.apps.pieces import Pieces
 from quorate.execute.engine import Module
@@ -58,6 +59,7 @@ class AppShelf:
 
     def __init__(self, settings: PoolSettings, runtimes: RuntimeShelf, artefacts: ArtefactStore | None) -> None:
         self.settings, self._runtimes = settings, runtimes
+        self.forker = AppForker(dict(settings.environment))
         self._modules = Preparations(settings, artefacts, None)
         self._apps: OrderedDict[Release, PreparedApp] = OrderedDict()
         self._opened: dict[str, PreparedFiles] = {}

@@ -9,18 +9,23 @@ if __name__ == "__main__":
 
 import encodings.latin_1  # noqa: F401 - nothing can be imported inside the jail
 from collections import OrderedDict
+from functools import partial
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import QuorateError
 from quorate.execute import frames
 from quorate.execute.apps import orders
+from quorate.execute.apps.forking import fork_on_demand
 from quorate.execute.apps.machine import AppFailed, AppMachine
-from quorate.execute.residents.process import ToParent, live, locked_in
+from quorate.execute.residents.process import ResidentSetup, ToParent, live, locked_in
+from quorate.execute.runtimes.published import published
 from quorate.execute.wasm.settings import ensure_stack
 from quorate.model.units import KIB, MIB, Digest
 
 CACHE_BYTES = 32 * MIB
 BATCH_BYTES = MIB
+HOST_BYTES = 192 * MIB
+"""What a worker may take beside the memory of its guest."""
 
 
 class AskedPieces:
@@ -85,14 +90,15 @@ def _run(parent: ToParent, machine: AppMachine, pieces: AskedPieces, order: orde
         machine.tidy()
 
 
-def _serve(parent: ToParent) -> None:
+def _serve(forker: int, files: list[int], parent: ToParent) -> None:
     setup, pieces = parent.read(), AskedPieces(parent)
     try:
         ensure_stack()
-        machine = AppMachine(setup.release, setup.files, pieces)
+        machine = AppMachine(setup.release, dict(zip(setup.files, files, strict=True)), pieces)
         gc.freeze()
         gc.enable()
-        parent.say(frames.WorkerReady(locked_in(setup.jail), "", ""))
+        limits = ResidentSetup(forker, setup.release.memory_bytes + HOST_BYTES, setup.niceness)
+        parent.say(frames.WorkerReady(locked_in(limits), "", ""))
     except (QuorateError, OSError, ValueError) as fault:
         return parent.say(frames.Unfit(str(fault)))
     while True:
@@ -104,4 +110,5 @@ def _serve(parent: ToParent) -> None:
 
 
 if __name__ == "__main__":
-    live(_serve, orders.ToAppWorker)
+    published()
+    live(partial(_serve, *fork_on_demand()), orders.ToAppWorker)

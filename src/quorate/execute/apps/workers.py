@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import sys
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any
 
@@ -14,23 +13,19 @@ import msgspec
 from quorate.errors import QuorateError, UnsupportedMachine, WorldError
 from quorate.execute import frames, jail
 from quorate.execute.apps import orders
+from quorate.execute.apps.forking import AppForker, kill
 from quorate.execute.apps.pieces import EMPTY_FOLDER, Pieces
 from quorate.execute.apps.preparing import AppShelf, PreparedApp
 from quorate.execute.apps.runner import AppCall, AppEnd, AppRunner, AppState
 from quorate.execute.engine import MEMORY_BYTES_MAX
-from quorate.execute.pool.child import spawn
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.residents.process import ResidentSetup
 from quorate.execute.runtimes.shelf import KEY_FILE, RuntimeShelf
 from quorate.execute.wasm.artefacts import KEY_BYTES, ArtefactStore, cache_folder
 from quorate.model.release import Release
 from quorate.model.units import MIB
 from quorate.model.web import OWN_PATHS, WebHeader, WebRequest, sentence
 
-COMMAND = (sys.executable, "-I", "-B", "-m", "quorate.execute.apps.process")
 SLOWEST_FUEL_PER_S = 10**8
-HOST_BYTES = 192 * MIB
-"""What a worker may take beside the memory of its guest."""
 READ_NICENESS = 3
 WORKERS_MAX = 4
 DIED = "the worker of the app died or ran out of time, twice"
@@ -41,6 +36,11 @@ FIRST_CALL = AppCall(
 _ANSWERS = msgspec.msgpack.Decoder(orders.FromAppWorker)
 
 
+def wall_s_for(fuel: int, settings: PoolSettings) -> float:
+    """Fuel ends a request long before this, unless the machine has all but stopped."""
+    return settings.start_s + fuel / SLOWEST_FUEL_PER_S
+
+
 class AppWorkerGone(Exception):
     """The process has died, has run out of time, or has said something wrong."""
 
@@ -48,31 +48,32 @@ class AppWorkerGone(Exception):
 class AppWorker:
     """One process for one release. It is started when it is needed. Whoever talks to it holds its `turn`."""
 
-    def __init__(self, release: Release, settings: PoolSettings) -> None:
+    def __init__(self, release: Release, settings: PoolSettings, forker: AppForker) -> None:
         self.turn, self.users = asyncio.Lock(), 0
         self.idle: asyncio.TimerHandle | None = None
-        self._release, self._settings = release, settings
+        self._release, self._settings, self._forker = release, settings, forker
         self._undo = contextlib.ExitStack()
+        self._is_closed = False
+        self._process = -1
         self.pid = 0
 
     async def start(self, app: PreparedApp) -> None:
         """Raises WorldError."""
         settings, files = self._settings, app.descriptors
-        limits = ResidentSetup(os.getpid(), self._release.memory_bytes + HOST_BYTES, settings.niceness)
+        self._require_open()
         try:
-            channel, process = spawn(COMMAND, dict(settings.environment), inherited=tuple(files.values()))
-            for step in (channel.close, process.wait, process.kill):
-                self._undo.callback(step)
-            self.pid = process.pid
+            async with asyncio.timeout(settings.start_s):
+                channel, self.pid, self._process = await self._forker.forked(list(files.values()), self._undo)
             self._reader, self._writer = await asyncio.open_unix_connection(sock=channel, limit=MIB)
             self._undo.callback(self._writer.transport.abort)
-            self._say(orders.AppSetup(limits, self._release, files))
+            self._say(orders.AppSetup(self._release, tuple(files), settings.niceness))
             ready = await self._heard(frames.WorkerReady | frames.Unfit, None, 0)
         except (OSError, AppWorkerGone) as fault:
             raise WorldError(f"a worker for the app does not start: {fault}", field="service") from None
         if isinstance(ready, frames.Unfit):
             raise UnsupportedMachine(ready.message, field="service")
         jail.require(ready.layers, settings.minimum)
+        self._require_open()
 
     async def make_image(self, app: PreparedApp, pieces: Pieces) -> str:
         """Why the app does not start, or an empty text."""
@@ -103,13 +104,26 @@ class AppWorker:
         self.pid = 0
         self._undo.close()
 
+    async def close(self) -> None:
+        """Ends it for good, also during a call."""
+        self._is_closed = True
+        if self.pid:
+            kill(self._process)
+        async with self.turn:
+            self.end()
+
+    def _require_open(self) -> None:
+        """A worker that was ended on purpose must not count as a failure of the app."""
+        if self._is_closed:
+            raise WorldError("its workers were ended meanwhile", field="service")
+
     def _say(self, order: frames.Frame) -> None:
         self._writer.write(frames.encode(order))
 
     async def _heard(self, kind: Any, pieces: Pieces | None, fuel: int) -> Any:
         """The next answer. Meanwhile it gives and takes pieces. Raises AppWorkerGone, and WorldError."""
         try:
-            async with asyncio.timeout(self._settings.start_s + fuel / SLOWEST_FUEL_PER_S):
+            async with asyncio.timeout(wall_s_for(fuel, self._settings)):
                 while True:
                     answer = await self._next()
                     if pieces is not None and isinstance(answer, orders.PiecesMade | orders.AppCallEnded):
@@ -133,18 +147,18 @@ class AppWorker:
                 raise AppWorkerGone("its answer is too large")
             return _ANSWERS.decode(await self._reader.readexactly(size))
         except (OSError, EOFError, msgspec.MsgspecError, UnicodeDecodeError, QuorateError):
+            self._require_open()
             raise AppWorkerGone("it has ended") from None
 
 
 class JailedApps:
     """An `AppRunner`. Each release has workers of its own, so the trial of a new one does not hold up the old one. A
-    worker ends after `settings.idle_s` without a call."""
+    worker ends after `settings.idle_s` without a call. A runner that `is_alone` on its shelf also ends the forker."""
 
-    def __init__(self, shelf: AppShelf) -> None:
-        self._shelf = shelf
+    def __init__(self, shelf: AppShelf, is_alone: bool = False) -> None:
+        self._shelf, self._is_alone = shelf, is_alone
         self.workers: dict[tuple[Release, bool], AppWorker] = {}
         """By their release, and by whether they serve reads."""
-        self._closings = 0
 
     def lacks(self, release: Release) -> str:
         return self._shelf.lacks(release)
@@ -153,7 +167,7 @@ class JailedApps:
         return "" if release.kind == "site" else (await self._tried(release, pieces)).verdict or ""
 
     async def run(self, release: Release, state: AppState, calls: Sequence[AppCall], pieces: Pieces) -> list[AppEnd]:
-        closings, is_read = self._closings, all(call.is_read for call in calls)
+        is_read = all(call.is_read for call in calls)
         app, ends = await self._tried(release, pieces, is_read), list[AppEnd]()
         if app.verdict:
             return [AppEnd(sentence(500, f"the app does not start: {app.verdict}"), state)] * len(calls)
@@ -161,13 +175,11 @@ class JailedApps:
         async with self._worker(release, is_read) as worker:
             while len(ends) < len(calls):
                 try:
-                    self._require_open(closings)
                     if not worker.pid:
                         await worker.start(app)
                     await worker.run(ends[-1].state if ends else state, calls[len(ends) :], pieces, ends)
                 except AppWorkerGone:
                     worker.end()
-                    self._require_open(closings)
                     if died_at == len(ends):
                         log = f"quorate: {DIED}\n".encode()
                         ends.append(AppEnd(sentence(500, DIED), ends[-1].state if ends else state, release.fuel, log))
@@ -177,24 +189,18 @@ class JailedApps:
 
     async def close(self) -> None:
         """Calls that are under way raise WorldError."""
-        self._closings += 1
-        for key in list(self.workers):
-            self._retire(key)
-
-    def _require_open(self, closings: int) -> None:
-        """A worker that was ended on purpose must not count as a failure of the app."""
-        if closings != self._closings:
-            raise WorldError("its workers were ended meanwhile", field="service")
+        await asyncio.gather(*[self._taken(key).close() for key in list(self.workers)])
+        if self._is_alone:
+            self._shelf.forker.close()
 
     async def _tried(self, release: Release, pieces: Pieces, is_read: bool = False) -> PreparedApp:
-        app, closings = self._shelf.app(release), self._closings
+        app = self._shelf.app(release)
         async with app.turn:
             for verdict_if_gone in (None, DIED):
                 if app.verdict is None:
                     try:
                         app.verdict = await self._verdict(app, release, pieces, is_read)
                     except AppWorkerGone:
-                        self._require_open(closings)
                         app.verdict = verdict_if_gone
         if app.verdict == DIED:
             self._shelf.forget(release)  # the machine may be the cause
@@ -223,9 +229,9 @@ class JailedApps:
         if (worker := self.workers.get(key)) is None:
             unused = [other for other, one in self.workers.items() if not one.users]
             for other in unused[: max(0, len(self.workers) + 1 - WORKERS_MAX)]:
-                self._retire(other)
+                self._taken(other).end()
             niceness = settings.niceness + READ_NICENESS * is_read
-            worker = self.workers[key] = AppWorker(release, settings._replace(niceness=niceness))
+            worker = self.workers[key] = AppWorker(release, settings._replace(niceness=niceness), self._shelf.forker)
         worker.users += 1
         if worker.idle is not None:
             worker.idle.cancel()
@@ -238,13 +244,13 @@ class JailedApps:
         finally:
             worker.users -= 1
             if not worker.users and self.workers.get(key) is worker:
-                worker.idle = asyncio.get_running_loop().call_later(settings.idle_s, self._retire, key)
+                worker.idle = asyncio.get_running_loop().call_later(settings.idle_s, lambda: self._taken(key).end())
 
-    def _retire(self, key: tuple[Release, bool]) -> None:
+    def _taken(self, key: tuple[Release, bool]) -> AppWorker:
         worker = self.workers.pop(key)
         if worker.idle is not None:
             worker.idle.cancel()
-        worker.end()
+        return worker
 
 
 def app_runners(
@@ -265,4 +271,5 @@ def local_runner() -> AppRunner:
                 file.seek(0)
                 file.truncate(file.write(key := os.urandom(KEY_BYTES)))
         artefacts = ArtefactStore(folder / "artefacts", key)
-    return app_runners(PoolSettings(memory_bytes_max=MEMORY_BYTES_MAX, niceness=0), RuntimeShelf(), artefacts)()
+    settings = PoolSettings(memory_bytes_max=MEMORY_BYTES_MAX, niceness=0)
+    return JailedApps(AppShelf(settings, RuntimeShelf(), artefacts), is_alone=True)

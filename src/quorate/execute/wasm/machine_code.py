@@ -21,11 +21,16 @@ def trailer_of(outline: Outline) -> bytes:
     return encoded + len(encoded).to_bytes(_SIZE_BYTES, "little")
 
 
-def outline_in(descriptor: int) -> Outline:
-    """The outline in a file whose MAC was checked. Raises ValueError or OSError if the file has another form."""
+def outline_in(descriptor: int, has_functions: bool = True) -> Outline:
+    """The outline in a file whose MAC was checked. Raises ValueError or OSError if the file has another form. Reading
+    the functions of a runtime takes longer than mapping its code."""
     end = os.fstat(descriptor).st_size - MAC_BYTES - _SIZE_BYTES
     size = int.from_bytes(os.pread(descriptor, _SIZE_BYTES, end), "little")
     try:
-        return msgspec.msgpack.decode(os.pread(descriptor, min(size, end), end - size), type=Outline)
+        encoded = os.pread(descriptor, min(size, end), end - size)
+        if not has_functions:
+            fields = zip(Outline._fields, msgspec.msgpack.decode(encoded, type=list[msgspec.Raw]), strict=True)
+            encoded = msgspec.msgpack.encode([() if name in ("functions", "bodies") else raw for name, raw in fields])
+        return msgspec.msgpack.decode(encoded, type=Outline)
     except msgspec.MsgspecError as fault:
         raise ValueError(f"the machine code has no outline: {fault}") from None

@@ -216,14 +216,14 @@ class WasmtimeEngine:
         outline = inspect(module, self.guard)
         return self._program(outline, wasmtime.Module.deserialize(self._engine, artefact))
 
-    def map(self, descriptor: int) -> CompiledProgram:
+    def map(self, descriptor: int, has_functions: bool = True) -> CompiledProgram:
         """Like `load`, for a verified file of the compiler process. It opens the file, so it works only before the jail
         stands. Raises ValueError or OSError if the code does not fit this machine."""
         try:
             module = wasmtime.Module.deserialize_file(self._engine, f"/proc/self/fd/{descriptor}")
         except wasmtime.WasmtimeError as fault:
             raise ValueError(f"the machine code cannot be used: {str(fault)[:200]}") from None
-        return self._program(outline_in(descriptor), module)
+        return self._program(outline_in(descriptor, has_functions), module)
 
     def as_runtime(self, program: CompiledProgram) -> CompiledProgram:
         """Links a runtime. Its author gave it a door to tools of the host, which refuses every call here."""

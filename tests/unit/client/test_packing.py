@@ -1,0 +1,89 @@
+"""What goes into a release, and what never does without a word."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from tests.support.apps import COUNTER
+
+from quorate.client.services.packing import PackOptions, packed
+from quorate.errors import UserError
+from quorate.execute.apps.pieces import files_under
+from quorate.execute.runtimes.published import runtime_named
+
+SECRETS = {
+    ".env": "A=b",
+    ".git/config": "",
+    "book.db": "",
+    "server.pem": "",
+    "backup": "SQLite format 3\0",
+    "notes.txt": "-----BEGIN OPENSSH PRIVATE " + "KEY-----\nabc",
+}
+
+
+@pytest.fixture(autouse=True)
+def _in_a_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+def write(files: dict[str, str], under: str = ".") -> None:
+    for path, text in files.items():
+        Path(under, path).parent.mkdir(parents=True, exist_ok=True)
+        Path(under, path).write_text(text)
+
+
+def paths(path: str, options: PackOptions | None = None) -> list[str]:
+    release, pieces, _ = packed(path, options)
+    return [name for name, _ in files_under(pieces, release.files)]
+
+
+def test_a_site_leaves_out_secrets_and_says_so() -> None:
+    write({**SECRETS, "index.html": "a", ".well-known/security.txt": "b"}, "site")
+    Path("site/innocent").symlink_to(".env")
+    notes: list[str] = []
+    assert paths("site", PackOptions(note=notes.append)) == [".well-known/security.txt", "index.html"]
+    assert notes == ["left out, as hidden, a key or a database: .env, .git, backup and 4 more"]
+    assert "book.db" in paths("site", PackOptions(files=("book.db=site/book.db",)))
+    assert (packed("site").release.kind, packed("site").needs) == ("site", ())
+
+
+def test_a_python_app_brings_its_modules_its_pages_and_flask() -> None:
+    source = "import flask, helper\nfrom shop import views\nsite = flask.Flask('a')\nopen('schema.sql'), 'notes.txt'"
+    beside = ("helper.py", "schema.sql", "shop/templates/a.html", "shop/views.py", "static/a.css", "templates/b.html")
+    write({**SECRETS, "app.py": source, "unused.py": "", "static/.env": "", **dict.fromkeys(beside, "")})
+    found = paths("app.py")
+    assert [path for path in found if not path.startswith(".packages/")] == ["app.py", *beside]
+    assert {".packages/flask/app.py", ".packages/werkzeug/__init__.py"} < set(found)
+    release, _, needs = packed(".")
+    assert (release.entry, needs) == ("app:site", (runtime_named("python").capability,))
+    assert packed("app.py:other").release.entry == "app:other"
+
+
+@pytest.mark.parametrize(
+    ("path", "options", "why"),
+    [
+        ("none.py", PackOptions(), "No such file"),
+        ("plain.py", PackOptions(), "plain.py:NAME"),
+        ("plain.py:a b", PackOptions(), "module:name"),
+        ("fast.py", PackOptions(), "WSGI"),
+        ("unknown.py", PackOptions(), "no module unheard_of"),
+        ("site/index.html", PackOptions(), "name its folder"),
+        ("site", PackOptions(every_ms=50), "runs no program"),
+        ("linked", PackOptions(), "leaves the folder"),
+        ("hidden", PackOptions(), "no file to show"),
+        ("pure.wat", PackOptions(), "_start"),
+        ("app.wat", PackOptions(every_ms=1), "at least 20 ms"),
+        ("app.wat", PackOptions(fuel=1), "fuel"),
+        ("app.wat", PackOptions(environment=("A",)), "NAME=value"),
+        ("app.wat", PackOptions(environment=("A=" + "b" * 5000,)), "4 KiB"),
+        ("app.wat", PackOptions(files=("app.wasm=plain.py",)), "already has"),
+    ],
+)
+def test_what_cannot_be_served_is_refused_by_name(path: str, options: PackOptions, why: str) -> None:
+    write({"plain.py": "", "fast.py": "import fastapi", "unknown.py": "import unheard_of as app\napp = 1"})
+    write({"site/index.html": "", "linked/a": "", "hidden/.a": "", "pure.wat": "(module)", "app.wat": COUNTER})
+    Path("linked/out").symlink_to("../plain.py")
+    with pytest.raises(UserError) as refusal:
+        packed(path, options)
+    assert why in str(refusal.value)

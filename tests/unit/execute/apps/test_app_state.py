@@ -1,0 +1,114 @@
+"""Files in pieces give the digests that whole files give, and a request touches only what it uses."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+from msgspec.structs import replace
+from tests.support.apps import NO_STATE, wasi_release
+from tests.support.long_mode import seeds
+
+from quorate.execute.apps import pieces as pieces_module
+from quorate.execute.apps import state as state_module
+from quorate.execute.apps.pieces import HeldPieces, files_under, put_file, put_folder, read_file
+from quorate.execute.apps.runner import AppState
+from quorate.execute.apps.state import PieceFile, PieceReader
+from quorate.execute.apps.tree import AppTree
+from quorate.execute.engine import Limits, Task
+from quorate.execute.wasm.linear_memory import LinearMemories
+from quorate.execute.wasm.wasi.abi import CallRefused
+from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, LinkInode
+from quorate.execute.wasm.wasi.meter import FuelMeter, GuestStopped
+from quorate.model.units import MIB, Digest
+
+
+def meter() -> FuelMeter:
+    memory = LinearMemories()
+    memory.begin(16 * MIB, 0)
+    return FuelMeter(Task(id=b"", module=b"", digest=Digest(b""), limits=Limits(fuel=10**13)), memory)
+
+
+@pytest.mark.parametrize("seed", seeds(3))
+def test_a_changed_file_has_the_digest_of_its_bytes(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    for module in (pieces_module, state_module):  # small pieces make deep trees
+        monkeypatch.setattr(module, "DATA_BYTES", 4)
+        monkeypatch.setattr(module, "LIST_PIECES", 3)
+    draw, pieces, whole = random.Random(seed), HeldPieces(), bytearray()
+    piece = put_file(pieces, b"")
+    for _ in range(600):
+        paid = meter()
+        file = PieceFile(PieceReader(pieces, paid, MIB), piece, len(whole))
+        for _ in range(draw.randrange(4)):
+            at = draw.choice((draw.randrange(150), len(whole) % 150, draw.choice((0, 4, 12, 36, 108))))
+            data = draw.randbytes(draw.choice((0, 1, 4, 13)))
+            whole += bytes(max(0, at - len(whole)))
+            if data:
+                file.write(paid, at, data)
+                whole[at : at + len(data)] = data
+            else:
+                file.resize(paid, at)
+                del whole[at:]
+            assert file.read(at // 2, 999) == whole[at // 2 :]
+        piece = file.saved()
+        assert piece == put_file(HeldPieces(), bytes(whole))
+
+
+def test_a_write_into_a_gigabyte_makes_three_pieces() -> None:
+    pieces, paid = HeldPieces(), meter()
+    file = PieceFile(PieceReader(pieces, paid, 1 << 30))
+    file.resize(paid, 1 << 30)
+    file = PieceFile(PieceReader(pieces, paid, 1 << 30), file.saved(), 1 << 30)
+    before = len(pieces)
+    file.write(paid, 500 * MIB, b"x")
+    file.saved()
+    assert len(pieces) - before == 3
+    with pytest.raises(GuestStopped):
+        file.resize(paid, (1 << 30) + 1)
+
+
+def tree_of(state: dict[str, bytes], program: dict[str, bytes]) -> tuple[AppTree, HeldPieces]:
+    release, pieces = wasi_release()
+    release = replace(release, files=put_folder(pieces, program)[0])
+    return AppTree(meter(), pieces, release, AppState(*put_folder(pieces, state)), ()), pieces
+
+
+def kept(tree: AppTree, pieces: HeldPieces) -> dict[str, bytes]:
+    return {path: b"".join(read_file(pieces, file)) for path, file in files_under(pieces, tree.saved().folder)}
+
+
+def test_a_file_of_the_release_is_lent_and_kept_only_when_it_is_changed() -> None:
+    tree, pieces = tree_of({"own": b"state"}, {"own": b"app", "a": b"1", "b": b"2", "pages/c": b"3"})
+    own, _, b, c = (tree.find(tree.root, path, True).existing() for path in (b"own", b"a", b"state/b", b"pages/c"))
+    assert isinstance(own, FileInode) and isinstance(b, FileInode) and isinstance(c, FileInode)  # noqa: PT018
+    assert (own.read(0, 9), c.read(0, 9)) == (b"state", b"3")
+    b.write(meter(), 0, b"new")
+    tree.changed = True
+    assert kept(tree, pieces) == {"own": b"state", "b": b"new"}
+
+
+def test_what_a_state_cannot_hold_is_refused() -> None:
+    tree, _ = tree_of({}, {"a": b""})
+    for refused in (
+        lambda: tree.add(tree.find(tree.root, b"link", False), LinkInode(b"a")),
+        lambda: tree.add(tree.find(tree.root, b"app/new", False), FileInode()),
+        lambda: tree.remove(tree.find(tree.root, b"state", False)),
+    ):
+        with pytest.raises(CallRefused):
+            refused()
+    assert tree.saved() == NO_STATE
+    for depth in range(1, 34):
+        tree.add(tree.find(tree.root, b"/".join([b"d"] * depth), False), FolderInode())
+    with pytest.raises(GuestStopped) as stop:
+        tree.saved()
+    assert "32 folders deep" in stop.value.reason
+
+
+@pytest.mark.parametrize(("names", "size"), [([b"a b"], 1), ([b"a"], 16_385), ([b"%d" % n for n in range(17)], 1)])
+def test_events_beyond_their_limits_are_refused(names: list[bytes], size: int) -> None:
+    tree, _ = tree_of({}, {})
+    for name in names:
+        tree.add(tree.find(tree.root, b"out/stream/" + name, False), FileInode()).resize(meter(), size)
+    with pytest.raises(GuestStopped) as stop:
+        tree.sent()
+    assert "/out/stream" in stop.value.reason
