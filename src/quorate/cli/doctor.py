@@ -18,7 +18,8 @@ from quorate.cli import render
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.explaining import print_tiers
 from quorate.cli.help_pages import epilogue
-from quorate.doors.problems import exit_code
+from quorate.cli.installed_files import NO_FILES, FilesOptions, check_files
+from quorate.doors.problems import INVALID, UNAUTHENTICATED, exit_code
 from quorate.node.home import DOOR, is_of_tenant, start_command
 
 if TYPE_CHECKING:
@@ -47,10 +48,15 @@ app = App(
     name="doctor",
     help="What is real, simulated or absent on this machine.",
     help_epilogue=epilogue(
-        "quorate doctor\nquorate doctor --all   # with every promised feature\nquorate doctor --bundle report.json",
+        "quorate doctor\nquorate doctor --all   # with every promised feature\nquorate doctor --bundle report.json\n"
+        "quorate doctor --files --signer did:quorate:4c1f...e0",
+        errors.UnreadableFile,
         errors.InvalidField,
+        errors.BadText,
+        errors.TooFewSignatures,
         errors.UnsupportedMachine,
-        done="this machine can run jobs",
+        done="this machine can run jobs; with --files, all files are as listed",
+        others=f"{UNAUTHENTICATED} the files are as listed, but you named no signer\n{INVALID} a file differs",
     ),
 )
 
@@ -60,6 +66,7 @@ def doctor(
     *,
     every: Annotated[bool, Parameter(name="--all")] = False,
     bundle: Path | None = None,
+    files: FilesOptions = NO_FILES,
     output: OutputOptions = PLAIN,
 ) -> int:
     """Show what works, is simulated or is missing on this machine, and whether jobs can run here.
@@ -72,6 +79,11 @@ def doctor(
         Write the findings, settings, metrics and ends of the logs into this new file, for a maintainer. It has no
         key, token, input or result.
     """
+    if files != NO_FILES:
+        if every or bundle is not None:
+            other = "all" if every else "bundle"
+            raise errors.ContradictoryOptions("is not for the check of files", field=other, fix="leave it out")
+        return check_files(files, output)
     if bundle is not None:
         return _write_bundle(bundle, output)
     found = examine()

@@ -1,0 +1,150 @@
+"""Compares a virtual environment with the list of its release (ADR 0142). No file of that environment is run."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import re
+import stat
+from collections.abc import Iterator, Mapping
+from pathlib import Path, PurePosixPath
+from typing import Literal, NamedTuple
+
+from quorate.client.cached_code import is_compiled_from
+from quorate.errors import InvalidField
+
+_OF_THE_INSTALLER = ("RECORD", "INSTALLER", "REQUESTED", "direct_url.json", "uv_cache.json")
+"""Installers write them into a .dist-info folder. Python runs none of them."""
+_CACHED = re.compile(r"(?P<folder>(?:.*/)?)__pycache__/(?P<module>[^/]+?)\.[^./]+(?:\.opt-(?P<level>[12]))?\.pyc")
+_READ_BESIDE_A_COMMAND = (".py", ".pyc", ".so", "._pth", ".cfg")
+"""The folder of a command comes first in Python's path, and settings in it replace those of the environment."""
+_FIRST_LINES = re.compile(
+    rb"""#!/\S*/python[\d.]*\n|#!/bin/sh\n'''exec' (["']?)/[\w ./+@-]*/python[\d.]*\1 "\$0" "\$@"\n' '''\n"""
+)
+_COMMAND_LINES = frozenset(
+    {
+        b"",
+        b"# -*- coding: utf-8 -*-",
+        b"import re",
+        b"import sys",
+        b"from quorate.cli.start import start",
+        b"if __name__ == '__main__':",
+        rb"sys.argv[0] = re.sub(r'(-script\.pyw|\.exe)?$', '', sys.argv[0])",
+        b"sys.argv[0] = sys.argv[0].removesuffix('.exe')",
+        b"if sys.argv[0].endswith('-script.pyw'):",
+        b"sys.argv[0] = sys.argv[0][:-11]",
+        b"if sys.argv[0].endswith('.exe'):",
+        b"elif sys.argv[0].endswith('.exe'):",
+        b"sys.argv[0] = sys.argv[0][:-4]",
+        b"sys.exit(start())",
+    }
+)
+"""No wheel holds the command `quorate`. Installers make it of these lines, each in its own way."""
+_SMALL_BYTES_MAX = 8192
+_SOURCE_BYTES_MAX = 64 << 20
+
+
+class FileDifference(NamedTuple):
+    """`path` begins at the folder of the environment."""
+
+    kind: Literal["changed", "missing", "added", "unreadable"]
+    path: str
+    why: str = ""
+
+
+def differences(environment: Path, listed: Mapping[str, str]) -> list[FileDifference]:
+    """Everything that is not as the list says. Raises InvalidField if the folder is no virtual environment."""
+    site = _site_of(environment)
+    inside = site.relative_to(environment)
+    found = [one._replace(path=f"{inside}/{one.path}") for one in _in_site(site, listed)]
+    return sorted([*found, *_around_site(environment)])
+
+
+def _site_of(environment: Path) -> Path:
+    """`lib64` is often a link to `lib`. Any other second folder of packages would not be compared."""
+    sites = sorted(environment.glob("lib*/python3*/site-packages"))
+    if len({site.resolve() for site in sites}) != 1 or not (environment / "pyvenv.cfg").is_file():
+        said, fix = f"{environment} is no virtual environment with one site-packages", "name its top folder with --of"
+        raise InvalidField(said, field="of", fix=fix)
+    return sites[0]
+
+
+def _in_site(site: Path, listed: Mapping[str, str]) -> Iterator[FileDifference]:
+    faults: list[OSError] = []
+    present = set(_paths_under(site, faults))
+    yield from (FileDifference("unreadable", os.path.relpath(fault.filename, site)) for fault in faults)
+    yield from (FileDifference("missing", path) for path in listed.keys() - present)
+    for path in present:
+        try:
+            if difference := _difference(site, path, listed):
+                yield difference
+        except OSError:
+            yield FileDifference("unreadable", path)
+
+
+def _paths_under(site: Path, faults: list[OSError]) -> Iterator[str]:
+    """A link to a folder counts as a file, so it is reported and never followed."""
+    for folder, folders, files in os.walk(site, onerror=faults.append):
+        links = [name for name in folders if Path(folder, name).is_symlink()]
+        yield from (Path(folder, name).relative_to(site).as_posix() for name in (*files, *links))
+
+
+def _difference(site: Path, path: str, listed: Mapping[str, str]) -> FileDifference | None:
+    file = site / path
+    if not _is_plain(file):
+        return FileDifference("changed" if path in listed else "added", path, "it is no plain file")
+    if path in listed:
+        with file.open("rb") as opened:
+            is_same = hashlib.file_digest(opened, "sha256").hexdigest() == listed[path]
+        return None if is_same else FileDifference("changed", path)
+    if (cached := _CACHED.fullmatch(path)) and (source := f"{cached['folder']}{cached['module']}.py") in listed:
+        if not _is_plain(site / source):
+            return None  # the source is reported, and Python reads no cache without it
+        text, code = _start_of(site / source, _SOURCE_BYTES_MAX), _start_of(file, _SOURCE_BYTES_MAX)
+        if is_compiled_from(code, text, int(cached["level"] or 0)):
+            return None
+        return FileDifference("changed", path, "this Python compiles its source to other code")
+    place = PurePosixPath(path)
+    if place.name in _OF_THE_INSTALLER and place.parent.suffix == ".dist-info" and f"{place.parent}/METADATA" in listed:
+        return None
+    return FileDifference("added", path, "Python reads it at every start" if place.suffix == ".pth" else "")
+
+
+def _around_site(environment: Path) -> Iterator[FileDifference]:
+    """What else decides which code the command `quorate` runs."""
+    try:
+        settings = _start_of(environment / "pyvenv.cfg", _SMALL_BYTES_MAX + 1)
+        if not _keeps_the_system_out(settings):
+            yield FileDifference("changed", "pyvenv.cfg", "it lets packages of the system in")
+        for file in (environment / "bin").iterdir():
+            if file.is_dir() or file.name.endswith(_READ_BESIDE_A_COMMAND):
+                yield FileDifference("added", f"bin/{file.name}", "Python may read it before any package")
+        if not os.path.lexists(command := environment / "bin" / "quorate"):
+            yield FileDifference("missing", "bin/quorate")
+        elif not _is_plain(command) or not _only_starts_quorate(_start_of(command, _SMALL_BYTES_MAX + 1)):
+            yield FileDifference("changed", "bin/quorate", "it has lines that no known installer writes")
+    except OSError as fault:
+        yield FileDifference("unreadable", os.path.relpath(fault.filename or environment, environment))
+
+
+def _keeps_the_system_out(settings: bytes) -> bool:
+    """Python takes the last such line, and lets them in if there is none."""
+    lines = (line.lower().partition("=") for line in re.split("[\r\n]", settings.decode(errors="replace")))
+    said = {value.strip() for key, _, value in lines if key.strip() == "include-system-site-packages"}
+    return said == {"false"} and len(settings) <= _SMALL_BYTES_MAX
+
+
+def _only_starts_quorate(script: bytes) -> bool:
+    first = _FIRST_LINES.match(script)
+    if first is None or len(script) > _SMALL_BYTES_MAX:
+        return False
+    return {line.strip().replace(b'"', b"'") for line in script[first.end() :].split(b"\n")} <= _COMMAND_LINES
+
+
+def _is_plain(file: Path) -> bool:
+    return os.path.lexists(file) and stat.S_ISREG(file.lstat().st_mode)
+
+
+def _start_of(file: Path, bytes_max: int) -> bytes:
+    with file.open("rb") as opened:
+        return opened.read(min(bytes_max, file.stat().st_size))
