@@ -5,6 +5,8 @@ output: `figures` (name to number or text), `machine` (facts of the machine) and
 and whatever else it wants to keep. Each runs alone, in the order of its name, in a process of its own. A script
 that fails or prints something else is listed as failed and makes this program fail; the others still run.
 Names given as arguments choose scripts; the page then keeps the sections of the others.
+
+Each report is also added to `bench/history.jsonl`. `--history NAME` prints the runs of one script side by side.
 """
 
 from __future__ import annotations
@@ -23,6 +25,7 @@ BENCH = ROOT / "bench"
 SCRIPT_SECONDS_MAX = 1800
 GOAL = re.compile(r"(.+)_goal_(min|max)(?:_.*)?$")
 NO_MEASURE = re.compile(r"goal|p90")
+HISTORY = "history.jsonl"
 MISSED = "Goals that were missed"
 INTRODUCTION = """# Results
 
@@ -126,6 +129,34 @@ def page(outcomes: list[Outcome], before: str) -> str:
     return "\n".join([INTRODUCTION, head, *(text for _, text in sorted((older | fresh).items()))])
 
 
+def present_commit() -> str:
+    """With `-dirty` if files differ from it. Empty outside a repository."""
+    command = ["git", "describe", "--always", "--dirty", "--exclude=*"]
+    try:
+        return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False).stdout.strip()
+    except OSError:
+        return ""
+
+
+def add_to_history(outcome: Outcome, commit: str) -> None:
+    run = {"script": outcome.name, "date": time.strftime("%Y-%m-%d", time.gmtime()), "commit": commit}
+    parts = {part: outcome.report.get(part, {}) for part in ("figures", "machine", "peers")}
+    with (BENCH / HISTORY).open("a") as file:
+        file.write(json.dumps(run | parts) + "\n")
+
+
+def history_of(name: str) -> str:
+    """A table with a column for each run, the oldest first: its figures, its machine and its peers."""
+    runs = [run for run in map(json.loads, (BENCH / HISTORY).read_text().splitlines()) if run["script"] == name]
+    if not runs:
+        raise SystemExit(f"bench: {HISTORY} has no run of {name}")
+    rows = [[name, *(f"{run['date']} {run['commit']}" for run in runs)], ["---"] * (len(runs) + 1)]
+    for part in ("figures", "machine", "peers"):
+        keys = dict.fromkeys(key for run in runs for key in run[part])
+        rows += [[key, *(run[part].get(key, "") for run in runs)] for key in keys]
+    return "\n".join(f"| {' | '.join(map(cell, row))} |" for row in rows)
+
+
 def chosen_scripts(names: list[str]) -> list[Path]:
     """The scripts to run; a name that is none of them ends the program."""
     scripts = {path.stem: path for path in sorted(BENCH.glob("*.py")) if not path.stem.startswith("_")}
@@ -138,11 +169,16 @@ def chosen_scripts(names: list[str]) -> list[Path]:
 
 def main(arguments: list[str]) -> int:
     """Run the scripts; all of them when no name is given."""
-    outcomes = []
+    if arguments[:1] == ["--history"]:
+        print(*(history_of(script.stem) for script in chosen_scripts(arguments[1:])), sep="\n\n")
+        return 0
+    outcomes, commit = [], present_commit()
     for script in chosen_scripts(arguments):
         print(f"bench: {script.stem}", flush=True)
         outcomes.append(run_script(script))
         print(section(outcomes[-1]), flush=True)
+        if not outcomes[-1].fault:
+            add_to_history(outcomes[-1], commit)
     results = BENCH / "RESULTS.md"
     results.write_text(page(outcomes, results.read_text() if arguments and results.exists() else ""))
     return 1 if any(outcome.fault for outcome in outcomes) else 0

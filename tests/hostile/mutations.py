@@ -18,6 +18,25 @@ KINDS = {noun(kind): kind for kind in value_types()}
 """Every type of value by its noun."""
 SEEN_MAX = 200
 INTEGERS = (0, 1, 2, 255, 1 << 32, (1 << 53) - 1, (1 << 63) - 1)
+ODD = (
+    b"",
+    b"\0",
+    b"\xff" * 4,
+    b"\x30\x80",
+    b"\x30\x84\xff\xff\xff\xff",
+    b"\x81" * 3000,
+    b"[" * 3000,
+    b'"\\ud800"',
+    b"\xd8\x1c",
+)
+
+
+def damaged(data: bytes, chance: Random) -> bytes:
+    for _ in range(chance.choice((1, 1, 2, 6))):
+        at = chance.randrange(min(len(data), chance.choice((12, 200, len(data)))) + 1)
+        put = chance.choice((chance.choice(ODD), chance.randbytes(1), data[chance.randrange(at + 1) : at][:99]))
+        data = data[:at] + put + data[at + chance.choice((0, len(put), len(put), 1, 50, len(data))) :]
+    return data
 
 
 class Mutator:

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
+from tests.hostile.mutations import damaged
 from tests.support.long_mode import FRESH, sample
 from tests.support.made_evidence import ARK, ASK, PLATFORM_KEY, Gpu, Intel, Realm, Signer, Snp, item
 
@@ -27,25 +28,6 @@ MADE = {
     "cca": Realm(),
 }
 ROUNDS = sample(60, in_ci=300)
-ODD = (
-    b"",
-    b"\0",
-    b"\xff" * 4,
-    b"\x30\x80",
-    b"\x30\x84\xff\xff\xff\xff",
-    b"\x81" * 3000,
-    b"[" * 3000,
-    b'"\\ud800"',
-    b"\xd8\x1c",
-)
-
-
-def damaged(data: bytes, chance: random.Random) -> bytes:
-    for _ in range(chance.choice((1, 1, 2, 6))):
-        at = chance.randrange(min(len(data), chance.choice((12, 200, len(data)))) + 1)
-        put = chance.choice((chance.choice(ODD), chance.randbytes(1), data[chance.randrange(at + 1) : at][:99]))
-        data = data[:at] + put + data[at + chance.choice((0, len(put), len(put), 1, 50, len(data))) :]
-    return data
 
 
 def damaged_and_signed(issued: bytes, issuer: Signer, chance: random.Random) -> bytes:

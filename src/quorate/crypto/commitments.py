@@ -1,7 +1,7 @@
 """Commitments to inputs and to integers (protocol R3).
 
 An input has two commitments side by side. The Pedersen commitment C = vG + rH (Pedersen, CRYPTO 1991) hides the input
-unconditionally, and the ownership proof needs it. v is a reduced 64-byte hash of salt and input, so it binds the whole
+as long as the salt is secret, and the ownership proof needs it. v is a reduced 64-byte hash of salt and input, so it binds the whole
 input. The salted BLAKE3 commitment stays binding even if somebody can compute discrete logarithms. H is made by hashing
 to the group, so nobody knows its logarithm to G.
 
@@ -91,7 +91,7 @@ def salted(salt: bytes, plaintext: bytes) -> Digest:
 
 def integer_opening(number: int, salt: bytes, label: str) -> InputOpening:
     """The opening of a commitment to an integer. `label` names the field, so that each field has its own blinding under
-    one salt."""
+    one salt. Two integers under one salt and one label would show their difference."""
     _check_range(number)
     return InputOpening(scalar(number), hash_to_scalar("integer blinding", salt, label.encode()))
 
@@ -104,7 +104,9 @@ def check_integer(point: bytes, number: int, blinding: bytes) -> None:
 
 
 def add_commitments(points: Sequence[bytes]) -> Point:
-    """The commitment to the sum. Raises BadCommitment if one of `points` is not a commitment."""
+    """The commitment to the sum. Raises BadCommitment if there is none, or if one of `points` is not a commitment."""
+    if not points:
+        raise BadCommitment("there is nothing to add", field="commitment")
     for point in points:
         check_point(point, "commitment")
     total = points[0]

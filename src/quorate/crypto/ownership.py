@@ -1,10 +1,11 @@
-"""Proves that one party made the commitment to an input and has the job's ownership key (protocol R3).
+"""Proves that one party can open the commitment to an input and has the job's ownership key (protocol R3).
 
 An AND-proof of two statements under one challenge: knowledge of (v, r) with C = vG + rH (Okamoto, CRYPTO 1992) and of x
 with X = xG (Schnorr, CRYPTO 1989), made non-interactive by Fiat and Shamir. The challenge takes in the digest of the
 job core (which names program, limits and result key), C, the key commitment, the ciphertext digest and X, so that a
 proof fits one job, one recipient and one ciphertext. The executors can open C, but do not know x, so they cannot make
-the proof for a job of their own.
+a proof under X. They can make one for the same C under a key of their own: the proof does not show who had the input
+first (docs/commitments-review.md).
 
 Proof bytes: challenge, then the responses for v, r and x, 32 bytes each. Not post-quantum.
 """

@@ -118,7 +118,7 @@ def test_each_difference_is_found(run: Cli, change: Callable[[], None] | None, k
 
 
 def test_instructions_that_hide_in_the_caches_of_a_code_object_are_found() -> None:
-    code = compile("a.b", "x", "exec")
+    code = compile("a.b", "x", "exec", dont_inherit=True)
     sound = importlib.util.MAGIC_NUMBER + bytes(12) + marshal.dumps(code)
     at = sound.index(code.co_code) + code.co_code.index(bytes(6)) + 5
     assert is_compiled_from(sound, b"a.b", 0)

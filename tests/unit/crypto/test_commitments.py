@@ -198,6 +198,11 @@ def test_an_opening_with_unreduced_scalars_is_refused():
         check(point, InputOpening(scalar(5), (7 + ORDER).to_bytes(32, "little")))
 
 
+def test_a_sum_of_no_commitments_is_refused():
+    with pytest.raises(BadCommitment):
+        add_commitments([])
+
+
 def test_an_opening_shows_no_secret():
     opening = input_opening(SALT, b"input")
     shown = repr(opening)

@@ -119,6 +119,16 @@ def test_who_only_opens_the_commitment_cannot_prove(statement, key):
         verify(statement, b"".join((challenge, *responses)))
 
 
+def test_the_proof_does_not_show_who_had_the_input_first(statement):
+    """A known limit (docs/commitments-review.md): an executor proves the same commitment for a job of its own."""
+    own = OwnershipKey(b"executor")
+    copied = statement._replace(job_core=job_core(b"executor"), owner=own.public)
+    proof = prove(copied, OPENING, own, ENTROPY)
+    verify(copied, proof)
+    with pytest.raises(BadSignature):
+        verify(statement, proof)
+
+
 def test_who_only_owns_the_key_cannot_prove(statement, key):
     with pytest.raises(InvalidField):
         prove(statement, InputOpening(scalar(1), scalar(2)), key, ENTROPY)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import importlib.util
+import json
+import re
 from pathlib import Path
 from types import ModuleType
 
@@ -86,6 +88,27 @@ def test_one_script_renews_only_its_own_figures(bench: ModuleType, tmp_path: Pat
     assert (tmp_path / "RESULTS.md").read_text() == before.replace("151.25", "160")
     with pytest.raises(SystemExit, match="no script slow"):
         bench.main(["slow"])
+
+
+def test_the_history_keeps_each_run_with_its_machine(
+    bench: ModuleType, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    for text in (GOOD, "raise SystemExit(1)", GOOD.replace("151.25", "160").replace('"cores": 2', '"cores": 4')):
+        (tmp_path / "speed.py").write_text(text)
+        bench.main([])
+    assert bench.main(["--history", "speed"]) == 0
+    told = capsys.readouterr().out
+    assert "| jobs_per_s | 151.25 | 160 |" in told
+    assert "| cores | 2 | 4 |" in told
+    with pytest.raises(SystemExit, match="no run of size"):
+        bench.history_of("size")
+
+
+def test_every_run_of_the_repository_names_its_machine() -> None:
+    runs = [json.loads(line) for line in (ROOT / "bench" / "history.jsonl").read_text().splitlines()]
+    assert [run["script"] for run in runs if not {"cpu", "cores"} <= run["machine"].keys()] == []
+    sections = re.findall(r"(?m)^## (\w+)$", (ROOT / "bench" / "RESULTS.md").read_text())
+    assert set(sections) <= {run["script"] for run in runs}
 
 
 def test_an_empty_folder_is_an_error(bench: ModuleType) -> None:
