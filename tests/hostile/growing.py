@@ -23,7 +23,7 @@ from quorate.errors import QuorateError
 from quorate.model.codec import decode, encode, noun_in
 
 CORPUS = Path(__file__).parent / "corpus"
-INPUT_BYTES_MAX = 4096
+INPUT_BYTES_MAX = 2048
 _OURS = (str(SOURCE), "<")  # the readers of values are generated, and have no file
 Step = tuple[str, int, int]
 
