@@ -25,6 +25,8 @@ from quorate.node.roles.provider import selftest
 from quorate.node.roles.provider.measuring import REMEMBERED, card_speeds, cores_usable, offered_machine, steady
 from quorate.node.roles.provider.selftest import measured_offer
 from quorate.node.site.caps import NodeCaps
+from quorate.texts.file_list import FILE_LIST_TYPE
+from quorate.texts.signed import sign
 
 pytestmark = pytest.mark.skipif(
     bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
@@ -42,8 +44,11 @@ async def offer_of(home: Path, **settings: object) -> Offer:
         await engine.close()
 
 
-async def test_an_offer_says_what_the_machine_has(tmp_path: Path) -> None:
+async def test_an_offer_says_what_the_machine_has(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "list").write_bytes((listed := sign(FILE_LIST_TYPE, b"")).to_bytes())
+    monkeypatch.setattr("quorate.node.own_build.LIST_NAME", str(tmp_path / "list"))
     offer = await offer_of(tmp_path)
+    assert offer.build.hex() == listed.digest
     found = os.statvfs(tmp_path)
     assert offer.cpu_cores == cores_usable() <= len(os.sched_getaffinity(0))
     assert 0 < offer.storage_bytes <= found.f_bavail * found.f_frsize + (1 << 30)
