@@ -1,1 +1,1 @@
-"""Puts up services, and talks to them."""
+"""What the owner of a service does: `client.services`, and a service on this machine alone."""

@@ -1,0 +1,98 @@
+"""`quorate serve --here`: one service behind a gateway of its own, with a new version after each saved change."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import socket
+from collections.abc import Iterator
+from itertools import islice
+from pathlib import Path
+
+from quorate.cli import foreground, render
+from quorate.cli.everywhere import OutputOptions
+from quorate.cli.services import lines
+from quorate.client.services.here import HereService
+from quorate.client.services.here_store import HereStore
+from quorate.client.services.packing import PackOptions, packed
+from quorate.client.services.wishes import require_service_name
+from quorate.doors.gateway.app import PORT, serve_gateway
+from quorate.errors import PortTaken, UserError
+from quorate.execute.apps.workers import local_runner
+from quorate.node.config import home_folder
+from quorate.node.site.tcp_door import listen_tcp
+
+LOOK_S = 0.3
+WATCHED_MAX = 20_000
+UNWATCHED = ("__pycache__", "node_modules", "target", "venv")
+
+
+async def serve_here(target: str, name: str, options: PackOptions, port: int | None, output: OutputOptions) -> int:
+    """Runs until it is interrupted."""
+    require_service_name(name)
+    path, seen = home_folder() / "here" / f"{name}.sqlite", _marks(target, options)
+    first = packed(target, options)
+    with _listener(port) as listener, contextlib.closing(HereStore(path)) as store:
+        async with contextlib.AsyncExitStack() as stack:
+            runner = local_runner()
+            stack.push_async_callback(runner.close)
+            service = HereService(name, store, runner, lambda line: lines.say_line(line, output))
+            render.note("starting it")
+            await service.release(first.release, first.pieces)
+            url = f"http://{name}.localhost:{listener.getsockname()[1]}/"
+            if output.json:
+                render.say_json_line({"url": url, "version": store.head.version, "state": str(path)})
+            else:
+                render.say(f"{url} runs on this machine alone; each saved change starts a new version; Ctrl-C ends it")
+            foreground.on_interruption(f"{name} has ended; its state stays in {path}")
+            await asyncio.gather(
+                serve_gateway(listener, service), service.tick(), _watch(service, target, options, seen)
+            )
+    return 0
+
+
+def _listener(port: int | None) -> socket.socket:
+    try:
+        return listen_tcp(f"127.0.0.1:{PORT if port is None else port}", field="port")
+    except PortTaken:
+        if port is not None:
+            raise
+    return listen_tcp("127.0.0.1:0", field="port")
+
+
+async def _watch(service: HereService, target: str, options: PackOptions, seen: set[tuple[str, int, int]]) -> None:
+    """A change that does not reach the release gives no new version, and an error is said once."""
+    quiet, said = options._replace(note=lambda line: None), ""
+    while True:
+        await asyncio.sleep(LOOK_S)
+        if (now := await asyncio.to_thread(_marks, target, options)) == seen:
+            continue
+        seen = now
+        try:
+            new = await asyncio.to_thread(packed, target, quiet)
+            if await service.release(new.release, new.pieces) or said:
+                render.note(f"version {service.version} runs")
+            said = ""
+        except UserError as fault:
+            if said != str(fault):
+                render.note(f"version {service.version} stays: {(said := str(fault))}")
+
+
+def _marks(target: str, options: PackOptions) -> set[tuple[str, int, int]]:
+    """Path, time and size of the files that may belong to the app."""
+    first = Path(target)
+    roots = [first if first.is_dir() else first.parent, *(os.fspath(one).rpartition("=")[2] for one in options.files)]
+    marks = set[tuple[str, int, int]]()
+    for path in (path for root in roots for path in islice(_files(os.fspath(root)), WATCHED_MAX)):
+        with contextlib.suppress(OSError):
+            marks.add((path, (facts := os.stat(path)).st_mtime_ns, facts.st_size))
+    return marks
+
+
+def _files(root: str) -> Iterator[str]:
+    if os.path.isfile(root):
+        yield root
+    for folder, inner, names in os.walk(root):
+        inner[:] = [name for name in inner if not name.startswith(".") and name not in UNWATCHED]
+        yield from (os.path.join(folder, name) for name in names)
