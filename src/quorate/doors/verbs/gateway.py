@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 import msgspec
 
 from quorate.doors.verbs.table import GATEWAY, Caller, Scope, verb
-
-if TYPE_CHECKING:
-    from quorate.doors.own_gateway import OwnGateway
 
 
 class GatewayAddress(msgspec.Struct, frozen=True):
@@ -23,7 +20,11 @@ class GatewayAddress(msgspec.Struct, frozen=True):
         return f"http://{name}.localhost:{self.port}/"
 
 
+class GatewayDesk(Protocol):
+    def open(self) -> GatewayAddress: ...
+
+
 @verb("POST", "/v1/gateway", Scope.NODE_OPERATE, role=GATEWAY)
-async def open_gateway(desk: OwnGateway, caller: Caller, ask: None) -> GatewayAddress:
+async def open_gateway(desk: GatewayDesk, caller: Caller, ask: None) -> GatewayAddress:
     """From now on the node shows all services to the browsers of its machine, also after a restart."""
     return desk.open()
