@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Callable
 from typing import NamedTuple
@@ -17,7 +18,12 @@ from quorate.clauses.events import read_event
 from quorate.clauses.read import read_clause
 from quorate.crypto.signing import Identity
 from quorate.doors.gateway.cleaning import headers_for_visitor, is_own_path, refusal_of, request_of
+from quorate.errors import QuorateError
+from quorate.execute.apps import cgi
 from quorate.execute.apps.pieces import HeldPieces, put_folder
+from quorate.execute.apps.runner import AppCall
+from quorate.execute.wasm.wasi.meter import GuestStopped
+from quorate.hosting.admitting import is_visitors_request
 from quorate.hosting.chain import is_entry_of, is_leaf, message_id
 from quorate.hosting.front import Served
 from quorate.hosting.keys import ServiceKey
@@ -44,7 +50,7 @@ from quorate.texts.signed import read_signed, sign, signers_of
 KEY = ServiceKey(bytes(32))
 PIECES = HeldPieces()
 SITE, _ = put_folder(PIECES, {"index.html": b"home", "404.html": b"gone", "a b/c.css": bytes(100)})
-OF_SERVICES = ("web", "release", "slot", "keeping", "service", "service_calls")
+OF_SERVICES = ("web", "release", "slot", "keeping", "service", "service_calls", "visiting")
 OF_JOBS = ("job", "offer", "envelope", "agreement", "opening", "receipt")
 HEADS = (
     b"GET /a%20b/c.css?x=1\nrange: bytes=1-9\nif-none-match: W/*\ncookie: a=1; quorate-seen=2",
@@ -83,10 +89,31 @@ def _first_use(value: Value) -> None:
         case MessageServed() if value.proof:
             is_leaf(value.answered, value.proof)
         case WebRequest():
-            encode(page_of(PIECES, SITE, value).reply)
+            if is_visitors_request(value):
+                _sound(page_of(PIECES, SITE, value).reply)
+            assert cgi.refusal_of(value) or cgi.variables_of(_call(value))["HTTP_QUORATE_ORIGIN"] == "visitor"
         case WebReply():
             sent = headers_for_visitor(Served(value), "GET", "http")
             assert not any(re.search(rb"[\r\n\0]", name + text) for name, text in sent)
+
+
+def _call(request: WebRequest) -> AppCall:
+    return AppCall(request, "visitor", 1, 0, b"")
+
+
+def _app_output(data: bytes) -> None:
+    """What an app prints must become a value, or end its message with 500."""
+    with contextlib.suppress(GuestStopped):
+        _sound(cgi.reply_of(data, _call(WebRequest("POST", "/", (), b""))))
+
+
+def _sound(value: Value) -> None:
+    """A value that we have made ourselves. Its receiver must not refuse it."""
+    try:
+        decode(encode(value), type(value))
+    except QuorateError as fault:
+        raise AssertionError(fault) from None
+    _first_use(value)
 
 
 def _samples() -> list[Value]:
@@ -110,8 +137,7 @@ def _visitor(data: bytes) -> None:
     if refusal_of(method, target, headers) is None and not is_own_path(target):
         request, _ = request_of(method, target, headers, b"", "http")
         assert not any(header.name.startswith("quorate-") for header in request.headers)
-        _value(encode(request))
-        _value(encode(WebReply(200, request.headers, b"")))
+        _sound(request)
 
 
 def _report(data: bytes) -> None:
@@ -134,6 +160,9 @@ READERS = {
     "value": Reader(_value, lambda: [encode(sample) for sample in _samples()]),
     "body": Reader(_body, lambda: [noun(one).encode() + b" " + json_form.to_json(one) for one in _samples()]),
     "visitor": Reader(_visitor, lambda: list(HEADS)),
+    "app_output": Reader(
+        _app_output, lambda: [b"Status: 303 See\r\nLocation: /\r\nSet-Cookie: a=1; Domain=b\r\n\r\nhi"]
+    ),
     "report": Reader(_report, lambda: [one.evidence().report for one in (Snp(), Intel(), Gpu(), Realm())]),
     "contract": Reader(_contract, _files("src/quorate/clauses/cover.mhb")),
     "clause": Reader(read_clause, _files("examples/clauses/*/*.toml")),
