@@ -18,6 +18,7 @@ The parts, in the order in which a job passes them:
     policy/       signed rules for what may run where
     market/       Job -> Agreement
     cohort/       Agreement -> Assignment
+    hosting/      services: Message -> Slot -> Head
     ledger/       Verdict -> Settlement
     mail/         signed statements, and proofs of the ledger
     receipt/      checks a receipt offline

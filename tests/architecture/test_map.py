@@ -15,9 +15,9 @@ import quorate
 # Lower parts come first, as a reader meets them: what stands alone, then the path of a job, then the shell around it.
 ORDER = [
     "errors", "ports", "model", "crypto", "attestation", "language", "mpc", "execute", "privacy", "enclave",
-    "verify", "texts", "credentials", "policy", "market", "cohort", "ledger", "mail", "receipt", "jobs", "access",
-    "clauses", "audit", "adapters", "node", "doors", "guest", "client", "shares", "proofs", "agent", "witness",
-    "dashboard", "cli",
+    "verify", "texts", "credentials", "policy", "market", "cohort", "hosting", "ledger", "mail", "receipt", "jobs",
+    "access", "clauses", "audit", "adapters", "node", "doors", "guest", "client", "shares", "proofs", "agent",
+    "witness", "dashboard", "cli",
 ]  # fmt: skip
 ENTRY = re.compile(r"^[\s│├└─|*`-]*(?:quorate/)?([a-z_]+)(?:/|\.py)`?(?:\s|$)")
 ENTRIES_IN_A_MAP_MIN = 5

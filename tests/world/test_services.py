@@ -157,6 +157,42 @@ def test_all_members_go_on_from_their_disks_after_a_power_cut() -> None:
     hosted(story)
 
 
+def test_a_restarted_member_keeps_its_vow_and_the_slot_that_it_holds() -> None:
+    async def story(world: World) -> None:
+        service = await opened(world)
+        member, *others = service.followers
+        for computer in others:
+            await computer.kill()
+        service.tell(service.record.leader, MessageSent(service.service, visit(b"open", b"name")))
+        await asyncio.sleep(0.2)
+        member.node.put(service.kept(member).order.vow)
+        await asyncio.sleep(0.2)
+        before = service.kept(member).order.state
+        await member.kill()
+        await member.start()
+        await asyncio.sleep(0.2)
+        assert service.kept(member).order.state == before
+        assert (before.has_vowed, before.open is None) == (True, False)
+
+    hosted(story)
+
+
+def test_a_slot_whose_time_is_two_seconds_off_is_not_signed() -> None:
+    async def story(world: World) -> None:
+        service = await opened(world)
+        for off_ms in (-3_000, 60_000):
+            await asyncio.sleep(5)
+            leader = service.leader
+            order: Any = service.kept(leader).order
+            order._civil = lambda clock=leader.clock, off_ms=off_ms: clock.now_ms() + off_ms
+            answered, _ = await service.send(b"hello")
+            order._civil = leader.clock.now_ms
+            assert service.leader is not leader
+            assert answered.time_ms <= leader.clock.now_ms()
+
+    hosted(story)
+
+
 def test_a_version_that_does_not_start_or_comes_again_leaves_the_old_one() -> None:
     async def story(world: World) -> None:
         service = await opened(world)

@@ -1,0 +1,117 @@
+"""What a member may sign, and which slots it admits."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+from tests.support.values import made
+
+from quorate.crypto.digests import digest
+from quorate.hosting import keeping
+from quorate.hosting.admitting import is_visitors_request, may_follow, message_bytes
+from quorate.hosting.applying import tick_after
+from quorate.hosting.chain import first_head, milestone_of
+from quorate.hosting.patience import ends_term
+from quorate.model.codec import encode
+from quorate.model.release import Release
+from quorate.model.service import ServiceRecord, ServiceSeat
+from quorate.model.slot import AgreedSlot, MessageSlot, Milestone, ServiceMessage, SignedLead, SlotLead, SlotResult
+from quorate.model.web import WebHeader, WebRequest
+
+SERVICE, ONE, OTHER = digest("service"), digest("one"), digest("other")
+HEAD = replace(first_head(SERVICE), time_ms=1_000, tick_ms=1_000)
+START, NEXT = milestone_of(HEAD), Milestone(3, digest("next"))
+A, B, C, D = (digest(name) for name in "abcd")
+SEATS = tuple(made(ServiceSeat, member=member) for member in (A, B, C, D))
+RECORD = made(ServiceRecord, service=SERVICE, term=2, start=START, seats=SEATS, leader=A)
+HELLO = ServiceMessage(ONE, "visitor", WebRequest("POST", "/", (), b"hello"), b"")
+
+
+def led(slot: bytes, before: Milestone = START, term: int = 2) -> SignedLead:
+    return SignedLead(SlotLead(SERVICE, term, before, slot), bytes(64))
+
+
+def agreed(term: int) -> AgreedSlot:
+    return AgreedSlot(SlotResult(SERVICE, term, ONE, NEXT, ONE), ())
+
+
+def test_a_member_holds_one_slot_at_each_place_of_its_term() -> None:
+    state = keeping.entered(RECORD)
+    assert keeping.may_hold(state, RECORD, led(ONE).lead)
+    assert not keeping.may_hold(state, RECORD, led(ONE, term=1).lead)
+    assert not keeping.may_hold(state, RECORD, led(ONE, NEXT).lead)
+    state = keeping.held(state, led(ONE))
+    assert not keeping.may_hold(state, RECORD, led(OTHER).lead)
+    assert (keeping.may_sign(state, ONE), keeping.may_sign(state, OTHER)) == (True, False)
+    assert keeping.advanced(state, agreed(1)) == state
+    assert keeping.may_hold(keeping.advanced(state, agreed(2)), RECORD, led(OTHER, NEXT).lead)
+
+
+def test_a_term_begins_with_the_slot_that_the_ledger_names() -> None:
+    record = replace(RECORD, first=ONE)
+    state = keeping.entered(record)
+    assert [keeping.may_hold(state, record, led(slot).lead) for slot in (ONE, OTHER)] == [True, False]
+    assert keeping.may_hold(keeping.advanced(state, agreed(2)), record, led(OTHER, NEXT).lead)
+
+
+def test_after_its_vow_a_member_shows_slots_but_signs_none() -> None:
+    state = keeping.held(keeping.vowed(keeping.entered(RECORD)), led(ONE))
+    assert not keeping.may_sign(state, ONE)
+    assert keeping.vow_of(state, SERVICE, None).open == led(ONE)
+
+
+def test_only_two_slots_for_one_place_contradict_each_other() -> None:
+    state = keeping.entered(RECORD)
+    assert keeping.compared(state, led(ONE), led(OTHER)).twice == (led(ONE), led(OTHER))
+    assert [keeping.compared(state, led(ONE), other) for other in (led(ONE), led(OTHER, NEXT))] == [state, state]
+
+
+def test_one_member_ends_a_term_only_if_it_leads() -> None:
+    assert not ends_term(RECORD, {B: None}, {B})
+    assert not ends_term(RECORD, {B: D, C: D}, set())
+    assert ends_term(RECORD, {B: None}, {C})
+    assert ends_term(RECORD, {}, {A})
+    assert ends_term(RECORD, {A: D, B: D, C: D}, set())
+
+
+@pytest.mark.parametrize(
+    ("change", "is_admitted"),
+    [
+        ({}, True),
+        ({"messages": (tick_after(START.head), HELLO)}, True),
+        ({"messages": (tick_after(START.head),), "time_ms": 1_049}, False),
+        ({"messages": (HELLO, tick_after(START.head))}, False),
+        ({"messages": (HELLO, HELLO)}, False),
+        ({"messages": (replace(HELLO, name=OTHER),)}, False),
+        ({"time_ms": 999}, False),
+        ({"number": 1}, False),
+        ({"service": OTHER}, False),
+    ],
+)
+def test_a_slot_has_new_messages_once_and_a_tick_only_when_it_is_due(change: dict, is_admitted: bool) -> None:
+    slot = replace(MessageSlot(SERVICE, 0, START.head, 1_050, (HELLO,)), **change)
+    assert may_follow(HEAD, made(Release, every_ms=50), slot, lambda key, message: message == HELLO) is is_admitted
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"target": "/_quorate/tick"},
+        {"target": "/./%5fquorate"},
+        {"target": "/a/%2e%2e/_quorate/tick"},
+        {"target": "http://other/"},
+        {"target": "/a b"},
+        {"method": "post\n"},
+        {"headers": (WebHeader("a", "b\r\nc: d"),)},
+        {"headers": (WebHeader("a", "b" * 8_000),) * 5},
+    ],
+)
+def test_a_member_refuses_what_no_gateway_should_have_sent(change: dict) -> None:
+    assert is_visitors_request(HELLO.request)
+    assert not is_visitors_request(replace(HELLO.request, **change))
+
+
+def test_the_size_of_a_message_is_never_underrated() -> None:
+    request = WebRequest("M" * 32, "/" + "\xff" * 8_000, (WebHeader("a", "\xff" * 400),) * 64, b"body")
+    for message in (HELLO, ServiceMessage(ONE, "service", request, bytes(8_000))):
+        assert message_bytes(message) >= len(encode(message))
