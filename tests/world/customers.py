@@ -25,6 +25,7 @@ from quorate.client.connection import Broken, HttpAnswer
 from quorate.client.courier import Courier, DoorKey
 from quorate.client.draws import Notary
 from quorate.client.keyring import Keyring
+from quorate.client.recovery import steps
 from quorate.client.sealing import Parties
 from quorate.client.tickets import trading
 from quorate.crypto.signing import Identity
@@ -117,6 +118,6 @@ def _with_numpy() -> list[ModuleType]:
 def virtual_time() -> Iterator[None]:
     """Clients read the time of the loop."""
     with ExitStack() as patches:
-        for module in (client, disputes, grants, policies, submitting, trading, *_with_numpy()):
+        for module in (client, disputes, grants, policies, steps, submitting, trading, *_with_numpy()):
             patches.enter_context(patch.object(module, "time", VirtualTime))
         yield

@@ -72,6 +72,9 @@ func (e *exam) signed() []values.Signed {
 	if e.Settlement != nil {
 		found = append(found, e.Settlement.Checkpoints...)
 	}
+	if e.Replaced != nil {
+		found = append(found, e.Replaced.Checkpoints...)
+	}
 	if e.Voucher != nil {
 		found = append(found, *e.Voucher)
 	}

@@ -32,9 +32,18 @@ func (e *exam) checkKeys() {
 		must.Hold(slices.Contains(e.Genesis.Suites, bundle.Suite), "the network refuses %s", bundle.Suite)
 		crypto.CheckBundle(bundle)
 	}
-	signers, shown := lists.Map(e.signed(), signerOf), lists.Map(e.Bundles, crypto.ValueDigest)
-	must.Hold(maps.Equal(lists.Set(signers), lists.Set(shown)), "a key bundle is missing, or signs nothing")
 	e.verifier = crypto.NewVerifier(e.network, e.Bundles, e.Stamps)
+	keys := e.verifier.Keys
+	if e.Replaced != nil { // step 7 proves the event
+		event := must.Get(values.Decode[values.KeysReplaced](e.Replaced.Event))
+		if later, isShown := keys[crypto.ValueDigest(event.Bundle)]; isShown {
+			delete(keys, crypto.ValueDigest(later))
+			keys[event.Account] = later
+		}
+	}
+	must.Hold(len(keys) == len(e.Bundles), "one signer has two key bundles")
+	signers, shown := lists.Map(e.signed(), signerOf), slices.Collect(maps.Keys(keys))
+	must.Hold(maps.Equal(lists.Set(signers), lists.Set(shown)), "a key bundle is missing, or signs nothing")
 }
 
 func (e *exam) checkSignatures() {
@@ -116,6 +125,16 @@ func (e *exam) checkpointOf(proven *values.Proven) values.Checkpoint {
 	return found
 }
 
+// checkLaterKeys checks that the ledger gave the keys that signed the job to its requester, before the escrow.
+func (e *exam) checkLaterKeys() {
+	e.checkpointOf(e.Replaced)
+	event, requester := must.Get(values.Decode[values.KeysReplaced](e.Replaced.Event)), e.job.Core.Requester
+	isShown := crypto.ValueDigest(event.Bundle) == crypto.ValueDigest(e.verifier.Keys[requester])
+	must.Hold(event.Network == e.network && event.Account == requester && isShown, "it shows a replacement of other keys")
+	isEarly := e.hasChannel() || event.Height < e.opened.Height
+	must.Hold(isEarly, "the keys that signed the job did not hold yet when the escrow was opened")
+}
+
 func (e *exam) checkEscrow() {
 	e.lineage = crypto.NewLineage(&e.Genesis, e.Handovers)
 	e.escrowPoint = e.checkpointOf(&e.Escrow)
@@ -128,10 +147,15 @@ func (e *exam) checkEscrow() {
 		must.Hold(spend.Cmp(terms.SpendAtMost(e.agreed)) == 0, "the escrow holds another sum than the agreement asks for")
 	}
 	if needed := e.escrowPoint.Era; len(e.Handovers) > 0 {
-		if e.Settlement != nil {
-			needed = max(needed, must.Get(values.Decode[values.Checkpoint](e.Settlement.Checkpoints[0].Body)).Era)
+		for _, proven := range []*values.Proven{e.Settlement, e.Replaced} {
+			if proven != nil {
+				needed = max(needed, must.Get(values.Decode[values.Checkpoint](proven.Checkpoints[0].Body)).Era)
+			}
 		}
 		must.Hold(int64(len(e.Handovers)) == needed, "its checkpoints need %d handover(s)", needed)
+	}
+	if e.Replaced != nil {
+		e.checkLaterKeys()
 	}
 	early := opened.Height <= e.escrowPoint.Height && opened.TimeMs <= e.escrowPoint.TimeMs
 	must.Hold(early, "the escrow is dated after its checkpoint")

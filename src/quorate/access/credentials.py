@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from hmac import compare_digest
 from typing import NamedTuple
 from urllib.parse import urlsplit
@@ -11,10 +11,11 @@ from urllib.parse import urlsplit
 from msgspec.structs import replace
 
 from quorate.crypto.digests import blob_digest, digest, value_digest
-from quorate.crypto.signing import Identity, RandomBytes, node_id, verify
+from quorate.crypto.signing import Identity, RandomBytes, verify
 from quorate.errors import NotSignedIn, PeerError
 from quorate.model.access import SignIn, SignInOrder
 from quorate.model.codec import noun
+from quorate.model.identity import KeyBundle
 from quorate.model.units import Digest, Millis, NodeId
 
 TOKEN, SESSION = "qt1", "qs1"
@@ -24,6 +25,9 @@ OWN_SOCKET = "socket"
 """The door for which a key signs at the socket under its own QUORATE_HOME. Nobody can stand in between there."""
 _SALT_BYTES = 16
 _BEARER = re.compile(r"(?i:bearer) +(q[ts]1_([0-9a-f]{16})_[0-9a-f]{64})")
+
+AccountOf = Callable[[KeyBundle], NodeId]
+"""The account for which keys sign now. It raises WrongKey for keys that were replaced."""
 
 
 class Bearer(NamedTuple):
@@ -57,7 +61,8 @@ class Challenges:
     """A nonce proves by itself that this process has made it. So open challenges take no memory, and none of them
     outlives a restart, at which the used ones are forgotten."""
 
-    def __init__(self, network: Digest, node: NodeId, draw: RandomBytes) -> None:
+    def __init__(self, network: Digest, node: NodeId, draw: RandomBytes, account_of: AccountOf) -> None:
+        self._account_of = account_of
         self._network = network
         self._node = node
         self._draw = draw
@@ -73,8 +78,9 @@ class Challenges:
         return SignIn(network=self._network, node=self._node, door="", nonce=nonce, expires_ms=Millis(expires_ms))
 
     def answered_by(self, order: SignInOrder, doors: Sequence[str], now_ms: int) -> NodeId:
-        """The account that has signed a challenge for one of `doors`, which is then used up. Raises NotSignedIn."""
-        asked, account = order.sign_in, node_id(order.bundle)
+        """The account that has signed a challenge for one of `doors`, which is then used up. Raises NotSignedIn,
+        or WrongKey."""
+        asked, account = order.sign_in, self._account_of(order.bundle)
         made = self._challenge(asked.nonce[:_SALT_BYTES], asked.expires_ms)
         if not compare_digest(value_digest(replace(made, door=asked.door)), value_digest(asked)):
             raise _refused("this node has not made the challenge, or has restarted since")

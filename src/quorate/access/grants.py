@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from quorate.access.caller import Scope
 from quorate.crypto.digests import blob_digest, value_digest
-from quorate.crypto.signing import node_id, verify
+from quorate.crypto.signing import verify
 from quorate.crypto.wrapping import check_seal_public, seal_key_digest
 from quorate.errors import InvalidField
 from quorate.model.contract import NAME
@@ -26,20 +26,19 @@ def opens(kind: GrantKind, thing_kind: str, scope: Scope) -> bool:
     return OPENS[kind][0] == thing_kind and scope in OPENS[kind][1]
 
 
-def check_grantee(grantee: Grantee, network: Digest) -> NodeId:
-    """The account that has signed this key. Raises a PeerError."""
-    account = node_id(grantee.bundle)
+def check_grantee(grantee: Grantee, network: Digest, account: NodeId) -> None:
+    """Raises a PeerError unless the bundle has signed this key for `account`. The caller knows whose bundle it is."""
     verify(account, grantee.bundle, GRANTEE_DOMAIN, network, seal_key_digest(grantee.seal_key), grantee.signature)
     check_seal_public(grantee.seal_key)
-    return account
 
 
-def check_order(order: GrantOrder, network: Digest, node: NodeId, now_ms: int) -> None:
+def check_order(order: GrantOrder, network: Digest, node: NodeId, now_ms: int, signer: NodeId) -> None:
+    """`signer` is the account whose keys the order shows."""
     grant = order.grant
     left_ms, is_call, is_data = grant.expires_ms - now_ms, grant.kind == "function", grant.kind == "data"
     rules = (
         ((grant.network, grant.node) == (network, node), "node", "this node"),
-        (grant.owner == node_id(order.bundle), "owner", "the account that signs"),
+        (grant.owner == signer, "owner", "the account that signs"),
         (grant.to != grant.owner, "to", "somebody else"),
         (0 < left_ms <= GRANT_DAYS_MAX * DAY_MS + CLOCK_SKEW_MS_MAX, "expires_ms", f"the next {GRANT_DAYS_MAX} days"),
         (NAME.fullmatch(grant.function) if is_call else not grant.function, "function", "a name, for that kind only"),

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.cli import foreground, render
+from quorate.cli import foreground, key_recovery, render
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 
@@ -25,7 +25,7 @@ Purpose = Annotated[str, Parameter(help="What the pseudonym is for. This name ne
 
 app = App(
     name="key",
-    help="Show your keys, make a pseudonym, or begin a new vault.",
+    help="Show, share or recover your keys, or make a pseudonym.",
     help_epilogue=epilogue(f"{EXAMPLE}\nquorate key list", errors.MissingKey, *WORLD),
 )
 
@@ -110,7 +110,7 @@ def show(*, output: OutputOptions = PLAIN) -> int:
 @app.command(help_epilogue=epilogue("quorate key rotate\nquorate key rotate --as clinic", errors.MissingKey))
 def rotate(*, output: OutputOptions = PLAIN) -> int:
     """Begin a new vault for your next jobs. Your identity, your credits and your pseudonyms stay."""
-    from quorate.client.keyring import keyring_of
+    from quorate.client.keyring import SHARED_MARK, keyring_of
     from quorate.node.config import home_folder
 
     keyring = keyring_of(home_folder())
@@ -124,4 +124,26 @@ def rotate(*, output: OutputOptions = PLAIN) -> int:
         "Copy it to your other machines and your backup. The older vaults beside it still open their jobs. If you "
         "delete every copy of one, you can never open its results again."
     )
+    if (keyring.folder / SHARED_MARK).exists():
+        render.say_filled("The shares of your holders do not bring this vault back, until your next key recover.")
     return 0
+
+
+_REFUSED = (errors.MissingKey, errors.WrongKey, errors.UnknownAccount, errors.PolicyRefused, *WORLD)
+_RECOVER = "quorate key recover --id ID\nquorate key recover ann.share ben.share"
+app.command(key_recovery.hold, help_epilogue=epilogue("quorate key hold", *_REFUSED))
+app.command(
+    key_recovery.share,
+    help_epilogue=epilogue(
+        "quorate key share --with ID,ID,ID --needed 2", errors.InvalidField, errors.NameTaken, *_REFUSED
+    ),
+)
+app.command(
+    key_recovery.give,
+    help_epilogue=epilogue(
+        "quorate key give recovery.request --code ABCD-EFGH-JKLM-NPQR", errors.NotAllowed, *_REFUSED
+    ),
+)
+app.command(
+    key_recovery.recover, help_epilogue=epilogue(_RECOVER, errors.TooFewSignatures, errors.NotAllowed, *_REFUSED)
+)

@@ -151,7 +151,7 @@ app.command(
     help="Compute on a table that none of three operators can read alone. Any two of them together could.",
 )
 app.command("quorate.cli.model:app", name="model", help="Test what a provider could learn from a split model.")
-app.command("quorate.cli.keys:app", name="key", help="Show your keys, make a pseudonym, or begin a new vault.")
+app.command("quorate.cli.keys:app", name="key", help="Show, share or recover your keys, or make a pseudonym.")
 app.command(
     "quorate.cli.clauses.credential:app",
     name="credential",

@@ -83,6 +83,10 @@ class Courier:
         """A courier to the same door that shares no connection and no session with this one."""
         return Courier(self._address, key)
 
+    def sign_in_with(self, identity: Identity) -> None:
+        """Asks with other keys from now on."""
+        self._key, self._authorization = self._key and self._key._replace(identity=identity), ""
+
     def allow_at_once(self, questions: int) -> None:
         """Call it while no question is under way."""
         self._places = asyncio.Semaphore(questions)

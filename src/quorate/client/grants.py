@@ -13,6 +13,7 @@ from quorate.client.courier import Courier
 from quorate.client.drafting.calls import function_named
 from quorate.client.granted_data import wrapped_data
 from quorate.client.job_keys import KeyFinder, grantee_of, wrapped_for
+from quorate.client.recovery.proving import require_keys_of
 from quorate.client.sealing import Parties
 from quorate.crypto.data_sealing import chunk_list, use_of
 from quorate.crypto.digests import blob_digest, value_digest
@@ -20,7 +21,7 @@ from quorate.crypto.signing import Identity, RandomBytes
 from quorate.doors import verbs
 from quorate.doors.verbs import grants
 from quorate.doors.verbs.table import HEX
-from quorate.errors import BadSignature, InvalidField, NotAllowed, PolicyRefused, UnknownBlob
+from quorate.errors import InvalidField, NotAllowed, PolicyRefused, UnknownBlob
 from quorate.model.grant import (
     GRANT_DAYS,
     GRANT_DAYS_MAX,
@@ -89,8 +90,8 @@ class Granting:
 
     async def _key_of(self, recipient: NodeId) -> bytes:
         found = await self._ask(grants.grantee, grants.GranteeName(recipient.hex()))
-        if check_grantee(found, self._parties.network) != recipient:
-            raise BadSignature("the node answered with the key of somebody else", field="to", fix="check your node")
+        await require_keys_of(self._courier, self._parties.network, recipient, found.bundle)
+        check_grantee(found, self._parties.network, recipient)
         return found.seal_key
 
     async def _function(self, what: str) -> tuple[Digest, str]:

@@ -13,7 +13,8 @@
     client/data/<name>.key         the key of one data set, the names of its files and the digests of its chunks
     client/submitted/<digest>.ref  the job that was submitted under a client key of the user
 
-`models/split_files.py` lists the files of split models, and `tickets/wallet.py` those of tickets.
+`models/split_files.py` lists the files of split models, `tickets/wallet.py` those of tickets, and
+`recovery/steps.py` those of a recovery, which alone replaces identity.key.
 
 The vault is on disk before anything that it has sealed is sent. No file is ever overwritten, but the key of a
 data set goes when its name gets other content, and the input of a model goes once it has been checked.
@@ -24,7 +25,7 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Annotated, TypeVar
 
@@ -54,6 +55,8 @@ from quorate.model.members import is_name
 from quorate.model.units import KIB, MIB, Bytes32, Digest, Hash, Job32, JobId, Node
 from quorate.privacy.tier import JobKeys
 
+SHARED_MARK = "shared"
+"""This empty file beside the keys says that holders have shares of them."""
 USER = "client"
 """The folder whose keys are used by default."""
 DATA_KEYS_BYTES_MAX = 32 * MIB
@@ -198,8 +201,18 @@ class Keyring:
 
     def rotate(self, draw: RandomBytes) -> Path:
         """Begins a new vault, and returns its file. The older ones still open their jobs."""
+        return self._add_vault(Vault.generate(draw))
+
+    def add_vaults(self, vaults: Iterable[Vault]) -> None:
+        """Adds those that the folder lacks, in this order."""
+        known = {vault.to_bytes() for vault in self.vaults()}
+        for vault in vaults:
+            if vault.to_bytes() not in known:
+                self._add_vault(vault)
+
+    def _add_vault(self, vault: Vault) -> Path:
         path = self._folder / f"vault-{max(self.vault_files(), default=1) + 1}.key"
-        write_secret(path, Vault.generate(draw).to_bytes())
+        write_secret(path, vault.to_bytes())
         return path
 
     def old_keys(self, job: JobId) -> JobKeys | None:

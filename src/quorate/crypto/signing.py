@@ -21,10 +21,10 @@ from nacl.bindings import crypto_core_ed25519_is_valid_point, crypto_sign_open
 from nacl.exceptions import BadSignatureError
 
 from quorate.crypto.digests import KEY_BYTES, digest, value_digest
-from quorate.errors import BadSignature, InvalidField, MalformedBytes
-from quorate.model.codec import Value, decode, encode
+from quorate.errors import BadSignature, InvalidField, MalformedBytes, PolicyRefused
+from quorate.model.codec import Value, decode, encode, noun, noun_in
 from quorate.model.identity import PUBLIC_BYTES, SIGNATURE_BYTES, KeyBundle, Suite
-from quorate.model.units import Digest, Hash, KeyBytes, Millis, Ms, NodeId
+from quorate.model.units import Digest, Hash, KeyBytes, Millis, Ms, Node, NodeId
 
 UNDATED_MS = Millis(0)
 """The time of keys that will never be replaced."""
@@ -57,6 +57,19 @@ class _SecretKeys(Value, frozen=True, tag="secret_keys"):
 
     def __repr__(self) -> str:
         return f"_SecretKeys({self.suite})"
+
+
+class _LaterKeys(Value, frozen=True, tag="later_keys"):
+    """The content of an identity file after a recovery: the account, its present `keys`, and a digest over both."""
+
+    size_max = 1024
+
+    account: Node
+    keys: KeyBytes
+    check: Hash
+
+    def __repr__(self) -> str:
+        return "_LaterKeys()"
 
 
 @lru_cache(maxsize=8192)
@@ -97,7 +110,7 @@ def _bad_key_file(fault: str) -> InvalidField:
 
 class Identity:
     """The private keys of one node or person. Its repr shows no secret. Only `to_bytes` returns the secrets, for a file
-    of mode 0600."""
+    of mode 0600. `node_id` is the account, which is the digest of `bundle` unless its keys were replaced."""
 
     __slots__ = ("_classical", "_quantum", "_seeds", "bundle", "node_id")
 
@@ -131,6 +144,8 @@ class Identity:
     def from_bytes(cls, data: bytes) -> Identity:
         """The identity in `data`. Errors show nothing of the file's content."""
         try:
+            if noun_in(data) == noun(_LaterKeys):
+                return cls._later(decode(data, _LaterKeys))
             secret = decode(data, _SecretKeys)
         except MalformedBytes:
             raise _bad_key_file("not an identity key file") from None
@@ -140,7 +155,35 @@ class Identity:
             raise _bad_key_file("damaged")
         return cls(secret.suite, secret.ed25519, secret.ml_dsa, secret.created_ms)
 
+    @classmethod
+    def _later(cls, file: _LaterKeys) -> Identity:
+        if not compare_digest(file.check, digest("later keys check", file.account, file.keys)):
+            raise _bad_key_file("damaged")
+        return cls.from_bytes(file.keys).for_account(file.account)
+
+    def for_account(self, account: NodeId) -> Identity:
+        """The same keys, signing for an account whose first keys they replace."""
+        later = Identity(self.bundle.suite, *self._seeds, self.bundle.created_ms)
+        later.node_id = account
+        return later
+
+    @property
+    def has_first_keys(self) -> bool:
+        return self.node_id == node_id(self.bundle)
+
+    def require_first_keys(self, what: str) -> None:
+        """For signatures whose readers have no ledger. They can tie only the first keys to an id."""
+        if not self.has_first_keys:
+            fix = "sign with a pseudonym: quorate key new NAME, then --as NAME"
+            raise PolicyRefused(f"a recovered identity cannot sign {what}", field="key", fix=fix)
+
     def to_bytes(self) -> bytes:
+        keys = self._seed_bytes()
+        if self.has_first_keys:
+            return keys
+        return encode(_LaterKeys(self.node_id, keys, digest("later keys check", self.node_id, keys)))
+
+    def _seed_bytes(self) -> bytes:
         suite, created_ms, (classical, quantum) = self.bundle.suite, self.bundle.created_ms, self._seeds
         check = _seed_check(suite, created_ms, classical, quantum)
         return encode(_SecretKeys(suite=suite, created_ms=created_ms, ed25519=classical, ml_dsa=quantum, check=check))

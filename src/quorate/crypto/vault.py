@@ -53,6 +53,10 @@ class Vault:
         """Raises BadSeal unless this vault has sealed `kept` for this job."""
         return open_chunks(digest("vault kept key", self._secret, job), kept, job)
 
+    def holder_key(self) -> SealKey:
+        """Opens the shares that this person holds for others. It survives a recovery, as the vault does."""
+        return SealKey(digest("vault holder key", self._secret))
+
     def pseudonym(self, network: bytes, purpose: str) -> tuple[Identity, Vault]:
         """All pseudonyms have the same suite and no date, so that their keys show nothing about their owner."""
         named = (self._secret, network, purpose.encode())

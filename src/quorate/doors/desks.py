@@ -10,6 +10,7 @@ from quorate.doors.verbs.table import (
     FRIENDS,
     GRANTS,
     ISSUER,
+    KEYS,
     LEAVING,
     POLICY,
     PURSE,
@@ -23,11 +24,13 @@ from quorate.node.access.desk import TenantDesk
 from quorate.node.access.gate import Gatekeeper
 from quorate.node.access.grants import GrantBook
 from quorate.node.access.registry import Registry
+from quorate.node.access.replaced import follow_replacements
 from quorate.node.anchor_desk import AnchorDesk
 from quorate.node.channel_desk import ChannelDesk
 from quorate.node.channels import ChannelSide
 from quorate.node.friends import Friends
 from quorate.node.issuer import Issuer
+from quorate.node.key_desk import KeyDesk
 from quorate.node.leaving import LeavingDesk
 from quorate.node.policy_desk import PolicyDesk
 from quorate.node.purse import Purse
@@ -40,9 +43,10 @@ from quorate.node.shell import Shell
 def desks_of(node: Shell) -> Desks:
     """A role is its own desk, except the requester's."""
     desks: dict[str, object] = {role.name: role for role in node.roles}
-    purse, gate = Purse(node), Gatekeeper(node)
+    purse, gate = node.part(Purse), Gatekeeper(node)
     registry = Registry(node, gate)
     friends: Friends = getattr(desks.get("provider"), "friends", None) or Friends(node)
+    grants: GrantBook | None = None
     for role in node.roles:
         if isinstance(role, Requester):
             desks[RESERVATIONS] = role.reservations
@@ -52,6 +56,7 @@ def desks_of(node: Shell) -> Desks:
             jobs.data.granted = grants.data_spaces
             desks[TENANTS] = tenants = TenantDesk(role, registry, purse)
             desks[ISSUER] = Issuer(node, purse, registry, tenants.belongings)
+    follow_replacements(node, registry, grants)
     sides = [part for role in node.roles for part in vars(role).values() if isinstance(part, ChannelSide)]
     channels = ChannelDesk(node, purse, sides)
     node.telemetry.read["quorate_door_refusals_total"] = lambda: gate.refusals
@@ -60,6 +65,7 @@ def desks_of(node: Shell) -> Desks:
         ACCESS: gate,
         REGISTRY: registry,
         PURSE: purse,
+        KEYS: node.part(KeyDesk),
         POLICY: PolicyDesk(node, gate.log, desks.get("requester")),
         FRIENDS: friends,
         CHANNELS: channels,

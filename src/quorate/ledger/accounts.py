@@ -29,6 +29,7 @@ from quorate.model.codec import decode
 from quorate.model.members import UNINVITED
 from quorate.model.money import MACHINES_MAX, Earnings, Holdings
 from quorate.model.offer import Offer
+from quorate.model.recovery import HoldShares
 from quorate.model.ticket import BuyTicket
 from quorate.model.transaction import DepositStake, PostOffer, TakeStake, TransferCredits, WithdrawOffer
 from quorate.model.units import DAY_MS, HOUR_MS, MicroCredits, NodeId
@@ -36,7 +37,7 @@ from quorate.model.units import DAY_MS, HOUR_MS, MicroCredits, NodeId
 OFFERS_MAX = 16
 """The most valid offers of one account. An offer is binding until it expires; a newer one does not end it."""
 OFFER_TERM_MS_MAX = 30 * DAY_MS
-_Expiring = TypeVar("_Expiring", TransferCredits, DepositStake, TakeStake, BuyTicket, OpenChannel)
+_Expiring = TypeVar("_Expiring", TransferCredits, DepositStake, TakeStake, BuyTicket, HoldShares, OpenChannel)
 
 
 def transfer(state: State, call: Incoming[TransferCredits]) -> Done:

@@ -24,6 +24,7 @@ from quorate.ledger import (
     drawing,
     escrow,
     force,
+    keys,
     panels,
     proofs,
     registry,
@@ -44,6 +45,7 @@ from quorate.model.agreement import EscrowOpened
 from quorate.model.anchor import Anchor
 from quorate.model.channel import DrawChannel, OpenChannel
 from quorate.model.codec import Value, encode
+from quorate.model.recovery import HoldShares, NameRecovery, ReplaceKeys
 from quorate.model.settlement import Settlement
 from quorate.model.ticket import BuyTicket, RedeemTicket, SignTicket, TicketKey
 from quorate.model.transaction import (
@@ -74,6 +76,9 @@ from quorate.model.validators import Endorse, TakeSeat
 RULES: dict[type[Value], Rule[Any]] = {
     Register: registry.register,
     Remove: registry.remove,
+    HoldShares: keys.hold_shares,
+    NameRecovery: keys.name_recovery,
+    ReplaceKeys: keys.replace_keys,
     TransferCredits: accounts.transfer,
     DepositStake: accounts.deposit,
     TakeStake: accounts.take_stake,
@@ -141,9 +146,9 @@ def begin(state: State, block: BlockContext) -> Begun | None:
     late += tuple(drawing.Late(event, ()) for event in slashed)
     said, place = tuple(item.event for item in late), now.events
     events = tuple(encode(event) for event in said)
-    for number, (event, keys) in enumerate(late):
+    for number, (event, askers) in enumerate(late):
         answer = Answered(Status.OK, (events[number],), place + number, now.time_ms + RETAIN_MS)
-        for key in keys:
+        for key in askers:
             after = _remembered(after, key, answer, (event,))
     chained = digest("ledger draw", now.digest, _when(now), *events)
     after = replace(after, digest=chained, events=place + len(events))

@@ -16,6 +16,7 @@ from quorate.model.channel import DrawChannel, OpenChannel
 from quorate.model.codec import Value, decode, noun
 from quorate.model.demands import Proof
 from quorate.model.evidence import Signed
+from quorate.model.recovery import HoldShares, NameRecovery, ReplaceKeys
 from quorate.model.ticket import BuyTicket, RedeemTicket, SignTicket, TicketKey
 from quorate.model.transaction import (
     CallRoll,
@@ -48,6 +49,9 @@ from quorate.verify.methods import method_of
 Transaction: TypeAlias = (
     Register
     | Remove
+    | HoldShares
+    | NameRecovery
+    | ReplaceKeys
     | TransferCredits
     | TakeStake
     | DepositStake

@@ -14,6 +14,7 @@ from quorate.ledger.signers import Signers
 from quorate.ledger.state import State
 from quorate.model.codec import decode, encode
 from quorate.model.evidence import Signed, quoted
+from quorate.model.identity import KeyBundle
 from quorate.model.signature import Stamp
 from quorate.model.units import MIB, Digest, NodeId
 from quorate.model.validators import BlockEntry
@@ -26,6 +27,7 @@ class CheckedEntry(NamedTuple):
     transactions: tuple[AuthenticatedTx, ...]
     stamps: dict[bytes, Stamp]
     size_bytes: int
+    signers: dict[NodeId, KeyBundle | None]
 
 
 def entry_of(courier: NodeId, transactions: Iterable[Signed], stamps: Iterable[Stamp]) -> bytes:
@@ -34,7 +36,7 @@ def entry_of(courier: NodeId, transactions: Iterable[Signed], stamps: Iterable[S
 
 
 class EntryReader:
-    """Remembers good entries until their block. They stay good, because an account keeps its keys."""
+    """Remembers good entries until their block. They stay good while their signers keep their keys."""
 
     def __init__(self, network: Digest) -> None:
         self.signers = Signers(network)
@@ -54,11 +56,13 @@ class EntryReader:
         known = self._good.pop(blob_digest(data), None)
         if known:
             self._bytes -= known.size_bytes
-            return known
+            if all(state.bundle(signer) == bundle for signer, bundle in known.signers.items()):
+                return known
         entry = decode(data, BlockEntry)
         self.signers.check(state, entry.transactions, entry.stamps)
         transactions = tuple(map(read_transaction, entry.transactions))
         stamps: dict[bytes, Stamp] = {value_digest(stamp): stamp for stamp in entry.stamps}
         if any(signed.stamp not in stamps for tx in transactions for signed in quoted(tx.value)):
             raise BadSignature("the stamp of a quoted statement is missing", field="stamp")
-        return CheckedEntry(entry.courier, transactions, stamps, len(data))
+        signers = {tx.signer: state.bundle(tx.signer) for tx in transactions}
+        return CheckedEntry(entry.courier, transactions, stamps, len(data), signers)

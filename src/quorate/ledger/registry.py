@@ -19,8 +19,9 @@ from quorate.model.contract import ID_BYTES
 from quorate.model.identity import KeyBundle
 from quorate.model.ledger_events import Registered
 from quorate.model.members import UNINVITED, Joined, Removed, is_name
+from quorate.model.recovery import KeysReplaced
 from quorate.model.transaction import Register, Remove
-from quorate.model.units import AMOUNT_MAX, MicroCredits, Millis
+from quorate.model.units import AMOUNT_MAX, MicroCredits, Millis, NodeId
 
 ROLES = ("provider", "requester", "node", "validator")
 
@@ -32,7 +33,7 @@ def register(state: State, call: Incoming[Register]) -> Done:
     refuse_if(not admitted and (call.signer != account or value.user is not None), Status.BUNDLE_MISMATCH)
     refuse_if(not admitted and any((value.name, value.operator, value.neighbourhood)), Status.OPERATOR_SELF_NAMED)
     for bundle in filter(None, (value.bundle, value.user)):
-        _check_keys(state, bundle)
+        check_keys(state, bundle)
     refuse_if(value.role not in ROLES or (value.role == "validator" and not admitted), Status.ROLE_UNKNOWN, value.role)
     may_have_user = value.role in ("node", "provider")
     refuse_if(value.user is not None and not may_have_user, Status.ROLE_UNKNOWN, "only a node or provider has a user")
@@ -46,7 +47,7 @@ def register(state: State, call: Incoming[Register]) -> Done:
     return Done(state, (event,))
 
 
-def _check_keys(state: State, bundle: KeyBundle) -> None:
+def check_keys(state: State, bundle: KeyBundle) -> None:
     refuse_if(bundle.suite not in state.genesis.suites, Status.SUITE_REFUSED, str(bundle.suite))
     try:
         check_bundle(bundle)
@@ -55,14 +56,19 @@ def _check_keys(state: State, bundle: KeyBundle) -> None:
 
 
 def _with_new(state: State, account: Account) -> State:
-    key, parts, components = node_id(account.bundle), key_parts(account.bundle), state.components
+    key = node_id(account.bundle)
     refuse_if(key in state.accounts, Status.ALREADY_REGISTERED)
-    refuse_if(any(part in components for part in parts), Status.KEY_SHARED)
+    state = with_components(state, key, account.bundle)
     refuse_if(key[:ID_BYTES] in state.ids, Status.ID_TAKEN)
+    return replace(state, accounts=state.accounts.put(key, account), ids=state.ids.put(key[:ID_BYTES], key))
+
+
+def with_components(state: State, account: NodeId, bundle: KeyBundle) -> State:
+    parts, components = key_parts(bundle), state.components
+    refuse_if(any(part in components for part in parts), Status.KEY_SHARED)
     for part in parts:
-        components = components.put(part, key)
-    ids = state.ids.put(key[:ID_BYTES], key)
-    return replace(state, accounts=state.accounts.put(key, account), components=components, ids=ids)
+        components = components.put(part, account)
+    return replace(state, components=components)
 
 
 def _admit(state: State, call: Incoming[Register]) -> Done:
@@ -93,7 +99,7 @@ def _admit(state: State, call: Incoming[Register]) -> Done:
         height=call.block.height,
         time_ms=Millis(call.block.time_ms),
     )
-    return _changed(credited(after, rule.treasury, -stake - gift), event)
+    return changed(credited(after, rule.treasury, -stake - gift), event)
 
 
 def _check_words(state: State, value: Register) -> None:
@@ -118,6 +124,8 @@ def remove(state: State, call: Incoming[Remove]) -> Done:
     if account is None or not account.name:
         raise Refusal(Status.ACCOUNT_UNKNOWN, "no member has this id")
     refuse_if(call.signer not in (key, rule.authority), Status.NOT_AUTHORISED)
+    # A recovery could not undo what a thief does here.
+    refuse_if(call.signer == key and account.key_record.plan is not None, Status.NOT_AUTHORISED, "ask the authority")
     if account.removed:
         return Done(state)
     state = with_account(withdrawn(state, key, AMOUNT_MAX), key, removed=True, answer_by_ms=0)
@@ -131,10 +139,10 @@ def remove(state: State, call: Incoming[Remove]) -> Done:
         height=call.block.height,
         time_ms=Millis(call.block.time_ms),
     )
-    return _changed(sent_back(state, key, account.stake_micro), event)
+    return changed(sent_back(state, key, account.stake_micro), event)
 
 
-def _changed(state: State, event: Joined | Removed) -> Done:
+def changed(state: State, event: Joined | Removed | KeysReplaced) -> Done:
     """Keeps the event for nodes that ask later. It must be the first event of its transaction."""
     kept = KeptEvent(encode(event), state.events)
     return Done(replace(state, changes=state.changes.put(event.number, kept)), (event,))

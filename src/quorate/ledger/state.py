@@ -39,6 +39,7 @@ from quorate.model.identity import KeyBundle
 from quorate.model.money import LeavingStake, Movement
 from quorate.model.network import Genesis, require_spoken
 from quorate.model.offer import Offer, Prices
+from quorate.model.recovery import NO_KEY_RECORD, KeyRecord
 from quorate.model.settlement import Settlement
 from quorate.model.ticket import TicketKey, TicketsSold
 from quorate.model.units import AMOUNT_MAX, DAY_MS, HOUR_MS, Digest, JobId, NodeId
@@ -93,6 +94,7 @@ class Account(msgspec.Struct, frozen=True):
     uptime: UptimeRecord = NO_UPTIME
     channels: tuple[Digest, ...] = ()
     anchors: tuple[AnchorRecord, ...] = ()
+    key_record: KeyRecord = NO_KEY_RECORD
 
     @property
     def leaving_micro(self) -> int:

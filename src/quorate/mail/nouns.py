@@ -36,6 +36,7 @@ from quorate.model.ledger_events import Deployed, PanelDrawn, Registered, Window
 from quorate.model.live import AskLog, LogPart, Pulse
 from quorate.model.members import AskMembers, Joined, MemberNews, Removed
 from quorate.model.money import AccountNews, AskAccount
+from quorate.model.recovery import AskChange, AskKeys, KeyNews, KeysReplaced
 from quorate.model.release import AskServiceKey, GiveServiceKey
 from quorate.model.scores import AskScores, ScoreNews
 from quorate.model.service import AskServices, ServiceChanged, ServiceNews
@@ -77,6 +78,9 @@ _PLAIN: tuple[type[Value], ...] = (
     CaseNews,
     AskContract,
     AskEngine,
+    AskChange,
+    AskKeys,
+    KeyNews,
     AskLog,
     AskMembers,
     AskObligations,
@@ -135,6 +139,7 @@ _ANSWERS: tuple[type[Value], ...] = (
     CaseNews,
     ChannelNews,
     ContractHead,
+    KeyNews,
     Obligations,
     ScoreNews,
     ServiceNews,
@@ -159,6 +164,7 @@ class Events:
             Deployed,
             EscrowOpened,
             Joined,
+            KeysReplaced,
             PanelDrawn,
             Refuted,
             Registered,

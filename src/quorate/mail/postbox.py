@@ -19,7 +19,7 @@ from quorate.crypto.checkpoints import Lineage, agreed_checkpoint
 from quorate.crypto.digests import body_digest
 from quorate.crypto.merkle import KnownNodes, top, verify_known
 from quorate.crypto.signing import Identity, check_bundle, node_id
-from quorate.errors import BadSignature
+from quorate.errors import BadSignature, WrongKey
 from quorate.ledger.journal import event_leaf
 from quorate.mail.nouns import PLAIN, TRANSACTIONS
 from quorate.mail.stamps import StampBook
@@ -90,11 +90,32 @@ class Directory(Mapping[NodeId, KeyBundle]):
         """Members and their users. A node that orders the ledger also holds the keys of other accounts."""
         self._fetch = fetch
         self._met: OrderedDict[NodeId, KeyBundle] = OrderedDict()
+        self._accounts: dict[NodeId, NodeId] = {}
+        """The account of each bundle that has replaced another or was replaced, by the digest of the bundle."""
 
     def hold(self, account: NodeId, bundle: KeyBundle) -> None:
         """Sets the keys of `account`, as the ledger reported them. They replace older ones."""
         check_bundle(bundle)
         self._pinned[account] = bundle
+
+    def replace(self, account: NodeId, former: KeyBundle, bundle: KeyBundle) -> None:
+        """Every node hears of a replacement, so these keys need not travel with briefs."""
+        self.hold(account, bundle)
+        self.known_to_all.add(account)
+        self._accounts |= {node_id(former): account, node_id(bundle): account}
+
+    def account_of(self, bundle: KeyBundle) -> NodeId:
+        """The account for which these keys sign. Raises WrongKey if they were replaced."""
+        account = self._accounts.get(node_id(bundle))
+        if account is not None and self[account] != bundle:
+            fix = "use the device on which quorate key recover ran"
+            raise WrongKey(f"these keys of {account.hex()[:16]} were replaced", field="key", fix=fix)
+        return account or node_id(bundle)
+
+    def bring(self, bundle: KeyBundle) -> None:
+        """Like `add`, for the keys that a client shows at the door. Raises WrongKey if they were replaced."""
+        if not self.is_pinned(self.account_of(bundle)):
+            self.add(bundle)
 
     def add(self, bundle: KeyBundle) -> NodeId:
         """Adds the first keys of an account. They prove themselves, because the id is their digest. An account that the

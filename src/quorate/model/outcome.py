@@ -85,7 +85,8 @@ class Receipt(Value, frozen=True, tag="receipt"):
     members that compute together, or the bytecode of a proved run, and empty for other jobs. For a job in enclaves,
     `evidence` has that for the wrap of each assignment, and then that for each opening. If a channel paid, `escrow`
     proves its opening, and `voucher` stands in place of the settlement. `proved` is the statement of the accepted
-    claim's proof. The proof is a file beside the receipt, and the `evidence` of that claim is its digest."""
+    claim's proof. The proof is a file beside the receipt, and the `evidence` of that claim is its digest.
+    If later keys of the requester signed the job, `replaced` proves that the ledger gave them to it."""
 
     size_max = 16 * MIB
     simulated: Annotated[tuple[Word, ...], Many]
@@ -106,5 +107,6 @@ class Receipt(Value, frozen=True, tag="receipt"):
     outcome: Annotated[bytes, msgspec.Meta(max_length=POSTED_RESULT_BYTES_MAX)]
     settlement: Proven | None
     voucher: Signed | None
+    replaced: Proven | None
     bundles: Annotated[tuple[KeyBundle, ...], Many]
     stamps: Annotated[tuple[Stamp, ...], Many]

@@ -7,7 +7,7 @@ So it knows members and keys after a restart, also while the ledger is away. `ro
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
 from quorate.crypto.checkpoints import Lineage
@@ -17,6 +17,7 @@ from quorate.mail.postbox import Letter, Postbox
 from quorate.model.codec import decode, noun, noun_in
 from quorate.model.members import AskMembers, Joined, MemberNews, Removed
 from quorate.model.network import Genesis
+from quorate.model.recovery import KeysReplaced
 from quorate.model.units import NodeId
 from quorate.node.rows import own_row
 from quorate.node.turn import Turn
@@ -25,6 +26,7 @@ from quorate.ports import Store
 log = logging.getLogger("quorate.node")
 
 CHANGE = "member_change"
+MemberChange = Joined | Removed | KeysReplaced
 
 
 class KnownMember(NamedTuple):
@@ -47,7 +49,7 @@ class KnownMember(NamedTuple):
 
 class Membership:
     """`ids` are the nodes that this one hears. `known` counts the changes that it has taken. The keys of former members
-    stay, because receipts quote them."""
+    stay, because receipts quote them. `replaced` has the replacements of keys of each account, the oldest first."""
 
     def __init__(self, genesis: Genesis, store: Store, postbox: Postbox, lineage: Lineage) -> None:
         self._lineage = lineage
@@ -57,12 +59,17 @@ class Membership:
         self._members = {member.account: member for member in _founders(genesis)}
         self._parting: frozenset[NodeId] = frozenset()
         self.known = 0
+        self.replaced: dict[NodeId, tuple[KeysReplaced, ...]] = {}
+        self.on_replaced: list[Callable[[KeysReplaced], None]] = []
         for _, row in store.scan(CHANGE):
             self._take(own_row(lambda row=row: _change_in(row)), Turn())  # type: ignore[misc]
         self.ids = self._present()
 
     def get(self, account: NodeId) -> KnownMember | None:
         return self._members.get(account)
+
+    def replacements(self, account: NodeId) -> tuple[KeysReplaced, ...]:
+        return self.replaced.get(account, ())
 
     def all(self) -> list[KnownMember]:
         """Members and former members, in the order in which they joined."""
@@ -96,14 +103,15 @@ class Membership:
     def _acknowledge(self, sender: NodeId, turn: Turn) -> None:
         turn.send(sender, AskMembers(network=self._postbox.network, known=self.known), after_save=True)
 
-    def follow(self, event: bytes, turn: Turn) -> Joined | Removed:
+    def follow(self, event: bytes, turn: Turn) -> MemberChange:
         """Takes the next change. The caller knows that it is the ledger's."""
         change, known, ids = _change_in(event), self.known, self.ids
         turn.undoing.append(lambda: vars(self).update(known=known, ids=ids))
         turn.save(CHANGE, change.number.to_bytes(8, "big"), event)
         self._take(change, turn)
         self.ids = self._present()
-        log.info("%s %s (%s)", noun(change), self._members[change.account].name, change.account.hex()[:8])
+        member = self._members.get(change.account)
+        log.info("%s %s (%s)", noun(change), member.name if member else "a person", change.account.hex()[:8])
         return change
 
     def keep_hearing(self, parting: frozenset[NodeId]) -> None:
@@ -116,7 +124,17 @@ class Membership:
         self._validators = validators
         self.ids = self._present()
 
-    def _take(self, change: Joined | Removed, turn: Turn) -> None:
+    def _take(self, change: MemberChange, turn: Turn) -> None:
+        if isinstance(change, KeysReplaced):
+            self._postbox.directory.replace(change.account, change.former, change.bundle)
+            turn.put(self.replaced, change.account, (*self.replacements(change.account), change))
+            for listener in self.on_replaced:
+                listener(change)
+        else:
+            self._take_member(change, turn)
+        self.known = change.number
+
+    def _take_member(self, change: Joined | Removed, turn: Turn) -> None:
         key = change.account
         if isinstance(change, Removed):
             member = self._members[key]._replace(removed_ms=change.time_ms)
@@ -127,7 +145,6 @@ class Membership:
             words = change.role, change.name, change.operator, change.neighbourhood
             member = KnownMember(key, *words, change.time_ms, user=node_id(change.user) if change.user else None)
         turn.put(self._members, key, member)
-        self.known = change.number
 
     def _present(self) -> frozenset[NodeId]:
         """A newcomer counts itself before it has heard of its own admission."""
@@ -145,5 +162,7 @@ def _founders(genesis: Genesis) -> Iterator[KnownMember]:
         yield KnownMember(node_id(one.bundle), one.role, one.name, one.operator, one.neighbourhood, genesis.created_ms)
 
 
-def _change_in(event: bytes) -> Joined | Removed:
+def _change_in(event: bytes) -> MemberChange:
+    if noun_in(event) == noun(KeysReplaced):
+        return decode(event, KeysReplaced)
     return decode(event, Joined) if noun_in(event) == noun(Joined) else decode(event, Removed)

@@ -10,7 +10,6 @@ import re
 from typing import TypeVar
 
 from quorate import errors
-from quorate.crypto.signing import node_id
 from quorate.ledger.call import read_transaction
 from quorate.ledger.status import Status
 from quorate.mail.postbox import Letter, Outgoing
@@ -92,8 +91,10 @@ class Purse:
     async def register(self, order: MoneyOrder) -> None:
         """Returns once the ledger has an account for the signer of a `register`. It may have had one before."""
         tx = read_transaction(order.transaction)
-        if not isinstance(tx.value, Register) or node_id(tx.value.bundle) != tx.signer:
+        if not isinstance(tx.value, Register) or self._node.postbox.directory.account_of(tx.value.bundle) != tx.signer:
             raise errors.InvalidField(tx.signed.noun, field="transaction", limit="a register of the key that signs")
+        if self._node.members.replacements(tx.signer):
+            return
         answer = await self.post(order)
         if answer is None:
             raise errors.NoNetwork("the ledger does not answer", field="ledger", fix="try again")
@@ -108,7 +109,7 @@ class Purse:
         return await self.ask(letter, tx.signer + tx.id, Answer)
 
     def verify(self, order: MoneyOrder) -> None:
-        self._node.postbox.directory.add(order.bundle)
+        self._node.postbox.directory.bring(order.bundle)
         self._node.stamps.bring((order.stamp,), self._node.node_id)
         self._node.postbox.verify(order.transaction)
 

@@ -6,6 +6,7 @@ steps of `receipt/verify.py` say what must be true.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from functools import cached_property
 from typing import TYPE_CHECKING
 
@@ -22,11 +23,12 @@ from quorate.model.assignment import Assignment
 from quorate.model.channel import ChannelOpened, Funding, Voucher
 from quorate.model.claim import RoundClose
 from quorate.model.codec import V, decode, noun
-from quorate.model.evidence import Signed
+from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.job import Job
 from quorate.model.offer import Offer
 from quorate.model.outcome import Receipt, RoundRecord
+from quorate.model.recovery import KeysReplaced
 from quorate.model.settlement import Settlement
 from quorate.model.signature import Stamp
 from quorate.model.units import Digest, JobId, NodeId
@@ -190,11 +192,17 @@ class Exam:
     @cached_property
     def keys(self) -> dict[NodeId, KeyBundle]:
         """The key bundle of each signer. Every signature of the receipt is checked with these."""
-        return {node_id(bundle): bundle for bundle in self.receipt.bundles}
+        return keys_by_account(self.receipt.bundles, self.receipt.replaced)
 
     @cached_property
     def _verifier(self) -> Verifier:
         return Verifier(self.keys, self.network)
+
+
+def keys_by_account(bundles: Iterable[KeyBundle], replaced: Proven | None) -> dict[NodeId, KeyBundle]:
+    """A bundle belongs to the account whose id is its digest, unless the event in `replaced` gives it to another."""
+    event = decode(replaced.event, KeysReplaced) if replaced else None
+    return {event.account if event and event.bundle == bundle else node_id(bundle): bundle for bundle in bundles}
 
 
 def signed_parts(receipt: Receipt) -> tuple[Signed, ...]:
@@ -202,7 +210,8 @@ def signed_parts(receipt: Receipt) -> tuple[Signed, ...]:
     verified."""
     of_rounds = (signed for record in receipt.rounds for signed in (*statements(record), *record.acks))
     settled = receipt.settlement.checkpoints if receipt.settlement else ()
-    once = (receipt.job, receipt.agreement, *receipt.escrow.checkpoints, *receipt.deliveries, *settled)
+    replaced = receipt.replaced.checkpoints if receipt.replaced else ()
+    once = (receipt.job, receipt.agreement, *receipt.escrow.checkpoints, *receipt.deliveries, *settled, *replaced)
     return (*once, *receipt.offers, *of_rounds, *filter(None, (receipt.voucher,)))
 
 

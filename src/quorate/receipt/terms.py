@@ -25,6 +25,7 @@ from quorate.model.evidence import Proven, Signed
 from quorate.model.network import Checkpoint, check_caps, require_spoken
 from quorate.model.offer import Offer
 from quorate.model.outcome import Receipt
+from quorate.model.recovery import KeysReplaced
 from quorate.model.units import ROUNDS_MAX, Digest
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.call import check_panel
@@ -56,7 +57,9 @@ def check_network(exam: Exam, pinned: Digest | None) -> str:
 
 
 def check_keys(exam: Exam) -> str:
-    """Step 2. Each key bundle has its NodeId as digest, and a signature suite that the network accepts."""
+    """Step 2. Each key bundle has a signature suite that the network accepts, and its NodeId as digest. Only the
+    requester may have later keys, which step 7 proves."""
+    require(len(exam.keys) == len(exam.receipt.bundles), "one signer has two key bundles")
     signers = {signed.signer for signed in exam.signed}
     known = {node_id(account.bundle) for account in exam.receipt.genesis.accounts} | exam.ledger
     for signer, bundle in exam.keys.items():
@@ -179,6 +182,16 @@ def checkpoint_of(exam: Exam, proven: Proven, pinned: Checkpoint | None) -> Chec
     return checkpoint
 
 
+def _check_later_keys(exam: Exam, proven: Proven, pinned: Checkpoint | None) -> None:
+    """The ledger gave the keys that signed the job to its requester, and did so before it opened the escrow."""
+    checkpoint_of(exam, proven, pinned)
+    event, requester = decode(proven.event, KeysReplaced), exam.job.core.requester
+    named = (event.network, event.account, event.bundle)
+    require(named == (exam.network, requester, exam.keys[requester]), "it shows a replacement of other keys")
+    is_early = bool(exam.agreement.channel) or event.height < exam.opened.height
+    require(is_early, "the keys that signed the job did not hold yet when the escrow was opened")
+
+
 def check_escrow(exam: Exam, pinned: Checkpoint | None) -> str:
     """Step 7. The ledger opened the escrow of this agreement, or its channel, while offers and job were alive."""
     checkpoint, opened, terms = checkpoint_of(exam, exam.receipt.escrow, pinned), exam.opened, exam.agreement
@@ -188,8 +201,10 @@ def check_escrow(exam: Exam, pinned: Checkpoint | None) -> str:
         asked = escrow_micro(terms) + (call.deposit_micro if (call := exam.job.core.effective_call) else 0)
         require(opened.escrow_micro == asked, "the escrow holds another sum than the agreement asks for")
     if exam.receipt.handovers:
-        needed = last_era((exam.receipt.escrow, exam.receipt.settlement))
+        needed = last_era((exam.receipt.escrow, exam.receipt.settlement, exam.receipt.replaced))
         require(len(exam.receipt.handovers) == needed, f"its checkpoints need {needed} handover(s)")
+    if exam.receipt.replaced:
+        _check_later_keys(exam, exam.receipt.replaced, pinned)
     early = opened.height <= checkpoint.height and opened.time_ms <= checkpoint.time_ms
     require(early, "the escrow is dated after its checkpoint")
     require(opened.time_ms < min(exam.job.core.expires_ms, terms.settle_by_ms), "the escrow was opened too late")

@@ -7,7 +7,7 @@
     4 job          signed by its requester, within the caps, ownership proof
     5 agreement    of this job, on its terms, by the node it names, on a ledger of this network
     6 roster       the root that was agreed on; offers are their providers' and fit the job
-    7 escrow       opened in the ledger's log, under a checkpoint that the ledger signed
+    7 escrow       opened in the ledger's log, under a checkpoint that the ledger signed; later keys too
     8 members      the draw replayed: who was asked, in which order
     9 ballots      commitments, closings and openings fit together; the evidence of enclaves vouches for them
     10 verdict     recomputed from the openings

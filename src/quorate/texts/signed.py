@@ -73,6 +73,7 @@ class SignedText(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename
 
     def signed_by(self, identity: Identity, did: str = "") -> SignedText:
         """With one more signature. `did` is another name of the identity, which a resolver must know."""
+        identity.require_first_keys("a text that is checked without the ledger")
         signature = identity.sign(_DOMAIN, b"", _hashed(self.signed_bytes()))
         return self.with_signature(TextSignature(did or did_of(identity.node_id), signature, encode(identity.bundle)))
 

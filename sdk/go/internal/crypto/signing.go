@@ -116,8 +116,15 @@ func CheckBundle(bundle values.KeyBundle) {
 
 // Verify checks that every component of the bundle has signed.
 func Verify(bundle values.KeyBundle, domain string, network, signed values.Digest, signature []byte) {
+	verifyFor(ValueDigest(bundle), bundle, domain, network, signed, signature)
+}
+
+// verifyFor is Verify for keys that need not be the first ones of the signer.
+func verifyFor(
+	signer values.Digest, bundle values.KeyBundle, domain string, network, signed values.Digest, signature []byte,
+) {
 	CheckBundle(bundle)
-	said := statement(domain, bundle.Suite, network, ValueDigest(bundle), signed)
+	said := statement(domain, bundle.Suite, network, signer, signed)
 	need := func(holds bool) { must.Be(holds, fault.BadSignature, "signature", "does not verify") }
 	need(len(bundle.Ed25519)+len(bundle.MlDsa) > 0)
 	if len(bundle.Ed25519) > 0 {
@@ -162,7 +169,7 @@ func (v *Verifier) Check(signed values.Signed) {
 		bundle, known := v.Keys[stamp.Signer]
 		must.Be(stamp.Network == v.Network, fault.BadSignature, "network", "made for another network")
 		must.Be(known && bundle.Suite == stamp.Suite, fault.BadSignature, "signer", "unknown, or of another suite")
-		Verify(bundle, "stamp", v.Network, stamped(stamp), stamp.Signature)
+		verifyFor(stamp.Signer, bundle, "stamp", v.Network, stamped(stamp), stamp.Signature)
 		v.verified[signed.Stamp] = true
 	}
 	CheckPath(stamp.Root, leafOf(signed), signed.Index, stamp.Size, signed.Path)

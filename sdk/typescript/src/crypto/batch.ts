@@ -72,7 +72,7 @@ export class Verifier {
     if (!same([stamp.signer, stamp.network, stamp.suite], [signed.signer, this.network, bundle.suite])) {
       throw new BadSignature("of another signer, network or suite", { field: "stamp" });
     }
-    checkSignature(bundle, stamped(this.network, stamp.size, stamp.root), stamp.signature);
+    checkSignature(bundle, { ...stamped(this.network, stamp.size, stamp.root), signer: stamp.signer }, stamp.signature);
     checkPath(leafOf(signed.salt, signed.noun, signed.body), signed, stamp);
     return bundle;
   }

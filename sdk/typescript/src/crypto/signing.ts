@@ -20,18 +20,19 @@ const { Point } = ed25519;
 const REMEMBERED_MAX = 2048;
 const proved = new Set<string>();
 
-/** What a signature covers, beside its signer and the suite. */
+/** What a signature covers, beside the suite. Without `signer`, the keys are the first ones of their account. */
 export interface Statement {
   readonly domain: string;
   readonly network: Bytes;
   readonly digest: Bytes;
+  readonly signer?: Bytes;
 }
 
 export const isPostQuantum = (bundle: KeyBundle): boolean => bundle.suite !== "ed25519";
 
-function message(bundle: KeyBundle, { domain, network, digest }: Statement): Bytes {
+function message(bundle: KeyBundle, { domain, network, digest, signer = valueDigest(bundle) }: Statement): Bytes {
   return joined(
-    framed([utf8("quorate v1 signature"), utf8(domain), network, utf8(bundle.suite), valueDigest(bundle), digest]),
+    framed([utf8("quorate v1 signature"), utf8(domain), network, utf8(bundle.suite), signer, digest]),
   );
 }
 

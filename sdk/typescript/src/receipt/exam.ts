@@ -39,7 +39,13 @@ export class Exam {
 
   readonly network = once(() => valueDigest(this.receipt.genesis));
   readonly signed = once(() => signedIn(this.receipt));
-  readonly verifier = once(() => new Verifier(this.network(), this.receipt.bundles, this.receipt.stamps));
+  readonly replaced = once(() => this.receipt.replaced && decode("keys_replaced", this.receipt.replaced.event));
+  /** Later keys count for the account that `replaced` names. Step 7 proves that event. */
+  readonly verifier = once(() => {
+    const [made, event] = [new Verifier(this.network(), this.receipt.bundles, this.receipt.stamps), this.replaced()];
+    if (event && made.keys.delete(hex(valueDigest(event.bundle)))) made.keys.set(hex(event.account), event.bundle);
+    return made;
+  });
   readonly eras = once(() => erasOf(this.receipt.genesis, this.receipt.handovers));
   readonly job = once(() => bodyOf(this.receipt.job, "job"));
   readonly jobId = once(() => digest("job", this.receipt.job.body));

@@ -2,7 +2,7 @@
 import { digest, valueDigest } from "../crypto/digests.js";
 import { checkOwnership } from "../crypto/ownership.js";
 import { checkBundle } from "../crypto/signing.js";
-import type { JobLimits, PanelMembers } from "../generated/values.js";
+import type { JobLimits, PanelMembers, Proven } from "../generated/values.js";
 import { max } from "../model/amounts.js";
 import { type Bytes, allDiffer, among, compare, distinct, hex, isSortedSet, same, short } from "../model/bytes.js";
 import { decode, encode } from "../model/codec.js";
@@ -33,6 +33,7 @@ export function checkNetwork(exam: Exam): string {
 
 export function checkKeys(exam: Exam): string {
   const [signers, { keys }] = [new Set(exam.signed().map(({ signer }) => hex(signer))), exam.verifier()];
+  need(keys.size === exam.receipt.bundles.length, "one signer has two key bundles");
   for (const [id, bundle] of keys) {
     need(
       exam.receipt.genesis.suites.includes(bundle.suite),
@@ -114,8 +115,18 @@ function checkPanel(exam: Exam, panel: PanelMembers): string {
   return `${members.length} members, drawn by the ledger from ${panel.operators} operators`;
 }
 
+/** The ledger gave the keys that signed the job to its requester, and did so before it opened the escrow. */
+function checkLaterKeys(exam: Exam, proven: Proven): void {
+  exam.checkpointOf(proven);
+  const [{ network, account, bundle, height }, { requester }] = [exam.replaced()!, exam.job().core];
+  const shown = exam.verifier().keys.get(hex(requester));
+  need(same([network, account, bundle], [exam.network(), requester, shown]), "it shows a replacement of other keys");
+  const isEarly = exam.agreement().channel.length > 0 || height < exam.opened().height;
+  need(isEarly, "the keys that signed the job did not hold yet when the escrow was opened");
+}
+
 export function checkEscrow(exam: Exam): string {
-  const [{ escrow, settlement, handovers }, opened, terms, { core }] = [
+  const [{ escrow, settlement, replaced, handovers }, opened, terms, { core }] = [
     exam.receipt,
     exam.opened(),
     exam.agreement(),
@@ -127,9 +138,11 @@ export function checkEscrow(exam: Exam): string {
   const due = spendAtMost(terms) + terms.bond_micro + (core.call?.deposit_micro ?? 0n);
   need(opened.escrow_micro === due, "the escrow holds another sum than the agreement asks for");
   if (handovers.length) {
-    const era = max(checkpoint.era, decode("checkpoint", (settlement ?? escrow).checkpoints[0].body).era);
+    const eraOf = (proven: Proven | null) => decode("checkpoint", (proven ?? escrow).checkpoints[0].body).era;
+    const era = max(checkpoint.era, max(eraOf(settlement), eraOf(replaced)));
     need(BigInt(handovers.length) === era, `its checkpoints need ${era} handover(s)`);
   }
+  if (replaced) checkLaterKeys(exam, replaced);
   need(notAfter(opened, checkpoint), "the escrow is dated after its checkpoint");
   need(opened.time_ms < core.expires_ms && opened.time_ms < terms.settle_by_ms, "the escrow was opened too late");
   for (const offer of exam.offers())

@@ -122,6 +122,7 @@ class Joiner:
             with contextlib.suppress(QuorateError):  # the proposer reports a damaged file
                 other = papers.joined(at)
             require_aligned(papers, [consent, other.signed.consent] if other else [])
+        identity.require_first_keys("a consent")
         if papers.sheet.epsilon_milli:
             self._spend()
         elif self.position in self.work.others:

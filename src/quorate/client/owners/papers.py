@@ -45,6 +45,7 @@ def require_time(amount: float, field: str, least: float = 0) -> None:
 
 
 def signed_by(identity: Identity, network: bytes, value: OwnersProposal | LastWord) -> tuple[KeyBundle, bytes]:
+    identity.require_first_keys("a paper of several owners")
     return identity.bundle, identity.sign("owners paper", network, value_digest(value))
 
 

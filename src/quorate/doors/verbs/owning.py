@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any, Literal
 from msgspec.structs import replace
 
 from quorate.crypto.digests import blob_digest, body_digest
-from quorate.crypto.signing import node_id
 from quorate.doors.verbs.blobs import BlobName, NamedBlob, digests_named
 from quorate.doors.verbs.disputes import FeedPlace
 from quorate.doors.verbs.jobs import JobName, receipt, require_job_id, result
@@ -283,7 +282,7 @@ async def _scores(visit: Visit, ask: FeedPlace) -> ScoreFeed:
 
 @guards(Grantee)
 async def _grantee(visit: Visit, ask: Grantee) -> Any:
-    _require_signers(visit, "bundle", node_id(ask.bundle))
+    _require_signers(visit, "bundle", visit.desks[GRANTS].account_of(ask.bundle))
     return await visit.run(ask)
 
 

@@ -23,25 +23,26 @@ from quorate.model.assignment import Assignment
 from quorate.model.claim import RoundAbort, RoundClose
 from quorate.model.codec import decode
 from quorate.model.enclave import MemberEvidence
-from quorate.model.evidence import Signed
+from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.network import Genesis
 from quorate.model.outcome import Receipt, RoundRecord
 from quorate.model.signature import Stamp
 from quorate.model.units import NodeId
 from quorate.model.validators import Handover
-from quorate.receipt.exam import Exam, signed_parts
+from quorate.receipt.exam import Exam, keys_by_account, signed_parts
 from quorate.receipt.trust import simulated_list, trust_list
 from quorate.verify.methods import method_of
 from quorate.verify.verdicts import verdict_of
 
 
 class KeptKeys(NamedTuple):
-    """The keys of signers, their stamps, and the handovers of validators."""
+    """The keys of signers, their stamps, the handovers of validators, and the proof of a requester's later keys."""
 
     bundles: Sequence[KeyBundle]
     stamps: Sequence[Stamp]
     handovers: Sequence[Handover] = ()
+    replaced: Proven | None = None
 
 
 def receipt(
@@ -66,7 +67,7 @@ def receipt(
         simulated=(),
         trust=(),
         genesis=genesis,
-        handovers=tuple(keys.handovers[: last_era((state.escrow, state.settlement))]),
+        handovers=tuple(keys.handovers[: last_era((state.escrow, state.settlement, keys.replaced))]),
         job=state.job,
         offers=_offers(state, offers),
         roster=state.roster,
@@ -81,6 +82,7 @@ def receipt(
         program=shown if state.terms.is_joint or state.proved else b"",
         settlement=state.settlement,
         voucher=next((signed for signed in own if signed.noun == "voucher"), None),
+        replaced=keys.replaced,
         bundles=(),
         stamps=(),
     )
@@ -142,10 +144,10 @@ def _assigned(signed: Signed) -> tuple[int, NodeId]:
 def _with_keys(draft: Receipt, keys: KeptKeys) -> Receipt:
     """Adds exactly the keys and stamps that the receipt needs, sorted."""
     signed = signed_parts(draft)
-    by_node = {node_id(bundle): bundle for bundle in keys.bundles}
+    by_node = keys_by_account(keys.bundles, keys.replaced)
     by_digest = {value_digest(stamp): stamp for stamp in keys.stamps}
     try:
-        used = tuple(by_node[signer] for signer in sorted({item.signer for item in signed}))
+        used = tuple(sorted((by_node[signer] for signer in sorted({item.signer for item in signed})), key=node_id))
         under = tuple(by_digest[key] for key in sorted({item.stamp for item in signed}))
     except KeyError as missing:
         raise NotFinished(

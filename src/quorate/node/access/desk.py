@@ -47,7 +47,8 @@ class TenantDesk:
 
     @cached_property
     def _challenges(self) -> Challenges:
-        return Challenges(self._node.network, self._node.node_id, self._node.ports.entropy.draw)
+        node = self._node
+        return Challenges(node.network, node.node_id, node.ports.entropy.draw, node.postbox.directory.account_of)
 
     def challenge(self) -> SignIn:
         return self._challenges.new(self._now_ms())

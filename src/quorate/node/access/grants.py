@@ -40,6 +40,7 @@ class GrantBook:
         self._node = node
         self._registry = registry
         self._rows = node.calendar.rows
+        self.account_of = node.postbox.directory.account_of
         self._index(unpack(row, _SavedGrant) for _, row in node.ports.store.scan(_GRANT))
         for one in self._all.values() if registry.is_restored else ():
             self._end(one)
@@ -100,7 +101,7 @@ class GrantBook:
 
     async def add(self, caller: Caller, order: GrantOrder) -> GrantView:
         now_ms, key = self._registry.now_ms(), value_digest(order.grant)
-        check_order(order, self._node.network, self._node.node_id, now_ms)
+        check_order(order, self._node.network, self._node.node_id, now_ms, self.account_of(order.bundle))
         one = self._all.get(key) or _SavedGrant(key, order.grant, caller.space)
         if not self._holds(one):
             raise InvalidField("it was removed, or its owner may not grant", field="grant", fix="make a new one")
@@ -125,6 +126,13 @@ class GrantBook:
         await self._registry.saved()
         return _view(one)
 
+    def end_all_of(self, account: bytes) -> None:
+        """Ends what the account has granted, and forgets the key for which others grant to it."""
+        for one in self._all.values():
+            if one.grant.owner == account:
+                self._end(one)
+        self._rows.put(_GRANTEE, account, None)
+
     def _end(self, one: _SavedGrant) -> None:
         one.removed, one.grant = True, replace(one.grant, sealed=b"")
         self._rows.put(_ORDER, one.id, None)
@@ -136,7 +144,8 @@ class GrantBook:
     # Keys
 
     async def add_grantee(self, grantee: Grantee) -> None:
-        self._rows.put(_GRANTEE, check_grantee(grantee, self._node.network), pack(grantee))
+        check_grantee(grantee, self._node.network, account := self.account_of(grantee.bundle))
+        self._rows.put(_GRANTEE, account, pack(grantee))
         await self._registry.saved()
 
     def grantee(self, account: bytes) -> Grantee:

@@ -110,6 +110,13 @@ class Registry:
         self.gate.passes[bearer.id] = Pass(caller, bearer.check, now_ms + SESSION_MS)
         return SessionView(bearer.text, now_ms + SESSION_MS, caller.tenant, role)
 
+    def end_all_of(self, account: NodeId) -> None:
+        """Ends the sessions of an account, and the tokens and invitations that it has made. Its role stays."""
+        self.gate.end(lambda known: known.caller.account == account)
+        self.end_tokens(lambda token: token.maker == account.hex())
+        if tenant := self.tenant_of(account):
+            self.put(without_maker(tenant, account.hex()))
+
     def is_holder(self, account: NodeId) -> bool:
         return self._rows.load(_HOLDER, account) is not None
 

@@ -47,9 +47,14 @@ class Sequencer(LedgerKeeper):
 
     def _verify(self, signed: Signed) -> None:
         """Checks the signature of quoted evidence. Its signer must be registered."""
-        if self.state.bundle(signed.signer) is None:
+        if self.state.bundle(signed.signer) is None or self._has_new_keys(signed.signer):
             raise BadSignature("not a registered signer", field="signer")
         self.node.postbox.verify(signed)
+
+    def _has_new_keys(self, signer: NodeId) -> bool:
+        """Whether an earlier block of this turn has replaced the keys with which its letters were checked."""
+        account = self.state.accounts.get(signer)
+        return bool(account and account.key_record.replaced > len(self.node.members.replacements(signer)))
 
     def end_of_turn(self, turn: Turn) -> None:
         self._snapshot_if_due(turn)  # a period ends before the first block of the next one
@@ -70,6 +75,7 @@ class Sequencer(LedgerKeeper):
         turn.undoing.append(
             partial(self._go_back, self.state, self._checkpoint, len(self.journal), self.snapshots.work)
         )
+        batch = [tx for tx in batch if not self._has_new_keys(tx.signer)]  # their couriers repeat them
         now_ms = max(self.node.ports.clock.now_ms(), self.records.marks.floor_ms)
         context = next_context(self.state, now_ms, self.node.ports.entropy.draw(32))
         self.record(produce(self.state, self.journal, batch, context, self._verify), batch, self._next, turn)

@@ -20,6 +20,7 @@ from quorate.model.codec import Value, decode, encode
 from quorate.model.evidence import Hello, Proven
 from quorate.model.members import NEWS_MAX, AskMembers, MemberNews, Removed
 from quorate.model.money import AccountNews, AskAccount
+from quorate.model.recovery import NO_KEY_RECORD, AskChange, AskKeys, KeyNews
 from quorate.model.ticket import AskTickets, TicketNews
 from quorate.model.units import MicroCredits, Millis, NodeId
 from quorate.node.role import LetterReader
@@ -48,6 +49,8 @@ class Herald:
         return {
             AskMembers: self._asked_members,
             Hello: self._greeted,
+            AskChange: self._asked_change,
+            AskKeys: self._asked_keys,
             AskAccount: self._asked_account,
             AskTickets: self._asked_tickets,
             AskChannel: self._asked_channel,
@@ -100,6 +103,17 @@ class Herald:
         if known != self._known.get(letter.sender):
             self._known[letter.sender] = known
             self._tell(letter.sender, turn)
+
+    def _asked_change(self, letter: Letter, turn: Turn) -> None:
+        kept = self._state().changes.get(decode(letter.body, AskChange).number)
+        if kept and (proven := self._prove(kept.event, kept.place)):
+            turn.send(letter.sender, proven, after_save=True)
+
+    def _asked_keys(self, letter: Letter, turn: Turn) -> None:
+        ask = decode(letter.body, AskKeys)
+        account = self._state().accounts.get(ask.account)
+        bundle, record = (account.bundle, account.key_record) if account else (None, NO_KEY_RECORD)
+        turn.send(letter.sender, KeyNews(self._node.network, ask.nonce, bundle, record), after_save=True)
 
     def _asked_account(self, letter: Letter, turn: Turn) -> None:
         ask = decode(letter.body, AskAccount)

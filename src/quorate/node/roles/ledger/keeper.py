@@ -46,6 +46,7 @@ from quorate.model.dispute import Refuted
 from quorate.model.evidence import Proven, Signed
 from quorate.model.leaving import AskObligations
 from quorate.model.ledger_events import Registered, WindowsOpened
+from quorate.model.recovery import HoldShares, NameRecovery
 from quorate.model.settlement import Settlement
 from quorate.model.signature import Stamp
 from quorate.model.ticket import BuyTicket, TicketKey
@@ -82,6 +83,8 @@ from quorate.ports import Row
 ROLL_AGAIN_MS = 1_000
 NEW_WORK = (
     Register,
+    HoldShares,
+    NameRecovery,
     TransferCredits,
     DepositStake,
     TakeStake,

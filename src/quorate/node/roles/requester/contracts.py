@@ -129,7 +129,7 @@ class ContractDesk:
         shell = self._shell
         shell.require_room()
         for bundle in order.bundles:
-            shell.postbox.directory.add(bundle)
+            shell.postbox.directory.bring(bundle)
         shell.stamps.bring(order.stamps, shell.node_id)
         shell.postbox.verify(order.deployment)
         shell.kept.keep((order.deployment,))

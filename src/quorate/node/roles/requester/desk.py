@@ -35,6 +35,7 @@ from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, JobId
 from quorate.model.views import Explanation, JobList, JobView, LiveView, NetworkView, Quote
 from quorate.node.enclave_rules import require_family
 from quorate.node.fetching import Shelf
+from quorate.node.key_desk import KeyDesk
 from quorate.node.retention.calendar import YEAR_DAYS
 from quorate.node.roles.requester import views
 from quorate.node.roles.requester.ageing import RESULT_DAYS, outputs_of
@@ -90,7 +91,7 @@ class JobDesk:
             self._require_true_clock()
             self._node.require_room(ledger=False)
         for bundle in submission.bundles:
-            self._node.postbox.directory.add(bundle)
+            self._node.postbox.directory.bring(bundle)
         jobs = await self._all_admitted(submission)
         self._requester.paying.require_ledger(self._new(submission.orders))
         self.data.require_whole(use for job in jobs for use in job.core.data)
@@ -338,7 +339,8 @@ class JobDesk:
         shown = await (self._requester.contracts.agreed_output(state) if core.effective_call else self._plan(core))
         if state.proved:
             shown = await self.blobs.get(core.program.digest) or b""
-        return views.receipt(state, self._node, self._requester.trade, shown)
+        keys = await self._node.part(KeyDesk).signers_keys(state.job)
+        return views.receipt(state, self._node, self._requester.trade, shown, keys)
 
     async def _plan(self, core: JobCore) -> bytes:
         """The program, if its members compute together. Node and readers of the receipt check such a program."""

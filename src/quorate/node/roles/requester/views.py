@@ -21,7 +21,9 @@ from quorate.jobs.requester.state import JobState, Slot
 from quorate.jobs.requester.statements import own_statements
 from quorate.model.agreement import Agreement, Roster
 from quorate.model.evidence import Proven, Signed
+from quorate.model.identity import KeyBundle
 from quorate.model.outcome import Delivered, Outcome, Receipt, ending_of
+from quorate.model.recovery import KeysProof
 from quorate.model.submission import Draw, Draws
 from quorate.model.units import Digest, MicroCredits, Millis
 from quorate.model.views import VERIFYING, JobView, NetworkView, NoteView, SpotMark
@@ -107,8 +109,11 @@ def error_of(state: JobState) -> QuorateError:
     return kind(state.detail or state.state, field="job", fix=ADVICE.get(state.error, ""))
 
 
-def receipt(state: JobState, node: Shell, trade: Trade, shown: bytes) -> Receipt:
-    """The receipt of the job: all signed statements, the keys and stamps to verify them, and the bytes `shown`."""
+def receipt(
+    state: JobState, node: Shell, trade: Trade, shown: bytes, keys: tuple[KeyBundle, KeysProof | None]
+) -> Receipt:
+    """The receipt of the job: all signed statements, the keys and stamps to verify them, and the bytes `shown`.
+    `keys` have signed the job, and come with their proof if they are not the first ones of its requester."""
     if state.agreement_signed is None or state.roster is None or state.escrow is None or not state.ended_ms:
         raise NotFinished(
             "a receipt exists only after the job has ended, and only if money was reserved for it",
@@ -121,15 +126,18 @@ def receipt(state: JobState, node: Shell, trade: Trade, shown: bytes) -> Receipt
     own = tuple(postbox.sign(own_statements(state)))
     offers = tuple(trade.signed_offer(entry.offer) for entry in state.roster.entries)
     quoted = (*quoted_by(state), *own, *offers)
+    bundle, proof = keys
+    others = {item.signer for item in (*quoted, *(proof.replaced.checkpoints if proof else ()))} - {state.job.signer}
     return concluded(
         state,
         genesis=node.genesis,
         offers=offers,
         own=own,
         keys=KeptKeys(
-            tuple(postbox.directory[signer] for signer in dict.fromkeys(item.signer for item in quoted)),
-            postbox.stamps.of(quoted),
+            (bundle, *(postbox.directory[signer] for signer in sorted(others))),
+            (*postbox.stamps.of(quoted), *(proof.stamps if proof else ())),
             node.lineage.handovers,
+            proof.replaced if proof else None,
         ),
         shown=shown,
     )
@@ -157,6 +165,7 @@ def receipt_here(state: JobState, node: Shell) -> Receipt:
         bundles=(node.postbox.directory[state.job.signer],),
         stamps=node.postbox.stamps.of((state.job,)),
         voucher=None,
+        replaced=None,
         simulated=(),
         handovers=(),
         offers=(),

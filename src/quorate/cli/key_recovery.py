@@ -1,0 +1,211 @@
+"""`quorate key hold`, `share`, `give` and `recover`: keys that outlive a device. `cli/keys.py` lists them."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+
+from cyclopts import Parameter
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.files_out import require_place, write_whole
+
+if TYPE_CHECKING:
+    from quorate.client.recovery.steps import KeyRecovery
+    from quorate.model.codec import V
+    from quorate.model.recovery import RecoveryPlan
+    from quorate.model.units import NodeId
+
+T = TypeVar("T")
+REQUEST_FILE = "recovery.request"
+
+
+def hold(*, output: OutputOptions = PLAIN) -> int:
+    """Become a holder: others can then name you in `key share`. The ledger keeps the shares, and your vault opens
+    them."""
+    from quorate.model.grant import did_of
+
+    did = did_of(_run(lambda steps: steps.hold()))
+    if output.json:
+        render.say_json({"did": did})
+    else:
+        render.say(f"others can now give you a share; tell them your id:\n{did}")
+    return 0
+
+
+def share(*, holders: Annotated[str, Parameter(name="--with")], needed: int = 2, output: OutputOptions = PLAIN) -> int:
+    """Split a recovery key among people whom you trust. With them you can move to a new device, and end stolen keys.
+
+    Parameters
+    ----------
+    holders
+        Their ids, with commas between them. Each has typed `quorate key hold`.
+    needed
+        How many of them it takes. So many together can take your identity and read your results.
+    """
+    from quorate.client.keyring import keyring_of
+    from quorate.model.grant import did_of
+    from quorate.node.config import home_folder
+
+    named = _ids(holders, "with")
+    plan = _run(lambda steps: steps.share(named, needed))
+    did = did_of(keyring_of(home_folder()).identity().node_id)
+    if output.json:
+        render.say_json({"did": did, **_plain(plan)})
+        return 0
+    render.say(f"{_holders(plan)} can restore your identity and your vault")
+    render.say("this device has forgotten the recovery key; write your id down somewhere else:")
+    render.say(did)
+    return 0
+
+
+def give(request: Path, /, *, code: str, out: Path | None = None, output: OutputOptions = PLAIN) -> int:
+    """Give your share to the new device of its owner. First call the owner, and let them read their code to you.
+
+    Parameters
+    ----------
+    request
+        The file that the new device has written.
+    code
+        What the owner has said. Never take it from the message that brought the file.
+    out
+        The file for the owner. Only the new device can open it.
+    """
+    from quorate.model.codec import encode
+    from quorate.model.grant import did_of
+    from quorate.model.recovery import RecoveryRequest
+
+    asked = _read(request, RecoveryRequest, "request", "quorate key recover --id ID")
+    given = _run(lambda steps: steps.give(asked, code))
+    path = out or Path(f"{given.holder.hex()[:8]}.share")
+    write_whole(path, encode(given), secret=False)
+    if output.json:
+        render.say_json({"did": did_of(given.account), "file": str(path)})
+    else:
+        render.say(f"your share of {did_of(given.account)}\nis in {path}: send it to the owner")
+    return 0
+
+
+def recover(
+    *shares: Path,
+    account: Annotated[str, Parameter(name="--id")] = "",
+    out: Path | None = None,
+    holders: Annotated[str, Parameter(name="--with")] = "",
+    needed: int | None = None,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Take your identity to this device, and end its former keys. First ask with --id, then bring the shares.
+
+    Parameters
+    ----------
+    shares
+        The files that your holders have sent.
+    account
+        Your id. This writes the request for your holders, and prints its code.
+    out
+        The file for that request.
+    holders
+        Who holds the next recovery key. By default, the same people.
+    needed
+        How many of them it takes. By default, as many as before.
+    """
+    if bool(account) == bool(shares) or (out and shares) or (account and (holders or needed is not None)):
+        limit = "--id and --out to ask; then the files of shares, --with and --needed"
+        raise errors.ContradictoryOptions("takes two steps", field="recover", limit=limit, fix="begin with --id ID")
+    if account:
+        return _ask(account, out or Path(REQUEST_FILE), output)
+    return _finish(shares, _ids(holders, "with") if holders else [], needed, output)
+
+
+def _ask(account: str, path: Path, output: OutputOptions) -> int:
+    from quorate.client.recovery.splitting import code_of
+    from quorate.model.codec import encode
+
+    named = _id(account, "id")
+    require_place(path)
+    request, plan = _run(lambda steps: steps.request(named))
+    write_whole(path, encode(request), secret=False)
+    if output.json:
+        render.say_json({"file": str(path), "code": code_of(request), **_plain(plan)})
+        return 0
+    render.say(f"1. send {path} to {_holders(plan)}")
+    render.say(f"2. call each, and read this code to them: {code_of(request)}")
+    render.say(f"3. each types: quorate key give {path.name} --code CODE")
+    render.say("4. with their files, type here: quorate key recover FILE FILE")
+    return 0
+
+
+def _finish(files: tuple[Path, ...], holders: list[NodeId], needed: int | None, output: OutputOptions) -> int:
+    from quorate.model.grant import did_of
+    from quorate.model.recovery import GivenShare
+
+    given = [_read(path, GivenShare, "share", "quorate key give") for path in files]
+    foreground.on_interruption("interrupted; the ledger may have the new keys already: type the same command again")
+    account, plan, aside = _run(lambda steps: steps.recover(given, holders, needed))
+    if output.json:
+        render.say_json({"did": did_of(account), "aside": aside, **_plain(plan)})
+        return 0
+    render.say(f"you are {did_of(account)}")
+    render.say("its former keys have ended; your credits and your old results are here")
+    render.say(f"{_holders(plan)} can restore it the next time")
+    if aside:
+        render.say(f"the identity that this device had before stays: --as {aside}")
+    render.say("a thief can still read old results; new jobs get a new vault")
+    return 0
+
+
+def _run(work: Callable[[KeyRecovery], Awaitable[T]]) -> T:
+    from quorate.client.address import courier_for
+    from quorate.client.keyring import keyring_of
+    from quorate.client.recovery.steps import KeyRecovery
+    from quorate.node.config import home_folder, load_genesis
+
+    async def inside() -> T:
+        home = home_folder()
+        genesis = load_genesis(home)
+        async with courier_for(home) as courier:
+            return await work(KeyRecovery(genesis, keyring_of(home), courier, os.urandom))
+
+    return foreground.run(inside)
+
+
+def _ids(text: str, field: str) -> list[NodeId]:
+    return [_id(one.strip(), field) for one in text.split(",")]
+
+
+def _id(text: str, field: str) -> NodeId:
+    from quorate.model.grant import account_of
+
+    try:
+        return account_of(text)
+    except errors.InvalidField as fault:
+        fix = "give the whole id, as quorate key list shows it to its owner"
+        raise errors.InvalidField(fault.message, field=field, limit=fault.limit, fix=fix) from None
+
+
+def _read(path: Path, kind: type[V], field: str, maker: str) -> V:
+    from quorate.model.codec import decode
+
+    try:
+        with path.open("rb") as file:
+            return decode(file.read(kind.size_max + 1), kind)
+    except OSError as fault:
+        raise errors.UnreadableFile(f"{path}: {fault.strerror}", field=field, fix="name a file that exists") from None
+    except errors.MalformedBytes:
+        raise errors.UnreadableFile(
+            f"{path} is no {field}, or damaged", field=field, fix=f"{maker} writes one"
+        ) from None
+
+
+def _holders(plan: RecoveryPlan) -> str:
+    return f"any {plan.needed} of {', '.join(one.holder.hex()[:8] for one in plan.shares)}"
+
+
+def _plain(plan: RecoveryPlan) -> dict[str, Any]:
+    from quorate.model.grant import did_of
+
+    return {"holders": [did_of(one.holder) for one in plan.shares], "needed": plan.needed}

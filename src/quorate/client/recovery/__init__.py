@@ -1,0 +1,1 @@
+"""Keys that outlive a device (docs/keys.md)."""

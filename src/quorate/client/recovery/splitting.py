@@ -1,0 +1,167 @@
+"""Splits the secret of a recovery key, and joins it again (docs/spec/keys.md). It reads and writes nothing."""
+
+from __future__ import annotations
+
+from base64 import b32encode
+from collections.abc import Iterable, Mapping, Sequence
+from hmac import compare_digest
+from typing import NamedTuple
+
+from quorate.crypto import shamir
+from quorate.crypto.digests import KEY_BYTES, digest, value_digest
+from quorate.crypto.sealing import open_chunks, seal_chunks
+from quorate.crypto.signing import Identity, RandomBytes
+from quorate.crypto.vault import Vault
+from quorate.crypto.wrapping import SealKey, unwrap, wrap
+from quorate.errors import AboveCap, BadSeal, InvalidField, MissingKey, NotAllowed, TooFewSignatures, WrongKey
+from quorate.model.identity import DEFAULT_SUITE
+from quorate.model.recovery import (
+    NEW_KEYS_DOMAIN,
+    RECOVERY_DOMAIN,
+    SHARES_MAX,
+    GivenShare,
+    HeldShare,
+    KeyReplacement,
+    RecoveryPlan,
+    RecoveryRequest,
+    ReplaceKeys,
+)
+from quorate.model.units import Digest, NodeId
+
+VAULTS_MAX = 100
+_VAULT_BYTES = 2 * KEY_BYTES
+_CODE_BYTES = 10
+"""Whoever swaps a request needs about 2^80 tries to find another one with its code."""
+
+
+class SharedAccount(NamedTuple):
+    """Whose shares they are. Every wrap names it, so a share cannot be passed off as one of another account."""
+
+    network: Digest
+    account: NodeId
+
+
+class Regained(NamedTuple):
+    """What enough shares give. The newest vault comes first."""
+
+    recovery_key: Identity
+    vaults: list[Vault]
+
+
+def check_holders(account: NodeId, holders: Sequence[NodeId], needed: int) -> None:
+    if not 2 <= len(set(holders)) == len(holders) <= SHARES_MAX or account in holders:
+        limit = f"2 to {SHARES_MAX} other people, each once"
+        raise InvalidField(f"{len(holders)} given", field="with", limit=limit, fix="--with ID,ID,ID")
+    if not 2 <= needed <= len(holders):
+        fix = "with 1, each holder alone could take your identity" if needed < 2 else "name more holders"
+        raise InvalidField(str(needed), field="needed", limit=f"2 to {len(holders)}", fix=fix)
+
+
+def new_plan(
+    whose: SharedAccount, holders: Mapping[NodeId, bytes], needed: int, vaults: Sequence[Vault], draw: RandomBytes
+) -> RecoveryPlan:
+    """`holders` has the seal key of each. The secret exists only during this call."""
+    check_holders(whose.account, list(holders), needed)
+    if len(vaults) > VAULTS_MAX:
+        raise AboveCap(str(len(vaults)), field="vaults", limit=str(VAULTS_MAX), fix="move the oldest ones away")
+    secret = draw(KEY_BYTES)
+    key = Digest(_recovery_key(secret).node_id)
+    shares = tuple(
+        HeldShare(holder, _check_of(share), wrap(holders[holder], share, _held_info(whose, key, holder)))
+        for holder, share in zip(holders, shamir.split(secret, len(holders), needed, draw), strict=True)
+    )
+    plain = b"".join(vault.to_bytes() for vault in vaults)
+    return RecoveryPlan(key, needed, shares, seal_chunks(_box_key(secret), plain, _terms(whose, needed, holders)))
+
+
+def code_of(request: RecoveryRequest) -> str:
+    text = b32encode(value_digest(request)[:_CODE_BYTES]).decode()
+    return "-".join(text[at : at + 4] for at in range(0, len(text), 4))
+
+
+def require_code(request: RecoveryRequest, code: str) -> None:
+    """The error does not show the right code, because a holder would then copy it from there."""
+    said = "".join(code.upper().replace("-", " ").split()).translate(str.maketrans("018", "OIB"))
+    if not compare_digest(said.encode(errors="replace"), code_of(request).replace("-", "").encode()):
+        fix = "call the owner and let them read it again; if it still differs, somebody else has made this request"
+        raise WrongKey("is not the code of this request", field="code", fix=fix)
+
+
+def own_share(whose: SharedAccount, plan: RecoveryPlan, holder: NodeId, vaults: Iterable[Vault]) -> bytes:
+    held = next((one for one in plan.shares if one.holder == holder), None)
+    if held is None:
+        fix = "if a pseudonym of yours holds one, name it with --as"
+        raise NotAllowed(f"you hold no share of {whose.account.hex()[:16]}", field="request", fix=fix)
+    for vault in vaults:
+        try:
+            return unwrap(vault.holder_key(), held.wrap, _held_info(whose, plan.key, holder))
+        except BadSeal:
+            continue
+    raise MissingKey("none of your vaults opens your share", field="key", fix="put the older vault back from a copy")
+
+
+def given_for(request: RecoveryRequest, holder: NodeId, share: bytes) -> GivenShare:
+    return GivenShare(request.account, holder, wrap(request.seal_key, share, _given_info(request, holder)))
+
+
+def regained(request: RecoveryRequest, own: SealKey, plan: RecoveryPlan, given: Iterable[GivenShare]) -> Regained:
+    """Raises for the first share that is wrong or a stranger's, and if there are too few."""
+    shares = dict(_opened(request, own, plan, one) for one in given)
+    holders = [one.holder for one in plan.shares]
+    if len(shares) < plan.needed:
+        missing = ", ".join(holder.hex()[:8] for place, holder in enumerate(holders, 1) if place not in shares)
+        said = f"{len(shares)} of {len(holders)} holders gave theirs"
+        raise TooFewSignatures(said, field="shares", limit=f"at least {plan.needed}", fix=f"ask one of {missing}")
+    secret = shamir.join(shares)
+    # The box opens only with the true holders and number, so a node cannot slip its own into the next plan.
+    terms = _terms(SharedAccount(request.network, request.account), plan.needed, holders)
+    plain = open_chunks(_box_key(secret), plan.vaults, terms)
+    vaults = [Vault.from_bytes(plain[at : at + _VAULT_BYTES]) for at in range(0, len(plain), _VAULT_BYTES)]
+    return Regained(_recovery_key(secret), vaults)
+
+
+def replacing_order(network: Digest, recovery_key: Identity, new: Identity, successor: RecoveryPlan) -> ReplaceKeys:
+    wish = KeyReplacement(new.node_id, new.bundle, successor)
+    signed = value_digest(wish)
+    signatures = recovery_key.sign(RECOVERY_DOMAIN, network, signed), new.sign(NEW_KEYS_DOMAIN, network, signed)
+    return ReplaceKeys(network, wish, recovery_key.bundle, *signatures)
+
+
+def _opened(request: RecoveryRequest, own: SealKey, plan: RecoveryPlan, given: GivenShare) -> tuple[int, bytes]:
+    """The place of the share, and its bytes."""
+    name = given.holder.hex()[:8]
+    place = next((place for place, one in enumerate(plan.shares, 1) if one.holder == given.holder), None)
+    if place is None or given.account != request.account:
+        raise NotAllowed(f"{name} holds no share of this identity", field="share", fix="leave its file out")
+    try:
+        share = unwrap(own, given.wrap, _given_info(request, given.holder))
+    except BadSeal:
+        share = b""
+    if not compare_digest(_check_of(share), plan.shares[place - 1].check):
+        fix = "let that holder give it again for this device, or leave its file out"
+        raise WrongKey(f"the share of {name} is wrong, or for another request", field="share", fix=fix)
+    return place, share
+
+
+def _recovery_key(secret: bytes) -> Identity:
+    return Identity.generate(DEFAULT_SUITE, lambda size: digest("recovery identity", secret))
+
+
+def _box_key(secret: bytes) -> Digest:
+    return digest("recovery vaults", secret)
+
+
+def _check_of(share: bytes) -> Digest:
+    return digest("recovery share", share)
+
+
+def _terms(whose: SharedAccount, needed: int, holders: Iterable[NodeId]) -> Digest:
+    return digest("recovery terms", *whose, needed.to_bytes(8), *holders)
+
+
+def _held_info(whose: SharedAccount, key: Digest, holder: NodeId) -> Digest:
+    return digest("held share", *whose, key, holder)
+
+
+def _given_info(request: RecoveryRequest, holder: NodeId) -> Digest:
+    return digest("given share", value_digest(request), holder)

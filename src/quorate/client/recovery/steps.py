@@ -1,0 +1,204 @@
+"""The steps of an owner and of a holder. A recovery that is under way has a folder beside the keys:
+
+    client/recovery/<account>/seal.key       opens what the holders give
+    client/recovery/<account>/identity.key   the new keys, on disk before the ledger hears of them
+    client/recovery/<account>/vault.key      the vault for new jobs, which no thief has
+
+The recovery key itself is never written.
+"""
+
+from __future__ import annotations
+
+import shutil
+import time
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.adapters.files import replace_file, sync_folder
+from quorate.adapters.keys import read_secret, write_secret
+from quorate.client.address import ADDRESS_FILE
+from quorate.client.courier import Courier
+from quorate.client.keyring import PSEUDONYMS, SHARED_MARK, Keyring, owner_folder
+from quorate.client.money import VALID_MS
+from quorate.client.recovery import splitting
+from quorate.client.recovery.proving import check_keys_of, keys_at
+from quorate.client.recovery.splitting import SharedAccount
+from quorate.crypto.digests import value_digest
+from quorate.crypto.signing import Identity, RandomBytes, verify
+from quorate.crypto.vault import Vault
+from quorate.crypto.wrapping import SealKey, seal_key_digest
+from quorate.doors import verbs
+from quorate.errors import MissingKey, NameTaken, PolicyRefused, TooFewSignatures, WrongKey, WrongNetwork
+from quorate.mail.orders import signed_order
+from quorate.model.network import Genesis
+from quorate.model.recovery import (
+    HOLDER_DOMAIN,
+    AccountKeys,
+    GivenShare,
+    HoldShares,
+    NameRecovery,
+    RecoveryPlan,
+    RecoveryRequest,
+)
+from quorate.model.units import Millis, NodeId
+
+
+class Recovered(NamedTuple):
+    """`aside` is the pseudonym that now has the identity which this device had before. It is empty if that was the
+    same account."""
+
+    account: NodeId
+    plan: RecoveryPlan
+    aside: str
+
+
+class KeyRecovery:
+    """For the keys in one folder, at one door."""
+
+    def __init__(self, genesis: Genesis, keyring: Keyring, courier: Courier, draw: RandomBytes) -> None:
+        self._genesis = genesis
+        self._network = value_digest(genesis)
+        self._keyring = keyring
+        self._courier = courier
+        self._draw = draw
+
+    # A holder
+
+    async def hold(self) -> NodeId:
+        """Puts the key on the ledger for which others wrap their shares. Returns the id that they name."""
+        identity, public = self._keyring.identity(), self._keyring.vault(self._draw).holder_key().public
+        signature = identity.sign(HOLDER_DOMAIN, self._network, seal_key_digest(public))
+        await self._post(HoldShares(self._network, public, signature, Millis(_now_ms() + VALID_MS)))
+        return identity.node_id
+
+    async def give(self, request: RecoveryRequest, code: str) -> GivenShare:
+        """`code` is what the owner has said by another channel than the one that brought the request."""
+        splitting.require_code(request, code)
+        if request.network != self._network:
+            raise WrongNetwork("is of another network", field="request", fix="use the QUORATE_HOME of that network")
+        holder, plan = self._keyring.identity().node_id, _plan_in(await keys_at(self._courier, request.account))
+        share = splitting.own_share(self._whose(request.account), plan, holder, self._keyring.vaults())
+        return splitting.given_for(request, holder, share)
+
+    # The owner
+
+    async def share(self, holders: Sequence[NodeId], needed: int) -> RecoveryPlan:
+        """Names the first recovery key."""
+        account = self._keyring.identity().node_id
+        splitting.check_holders(account, holders, needed)
+        if named := (await keys_at(self._courier, account)).record.plan:
+            said = f"has a recovery key, held by {', '.join(one.holder.hex()[:8] for one in named.shares)}"
+            fix = "only they can change it: quorate key recover --help; if you never chose them, a thief has your keys"
+            raise NameTaken(said, field="identity", fix=fix)
+        self._keyring.vault(self._draw)
+        plan = await self._new_plan(account, holders, needed)
+        await self._post(NameRecovery(self._network, plan))
+        replace_file(self._keyring.folder / SHARED_MARK, b"")
+        return plan
+
+    async def request(self, account: NodeId) -> tuple[RecoveryRequest, RecoveryPlan]:
+        """What the holders need. It stays the same until this device has recovered the account."""
+        plan = _plan_in(await keys_at(self._courier, account))
+        own = _kept(self._folder(account) / "seal.key", lambda: SealKey.generate(self._draw).to_bytes())
+        return RecoveryRequest(self._network, account, SealKey.from_bytes(own).public), plan
+
+    async def recover(
+        self, given: Sequence[GivenShare], holders: Sequence[NodeId] = (), needed: int | None = None
+    ) -> Recovered:
+        """Replaces the keys, and shares the next recovery key: like the last one, unless `holders` or `needed` are
+        given. After an interruption, call it again."""
+        account = self._asked_for(given)
+        folder, suite = self._folder(account), self._keyring.identity().bundle.suite
+        made = Identity.generate(suite, self._draw, Millis(_now_ms())).for_account(account)
+        new = Identity.from_bytes(_kept(folder / "identity.key", made.to_bytes))
+        try:
+            found = await keys_at(self._courier, account)
+        except WrongKey:  # the door knows that an earlier try has ended the keys which sign in
+            self._courier.sign_in_with(new)
+            found = await keys_at(self._courier, account)
+        plan, proof = _plan_in(found), found.proof
+        if found.bundle != new.bundle:
+            recovery_key = self._regain(account, plan, given)
+            holders = holders or [one.holder for one in plan.shares]
+            plan = await self._new_plan(account, holders, plan.needed if needed is None else needed)
+            order = splitting.replacing_order(self._network, recovery_key, new, plan)
+            proof = await self._courier.ask(verbs.keys.replace_keys, order)
+        check_keys_of(account, new.bundle, proof, self._genesis)
+        return Recovered(account, plan, self._install(new))
+
+    def _asked_for(self, given: Sequence[GivenShare]) -> NodeId:
+        if not given:
+            raise TooFewSignatures("none is given", field="shares", fix="name the files that the holders sent")
+        asked = (one.account for one in given if (self._folder(one.account) / "seal.key").exists())
+        if (account := next(asked, None)) is None:
+            fix = "use the device that made the request, or begin with quorate key recover --id ID"
+            raise MissingKey("this device has not asked for these shares", field="share", fix=fix)
+        return account
+
+    def _regain(self, account: NodeId, plan: RecoveryPlan, given: Sequence[GivenShare]) -> Identity:
+        """Saves the old vaults and a fresh one after them, and returns the recovery key."""
+        folder = self._folder(account)
+        own = SealKey.from_bytes(read_secret(folder / "seal.key"))
+        recovery_key, vaults = splitting.regained(RecoveryRequest(self._network, account, own.public), own, plan, given)
+        fresh = Vault.from_bytes(_kept(folder / "vault.key", Vault.generate(self._draw).to_bytes))
+        self._keyring.add_vaults([*reversed(vaults), fresh])
+        return recovery_key
+
+    def _install(self, new: Identity) -> str:
+        """The identity that this device had becomes a pseudonym, because it may have money and jobs."""
+        home, before, aside = self._keyring.folder, self._keyring.identity(), ""
+        if before.node_id != new.node_id:
+            aside = f"before-{before.node_id.hex()[:8]}"
+            kept = Keyring(owner_folder(home) / PSEUDONYMS / aside)
+            kept.add_vaults(reversed(list(self._keyring.vaults())))
+            _kept(kept.folder / "identity.key", before.to_bytes)
+            if (home / ADDRESS_FILE).exists():
+                replace_file(kept.folder / ADDRESS_FILE, (home / ADDRESS_FILE).read_bytes())
+        replace_file(home / SHARED_MARK, b"")
+        (self._folder(new.node_id) / "identity.key").replace(home / "identity.key")
+        sync_folder(home)
+        shutil.rmtree(self._folder(new.node_id))
+        return aside
+
+    async def _new_plan(self, account: NodeId, holders: Sequence[NodeId], needed: int) -> RecoveryPlan:
+        splitting.check_holders(account, holders, needed)
+        seal_keys = {holder: await self._seal_key_of(holder) for holder in holders}
+        return splitting.new_plan(self._whose(account), seal_keys, needed, list(self._keyring.vaults()), self._draw)
+
+    async def _seal_key_of(self, holder: NodeId) -> bytes:
+        found = await keys_at(self._courier, holder)
+        if (card := found.record.holding) is None:
+            fix = "that person types: quorate key hold; or name others with --with"
+            raise MissingKey(f"{holder.hex()[:8]} has no key for shares", field="with", fix=fix)
+        check_keys_of(holder, found.bundle, found.proof, self._genesis)
+        verify(holder, found.bundle, HOLDER_DOMAIN, self._network, seal_key_digest(card.seal_key), card.signature)
+        return card.seal_key
+
+    async def _post(self, value: HoldShares | NameRecovery) -> None:
+        order = signed_order(self._keyring.identity(), self._network, value, self._draw)
+        await self._courier.ask(verbs.keys.post_keys, order)
+
+    def _whose(self, account: NodeId) -> SharedAccount:
+        return SharedAccount(self._network, account)
+
+    def _folder(self, account: NodeId) -> Path:
+        return self._keyring.folder / "recovery" / account.hex()
+
+
+def _plan_in(found: AccountKeys) -> RecoveryPlan:
+    if found.record.plan is None:
+        fix = "nobody can recover it; while its keys are there: quorate key share"
+        raise PolicyRefused("has no recovery key", field="identity", fix=fix)
+    return found.record.plan
+
+
+def _kept(path: Path, make: Callable[[], bytes]) -> bytes:
+    """What an earlier try has saved stays."""
+    if not path.exists():
+        write_secret(path, make())
+    return read_secret(path)
+
+
+def _now_ms() -> int:
+    return time.time_ns() // 1_000_000

@@ -1,0 +1,174 @@
+"""Ann's device is stolen. Two of three holders bring her identity to a new one."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from typing import Any
+from unittest.mock import patch
+
+import pytest
+from msgspec.structs import replace
+from tests.world.customers import InnerDoor
+from tests.world.recoveries import device, given, recovered, reopened, shared, steps
+from tests.world.tenants import join, key_of, restart
+from tests.world.test_grants import refused
+from tests.world.world import World, play
+
+from quorate import errors
+from quorate.client.keyring import Keyring
+from quorate.client.recovery import splitting
+from quorate.crypto.signing import Identity
+from quorate.crypto.wrapping import SealKey
+from quorate.doors import verbs
+from quorate.mail.orders import signed_order
+from quorate.mail.postbox import Directory
+from quorate.model.codec import decode, encode
+from quorate.model.recovery import KeysReplaced
+from quorate.model.transaction import TransferCredits
+from quorate.receipt.verify import check
+from quorate.texts import signed
+
+
+@pytest.mark.parametrize("validators", [0, 4])
+def test_identity_money_and_vault_stay_and_receipts_prove_the_keys(validators: int) -> None:
+    async def story(world: World) -> None:
+        ann, network = await device(world, "ann"), world.town.network
+        old = await ann.client.submit(world.draft(b"before", private=True))
+        await ann.client.wait(old)
+        holders = await shared(world, ann, 2 if validators else 3)
+        money = (await ann.client.account()).balance_micro
+        new = await recovered(world, "phone", ann, holders[-2:])
+        await restart(world)
+        assert (new.account, (await new.client.account()).balance_micro) == (ann.account, money)
+        assert (await new.client.result(old)).decrypt() == b"erofeb"
+        job = await new.client.submit(world.draft(b"after", private=True))
+        await new.client.wait(job)
+        assert (await new.client.result(job)).decrypt() == b"retfa"
+        secrets = await new.door.ask(verbs.job_secrets, verbs.JobName(job))
+        assert ann.client._submitter.keys._own(bytes.fromhex(job), secrets) is None, "the stolen vault"
+        before, after = await new.client.receipt(old), await new.client.receipt(job)
+        assert [check(one, network=network).outcome for one in (before, after)] == ["valid", "valid"]
+        assert before.replaced is None
+        moved = replace(decode(after.replaced.event, KeysReplaced), height=0)
+        forged = [
+            replace(after, replaced=None),
+            replace(after, replaced=replace(after.replaced, event=encode(moved))),
+        ]
+        assert [check(one, network=network).step for one in forged] == [2, 7]
+
+    play(story, providers=3, validators=validators)
+
+
+def test_stolen_keys_end_at_the_door_at_providers_and_at_the_ledger() -> None:
+    async def story(world: World) -> None:
+        ann, network, node = await device(world, "ann"), world.town.network, world.nodes[0]
+        holders, thief = await shared(world, ann, 2), ann.client
+        await thief.wait(job := await thief.submit(world.draft(b"secret", private=True)))
+        await thief.grants.address()
+        await thief.grants.add(job, await holders[0].client.grants.address())
+        token = await thief.access.new_token("back-door", ["jobs:read"])
+        invitation = (await thief.access.invite("research", "viewer")).invitation
+        await thief.channels.open("p00", 1_000)
+        sessions = [InnerDoor(node, token=one, tcp=True) for one in (ann.door._authorization[7:], token.token)]
+        new = await recovered(world, "phone", ann, holders)
+        for _ in range(2):
+            await refused(errors.NotSignedIn, *(door.ask(verbs.network, None) for door in sessions))
+            await refused(errors.WrongKey, thief.account())
+            await refused(errors.InvitationRefused, join(world, key_of(world, "accomplice"), invitation))
+            await refused(errors.UnknownAccess, holders[0].client.grants._key_of(ann.key.identity.node_id))
+            assert await holders[0].client.grants.list() == ()
+            await restart(world)
+        assert [view.stage for view in await new.client.channels.list()] in ([], ["closing"])
+        # The thief has a node of their own, which ignores the replacement.
+        with patch.object(node.node.postbox.directory, "_pinned", {**node.node.postbox.directory._pinned}):
+            Directory.hold(node.node.postbox.directory, ann.key.identity.node_id, ann.key.identity.bundle)
+            move = TransferCredits(network, node.node_id, 1, node.clock.now_ms() + 60_000, bytes(32))
+            order, money = signed_order(ann.key.identity, network, move, os.urandom), await thief.account()
+            await refused(errors.NoNetwork, ann.door.ask(verbs.move, order))
+            lost = await thief.submit(world.draft(b"lost"))
+            assert (await thief.wait(lost)).state != "completed"
+            assert (await thief.account()).balance_micro >= money.balance_micro
+        for computer in world.computers.values():
+            with pytest.raises(errors.WrongKey):
+                computer.node.postbox.directory.account_of(ann.key.identity.bundle)
+        await holders[0].client.grants._key_of(bytes.fromhex((await new.client.grants.address())[-64:]))
+        await new.client.grants.add(job, holders[0].account)
+        await new.client.send(5, holders[0].account)
+
+    play(story, providers=3)
+
+
+def test_wrong_foreign_and_too_few_shares_are_refused() -> None:
+    async def story(world: World) -> None:
+        ann, new, other = [await device(world, name) for name in ("ann", "phone", "stranger")]
+        account = ann.key.identity.node_id
+        await refused(errors.PolicyRefused, steps(new).request(account))
+        await refused(errors.MissingKey, steps(ann).share([one.key.identity.node_id for one in (new, other)], 2))
+        holders = await shared(world, ann)
+        ids = [one.key.identity.node_id for one in holders]
+        await refused(errors.InvalidField, steps(other).share(ids, 1), steps(other).share([*ids, ids[0]], 2))
+        await refused(errors.NameTaken, steps(ann).share(ids, 3))
+        request, _ = await steps(new).request(account)
+        swapped, _ = await steps(other).request(account)
+        await refused(errors.WrongKey, steps(holders[0]).give(swapped, splitting.code_of(request)))
+        await refused(errors.NotAllowed, steps(other).give(request, splitting.code_of(request)))
+        first, second = await given(new, ann, holders[:2])
+        (elsewhere,) = await given(other, ann, holders[1:2])
+        foreign, wrong = (splitting.given_for(request, who, bytes(66)) for who in (bytes(32), ids[1]))
+        recover = steps(new).recover
+        await refused(errors.TooFewSignatures, recover([first]), recover([first, first]))
+        await refused(errors.NotAllowed, recover([first, foreign]))
+        await refused(errors.WrongKey, recover([first, wrong]), recover([first, elsewhere]))
+        await refused(errors.MissingKey, steps(holders[0]).recover([first, second]))
+        assert (await ann.client.account()).account == ann.account, "her keys still hold"
+        drawn, draw = [], new.client._draw
+        with patch.object(new.client, "_draw", lambda size: drawn.append(draw(size)) or drawn[-1]):
+            done = await steps(new).recover([first, second], ids[1:])
+        (secret,) = [one for one in drawn if splitting._recovery_key(one).node_id == done.plan.key]
+        folder = new.client._keyring.folder
+        assert not [path for path in folder.rglob("*") if path.is_file() and secret in path.read_bytes()]
+        assert Keyring(folder / "as" / done.aside).identity().node_id == new.key.identity.node_id
+        with pytest.raises(errors.PolicyRefused):
+            signed.sign("text", b"", new.client._keyring.identity())
+        await refused(errors.NotAllowed, given(other, ann, holders[:1]))
+        await refused(errors.WrongKey, steps(other).recover([elsewhere]))
+        assert (await recovered(world, "tablet", ann, holders[1:])).account == ann.account
+
+    play(story, providers=3)
+
+
+def test_a_lying_node_gets_no_share_and_an_interrupted_recovery_goes_on() -> None:
+    async def story(world: World) -> None:
+        ann = await device(world, "ann")
+        holders, ask = await shared(world, ann), ann.door.ask
+        shares, puppet = await given(ann, ann, holders[:2]), key_of(world, "puppet").identity
+
+        def other_seal_key(found: Any) -> Any:
+            card = found.record.holding and replace(found.record.holding, seal_key=SealKey(bytes(32)).public)
+            return replace(found, record=replace(found.record, holding=card))
+
+        def other_holder(found: Any) -> Any:
+            plan = found.record.plan
+            plan = plan and replace(plan, shares=(*plan.shares[:2], replace(plan.shares[2], holder=puppet.node_id)))
+            return replace(found, record=replace(found.record, plan=plan))
+
+        def other_keys(found: Any) -> Any:
+            return replace(found, bundle=Identity.for_account(puppet, bytes(32)).bundle)
+
+        for lie in (other_seal_key, other_holder, other_keys):
+
+            async def lying(verb: Any, question: Any, lie: Any = lie) -> Any:
+                assert verb is verbs.keys.account_keys
+                return lie(await ask(verb, question))
+
+            with patch.object(ann.door, "ask", lying):
+                await refused(errors.PeerError, steps(ann).recover(shares))
+        with patch("quorate.client.recovery.steps.check_keys_of", side_effect=[None] * 3 + [errors.Interrupted("")]):
+            await refused(errors.Interrupted, steps(ann).recover(shares))
+        await asyncio.sleep(1)
+        await refused(errors.WrongKey, ann.client.account())
+        assert (await steps(ann).recover(shares)).aside == ""
+        assert (await reopened(world, ann).client.account()).account == ann.account
+
+    play(story, providers=3)
