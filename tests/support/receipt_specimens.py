@@ -21,6 +21,7 @@ from tests.support.receipt_forge import Forge, altered, usual_receipts
 from tests.support.values import NO_DEMANDS, TRUST, quorum
 from tests.unit.receipt.test_forgeries import TABLE, payments_of, with_escrow, with_settlement
 from tests.unit.receipt.test_settlement import BEYOND, member_settles
+from tests.world import recoveries
 from tests.world.anonymous import padded
 from tests.world.enclaves import enclave_draft, middle_in_enclave
 from tests.world.owner_jobs import LEFT, RIGHT, Round
@@ -48,6 +49,7 @@ from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
 from quorate.model.offer import ON_RAY, FunctionOffer, TierPrice, prices_of
 from quorate.model.outcome import Receipt
+from quorate.model.recovery import KeysReplaced
 from quorate.model.resources import asked
 from quorate.model.split import READABLE, SplitTerms, split_lines
 from quorate.model.tensors import TENSORS
@@ -103,6 +105,7 @@ def specimens() -> Iterator[Specimen]:
         of_validators,
         of_calls,
         of_channels,
+        of_later_keys,
         of_shares,
         of_padded_jobs,
         of_enclaves,
@@ -299,6 +302,39 @@ def of_channels() -> Iterator[Specimen]:
     for field, other in (*dict.fromkeys(("channel", "payer", "node", "payee"), bytes(32)).items(), ("amount_micro", 1)):
         proven = forge.proven(replace(opened, **{field: other}), receipt.escrow)
         yield Specimen(f"the_channel_has_another_{field}", forge.put(receipt, escrow=proven), STEP["escrow"], "channel")
+
+
+async def _after_recovery(world: World) -> Receipt:
+    ann = await recoveries.device(world, "ann")
+    client = (await recoveries.recovered(world, "phone", ann, await recoveries.shared(world, ann, 2))).client
+    return await client.receipt((await client.run(world.draft(b"abc", private=True))).job)
+
+
+def of_later_keys() -> Iterator[Specimen]:
+    receipt, forge = _played(_after_recovery, providers=3)
+    yield Specimen("later_keys", receipt)
+    proven, event = receipt.replaced, decode(receipt.replaced.event, KeysReplaced)
+
+    def showing(other: Any) -> Receipt:
+        made, stamps = replace(receipt, replaced=other), forge.town.stamps
+        return replace(made, stamps=tuple(stamps[key] for key in sorted({one.stamp for one in signed_parts(made)})))
+
+    both = tuple(sorted((*receipt.bundles, event.former), key=value_digest))
+    stolen = tuple(one for one in both if one != event.bundle)
+    late, foreign = replace(event, height=Exam(receipt).opened.height), replace(event, network=bytes(32))
+    for name, forged, step in (
+        ("the_replacement_is_left_out", showing(None), "keys"),
+        ("the_former_keys_are_shown_too", replace(receipt, bundles=both), "keys"),
+        ("the_former_keys_are_shown_instead", replace(receipt, bundles=stolen), "signatures"),
+        (
+            "the_replacement_is_not_in_the_log",
+            showing(replace(proven, event=encode(replace(event, number=9)))),
+            "escrow",
+        ),
+        ("the_keys_were_replaced_after_the_escrow", showing(forge.proven(late, proven)), "escrow"),
+        ("the_replacement_is_of_another_network", showing(forge.proven(foreign, proven)), "escrow"),
+    ):
+        yield Specimen(name, forged, STEP[step], "later_keys")
 
 
 async def _call(world: World) -> Receipt:

@@ -22,7 +22,6 @@ from quorate.crypto.signing import Identity
 from quorate.crypto.wrapping import SealKey
 from quorate.doors import verbs
 from quorate.mail.orders import signed_order
-from quorate.mail.postbox import Directory
 from quorate.model.codec import decode, encode
 from quorate.model.recovery import KeysReplaced
 from quorate.model.transaction import TransferCredits
@@ -60,7 +59,7 @@ def test_identity_money_and_vault_stay_and_receipts_prove_the_keys(validators: i
     play(story, providers=3, validators=validators)
 
 
-def test_stolen_keys_end_at_the_door_at_providers_and_at_the_ledger() -> None:
+def test_stolen_keys_end_at_the_door_at_every_node_and_at_the_ledger() -> None:
     async def story(world: World) -> None:
         ann, network, node = await device(world, "ann"), world.town.network, world.nodes[0]
         holders, thief = await shared(world, ann, 2), ann.client
@@ -79,15 +78,15 @@ def test_stolen_keys_end_at_the_door_at_providers_and_at_the_ledger() -> None:
             await refused(errors.UnknownAccess, holders[0].client.grants._key_of(ann.key.identity.node_id))
             assert await holders[0].client.grants.list() == ()
             await restart(world)
-        assert [view.stage for view in await new.client.channels.list()] in ([], ["closing"])
+        assert [view.stage for view in await new.client.channels.list()] == ["closing"]
         # The thief has a node of their own, which ignores the replacement.
         with patch.object(node.node.postbox.directory, "_pinned", {**node.node.postbox.directory._pinned}):
-            Directory.hold(node.node.postbox.directory, ann.key.identity.node_id, ann.key.identity.bundle)
+            node.node.postbox.directory.hold(ann.key.identity.node_id, ann.key.identity.bundle)
             move = TransferCredits(network, node.node_id, 1, node.clock.now_ms() + 60_000, bytes(32))
             order, money = signed_order(ann.key.identity, network, move, os.urandom), await thief.account()
             await refused(errors.NoNetwork, ann.door.ask(verbs.move, order))
-            lost = await thief.submit(world.draft(b"lost"))
-            assert (await thief.wait(lost)).state != "completed"
+            with pytest.raises(errors.PolicyRefused, match="bad_signature job"):
+                await thief.run(world.draft(b"lost"))
             assert (await thief.account()).balance_micro >= money.balance_micro
         for computer in world.computers.values():
             with pytest.raises(errors.WrongKey):

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from random import Random
 
 from msgspec.structs import replace
 from tests.world import cheats, liars
+from tests.world.apps import WorldApp
 from tests.world.enclaves import launcher_in_world, with_models
 from tests.world.engines import Engines, WorldEngine
-from tests.world.genesis import Promise, draw_seed, genesis_of, seat_keys
+from tests.world.genesis import Promise, draw_seed, genesis_of, identity_of, seat_keys
 from tests.world.guests import Guests
 from tests.world.parties import ThreadParties
 from tests.world.provers import OF_LIARS, WorldProver
@@ -22,7 +23,6 @@ from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
 from quorate.crypto.wrapping import SealKey
 from quorate.execute.engine import Engine
-from quorate.model.identity import Suite
 from quorate.model.offer import Offer
 from quorate.model.units import NodeId
 from quorate.node.own_ports import Ports
@@ -47,6 +47,7 @@ class Cast:
     `enclaves`, they have simulated enclaves, whose code is in `packages` by their names, or else the installed one.
     With `models`, they offer models and splits, which their pretended engines run like any guest. With
     `proofs`, the genesis names the shipped verifier and providers prove; `provers` has special ones by their names.
+    With `hosts`, providers keep services, whose app is a `WorldApp`.
     The `suspects` may lose a bond although they are of no kind of liar."""
 
     providers: int = 6
@@ -61,6 +62,7 @@ class Cast:
     enclaves: bool = False
     models: bool = False
     proofs: bool = False
+    hosts: bool = False
     provers: Mapping[str, type[WorldProver]] = field(default_factory=dict)
     suspects: tuple[str, ...] = ()
     uptime_per_mille: int = 0
@@ -94,7 +96,7 @@ class Town:
         self.names = [*keepers, *self.nodes, *self.providers]
         self.offering = [*self.providers, *self.nodes[: cast.both]]
         self.strangers = [f"customer{cast.nodes + number}" for number in range(cast.strangers)]
-        self.identities = {name: _identity(name) for name in (*self.names, *self.customers, *self.strangers)}
+        self.identities = {name: identity_of(name) for name in (*self.names, *self.customers, *self.strangers)}
         operators = {name: self._operator(number) for number, name in enumerate(self.offering)}
         self.genesis = genesis_of(self.identities, operators, cast.draw_blocks)
         self.genesis = replace(self.genesis, joining=replace(self.genesis.joining, puzzle_bits=cast.puzzle_bits))
@@ -107,13 +109,13 @@ class Town:
 
     def settle(self, name: str) -> Identity | None:
         """Makes the keys of a latecomer: a provider, or the next `nodeN`. Returns those of a node's customer."""
-        self.identities[name] = _identity(name)
+        self.identities[name] = identity_of(name)
         self.names.append(name)
         if name.startswith("node"):
             user = name.replace("node", "customer")
             self.nodes.append(name)
             self.customers.append(user)
-            return self.identities.setdefault(user, _identity(user))
+            return self.identities.setdefault(user, identity_of(user))
         if name.startswith("p"):
             self.providers.append(name)
             self.offering.append(name)
@@ -169,12 +171,8 @@ class Town:
         if self.cast.proofs:
             self.provers[name] = (self.cast.provers.get(name) or OF_LIARS.get(self.ways.get(name, ""), WorldProver))()
         parties = ThreadParties() if self.cast.shares else None
-        return Duty(engine, seal_key, measure, None, parties, launcher, prover=self.provers.get(name))
-
-
-@cache
-def _identity(name: str) -> Identity:
-    return Identity.generate(Suite.ED25519, Random(name).randbytes)
+        apps = partial(WorldApp, Random(ports.entropy.draw(8))) if self.cast.hosts else None
+        return Duty(engine, seal_key, measure, None, parties, launcher, prover=self.provers.get(name), apps=apps)
 
 
 @cache

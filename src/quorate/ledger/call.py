@@ -12,11 +12,13 @@ from quorate.ledger.ballots import Verify
 from quorate.ledger.state import State
 from quorate.ledger.status import Refusal, Status
 from quorate.model.anchor import Anchor
+from quorate.model.bill import PostBill
 from quorate.model.channel import DrawChannel, OpenChannel
 from quorate.model.codec import Value, decode, noun
 from quorate.model.demands import Proof
 from quorate.model.evidence import Signed
 from quorate.model.recovery import HoldShares, NameRecovery, ReplaceKeys
+from quorate.model.service import ChangeService, NameLeader, OpenService
 from quorate.model.ticket import BuyTicket, RedeemTicket, SignTicket, TicketKey
 from quorate.model.transaction import (
     CallRoll,
@@ -80,6 +82,10 @@ Transaction: TypeAlias = (
     | OpenChannel
     | DrawChannel
     | Anchor
+    | OpenService
+    | ChangeService
+    | NameLeader
+    | PostBill
 )
 KINDS: dict[str, type[Transaction]] = {noun(kind): kind for kind in Transaction.__args__}
 

@@ -17,6 +17,7 @@ from quorate.ledger.call import Done, Incoming
 from quorate.ledger.channels import draw_channel
 from quorate.ledger.quotas import MOVES, used
 from quorate.ledger.registry import changed, check_keys, with_components
+from quorate.ledger.services import with_owner_keys
 from quorate.ledger.state import Account, State, with_account
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.model.channel import DrawChannel
@@ -73,7 +74,8 @@ def replace_keys(state: State, call: Incoming[ReplaceKeys]) -> Done:
         height=call.block.height,
         time_ms=Millis(call.block.time_ms),
     )
-    return _channels_closed(changed(after, event), wish.account, call)
+    told = with_owner_keys(changed(after, event).state, wish.account)
+    return _channels_closed(Done(told.state, (event, *told.events)), wish.account, call)
 
 
 def check_order(order: ReplaceKeys, record: KeyRecord) -> None:

@@ -1,1 +1,1 @@
-"""Keys that outlive a device (docs/keys.md)."""
+"""Keys that outlive a device (docs/recovery.md)."""
