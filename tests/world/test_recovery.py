@@ -69,6 +69,7 @@ def test_stolen_keys_end_at_the_door_at_every_node_and_at_the_ledger() -> None:
         token = await thief.access.new_token("back-door", ["jobs:read"])
         invitation = (await thief.access.invite("research", "viewer")).invitation
         await thief.channels.open("p00", 1_000)
+        assert await thief.channels.list()
         sessions = [InnerDoor(node, token=one, tcp=True) for one in (ann.door._authorization[7:], token.token)]
         new = await recovered(world, "phone", ann, holders)
         for _ in range(2):
@@ -78,7 +79,7 @@ def test_stolen_keys_end_at_the_door_at_every_node_and_at_the_ledger() -> None:
             await refused(errors.UnknownAccess, holders[0].client.grants._key_of(ann.key.identity.node_id))
             assert await holders[0].client.grants.list() == ()
             await restart(world)
-        assert [view.stage for view in await new.client.channels.list()] == ["closing"]
+        assert not await new.client.channels.list(), "its payee has ended it"
         # The thief has a node of their own, which ignores the replacement.
         with patch.object(node.node.postbox.directory, "_pinned", {**node.node.postbox.directory._pinned}):
             node.node.postbox.directory.hold(ann.key.identity.node_id, ann.key.identity.bundle)

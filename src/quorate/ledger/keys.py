@@ -10,7 +10,7 @@ from __future__ import annotations
 import msgspec
 
 from quorate.crypto.digests import value_digest
-from quorate.crypto.signing import node_id, verify
+from quorate.crypto.signing import verify
 from quorate.errors import PeerError
 from quorate.ledger.accounts import refuse_out_of_term
 from quorate.ledger.call import Done, Incoming
@@ -80,13 +80,13 @@ def replace_keys(state: State, call: Incoming[ReplaceKeys]) -> Done:
 
 def check_order(order: ReplaceKeys, record: KeyRecord) -> None:
     """Refuses an order unless the present recovery key and the new keys have signed it."""
-    wish, recovery = order.replacement, node_id(order.recovery_key)
+    wish, recovery = order.replacement, value_digest(order.recovery_key)
     is_named = record.plan is not None and record.plan.key == recovery
     refuse_if(not is_named, Status.NOT_AUTHORISED, "not the recovery key of this account")
     refuse_if(wish.successor.key == recovery, Status.NOT_AUTHORISED, "a recovery key is used once")
     signed = value_digest(wish)
     try:
-        verify(recovery, order.recovery_key, RECOVERY_DOMAIN, order.network, signed, order.by_recovery_key)
+        verify(NodeId(recovery), order.recovery_key, RECOVERY_DOMAIN, order.network, signed, order.by_recovery_key)
         verify(wish.account, wish.bundle, NEW_KEYS_DOMAIN, order.network, signed, order.by_new_keys)
     except PeerError:
         raise Refusal(Status.BAD_SIGNATURE) from None

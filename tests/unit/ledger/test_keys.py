@@ -6,15 +6,19 @@ import pytest
 from msgspec.structs import replace
 from tests.support.ledger_channels import opened
 from tests.support.ledger_members import removal
+from tests.support.ledger_services import Hosted, hosts
 from tests.support.ledger_world import World, seeded
 
 from quorate.client.recovery.splitting import replacing_order
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature
+from quorate.hosting.owner import is_owners_permit, permit_for
 from quorate.ledger.entries import EntryReader, entry_of
 from quorate.ledger.invariants import check
+from quorate.ledger.services import event_of
 from quorate.ledger.state import RETAIN_MS, with_account
 from quorate.mail.orders import nameless_account, signed_order
+from quorate.model.codec import encode
 from quorate.model.recovery import REPLACEMENTS_MAX, HeldShare, HoldShares, NameRecovery, RecoveryPlan, ReplaceKeys
 from quorate.model.transaction import TransferCredits
 
@@ -53,6 +57,17 @@ def test_the_keys_change_the_money_stays_and_channels_close() -> None:
     assert world.state.channels[pipe.id].ends_ms == world.now + world.genesis.channel_window_ms
     assert world.status(pipe.payee, pipe.draw(300, "close")) == "ok", "what was earned is still paid"
     check(world.state)
+
+
+def test_a_service_obeys_only_the_new_keys_of_its_owner() -> None:
+    world = hosts()
+    service, network = Hosted(world), world.network
+    assert world.status(world.requester, NameRecovery(network, plan(FIRST))) == "ok"
+    told = world.post(world.node, order(world)).events[1]
+    row = world.state.services[service.record.service]
+    assert (told.event, told.place) == (encode(event_of(world.state, row)), row.place)
+    permits = [permit_for(keys, network, row.record.service, bytes(32), 1) for keys in (world.requester, later(world))]
+    assert [is_owners_permit(row.record, network, permit) for permit in permits] == [False, True]
 
 
 def test_a_thief_of_the_present_keys_cannot_keep_the_account() -> None:

@@ -65,7 +65,7 @@ def new_plan(
     if len(vaults) > VAULTS_MAX:
         raise AboveCap(str(len(vaults)), field="vaults", limit=str(VAULTS_MAX), fix="move the oldest ones away")
     secret = draw(KEY_BYTES)
-    key = Digest(_recovery_key(secret).node_id)
+    key = value_digest(_recovery_key(secret).bundle)
     shares = tuple(
         HeldShare(holder, _check_of(share), wrap(holders[holder], share, _held_info(whose, key, holder)))
         for holder, share in zip(holders, shamir.split(secret, len(holders), needed, draw), strict=True)
