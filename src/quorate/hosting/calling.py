@@ -13,6 +13,7 @@ from quorate.model.service_calls import AskHistory, CallDeclined, HistoryPart, S
 from quorate.model.slot import SlotEntry
 from quorate.model.units import Digest, NodeId
 
+NO_KEY = "the member does not have the key of the service yet"
 V = TypeVar("V", bound=Value)
 AskMember: TypeAlias = Callable[[AskHistory], Awaitable[HistoryPart]]
 
@@ -35,7 +36,7 @@ def sealed_reply(key: ServiceKey, call: SealedCall, answer: Value) -> SealedRepl
 def answer_in(key: ServiceKey, call: SealedCall, reply: SealedReply, kind: type[V]) -> V:
     """Raises NotServing with the member's reason if it declines, or a PeerError."""
     if not reply.sealed:
-        raise NotServing("the member does not have the key of the service yet", field="member")
+        raise NotServing(NO_KEY, field="member")
     body = key.open(b"reply" + call.member + call.nonce, reply.sealed)
     if noun_in(body) == noun(CallDeclined):
         raise NotServing(decode(body, CallDeclined).reason, field="member")
