@@ -13,11 +13,13 @@ from unittest.mock import patch
 
 from tests.world.authority import join, newcomer
 from tests.world.customers import InnerDoor
+from tests.world.releases import world_app
 from tests.world.tenants import person
 from tests.world.world import World
 
 from quorate.access.invitations import read_line
 from quorate.client.courier import Courier
+from quorate.client.services.wishes import HostingWish
 from quorate.crypto.digests import blob_digest
 from quorate.doors import verbs
 from quorate.doors.verbs import access
@@ -60,7 +62,7 @@ class Scene:
             self.contract = await ann.deploy(CONTRACT)
             await ann.contract(self.contract)
             await ann.add_data(__file__)
-            await world.customers[0].send(2_000_000, self.ann.account)
+            await world.customers[0].send(3_000_000, self.ann.account)
             tools, network = ann.proposer, ann.parties.network
             anchor = Anchor(network, b"\7" * 32, 1, bytes(32), ())
             self.anchor = signed_order(tools.notary.identity, network, anchor, os.urandom)
@@ -69,12 +71,18 @@ class Scene:
             await ann.tickets.refund()
             await ann.add_stake(1)
             self.channel = (await ann.channels.open("p00", 1)).channel
+            self.service = (
+                await ann.services.serve(world_app(), "book", HostingWish(members=1, days=1))
+            ).record.service.hex()
+            await ann.services.list()
+            await ann.services.send("book", b"hello")
             await ann.grants.address()
             self.grant = await ann.grants.add(self.job, friend)
         self.asked = {call.args[1].name: call.args[2] for call in heard.call_args_list}
         outcome = await self.ann.door.ask(verbs.result, verbs.JobName(self.job))
         self.blob = outcome.delivered[0].result_digest.hex()
         self.ids = [self.job, self.blob, self.contract, self.asked["put_chunk"].digest, self.grant.id, self.channel]
+        self.ids.append(self.service)
         self.invitation = await world.customers[0].invite()
         await join(world, self.invitation.line, newcomer("late"))
         self._line = read_line((await self.owner.invite("third", "viewer")).invitation)
@@ -181,6 +189,10 @@ ROWS = {
     "account": Row("signed-in", lambda scene: {"account": "p00"}),
     "move": Row("jobs:submit", foreign="NotAllowed"),
     "open_channel": Row("jobs:submit", foreign="NotAllowed"),
+    "post_service": Row("jobs:submit", foreign="NotAllowed"),
+    **dict.fromkeys(("services_of", "service_record"), Row("jobs:read")),
+    **dict.fromkeys(("give_service_key", "call_member"), Row("jobs:submit", foreign="UnknownContract")),
+    "visit_service": Row("jobs:submit"),
     "channels": plain("jobs:read"),
     "close_channel": Row("jobs:submit", lambda scene: {"channel": scene.channel}, "UnknownChannel"),
     "quote": Row("jobs:read"),

@@ -1,0 +1,326 @@
+"""The owner of a service, with the real client at the real door: versions, money, logs, replays and receipts."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Callable
+from pathlib import Path
+from random import Random
+from typing import Any
+from unittest.mock import patch
+
+import pytest
+from msgspec.structs import replace
+from tests.world.apps import WorldApp
+from tests.world.releases import world_app
+from tests.world.world import Story, World, play
+
+from quorate import errors
+from quorate.client.courier import Courier
+from quorate.client.services import replaying
+from quorate.client.services.owning import Services
+from quorate.client.services.wishes import HostingWish
+from quorate.crypto.digests import value_digest
+from quorate.execute.apps.runner import AppEnd
+from quorate.model.codec import decode, encode
+from quorate.model.service import ServiceChanged
+from quorate.model.service_calls import AskHead, AskHistory, HeadShown, HistoryPart
+from quorate.model.service_receipt import AnswerAttested, AskAttested, MemberWord, ServiceReceipt
+from quorate.model.slot import MessageAnswered, SlotEntry
+from quorate.model.web import header_of, sentence
+from quorate.node.roles.keeper.shelf import PieceShelf
+from quorate.receipt.service import check_service_receipt, service_receipt_file
+
+ONE, TWO, BROKEN = world_app(), world_app({"app.wasm": b"two"}), world_app(label="broken")
+DAY = HostingWish(days=3, spend_day_micro=1_000_000)
+
+
+def owned(story: Story, providers: int = 4, **parts: Any) -> None:
+    play(story, providers=providers, hosts=True, **parts)
+
+
+def services_of(world: World, place: int = 0) -> Services:
+    services = world.customers[place].services
+    services.runner = lambda: WorldApp(Random(1))
+    return services
+
+
+async def book(world: World, *bodies: bytes) -> Services:
+    await (services := services_of(world)).serve(ONE, "book", DAY)
+    for body in bodies:
+        await services.send("book", body)
+    return services
+
+
+async def seated(world: World) -> list[Any]:
+    members = (await services_of(world).record("book")).members
+    return [next(one for one in world.computers.values() if one.node_id == member) for member in members]
+
+
+def test_versions_take_over_and_go_back_and_the_state_stays() -> None:
+    async def story(world: World) -> None:
+        services = await book(world, b"a")
+        with pytest.raises(errors.InvalidField, match="no former version"):
+            await services.rollback("book")
+        first, again = await services.show("book"), await services.serve(ONE, "book", DAY)
+        assert (again.is_new_version, again.head, again.record.balance_micro) == (False, first.head, 3_000_000)
+        with pytest.raises(errors.BadScript, match="it does not start: it is broken"):
+            await services.serve(BROKEN, "book")
+        assert (await services.show("book")).head == first.head
+        assert (await services.serve(TWO, "book")).head.version == 2
+        back = await services.rollback("book")
+        assert (back.version, back.release) == (3, first.head.release)
+        reply = await services.send("book", b"b")
+        assert (reply.body, header_of(reply, "quorate-message")) == (b"2 b", "4")
+        assert (await services.send("book", b"", "/_quorate/tick")).status == 404
+        with pytest.raises(errors.ContradictoryOptions, match="members: book has 4"):
+            await services.serve(ONE, "book", HostingWish(members=1))
+
+    owned(story)
+
+
+def test_a_member_gets_only_the_pieces_that_it_lacks() -> None:
+    async def story(world: World) -> None:
+        large = {f"part-{number}": Random(number).randbytes(100_000) for number in range(3)}
+        await (services := services_of(world)).serve(world_app(large), "book")
+        with patch.object(PieceShelf, "store", autospec=True, side_effect=PieceShelf.store) as stored:
+            await services.serve(world_app({**large, "new": b"small"}), "book")
+        assert 0 < sum(len(call.args[1]) for call in stored.call_args_list) < 10_000
+
+    owned(story)
+
+
+def test_serve_can_be_interrupted_at_any_question_and_pays_once() -> None:
+    async def story(world: World) -> None:
+        services, ask, left = services_of(world), Courier.ask, 0
+        before = (await world.customers[0].account()).balance_micro
+
+        async def interrupted(courier: Courier, verb: Any, question: Any) -> Any:
+            nonlocal left
+            answer = await ask(courier, verb, question)
+            if (left := left - 1) == 0:
+                serving.cancel()
+            return answer
+
+        with patch.object(Courier, "ask", interrupted):
+            for tries in range(1, 200):
+                left, serving = tries, asyncio.ensure_future(services.serve(ONE, "book", DAY))
+                await asyncio.wait([serving])
+                if not serving.cancelled():
+                    break
+        assert tries > 10
+        assert (serving.result().head.version, len(await services.list())) == (1, 1)
+        assert before - (await world.customers[0].account()).balance_micro == 3_000_000
+
+    owned(story)
+
+
+def test_a_first_version_that_does_not_start_leaves_no_service_and_no_cost() -> None:
+    async def story(world: World) -> None:
+        services, before = services_of(world), (await world.customers[0].account()).balance_micro
+        with pytest.raises(errors.BadScript):
+            await services.serve(BROKEN, "book", DAY)
+        with pytest.raises(errors.UnknownContract):
+            await services.record("book")
+        held = sum(record.balance_micro for record in await services.list())
+        assert held <= DAY.spend_day_micro
+        assert (await world.customers[0].account()).balance_micro + held == before
+        with pytest.raises(errors.TooFewCredits, match="is more than is free"):
+            await services.serve(ONE, "book", HostingWish(days=3_000, spend_day_micro=before // 2))
+        assert (await services.serve(ONE, "book", DAY)).head.version == 1
+
+    owned(story)
+
+
+def test_three_operators_can_only_give_one_member_whose_receipt_proves_nothing() -> None:
+    async def story(world: World) -> None:
+        with pytest.raises(errors.CohortTooLarge, match=r"only 3 .* --members 1"):
+            await (services := services_of(world)).serve(ONE, "book")
+        await services.serve(ONE, "book", HostingWish(members=1))
+        check = check_service_receipt(service_receipt_file(await services.receipt("book", 0)), world.town.network)
+        assert check.outcome == "unauthenticated"
+        assert "the word of one member proves nothing" in check.line
+
+    owned(story, providers=3)
+
+
+def test_only_the_owner_pays_stops_starts_and_reads() -> None:
+    async def story(world: World) -> None:
+        services, other = await book(world), services_of(world, 1)
+        assert (await other.send("book", b"visit")).body == b"1 visit"
+        for deed in (other.logs, other.stop, other.rollback, other.replay):
+            with pytest.raises(errors.NotAllowed):
+                await deed("book")
+        with pytest.raises(errors.NameTaken):
+            await other.serve(TWO, "book")
+        paid = await services.pay("book", 2, spend_day_micro=500_000)
+        assert (paid.balance_micro, paid.terms.spend_day_micro) == (4_000_000, 500_000)
+        await services.stop("book")
+        await asyncio.sleep(1)
+        assert (await services.send("book", b"no")).status == 503
+        assert [line.number for line in await services.logs("book")] == [0, 1]
+        await services.start("book")
+        await asyncio.sleep(1)
+        assert (await services.send("book", b"yes")).body == b"2 yes"
+        assert (await services.stop("book", remove=True)).status == "ended"
+
+    owned(story, nodes=2)
+
+
+def test_the_key_outlives_a_rotation_and_needs_only_its_vault() -> None:
+    async def story(world: World) -> None:
+        services, keyring = await book(world, b"a"), world.customers[0]._keyring
+        first = keyring.vault_files()[1]
+        keyring.rotate(Random(2).randbytes)
+        assert len(await services.logs("book")) == 2
+        first.unlink()
+        with pytest.raises(errors.MissingKey, match="no vault here gives the key of book"):
+            await services.logs("book")
+
+    owned(story)
+
+
+def test_logs_follow_and_a_new_version_needs_three_members() -> None:
+    async def story(world: World) -> None:
+        services, computers = await book(world, b"a", b"fail"), await seated(world)
+        lines = services.follow("book", last=1)
+        failed = await anext(lines)
+        assert (failed.number, failed.status, failed.log) == (2, 500, "a traceback")
+        await computers[0].kill()
+        assert (await services.serve(TWO, "book")).head.version == 2
+        assert (await anext(lines)).log == "version 2 runs\n"
+        await computers[1].kill()
+        assert len(await services.logs("book")) == 4
+        with pytest.raises(errors.NotServing, match="2 of the 4 members of book have started this version"):
+            await services.serve(ONE, "book")
+        for computer in computers[:2]:
+            await computer.start()
+
+    owned(story)
+
+
+def lie(computer: Any) -> None:
+    """It invents its head, the replies in its history, and what it signs."""
+    questions, node, forged = computer.role.keeper.questions, computer.node, sentence(200, "forged")
+
+    def forge(entry: SlotEntry) -> SlotEntry:
+        slot = replace(entry.slot, time_ms=entry.slot.time_ms + 1)
+        return replace(entry, slot=slot, outcomes=tuple(replace(one, reply=forged) for one in entry.outcomes))
+
+    async def head(kept: Any, ask: AskHead) -> HeadShown:
+        return HeadShown(replace(kept.head, count=10**6), 0)
+
+    async def history(kept: Any, ask: AskHistory) -> HistoryPart:
+        bodies = tuple(encode(forge(decode(body, SlotEntry))) for body in kept.history.part(ask).entries)
+        return HistoryPart(bodies, len(bodies[0]) if bodies else 0)
+
+    async def attested(kept: Any, ask: AskAttested) -> AnswerAttested:
+        entry = kept.history.entry_of(ask.number)
+        signed, last = node.postbox.sign([replace(entry.outcomes[0].answered, reply=value_digest(forged)), entry.head])
+        return AnswerAttested(MemberWord(signed, node.stamps.get(signed.stamp), node.identity.bundle), last)
+
+    for kind, answer in ((AskHead, head), (AskHistory, history), (AskAttested, attested)):
+        questions.add(kind, answer)
+
+
+def test_a_replay_gives_the_state_after_a_message_whatever_one_member_says(tmp_path: Path) -> None:
+    async def story(world: World) -> None:
+        services = await book(world, b"a", b"fail")
+        await services.serve(TWO, "book")
+        await asyncio.gather(*(services.send("book", b"b") for _ in range(4)))
+        first = (await seated(world))[0]
+        honest = first.role.keeper.questions._answers["ask_attested"]
+        lie(first)
+        assert (await services.receipt("book", 1)).reply.body == b"1 a"
+        first.role.keeper.questions._answers["ask_attested"] = honest  # so that it is the first to be asked for history
+        assert [line.status for line in await services.logs("book")] == [200, 200, 500, *[200] * 5]
+        with patch.object(replaying, "PRUNE_PIECES", 1):
+            whole = await services.replay("book")
+        assert (whole.number, whole.state) == (7, (await services.show("book")).head.state)
+        await services.replay("book", to=5, out=tmp_path / "state")
+        assert {path.name: path.read_bytes() for path in (tmp_path / "state").iterdir()} == {
+            "count": b"3",
+            "last": b"b",
+        }
+        with pytest.raises(errors.InvalidField, match="is not empty"):
+            await services.replay("book", out=tmp_path / "state")
+        with pytest.raises(errors.InvalidField, match="no message 8; limit: 0 to 7"):
+            await services.replay("book", to=8)
+        otherwise = patch.object(WorldApp, "end", lambda app, call, state, pieces: AppEnd(sentence(200, "no"), state))
+        with otherwise, pytest.raises(errors.WrongResult, match="from message [01] on"):
+            await services.replay("book")
+
+    owned(story)
+
+
+@pytest.fixture(scope="module")
+def receipts() -> dict[str, Any]:
+    """Two receipts of `book`, one of `other`, and the word of a provider without a seat in `book`."""
+    found: dict[str, Any] = {}
+
+    async def story(world: World) -> None:
+        services = await book(world, b"a", b"b")
+        await services.serve(ONE, "other", DAY)
+        found.update(own=await services.receipt("book", 1), next=await services.receipt("book", 2))
+        found.update(other=await services.receipt("other", 0), network=world.town.network)
+        answered, node = decode(found["own"].words[0].signed.body, MessageAnswered), world.nodes[0].node
+        (signed,) = node.postbox.sign([answered])
+        found["stranger"] = MemberWord(signed, node.stamps.get(signed.stamp), node.identity.bundle)
+
+    owned(story)
+    return found
+
+
+def _with_word(own: ServiceReceipt, word: MemberWord) -> ServiceReceipt:
+    return replace(own, words=(word, *own.words[1:]))
+
+
+def _with_fewer_seats(own: ServiceReceipt) -> ServiceReceipt:
+    event = decode(own.seats.proven.event, ServiceChanged)
+    event = replace(event, record=replace(event.record, seats=event.record.seats[:1]))
+    return replace(own, seats=replace(own.seats, proven=replace(own.seats.proven, event=encode(event))))
+
+
+def _with_signed_reply(own: ServiceReceipt) -> ServiceReceipt:
+    reply = sentence(200, "forged")
+    body = encode(replace(decode(own.words[0].signed.body, MessageAnswered), reply=value_digest(reply)))
+    words = tuple(replace(word, signed=replace(word.signed, body=body)) for word in own.words)
+    return replace(own, reply=reply, words=words)
+
+
+FORGERIES: dict[str, tuple[str, Callable[[ServiceReceipt, dict[str, Any]], ServiceReceipt]]] = {
+    "another genesis": ("network", lambda own, all_: replace(own, genesis=replace(own.genesis, name="other"))),
+    "fewer seats": ("seats", lambda own, all_: _with_fewer_seats(own)),
+    "no stamp of the ledger": ("seats", lambda own, all_: replace(own, seats=replace(own.seats, stamps=()))),
+    "two members": ("members", lambda own, all_: replace(own, words=own.words[:2])),
+    "one member twice": ("members", lambda own, all_: _with_word(own, own.words[1])),
+    "a stranger": ("members", lambda own, all_: _with_word(own, all_["stranger"])),
+    "a stranger's keys": (
+        "members",
+        lambda own, all_: _with_word(own, replace(own.words[0], bundle=all_["stranger"].bundle)),
+    ),
+    "words of two messages": ("members", lambda own, all_: replace(own, words=(*own.words[:2], all_["next"].words[2]))),
+    "seats of another service": ("members", lambda own, all_: replace(own, seats=all_["other"].seats)),
+    "a changed statement": ("members", lambda own, all_: _with_signed_reply(own)),
+    "another request": ("answer", lambda own, all_: replace(own, request=all_["next"].request)),
+    "another reply": ("answer", lambda own, all_: replace(own, reply=all_["next"].reply)),
+    "less trust": ("trust", lambda own, all_: replace(own, trust=own.trust[1:])),
+}
+
+
+@pytest.mark.parametrize("forgery", FORGERIES)
+def test_a_forged_receipt_fails_at_its_step(receipts: dict[str, Any], forgery: str) -> None:
+    step, forge = FORGERIES[forgery]
+    check = check_service_receipt(service_receipt_file(forge(receipts["own"], receipts)), receipts["network"])
+    assert (check.outcome, check.steps[-1].name) == ("invalid", step), check.line
+
+
+def test_a_receipt_is_valid_only_in_its_one_form_and_with_the_id_of_its_network(receipts: dict[str, Any]) -> None:
+    data, network = service_receipt_file(receipts["own"]), receipts["network"]
+    check = check_service_receipt(data, network)
+    assert check.line.startswith("valid: 3 of 4 members gave this answer; message 1 of book, program ")
+    assert (check.request, check.request_body, check.reply_body) == ("POST /", "a", "1 a")
+    assert check_service_receipt(data, None).outcome == "unauthenticated"
+    for damaged in (data[:-100], json.dumps({**json.loads(data), "reply": "yes"}).encode()):
+        assert check_service_receipt(damaged, network).line.startswith("INVALID: step 0, form")
