@@ -248,7 +248,7 @@ def test_a_replay_gives_the_state_after_a_message_whatever_one_member_says(tmp_p
         with pytest.raises(errors.InvalidField, match="no message 8; limit: 0 to 7"):
             await services.replay("book", to=8)
         otherwise = patch.object(WorldApp, "end", lambda app, call, state, pieces: AppEnd(sentence(200, "no"), state))
-        with otherwise, pytest.raises(errors.WrongResult, match="from message [01] on"):
+        with otherwise, pytest.raises(errors.WrongResult, match=r"from message [01] on"):
             await services.replay("book")
 
     owned(story)
