@@ -86,7 +86,7 @@ def environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[dic
 def marked(path: Path) -> object:
     """Most guides start a network of their own."""
     starts_network = re.search(r"^\$ quorate (localnet up|demo)", path.read_text(encoding="utf-8"), re.MULTILINE)
-    is_heavy = path.parent == ROOT / "docs" or (path.parent == ROOT / "docs/clauses" and starts_network)
+    is_heavy = path.parent == ROOT / "docs" or (path.parent.name in ("clauses", "services") and starts_network)
     return pytest.param(path, marks=full_run_only if is_heavy else ())
 
 

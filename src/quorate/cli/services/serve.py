@@ -149,7 +149,9 @@ def serve(
         raise errors.InvalidField("missing", field="name", fix=f"quorate serve {target} --name NAME, or --here")
     from quorate.client.client import aconnect
     from quorate.client.services.packing import packed
+    from quorate.client.services.wishes import require_service_name
 
+    require_service_name(name)
     wish, options = hosting.wish(), version.packing()
 
     async def served() -> Serving:

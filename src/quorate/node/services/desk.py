@@ -48,8 +48,8 @@ class ServiceDesk:
 
     def _refusal(self, answer: Answer, wish: OpenService | ChangeService, has: Holdings) -> errors.QuorateError:
         more = (
-            "invite more operators (quorate network invite), or start a local network with at least --nodes 4; "
-            "--members 1 needs only one, and --here none; quorate doctor on a provider shows whether it runs this app"
+            "a Python app needs quorate runtime add python at the providers; quorate network invite adds an operator, "
+            "and a local network needs --nodes 4; --members 1 needs one operator, and --here none"
         )
         detail = answer.detail
         known: dict[str, errors.QuorateError] = {

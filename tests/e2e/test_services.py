@@ -1,0 +1,115 @@
+"""A service from `quorate serve` to its receipt, on a network of real processes; and `serve --here` without one."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import json
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import pytest
+from tests.support.apps import COUNTER
+from tests.support.commands import is_refused, quorate
+from tests.support.network import Network, until
+
+NO_START = '(module (memory (export "memory") 1000) (func (export "_start")))'
+"""It has more memory than `--memory-mib 1` allows."""
+
+
+@pytest.fixture(scope="module", autouse=True)
+def any_port() -> Iterator[None]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("QUORATE_GATEWAY_PORT", "0")
+        yield
+
+
+@contextlib.contextmanager
+def asked(url: str, body: bytes | None = None, path: str = "/", **headers: str) -> Iterator[http.client.HTTPResponse]:
+    """Python's resolver does not know NAME.localhost."""
+    place = urlsplit(url)
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", place.port, timeout=60)) as connection:
+        named = {name.replace("_", "-"): text for name, text in headers.items()}
+        connection.request("GET" if body is None else "POST", path, body, {"host": place.netloc, **named})
+        yield connection.getresponse()
+
+
+def visit(url: str, body: bytes | None = None, **headers: str) -> tuple[bytes, str | None]:
+    with asked(url, body, **headers) as reply:
+        return reply.read(), reply.getheader("Quorate-Message")
+
+
+def test_a_service_from_its_first_version_to_its_end(
+    network: Network, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def said(*arguments: str) -> str:
+        done = quorate(network.home, *arguments, timeout_s=120)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    monkeypatch.chdir(tmp_path)
+    Path("count.wat").write_text(COUNTER)
+    first, second = said("serve", "count.wat", "--name", "book", "--days", "30", "--spend-day", "100,000").splitlines()
+    assert first.endswith(": each can read it, 3 must agree on every answer")
+    assert second.startswith("at most 3,000,000 micro-credits, 100,000 a day; stays up when you close your laptop; ")
+    url = second.split()[-1]
+    assert visit(url, b"hello") == (b"00000001", "1")
+    said("service", "receipt", "book", "1")
+    assert said("verify", "receipt.json").startswith("valid: 3 of 4 members gave this answer; message 1 of book, ")
+    is_refused(quorate(network.home, "service", "send", "book", "trap"), "JobFailed", "answers 500 to message 2")
+
+    Path("count.wat").write_text(COUNTER.replace("text/plain", "text/plaid"))
+    assert said("serve", "count.wat", "--name", "book").startswith("version 2, program ")
+    assert json.loads(said("service", "send", "book", "more", "--json"))["headers"]["content-type"] == "text/plaid"
+    assert "version 3" in said("service", "rollback", "book")
+    assert "500  POST /" in said("service", "logs", "book")
+    assert said("service", "replay", "book", "--to", "2", "--out", "then").startswith("the same: 3 messages of book")
+    assert Path("then/count").read_bytes() == b"00000001"
+
+    services = network.client().services
+    network.kill(network.name_of(services.record("book").leader))
+    assert visit(url, b"after") == (b"00000003", "6")
+    assert "book is stopped" in said("service", "stop", "book")
+    until(lambda: services.send("book", b"", method="GET").status == 503, 30, 0.2)
+
+
+@contextlib.contextmanager
+def here(home: Path, *arguments: str) -> Iterator[tuple[str, Path]]:
+    """The address of `serve --here`, and the file with all that it prints."""
+    command = [sys.executable, "-m", "quorate", "serve", *arguments, "--here", "--port", "0"]
+    with (printed := home / "printed").open("w") as file:
+        process = subprocess.Popen(command, stdout=file, stderr=file, env={**os.environ, "QUORATE_HOME": str(home)})
+    try:
+        until(lambda: "http://" in printed.read_text() or process.poll() is not None, 60, 0.05)
+        assert process.poll() is None, printed.read_text()
+        yield next(word for word in printed.read_text().split() if word.startswith("http://")), printed
+    finally:
+        process.send_signal(signal.SIGINT)
+        process.wait(30)
+    assert "Traceback" not in printed.read_text()
+
+
+def test_here_follows_each_saved_change_and_keeps_its_state(tmp_path: Path) -> None:
+    (app := tmp_path / "app" / "count.wat").parent.mkdir()
+    app.write_text(COUNTER)
+    with here(tmp_path, str(app), "--memory-mib", "1") as (url, printed):
+        with asked(url, path="/_quorate/stream/count") as stream:
+            assert visit(url, b"once", idempotency_key="k") == visit(url, b"once", idempotency_key="k")
+            assert b"data: 00000001\n" in iter(stream.readline, b"")
+        is_refused(quorate(tmp_path, "serve", str(app), "--here", "--port", "0"), "WorldError", "end the other")
+        app.write_text(NO_START)
+        until(lambda: "version 1 stays: target: it does not start" in printed.read_text(), 60, 0.05)
+        assert visit(url, b"more") == (b"00000002", "2")
+        app.write_text(COUNTER + " ;; the same program")
+        until(lambda: "version 1 runs" in printed.read_text(), 60, 0.05)
+        app.write_text(COUNTER.replace("text/plain", "text/plaid"))
+        until(lambda: "version 2 runs" in printed.read_text(), 60, 0.05)
+    with here(tmp_path, str(app), "--every", "20ms") as (url, printed):
+        assert visit(url)[0] == b"00000002"
+        sent = iter(range(1, 1_000))
+        until(lambda: int(visit(url, b"more")[1] or 0) > 4 + next(sent), 30, 0.05)  # ticks have taken numbers too

@@ -1,0 +1,35 @@
+"""`quorate serve` refuses a wrong option by its name, before it asks any node."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from quorate.cli.tree import app
+from quorate.errors import UserError
+
+
+@pytest.mark.parametrize(
+    ("options", "field"),
+    [
+        ("", "name"),
+        ("--name Book", "name"),
+        ("--name book --members 3", "members"),
+        ("--name book --days 0", "days"),
+        ("--name book --spend-day 0", "spend-day"),
+        ("--name book --copies 0..9", "copies"),
+        ("--name book --copies many", "copies"),
+        ("--name book --domain Shop.example", "domain"),
+        ("--name book --every soon", "every"),
+        ("--name book --env NOT_SET_ANYWHERE", "env"),
+        ("--name book --port 80", "port"),
+        ("--here --days 3", "days"),
+        ("--here --port 70000", "port"),
+    ],
+)
+def test_a_wrong_option_is_named(options: str, field: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("QUORATE_HOME", str(tmp_path))
+    with pytest.raises(UserError) as refusal:
+        app(["serve", "app.py", *options.split()])
+    assert refusal.value.field == field
