@@ -12,9 +12,11 @@ from tests.support.ledger_world import BALANCE, BOND, World
 
 from quorate.hosting.chain import first_head, milestone_of
 from quorate.ledger import invariants
+from quorate.ledger.obligations import obligations_of
 from quorate.ledger.services import event_of, rows_for
 from quorate.ledger.state import with_account
 from quorate.model.codec import encode
+from quorate.model.leaving import AskObligations
 from quorate.model.service import AskServices
 from quorate.model.transaction import WithdrawOffer
 from quorate.model.units import DAY_MS, HOUR_MS
@@ -183,15 +185,16 @@ def test_a_leader_with_two_slots_loses_its_bond_and_its_seat_if_there_is_a_subst
     assert (leader in book.seated) == (providers == 4)
 
 
-def test_a_member_goes_if_three_say_so_or_itself_or_the_authority() -> None:
+def test_a_member_goes_if_two_say_so_or_itself_or_the_authority() -> None:
     world = hosts(8)
     book = Hosted(world)
     first, second, third, fourth = book.seated
-    two = [book.vow(second, without=first), book.vow(third, without=first), book.vow(fourth)]
-    assert book.status(book.naming(*two)) == "ok"
+    one = [book.vow(second, without=first), book.vow(third), book.vow(fourth)]
+    assert book.status(book.naming(*one)) == "ok"
     assert book.seated == [second, third, fourth, first]
     reserve = world.state.services[book.id].reserve
-    assert book.status(book.take_over(without=second)) == "ok"
+    two = [book.vow(third, without=second), book.vow(fourth, without=second), book.vow(second)]
+    assert book.status(book.naming(*two)) == "ok"
     assert second not in book.seated
     assert reserve[0] in {seat.operator for seat in book.record.seats}
     assert book.status(book.naming(book.vow(third), book.vow(fourth, without=fourth), book.vow(first))) == "ok"
@@ -213,6 +216,7 @@ def test_a_member_keeps_its_bond_while_it_has_a_seat() -> None:
     book = Hosted(world)
     member = world.identities[book.record.leader]
     assert book.status(WithdrawOffer(world.network, world.now), member) == "ok"
+    assert obligations_of(world.state, member.node_id, AskObligations(world.network, bytes(32))).seats == ("book",)
     assert book.status(take(world, world.stake(member)), member) == "stake_in_use"
     assert book.status(removal(world, member), member) == "irremovable"
     assert book.status(book.take_over(without=member.node_id)) == "ok"
