@@ -4,7 +4,7 @@ service, and removes what it no longer keeps."""
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice
@@ -19,10 +19,11 @@ from quorate.hosting.keys import ServiceKey, SlotKey
 from quorate.mail.postbox import Letter
 from quorate.model.codec import Value, decode
 from quorate.model.keeping import LeaderDoubted, MessageSent, SeatBeat, SlotOpened, SlotRan, VowGiven
+from quorate.model.offer import HostingOffer
 from quorate.model.release import AskServiceKey, GiveServiceKey
 from quorate.model.service import ServiceRecord
 from quorate.model.service_calls import SealedCall, SealedReply
-from quorate.model.units import Digest, NodeId
+from quorate.model.units import Digest, MicroCredits, NodeId
 from quorate.model.visiting import AskReadNotes
 from quorate.node.roles.keeper.billing import ServiceBills
 from quorate.node.roles.keeper.kept import KeeperTools, KeptService
@@ -52,8 +53,9 @@ class _Seated(msgspec.Struct, frozen=True):
 class ServiceKeeper:
     """`services` are those whose key is here. The `listeners` get their entries (see `KeeperTools`)."""
 
-    def __init__(self, node: Shell, seal_key: SealKey, runner: Callable[[], AppRunner]) -> None:
+    def __init__(self, node: Shell, seal_key: SealKey, runner: Callable[[], AppRunner], prices: Sequence[int]) -> None:
         self.node, self.slot_key = node, SlotKey(seal_key)
+        self.offer = HostingOffer(self.slot_key.public, *map(MicroCredits, prices))
         self.services: dict[Digest, KeptService] = {}
         self.questions = SealedQuestions(node)
         self._tools = KeeperTools(node, self.slot_key, runner, [])
@@ -96,10 +98,6 @@ class ServiceKeeper:
     async def close(self) -> None:
         for kept in list(self.services.values()):
             await kept.close()
-
-    def stir(self) -> None:
-        """Lets every service look at the node again, at the end of this turn."""
-        self._stirred |= self.services
 
     def _read(
         self,

@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
+from msgspec.structs import replace
+
 from quorate.jobs.events import Abandoned
 from quorate.jobs.member import lease
 from quorate.jobs.member.lease import LeaseEvent, LeaseState
 from quorate.model.effects import Effect
 from quorate.node.host import MachineKind
 from quorate.node.roles.provider.ageing import LEASE_AGEING
+from quorate.node.rows import pack
+from quorate.ports import Row
 
 LEASE: MachineKind[LeaseState, LeaseEvent, Effect] = MachineKind(
     noun="lease",
@@ -21,3 +27,9 @@ LEASE: MachineKind[LeaseState, LeaseEvent, Effect] = MachineKind(
     ageing=LEASE_AGEING,
     abandoned=Abandoned(),
 )
+
+
+def uncounted_rows(live: Mapping[bytes, LeaseState]) -> list[Row]:
+    """Runs that a clean stop of the node ends do not count as crashes of their jobs."""
+    running = ((key, state) for key, state in live.items() if state.stage in ("running", "proving"))
+    return [Row(LEASE.noun, key, pack(replace(state, runs=state.runs - 1))) for key, state in running]

@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from quorate.crypto.digests import blob_digest, body_digest
-from quorate.crypto.keepsakes import open_keepsake, seal_keepsake
+from quorate.crypto.keepsakes import seal_keepsake
 from quorate.errors import WorldError
 from quorate.execute.arrays import Arrays
 from quorate.execute.parties.task import RUNS_PLANS
@@ -42,7 +42,7 @@ from quorate.model.evidence import Proven, Signed
 from quorate.model.leaving import Obligations
 from quorate.model.ledger_events import WindowsOpened
 from quorate.model.live import AskLog
-from quorate.model.offer import HostingOffer, Offer
+from quorate.model.offer import Offer
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import (
     POSTED_RESULT_BYTES_MAX,
@@ -55,7 +55,7 @@ from quorate.model.transaction import (
     Present,
     Settle,
 )
-from quorate.model.units import Digest, MicroCredits, Millis, NodeId
+from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.bandwidth import bandwidth_of
 from quorate.node.complaints import ends_node
 from quorate.node.fetching import Allowance
@@ -68,7 +68,8 @@ from quorate.node.roles.provider.checking import policy_refusal, refusal_of
 from quorate.node.roles.provider.duty import Duty
 from quorate.node.roles.provider.enclave import EnclaveHost
 from quorate.node.roles.provider.held import HeldBlobs
-from quorate.node.roles.provider.lease_kind import LEASE
+from quorate.node.roles.provider.lease_kind import LEASE, uncounted_rows
+from quorate.node.roles.provider.lost_leases import lost_reveals
 from quorate.node.roles.provider.promise import Promise
 from quorate.node.roles.provider.proving import Proving
 from quorate.node.roles.provider.pulses import Pulses
@@ -80,11 +81,9 @@ from quorate.node.roles.provider.selling.ways import Ways
 from quorate.node.roles.provider.sessions import WithSessions
 from quorate.node.roles.provider.showing import Showing
 from quorate.node.roles.provider.stages import LeaseSpans
-from quorate.node.rows import pack
 from quorate.node.shell import Shell
 from quorate.node.telemetry.meters import by_stage
 from quorate.node.turn import Turn
-from quorate.ports import Row
 
 log = logging.getLogger("quorate.node")
 
@@ -102,8 +101,7 @@ class Provider(Role):
         self._sold = duty.functions
         self._showing = Showing(node, duty.credentials) if duty.credentials else None
         self.enclave = EnclaveHost(node, duty.enclave) if duty.enclave else None
-        self.keeper = ServiceKeeper(node, duty.seal_key, duty.apps) if duty.apps else None
-        self._hosting_micro = duty.hosting_micro
+        self.keeper = ServiceKeeper(node, duty.seal_key, duty.apps, duty.hosting_micro) if duty.apps else None
         self.promise: Promise
         self.runs: Runs
         self.held = HeldBlobs(node)
@@ -138,8 +136,7 @@ class Provider(Role):
         if self._showing is not None:
             measured = msgspec.structs.replace(measured, credentials=await self._showing.digests())
         if self.keeper is not None:
-            hosting = HostingOffer(self.keeper.slot_key.public, *map(MicroCredits, self._hosting_micro))
-            measured = msgspec.structs.replace(measured, hosting=hosting)
+            measured = msgspec.structs.replace(measured, hosting=self.keeper.offer)
         self.promise = Promise(
             self.node, self.prices.open(measured, self.proving.known_prices()), self._installed(measured)
         )
@@ -177,11 +174,9 @@ class Provider(Role):
                 self.node.put(partial(self.promise.offer_runtimes, installed))
 
     async def close(self) -> None:
-        """Stops the guests. Runs that this ends do not count as crashes of their jobs."""
-        running = ((key, state) for key, state in self.leases.live.items() if state.stage in ("running", "proving"))
-        uncounted = ((key, msgspec.structs.replace(state, runs=state.runs - 1)) for key, state in running)
+        """Stops the guests."""
         with contextlib.suppress(WorldError):
-            await self.node.ports.store.save([Row(LEASE.noun, key, pack(state)) for key, state in uncounted])
+            await self.node.ports.store.save(uncounted_rows(self.leases.live))
         if self.keeper is not None:
             await self.keeper.close()
         await self.proving.close()
@@ -204,8 +199,6 @@ class Provider(Role):
         return RoleCondition(self.promise.awaited(), len(self.leases.live), offered)
 
     def service_changed(self, turn: Turn) -> None:
-        if self.keeper is not None:
-            self.keeper.stir()
         self.promise.reconsider(turn)
 
     def wind_up(self, found: Obligations, turn: Turn) -> None:
@@ -213,14 +206,8 @@ class Provider(Role):
         self.earning.wind_up(found, turn)
         if found.offered_ms:
             self.promise.withdraw(Millis(found.offered_ms), turn)
-        for due in found.due:
-            is_time = self.node.ports.clock.now_ms() > due.commit_by_ms  # an earlier vote could be copied
-            if due.sealed_opening and is_time and due.agreement not in self.leases.live:
-                opening = decode(open_keepsake(self._seal_key, due.sealed_opening, due.agreement), Opening)
-                reveal = ForceReveal(
-                    network=opening.network, agreement=due.agreement, round=opening.round, opening=opening, result=b""
-                )
-                self._post(due.agreement, Post(reveal), turn)
+        for reveal in lost_reveals(found, self.leases.live, self._seal_key, self.node.ports.clock.now_ms()):
+            self._post(reveal.agreement, Post(reveal), turn)
 
     def met(self, peer: NodeId, turn: Turn) -> None:
         self.earning.met(peer, turn)
