@@ -29,6 +29,7 @@ from quorate.model.codec import decode
 from quorate.model.members import UNINVITED
 from quorate.model.money import MACHINES_MAX, Earnings, Holdings
 from quorate.model.offer import Offer
+from quorate.model.recovery import HoldShares
 from quorate.model.service import ChangeService, OpenService
 from quorate.model.ticket import BuyTicket
 from quorate.model.transaction import DepositStake, PostOffer, TakeStake, TransferCredits, WithdrawOffer
@@ -38,7 +39,15 @@ OFFERS_MAX = 16
 """The most valid offers of one account. An offer is binding until it expires; a newer one does not end it."""
 OFFER_TERM_MS_MAX = 30 * DAY_MS
 _Expiring = TypeVar(
-    "_Expiring", TransferCredits, DepositStake, TakeStake, BuyTicket, OpenChannel, OpenService, ChangeService
+    "_Expiring",
+    TransferCredits,
+    DepositStake,
+    TakeStake,
+    BuyTicket,
+    HoldShares,
+    OpenChannel,
+    OpenService,
+    ChangeService,
 )
 
 

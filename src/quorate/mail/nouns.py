@@ -39,6 +39,7 @@ from quorate.model.ledger_events import Deployed, PanelDrawn, Registered, Window
 from quorate.model.live import AskLog, LogPart, Pulse
 from quorate.model.members import AskMembers, Joined, MemberNews, Removed
 from quorate.model.money import AccountNews, AskAccount
+from quorate.model.recovery import AskChange, AskKeys, KeyNews, KeysReplaced
 from quorate.model.release import AskServiceKey, GiveServiceKey
 from quorate.model.scores import AskScores, ScoreNews
 from quorate.model.service import AskServices, ServiceChanged, ServiceNews
@@ -91,6 +92,9 @@ _PLAIN: tuple[type[Value], ...] = (
     CaseNews,
     AskContract,
     AskEngine,
+    AskChange,
+    AskKeys,
+    KeyNews,
     AskEvmSignature,
     EvmSignatureGiven,
     AskLog,
@@ -163,6 +167,7 @@ _ANSWERS: tuple[type[Value], ...] = (
     CaseNews,
     ChannelNews,
     ContractHead,
+    KeyNews,
     Obligations,
     ScoreNews,
     ServiceNews,
@@ -187,6 +192,7 @@ class Events:
             Deployed,
             EscrowOpened,
             Joined,
+            KeysReplaced,
             PanelDrawn,
             Refuted,
             Registered,
