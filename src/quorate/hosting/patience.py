@@ -23,7 +23,7 @@ WRONG_RESULTS_MAX = 3
 """So many in an hour cost a member its seat."""
 
 
-class Wait(NamedTuple):
+class Expectation(NamedTuple):
     """A member has expected something of its leader `since_ms`. It last heard the leader at `heard_ms`, and the service
     last moved at `moved_ms`. A message that it `is_passed_over` for has missed a slot that had room."""
 
@@ -33,7 +33,7 @@ class Wait(NamedTuple):
     is_passed_over: bool
 
 
-def doubts(wait: Wait, now_ms: int) -> bool:
+def doubts(wait: Expectation, now_ms: int) -> bool:
     # A leader that slept was not silent. It has a whole second from the time when it was needed.
     was_awake = wait.heard_ms > wait.since_ms - SILENCE_MS
     silent_ms = now_ms - (wait.heard_ms if was_awake else wait.since_ms)

@@ -6,7 +6,7 @@ from __future__ import annotations
 import logging
 
 from quorate.hosting import keeping, patience
-from quorate.hosting.patience import ABSENT_MS, BEAT_MS, DOUBT_MS, SILENCE_MS, WRONG_RESULTS_MAX, Wait
+from quorate.hosting.patience import ABSENT_MS, BEAT_MS, DOUBT_MS, SILENCE_MS, WRONG_RESULTS_MAX, Expectation
 from quorate.hosting.takeover import is_sound_vow, next_start
 from quorate.model.codec import Value
 from quorate.model.effects import Post
@@ -94,7 +94,7 @@ class Vowing:
             return bool(self._order.state.twice)
         heard_ms = now if place.leads else place.heard.get(place.record.leader, 0)
         moved_ms = now if self._replica.is_running or self._replica.is_behind else self._replica.moved_ms
-        return patience.doubts(Wait(self._since_ms, heard_ms, moved_ms, self._intake.is_passed_over), now)
+        return patience.doubts(Expectation(self._since_ms, heard_ms, moved_ms, self._intake.is_passed_over), now)
 
     def _unwanted(self) -> NodeId | None:
         """The first member that should give up its seat. The only member of a service has nobody to hand over to."""
