@@ -1,7 +1,6 @@
 """Carries the verbs of the role `agent` from the node's door to the agent's Unix socket, and their answers back.
 
-The node has checked scope and rate by then. It keeps nothing of what passes. One connection carries one question. A
-message is its length in four bytes, and MessagePack.
+The node has checked scope and rate by then. It keeps nothing of what passes. One connection carries one question.
 """
 
 from __future__ import annotations
@@ -14,15 +13,14 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from quorate.doors.frames import read_message, write_message
 from quorate.doors.problems import error_of, problem_of
 from quorate.doors.verbs import VERBS, Caller, Verb
 from quorate.doors.verbs.table import Desks
-from quorate.errors import InvalidField, NoNetwork, QuorateError, TooLarge, WorldError
-from quorate.model.units import MIB
+from quorate.errors import InvalidField, NoNetwork, QuorateError, WorldError
 
 log = logging.getLogger("quorate.agent")
 
-MESSAGE_BYTES_MAX = 512 * MIB
 ANSWER_S = 120.0
 
 Q = TypeVar("Q")
@@ -90,16 +88,3 @@ async def _answer(desks: Desks, message: bytes) -> Any:
 
 def _raw(item: Any) -> msgspec.Raw:
     return msgspec.Raw(msgspec.msgpack.encode(item))
-
-
-async def write_message(writer: asyncio.StreamWriter, message: msgspec.Struct) -> None:
-    data = msgspec.msgpack.encode(message)
-    writer.write(len(data).to_bytes(4) + data)
-    await writer.drain()
-
-
-async def read_message(reader: asyncio.StreamReader) -> bytes:
-    size = int.from_bytes(await reader.readexactly(4))
-    if size > MESSAGE_BYTES_MAX:
-        raise TooLarge(f"{size} bytes", field="message", limit=f"{MESSAGE_BYTES_MAX} bytes", fix="ask for less")
-    return await reader.readexactly(size)

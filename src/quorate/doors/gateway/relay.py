@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from quorate.doors.relay import read_message, write_message
+from quorate.doors.frames import read_message, write_message
 from quorate.errors import NoNetwork, QuorateError
 from quorate.hosting.front import Served
 from quorate.model.slot import ServiceMessage
