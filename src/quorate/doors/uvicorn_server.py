@@ -13,6 +13,7 @@ import logging
 import resource
 import socket
 from email.utils import formatdate
+from itertools import takewhile
 from ssl import SSLContext
 from typing import Literal, NamedTuple
 
@@ -197,9 +198,12 @@ class _Crowd:
         own = self._by_address.get(address, {}) if address else {}
         for group, limit in ((own, self._patience.per_address), (self._all, self._patience.connections)):
             if len(group) >= limit:
-                if (oldest := next((one for one in group if one.stage != "work"), None)) is None:
+                working = list(takewhile(lambda one: one.stage == "work", group))
+                if len(working) == len(group):
                     return limit
-                oldest.end()
+                for one in working:  # or every newcomer would pass thousands of open streams again
+                    self.renew(one)
+                next(iter(group)).end()
         return 0
 
     def renew(self, connection: _Connection) -> None:

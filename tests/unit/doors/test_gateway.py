@@ -8,22 +8,27 @@ import socket
 import ssl
 from collections.abc import AsyncGenerator, AsyncIterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from msgspec.structs import astuple
 from tests.support.door_certificates import door_certificate
 from tests.support.long_mode import sample
 
+from quorate.cli import gateway as command
 from quorate.doors.gateway import app
 from quorate.doors.gateway.public import Certificates, OwnDomains
 from quorate.doors.gateway.relay import RelayedFront, serve_front
+from quorate.doors.own_gateway import PORT_VARIABLE, OwnGateway
 from quorate.doors.rest import listen_unix
 from quorate.doors.uvicorn_server import affordable
-from quorate.errors import InvalidField, NotServing
+from quorate.errors import InvalidField, NotServing, UserError
 from quorate.hosting.front import Served, count_in
 from quorate.model.slot import ServiceMessage, StreamEvent
 from quorate.model.units import Digest
 from quorate.model.web import REQUEST_BYTES_MAX, WebHeader, WebReply, WebRequest, sentence
+from quorate.node.config import NodeConfig
 from quorate.node.services.event_ring import EventRing
 
 SERVICE = Digest(b"\7" * 32)
@@ -272,3 +277,38 @@ async def test_a_renewed_certificate_serves_and_a_broken_one_does_not(tmp_path: 
     key.chmod(0o644)
     with pytest.raises(InvalidField, match="chmod 600"):
         Certificates([(chain, key)])
+
+
+async def test_the_nodes_gateway_leaves_a_taken_port_and_comes_back_after_a_restart(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    noting = NotingFront()
+    node: Any = SimpleNamespace(part=lambda kind: noting)
+    config = NodeConfig(roles=(), name="", home=str(tmp_path), listen="", connect=())
+    monkeypatch.setenv(PORT_VARIABLE, "http")
+    OwnGateway(config, node).resume()
+    assert not list(tmp_path.iterdir())
+    with pytest.raises(InvalidField, match="0 to 65535"):
+        OwnGateway(config, node).open()
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        monkeypatch.setenv(PORT_VARIABLE, str(taken.getsockname()[1]))
+        noting.port, note = astuple((first := OwnGateway(config, node)).open())
+        assert f"is in use, so the gateway has port {noting.port}" in note
+        await first.close()
+        (second := OwnGateway(config, node)).resume()
+        assert (await noting.ask("GET /"))[0] == 200
+        await second.close()
+
+
+@pytest.mark.parametrize(
+    ("options", "said"),
+    [
+        ({"listen": ":443"}, "in the clear"),
+        ({"domain": "apps.example"}, "add --listen"),
+        ({"listen": ":443", "cert": (Path("chain.pem"),)}, "one --key for each"),
+        ({"listen": ":443", "allow": ("shop.example",)}, "not a host and a service"),
+    ],
+)
+def test_the_command_refuses_what_it_cannot_honour(options: dict[str, Any], said: str) -> None:
+    with pytest.raises(UserError, match=said):
+        command.gateway(**options)
