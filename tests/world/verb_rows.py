@@ -19,6 +19,7 @@ from tests.world.world import World
 
 from quorate.access.invitations import read_line
 from quorate.client.courier import Courier
+from quorate.client.recovery.splitting import replacing_order
 from quorate.client.services.wishes import HostingWish
 from quorate.crypto.digests import blob_digest
 from quorate.doors import verbs
@@ -37,8 +38,10 @@ from quorate.model.friends import FriendOrder, Repayment
 from quorate.model.holding import ReservationOrder, ReservationWish
 from quorate.model.money import MoneyOrder
 from quorate.model.policy_views import FactsWanted, PolicyText, PolicyTrial
+from quorate.model.recovery import HoldShares, RecoveryPlan, ReplaceKeys
 from quorate.model.submission import Await, JobIds
 from quorate.model.ticket import TicketTerms
+from quorate.model.units import HOUR_MS
 from quorate.model.views import Ids
 
 CONTRACT = assemble(".memory 64\n.cycles 100\n.state 64\n.func one() -> 1\n PUSH 1\n RET\n")
@@ -67,6 +70,8 @@ class Scene:
             anchor = Anchor(network, b"\7" * 32, 1, bytes(32), ())
             self.anchor = signed_order(tools.notary.identity, network, anchor, os.urandom)
             await tools.courier.ask(verbs.logs.post_anchor, self.anchor)
+            card = HoldShares(network, b"key", b"signature", world.nodes[0].clock.now_ms() + HOUR_MS)
+            self.holding = signed_order(tools.notary.identity, network, card, os.urandom)
             await ann.tickets.buy()
             await ann.tickets.refund()
             await ann.add_stake(1)
@@ -100,6 +105,12 @@ class Scene:
 
     async def account(self) -> MoneyOrder:
         return own_registration(self.ann.key.identity, self.ann.key.network, self.world.nodes[0].entropy.draw)
+
+    async def replacement(self) -> ReplaceKeys:
+        """The check of the caller passes. But Ann has no recovery key."""
+        key, other = self.ann.key, self._signer.key.identity
+        plan = RecoveryPlan(bytes(32), 2, (), b"")
+        return replacing_order(key.network, other, other.for_account(key.identity.node_id), plan)
 
     async def spare_tenant(self) -> access.TenantEnd:
         return access.TenantEnd((await self.owner.add_tenant(self.name())).name)
@@ -168,6 +179,9 @@ ROWS = {
     "rerun_step": of_agent("clauses:write", RerunOrder("7c1e", "", 0, "once")),
     "log_tile": of_agent("public", {"tile": "entries/000.p/1"}),
     "log_file": of_agent("public", {"digest": "00" * 32}),
+    "account_keys": Row("signed-in", lambda scene: {"account": scene.ann.account}),
+    "post_keys": Row("jobs:submit", lambda scene: scene.holding, "NotAllowed"),
+    "replace_keys": Row("jobs:submit", Scene.replacement, "PolicyRefused", "PolicyRefused", owner="PolicyRefused"),
     "post_anchor": Row("jobs:submit", lambda scene: scene.anchor, "NotAllowed"),
     "last_anchor": Row("signed-in", lambda scene: {"account": scene.ann.account, "log": "07" * 32}),
     "publish_text": of_agent("clauses:write", TextOrder(b"{}", ())),
