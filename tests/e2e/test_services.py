@@ -15,8 +15,11 @@ from urllib.parse import urlsplit
 
 import pytest
 from tests.support.apps import COUNTER
-from tests.support.commands import is_refused, quorate
 from tests.support.network import Network, until
+
+from quorate.cli.tree import app
+from quorate.client.services.here_store import HereStore
+from quorate.errors import JobFailed, WorldError
 
 NO_START = '(module (memory (export "memory") 1000) (func (export "_start")))'
 """It has more memory than `--memory-mib 1` allows."""
@@ -45,13 +48,14 @@ def visit(url: str, body: bytes | None = None, **headers: str) -> tuple[bytes, s
 
 
 def test_a_service_from_its_first_version_to_its_end(
-    network: Network, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    network: Network, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def said(*arguments: str) -> str:
-        done = quorate(network.home, *arguments, timeout_s=120)
-        assert done.returncode == 0, done.stderr
-        return done.stdout
+        """In this process, because starting the command would be most of the work."""
+        assert app(arguments) == 0
+        return capsys.readouterr().out
 
+    monkeypatch.setenv("QUORATE_HOME", str(network.home))
     monkeypatch.chdir(tmp_path)
     Path("count.wat").write_text(COUNTER)
     first, second = said("serve", "count.wat", "--name", "book", "--days", "30", "--spend-day", "100,000").splitlines()
@@ -61,7 +65,8 @@ def test_a_service_from_its_first_version_to_its_end(
     assert visit(url, b"hello") == (b"00000001", "1")
     said("service", "receipt", "book", "1")
     assert said("verify", "receipt.json").startswith("valid: 3 of 4 members gave this answer; message 1 of book, ")
-    is_refused(quorate(network.home, "service", "send", "book", "trap"), "JobFailed", "answers 500 to message 2")
+    with pytest.raises(JobFailed, match="book answers 500 to message 2"):
+        said("service", "send", "book", "trap")
 
     Path("count.wat").write_text(COUNTER.replace("text/plain", "text/plaid"))
     assert said("serve", "count.wat", "--name", "book").startswith("version 2, program ")
@@ -70,6 +75,10 @@ def test_a_service_from_its_first_version_to_its_end(
     assert "500  POST /" in said("service", "logs", "book")
     assert said("service", "replay", "book", "--to", "2", "--out", "then").startswith("the same: 3 messages of book")
     assert Path("then/count").read_bytes() == b"00000001"
+
+    assert "at most 100,000 a day" in said("service", "pay", "book", "--days", "30")
+    assert "version 3" in said("service", "show", "book")
+    assert [one["name"] for one in json.loads(said("service", "list", "--json"))["services"]] == ["book"]
 
     services = network.client().services
     network.kill(network.name_of(services.record("book").leader))
@@ -95,21 +104,22 @@ def here(home: Path, *arguments: str) -> Iterator[tuple[str, Path]]:
 
 
 def test_here_follows_each_saved_change_and_keeps_its_state(tmp_path: Path) -> None:
-    (app := tmp_path / "app" / "count.wat").parent.mkdir()
-    app.write_text(COUNTER)
-    with here(tmp_path, str(app), "--memory-mib", "1") as (url, printed):
+    (source := tmp_path / "app" / "count.wat").parent.mkdir()
+    source.write_text(COUNTER)
+    with here(tmp_path, str(source), "--memory-mib", "1") as (url, printed):
         with asked(url, path="/_quorate/stream/count") as stream:
             assert visit(url, b"once", idempotency_key="k") == visit(url, b"once", idempotency_key="k")
             assert b"data: 00000001\n" in iter(stream.readline, b"")
-        is_refused(quorate(tmp_path, "serve", str(app), "--here", "--port", "0"), "WorldError", "end the other")
-        app.write_text(NO_START)
+        with pytest.raises(WorldError, match="end the other quorate serve --here"):
+            HereStore(tmp_path / "here" / "app.sqlite")
+        source.write_text(NO_START)
         until(lambda: "version 1 stays: target: it does not start" in printed.read_text(), 60, 0.05)
         assert visit(url, b"more") == (b"00000002", "2")
-        app.write_text(COUNTER + " ;; the same program")
+        source.write_text(COUNTER + " ;; the same program")
         until(lambda: "version 1 runs" in printed.read_text(), 60, 0.05)
-        app.write_text(COUNTER.replace("text/plain", "text/plaid"))
+        source.write_text(COUNTER.replace("text/plain", "text/plaid"))
         until(lambda: "version 2 runs" in printed.read_text(), 60, 0.05)
-    with here(tmp_path, str(app), "--every", "20ms") as (url, printed):
+    with here(tmp_path, str(source), "--every", "20ms") as (url, printed):
         assert visit(url)[0] == b"00000002"
         sent = iter(range(1, 1_000))
         until(lambda: int(visit(url, b"more")[1] or 0) > 4 + next(sent), 30, 0.05)  # ticks have taken numbers too

@@ -13,6 +13,7 @@ from unittest.mock import patch
 import pytest
 from msgspec.structs import replace
 from tests.world.apps import WorldApp
+from tests.world.recoveries import device, recovered, shared
 from tests.world.releases import world_app
 from tests.world.world import Story, World, play
 
@@ -177,6 +178,21 @@ def test_the_key_outlives_a_rotation_and_needs_only_its_vault() -> None:
         first.unlink()
         with pytest.raises(errors.MissingKey, match="no vault here gives the key of book"):
             await services.logs("book")
+
+    owned(story)
+
+
+def test_a_recovered_device_has_the_service_and_the_lost_one_no_longer() -> None:
+    async def story(world: World) -> None:
+        lost = await device(world, "ann")
+        await world.customers[0].send(5_000_000, lost.account)
+        await lost.client.services.serve(ONE, "book", DAY)
+        stolen = lost.client.services._members(await lost.client.services.record("book"))
+        new = await recovered(world, "new", lost, await shared(world, lost, 2))
+        assert (await new.client.services.serve(TWO, "book")).head.version == 2
+        stolen._tools = stolen._tools._replace(courier=new.door)  # even at a door that lets it in
+        with pytest.raises(errors.NotServing, match="no valid permit"):
+            await stolen.head()
 
     owned(story)
 

@@ -74,7 +74,7 @@ def said_in(word: MemberWord, kind: type[V], genesis: Genesis) -> V:
 
 def service_trust(genesis: Genesis, proof: RecordProof, record: ServiceRecord) -> tuple[str, ...]:
     """Every assumption that a receipt rests on, in a fixed order."""
-    operators = ", ".join(seat.operator for seat in record.seats)
+    operators = ", ".join(sorted(seat.operator for seat in record.seats))
     if record.needed > 1:
         members = f"At most one of {operators} lies. Two together could make the service give two answers."
     else:
@@ -134,7 +134,7 @@ class _AnswerExam:
     @cached_property
     def operators(self) -> tuple[str, ...]:
         signers = {word.signed.signer for word in self.receipt.words}
-        return tuple(seat.operator for seat in self.record.seats if seat.member in signers)
+        return tuple(sorted(seat.operator for seat in self.record.seats if seat.member in signers))
 
     def form(self) -> str:
         return f"a receipt of a service, {len(encode(self.receipt))} bytes"

@@ -104,7 +104,7 @@ def say_serving(serving: Serving) -> None:
     render.say_field("service", f"{record.name}, {standing(record)}; {place(address(record.name))}")
     if serving.halted:
         render.say_field("refuses", serving.halted)
-    render.say_field("program", version(head))
+    render.say_field("runs", version(head))
     render.say_field("members", f"{operators(record)}; {record.needed} must agree; {plain['leader']} leads")
     if record.terms.copies_max:
         wanted = f"{record.terms.copies_min}..{record.terms.copies_max}"

@@ -76,7 +76,7 @@ def _differs(seat: ServiceSeat, number: int) -> WrongResult:
 
 def _operators(members: ServiceMembers, last: ConfirmedAnswer) -> tuple[str, ...]:
     signers = {word.signed.signer for word in last.words}
-    return tuple(seat.operator for seat in members.record.seats if seat.member in signers)
+    return tuple(sorted(seat.operator for seat in members.record.seats if seat.member in signers))
 
 
 def prune(pieces: HeldPieces, head: ServiceHead) -> int:
