@@ -145,7 +145,7 @@ def _further(named: Iterable[Named], taken: dict[str, bytes]) -> dict[str, bytes
 
 def _files(root: Path, names: Iterable[str], left_out: list[str]) -> dict[str, bytes]:
     """The files under those of the `names` that exist, without what the user would not want to give away."""
-    files, size = {}, 0
+    files, size = dict[str, bytes](), 0
     for path in _walked(root, [name for name in sorted(names) if os.path.lexists(root / name)], (root,), left_out):
         _require_room(len(files), size := size + (root / path).stat().st_size)
         if _UNASKED_CONTENT.search(content := content_of(root / path, "program", RELEASE_BYTES_MAX)):

@@ -87,7 +87,7 @@ class AppMachine(WasmtimeEngine):
         """The end of a request, and the sentence if the app has failed. Raises HostFault."""
         if refusal := cgi.refusal_of(call.request):
             return AppEnd(refusal, state), ""
-        visit, fuel = None, self._release.fuel
+        visit, fuel = None, int(self._release.fuel)
         try:
             task, enter = self._wasi_request(call) if self._image is None else self._python_request(call, self._image)
             visit = self._visit(task, state, call.seed)

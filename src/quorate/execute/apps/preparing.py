@@ -114,7 +114,7 @@ class AppShelf:
         if known.name not in self._opened:
             store = self._runtimes.store(known.name)
             parts = {name: part for name, part in parts_of(known.runtime).items() if name != IMAGE}
-            files = store and await asyncio.to_thread(opened, store, parts)
+            files = None if store is None else await asyncio.to_thread(opened, store, parts)
             if files is None:
                 raise WorldError("damaged", field="runtime", fix=f"quorate runtime add {known.name}")
             self._opened[known.name] = files

@@ -137,6 +137,9 @@ async def test_a_message_has_its_own_randomness_time_and_number(runner: JailedAp
     facts = b"int(time.time()), request.headers['Quorate-Message'], os.environ['COLOUR'], os.getcwd()"
     (end,) = await runner.run(release, NO_STATE, [web_call(body=facts, number=7, quorate_message="1")], pieces)
     assert end.reply.body == b"(1800000000, '7', 'red', '/state')"
+    instance = b"os.makedirs(app.instance_path, exist_ok=True), app.open_instance_resource('a', 'w').close()"
+    (end,) = await runner.run(release, NO_STATE, [web_call(body=instance)], pieces)
+    assert [item.name for item in listing_of(pieces, end.state.folder)] == ["a", "note"]
 
 
 async def test_an_app_that_uses_its_files_on_import_sees_the_present_state(runner: JailedApps, tmp_path: Path) -> None:
