@@ -124,3 +124,14 @@ def test_load_brings_a_copy_and_quiet_takes_it_away() -> None:
         assert world.money.state.accounts[copy].earned_micro // MINUTE_MICRO in (5, 6)
 
     play(story, providers=2, hosts=True, longest_s=1_000)
+
+
+def test_validators_draw_in_the_next_block_tell_the_members_and_pay_the_last_bill() -> None:
+    async def story(world: World) -> None:
+        service = await opened(world, members=1)
+        assert (await service.send(b"hello"))[1].status == 200
+        await change(service, status="ended")
+        await until(lambda: not service.record.balance_micro, 30)
+        assert earned(service)[0] >= MINUTE_MICRO
+
+    play(story, providers=1, validators=4, hosts=True)

@@ -114,12 +114,3 @@ def usual_day_micro(offers: Iterable[HostingOffer], members: int, copies: int = 
 def _busy_day(price: HostingOffer) -> int:
     work = DAY_MINUTES * price.minute_micro + USUAL_DAY_FUEL * price.giga_fuel_micro // GIGA
     return work + USUAL_STORED_BYTES * price.mebibyte_day_micro // MIB
-
-
-def most_micro(
-    offers: Iterable[HostingOffer], days: int, members: int, copies: int = 0, spend_day_micro: int | None = None
-) -> MicroCredits:
-    """What the owner pays in for so many days. The ledger never takes more than that, and gives back what is left.
-    For a service that runs, pass the `hosting` of its seats."""
-    day = usual_day_micro(offers, members, copies) if spend_day_micro is None else spend_day_micro
-    return MicroCredits(min(AMOUNT_MAX, days * day))

@@ -170,7 +170,8 @@ def _duty(config: NodeConfig, node: Shell) -> Duty:
 
     papers = TrustFolder(Path(config.home))
     parties, apps = JailedParties(settings), None if profile else app_runners(settings, runtimes, artefacts)
-    return Duty(engine, seal_key, measure, runtimes, parties, enclave, sold, papers, _prover(config, node), apps)
+    prover, prices = _prover(config, node), config.hosting_micro
+    return Duty(engine, seal_key, measure, runtimes, parties, enclave, sold, papers, prover, apps, prices)
 
 
 def _prover(config: NodeConfig, node: Shell) -> ProverProcesses | None:

@@ -10,7 +10,7 @@ from tests.support.ledger_world import BALANCE
 from tests.support.long_mode import FRESH, sample
 
 from quorate.hosting.chain import first_head
-from quorate.hosting.money import DAY_USED, GIGA, NO_MONEY, most_micro, why_halted
+from quorate.hosting.money import DAY_USED, GIGA, NO_MONEY, usual_day_micro, why_halted
 from quorate.model.units import AMOUNT_MAX, DAY_MS, HOUR_MS, MIB
 
 
@@ -145,11 +145,10 @@ def test_bills_add_and_remove_copies_within_the_terms_and_pay_their_minutes() ->
     assert not book.record.copies
 
 
-def test_the_quote_pays_for_a_message_in_every_minute() -> None:
+def test_the_usual_limit_pays_for_a_message_in_every_minute() -> None:
     world = hosts()
     offers = [offer.hosting for offer in world.offers.values() if offer.hosting]
-    most = most_micro(offers, days=2, members=4)
+    most = 2 * usual_day_micro(offers, members=4)
     book = Hosted(world, amount_micro=most, terms=replace(TERMS, spend_day_micro=most // 2))
     head = replace(first_head(book.id), count=1_440, minutes=1_440, fuel=1_000 * GIGA, state_bytes=100 * MIB)
     assert not why_halted(book.record, head, world.now + DAY_MS)
-    assert most_micro(offers, days=30, members=4, spend_day_micro=7) == 210
