@@ -11,7 +11,7 @@ DESK_CHECKS_THE_CALLER = {
     "add_tenant", "set_tenant", "remove_tenant", "invite_person", "remove_person", "new_token", "revoke_token",
     "access_log", "resume_tenant", "granted_data", "close_channel", "policy_facts",
 }  # fmt: skip
-ABOUT_ANY_ACCOUNT = {"grantee", "last_anchor"}
+ABOUT_ANY_ACCOUNT = {"account_keys", "replace_keys", "grantee", "last_anchor"}
 ABOUT_THE_NODE = {"open_ticket_sale", "set_ticket_terms", "market"}
 
 

@@ -31,9 +31,7 @@ export interface Statement {
 export const isPostQuantum = (bundle: KeyBundle): boolean => bundle.suite !== "ed25519";
 
 function message(bundle: KeyBundle, { domain, network, digest, signer = valueDigest(bundle) }: Statement): Bytes {
-  return joined(
-    framed([utf8("quorate v1 signature"), utf8(domain), network, utf8(bundle.suite), signer, digest]),
-  );
+  return joined(framed([utf8("quorate v1 signature"), utf8(domain), network, utf8(bundle.suite), signer, digest]));
 }
 
 /** The private keys of a person. Logging or serialising it shows no secret. */
@@ -111,5 +109,7 @@ export function checkSignature(bundle: KeyBundle, statement: Statement, signatur
   const holds = () =>
     (!bundle.ed25519.length || holdsForEd25519(bundle.ed25519, signed, signature)) &&
     (ML_DSA[bundle.suite]?.verify(rest, signed, bundle.ml_dsa) ?? !rest.length);
-  if (!passes([signed, signature], holds)) throw new BadSignature("does not verify", { field: "signature" });
+  // The message names the account, which may have had other keys.
+  if (!passes([valueDigest(bundle), signed, signature], holds))
+    throw new BadSignature("does not verify", { field: "signature" });
 }
