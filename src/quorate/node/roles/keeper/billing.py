@@ -8,7 +8,6 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 
-from quorate.execute.apps.pieces import listing_of, release_of
 from quorate.hosting.billing import LOOK_MS, TALLY_MS, BillWatch
 from quorate.hosting.keys import SlotKey, has_signed
 from quorate.mail.postbox import Letter
@@ -104,13 +103,10 @@ class ServiceBills:
             self._post(desk, desk.bill, turn)
 
     def _measure(self, desk: _BillDesk) -> KeptService | None:
-        """Members store the state, the history, and the files of the last two releases."""
+        """Members store the state and the history, which counts the files of every release."""
         kept = None if desk.ended_ms else self._services.get(desk.watch.record.service)
         if kept is not None:
-            head, pieces = kept.head, kept.program.pieces
-            folders = {release_of(pieces, one).files for one in (head.release, head.former) if one}
-            files_bytes = sum(item.size_bytes for folder in folders for item in listing_of(pieces, folder))
-            desk.head, desk.stored_bytes = head, head.state_bytes + head.history_bytes + files_bytes
+            desk.head, desk.stored_bytes = kept.head, kept.head.state_bytes + kept.head.history_bytes
         return kept
 
     def _tell_seats(self, record: ServiceRecord, value: Value, turn: Turn) -> None:
