@@ -82,9 +82,10 @@ async def _watch(service: HereService, target: str, options: PackOptions, seen: 
 def _marks(target: str, options: PackOptions) -> set[tuple[str, int, int]]:
     """Path, time and size of the files that may belong to the app."""
     first = Path(target)
-    roots = [first if first.is_dir() else first.parent, *(os.fspath(one).rpartition("=")[2] for one in options.files)]
+    roots = [str(first if first.is_dir() else first.parent)]
+    roots += [os.fspath(one).rpartition("=")[2] for one in options.files]
     marks = set[tuple[str, int, int]]()
-    for path in (path for root in roots for path in islice(_files(os.fspath(root)), WATCHED_MAX)):
+    for path in (path for root in roots for path in islice(_files(root), WATCHED_MAX)):
         with contextlib.suppress(OSError):
             marks.add((path, (facts := os.stat(path)).st_mtime_ns, facts.st_size))
     return marks

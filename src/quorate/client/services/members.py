@@ -113,7 +113,8 @@ class ServiceMembers:
         async with self.at_once(lambda seat: self.ask(seat, AskHead(), HeadShown)) as tasks:
             async for shown in outcomes(tasks, faults):
                 counts.append(shown.head.count)
-                if len(counts) >= record.needed:
+                # A liar and a member that is behind must not make a service look new: `serve` may end a new one.
+                if len(counts) >= record.needed and all(counts) == any(counts):
                     break
         if len(counts) <= record.liars_max:
             raise self.too_few("answer", len(counts), record.liars_max + 1, faults)

@@ -105,7 +105,7 @@ class Services:
         members, release = self._members(record), put_release(app.pieces, app.release)
         await asyncio.gather(*map(members.give_key, (*record.seats, *record.copies)))
         before = await members.head()
-        is_new = not before.version
+        is_new = not before.version and not record.start.count
         try:
             record = await self._funded(record, replace(wish, days=1) if is_new else wish, is_new=is_new)
             if before.release != release:

@@ -45,7 +45,8 @@ async def reply_to(front: Front, visit: ServiceVisit) -> WebReply:
     if served.rest is not None:
         async with contextlib.aclosing(served.rest) as parts:
             async for part in parts:
-                if len(body := body + part) > READ_REPLY_BYTES_MAX:
+                body += part
+                if len(body) > READ_REPLY_BYTES_MAX:
                     return sentence(502, f"the file has more than {READ_REPLY_BYTES_MAX:,} bytes: ask a gateway for it")
     kept = [one for one in served.reply.headers if not one.name.lower().startswith("quorate-")][: HEADERS_MAX - 1]
     kept += [] if served.number is None else [WebHeader(NUMBER_HEADER, str(served.number))]
