@@ -110,13 +110,14 @@ def _installed(wanted: list[Requirement], runtime: PublishedRuntime) -> dict[str
             version = package.version if package else runtime.packages[name]
             if one.url or one.extras or not one.specifier.contains(version, prereleases=True):
                 return None
-            if package is not None and name not in seen:
-                seen.add(name)
-                paths = [path for path in package.files or () if not {"..", "__pycache__"} & set(path.parts)]
-                if not paths or any(path.suffix in (".so", ".pth") for path in paths):
-                    return None
-                files |= {str(path): path.read_binary() for path in paths if path.name not in _INSTALLER_FILES}
-                due += map(Requirement, package.requires or ())
+            if package is None or name in seen:
+                continue
+            seen.add(name)
+            paths = [path for path in package.files or () if not {"..", "__pycache__"} & set(path.parts)]
+            if not paths or any(path.suffix in (".so", ".pth") for path in paths):
+                return None
+            files |= {str(path): path.read_binary() for path in paths if path.name not in _INSTALLER_FILES}
+            due += map(Requirement, package.requires or ())
         except (metadata.PackageNotFoundError, OSError):
             return None
     return files

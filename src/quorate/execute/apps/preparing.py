@@ -32,7 +32,7 @@ RELEASES_KEPT = 32
 IMAGE_BYTES_KEPT = 768 * MIB
 
 
-class PreparedApp:
+class ShelvedApp:
     """`verdict` is None until the release was tried. It then says why it does not start, or is empty."""
 
     def __init__(self) -> None:
@@ -61,7 +61,7 @@ class AppShelf:
         self.settings, self._runtimes = settings, runtimes
         self.forker = AppForker(dict(settings.environment))
         self._modules = Preparations(settings, artefacts, None)
-        self._apps: OrderedDict[Release, PreparedApp] = OrderedDict()
+        self._apps: OrderedDict[Release, ShelvedApp] = OrderedDict()
         self._opened: dict[str, PreparedFiles] = {}
 
     def lacks(self, release: Release) -> str:
@@ -74,8 +74,8 @@ class AppShelf:
             return f"the runtime {known.name} is not installed here; run `quorate runtime add {known.name}`"
         return ""
 
-    def app(self, release: Release) -> PreparedApp:
-        app = self._apps.get(release) or self._apps.setdefault(release, PreparedApp())
+    def app(self, release: Release) -> ShelvedApp:
+        app = self._apps.get(release) or self._apps.setdefault(release, ShelvedApp())
         self._apps.move_to_end(release)
         while len(self._apps) > RELEASES_KEPT or (len(self._apps) > 2 and self._image_bytes() > IMAGE_BYTES_KEPT):
             self._apps.popitem(last=False)
@@ -84,7 +84,7 @@ class AppShelf:
     def forget(self, release: Release) -> None:
         self._apps.pop(release, None)
 
-    async def gather(self, app: PreparedApp, release: Release, pieces: Pieces) -> str:
+    async def gather(self, app: ShelvedApp, release: Release, pieces: Pieces) -> str:
         """Gives `app` its files, with an empty image. Returns why the release can never start. Raises WorldError."""
         if fault := release_fault(release):
             return fault

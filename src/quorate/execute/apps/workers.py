@@ -15,7 +15,7 @@ from quorate.execute import frames, jail
 from quorate.execute.apps import orders
 from quorate.execute.apps.forking import AppForker, kill
 from quorate.execute.apps.pieces import EMPTY_FOLDER, Pieces
-from quorate.execute.apps.preparing import AppShelf, PreparedApp
+from quorate.execute.apps.preparing import AppShelf, ShelvedApp
 from quorate.execute.apps.runner import AppCall, AppEnd, AppRunner, AppState
 from quorate.execute.engine import MEMORY_BYTES_MAX
 from quorate.execute.pool.placement import PoolSettings
@@ -57,7 +57,7 @@ class AppWorker:
         self._process = -1
         self.pid = 0
 
-    async def start(self, app: PreparedApp) -> None:
+    async def start(self, app: ShelvedApp) -> None:
         """Raises WorldError."""
         settings, files = self._settings, app.descriptors
         self._require_open()
@@ -75,7 +75,7 @@ class AppWorker:
         jail.require(ready.layers, settings.minimum)
         self._require_open()
 
-    async def make_image(self, app: PreparedApp, pieces: Pieces) -> str:
+    async def make_image(self, app: ShelvedApp, pieces: Pieces) -> str:
         """Why the app does not start, or an empty text."""
         self._say(orders.MakeAppImage())
         while True:
@@ -124,21 +124,24 @@ class AppWorker:
         """The next answer. Meanwhile it gives and takes pieces. Raises AppWorkerGone, and WorldError."""
         try:
             async with asyncio.timeout(wall_s_for(fuel, self._settings)):
-                while True:
-                    answer = await self._next()
-                    if pieces is not None and isinstance(answer, orders.PiecesMade | orders.AppCallEnded):
-                        for piece in answer.pieces:
-                            pieces.put(piece)
-                    if pieces is not None and isinstance(answer, orders.PieceWanted):
-                        if (found := pieces.get(answer.piece)) is None:
-                            raise WorldError(f"piece {answer.piece.hex()[:16]} is not here", field="service")
-                        self._say(orders.PieceFound(found))
-                    elif isinstance(answer, kind):
-                        return answer
-                    elif not isinstance(answer, orders.PiecesMade):
-                        raise AppWorkerGone("it gave a wrong answer")
+                while not isinstance(answer := await self._next(), kind):
+                    self._exchange(answer, pieces)
         except TimeoutError:
             raise AppWorkerGone("it ran out of time") from None
+        if isinstance(answer, orders.AppCallEnded):
+            self._exchange(orders.PiecesMade(answer.pieces), pieces)
+        return answer
+
+    def _exchange(self, said: object, pieces: Pieces | None) -> None:
+        if pieces is None or not isinstance(said, orders.PiecesMade | orders.PieceWanted):
+            raise AppWorkerGone("it gave a wrong answer")
+        if isinstance(said, orders.PiecesMade):
+            for piece in said.pieces:
+                pieces.put(piece)
+        elif (found := pieces.get(said.piece)) is not None:
+            self._say(orders.PieceFound(found))
+        else:
+            raise WorldError(f"piece {said.piece.hex()[:16]} is not here", field="service")
 
     async def _next(self) -> Any:
         try:
@@ -193,7 +196,7 @@ class JailedApps:
         if self._is_alone:
             self._shelf.forker.close()
 
-    async def _tried(self, release: Release, pieces: Pieces, is_read: bool = False) -> PreparedApp:
+    async def _tried(self, release: Release, pieces: Pieces, is_read: bool = False) -> ShelvedApp:
         app = self._shelf.app(release)
         async with app.turn:
             for verdict_if_gone in (None, DIED):
@@ -206,7 +209,7 @@ class JailedApps:
             self._shelf.forget(release)  # the machine may be the cause
         return app
 
-    async def _verdict(self, app: PreparedApp, release: Release, pieces: Pieces, is_read: bool) -> str:
+    async def _verdict(self, app: ShelvedApp, release: Release, pieces: Pieces, is_read: bool) -> str:
         if fault := await self._shelf.gather(app, release, pieces):
             return fault
         async with self._worker(release, is_read) as worker:
