@@ -95,6 +95,8 @@ def test_stolen_keys_end_at_the_door_at_every_node_and_at_the_ledger() -> None:
         await holders[0].client.grants._key_of(bytes.fromhex((await new.client.grants.address())[-64:]))
         await new.client.grants.add(job, holders[0].account)
         await new.client.send(5, holders[0].account)
+        again = await world.customers[0].access.invite("research", "viewer")
+        assert (await join(world, new.key, again.invitation)).role == "viewer"
 
     play(story, providers=3)
 
