@@ -28,6 +28,7 @@ PURE = ("--target=wasm32-freestanding", *COMMON, *SMALL_STACK, "-O2", "-nostdlib
 
 C_GUESTS = {
     "../aggregation/aggregation.c": COMMAND,
+    "../services/ring/ring.c": (*COMMAND, "-std=gnu23"),
     "csv_total.c": COMMAND,
     "sieve.c": PURE,
 }
@@ -40,9 +41,11 @@ def compiler_is_present() -> bool:
 
 
 def build_c(source: Path, flags: tuple[str, ...]) -> bytes:
-    """Compiles in a folder of its own, by the bare file name, so that no path of this machine is seen."""
+    """Compiles in a folder of its own, by the bare file name, so that no path of this machine is seen. A source may
+    embed the page of the same name."""
     with tempfile.TemporaryDirectory() as folder:
-        Path(folder, source.name).write_bytes(source.read_bytes())
+        for file in filter(Path.exists, (source, source.with_suffix(".html"))):
+            Path(folder, file.name).write_bytes(file.read_bytes())
         command = [sys.executable, "-m", "ziglang", "cc", *flags, source.name, "-o", "guest.wasm"]
         subprocess.run(command, cwd=folder, check=True)
         return Path(folder, "guest.wasm").read_bytes()
