@@ -13,11 +13,14 @@ from unittest.mock import patch
 
 from tests.world.authority import join, newcomer
 from tests.world.customers import InnerDoor
+from tests.world.releases import world_app
 from tests.world.tenants import person
 from tests.world.world import World
 
 from quorate.access.invitations import read_line
 from quorate.client.courier import Courier
+from quorate.client.recovery.splitting import replacing_order
+from quorate.client.services.wishes import HostingWish
 from quorate.crypto.digests import blob_digest
 from quorate.doors import verbs
 from quorate.doors.verbs import access
@@ -35,8 +38,10 @@ from quorate.model.friends import FriendOrder, Repayment
 from quorate.model.holding import ReservationOrder, ReservationWish
 from quorate.model.money import MoneyOrder
 from quorate.model.policy_views import FactsWanted, PolicyText, PolicyTrial
+from quorate.model.recovery import HoldShares, RecoveryPlan, ReplaceKeys
 from quorate.model.submission import Await, JobIds
 from quorate.model.ticket import TicketTerms
+from quorate.model.units import HOUR_MS
 from quorate.model.views import Ids
 
 CONTRACT = assemble(".memory 64\n.cycles 100\n.state 64\n.func one() -> 1\n PUSH 1\n RET\n")
@@ -60,21 +65,29 @@ class Scene:
             self.contract = await ann.deploy(CONTRACT)
             await ann.contract(self.contract)
             await ann.add_data(__file__)
-            await world.customers[0].send(2_000_000, self.ann.account)
+            await world.customers[0].send(3_000_000, self.ann.account)
             tools, network = ann.proposer, ann.parties.network
             anchor = Anchor(network, b"\7" * 32, 1, bytes(32), ())
             self.anchor = signed_order(tools.notary.identity, network, anchor, os.urandom)
             await tools.courier.ask(verbs.logs.post_anchor, self.anchor)
+            card = HoldShares(network, b"key", b"signature", world.nodes[0].clock.now_ms() + HOUR_MS)
+            self.holding = signed_order(tools.notary.identity, network, card, os.urandom)
             await ann.tickets.buy()
             await ann.tickets.refund()
             await ann.add_stake(1)
             self.channel = (await ann.channels.open("p00", 1)).channel
+            self.service = (
+                await ann.services.serve(world_app(), "book", HostingWish(members=1, days=1))
+            ).record.service.hex()
+            await ann.services.list()
+            await ann.services.send("book", b"hello")
             await ann.grants.address()
             self.grant = await ann.grants.add(self.job, friend)
         self.asked = {call.args[1].name: call.args[2] for call in heard.call_args_list}
         outcome = await self.ann.door.ask(verbs.result, verbs.JobName(self.job))
         self.blob = outcome.delivered[0].result_digest.hex()
         self.ids = [self.job, self.blob, self.contract, self.asked["put_chunk"].digest, self.grant.id, self.channel]
+        self.ids.append(self.service)
         self.invitation = await world.customers[0].invite()
         await join(world, self.invitation.line, newcomer("late"))
         self._line = read_line((await self.owner.invite("third", "viewer")).invitation)
@@ -92,6 +105,12 @@ class Scene:
 
     async def account(self) -> MoneyOrder:
         return own_registration(self.ann.key.identity, self.ann.key.network, self.world.nodes[0].entropy.draw)
+
+    async def replacement(self) -> ReplaceKeys:
+        """The check of the caller passes. But Ann has no recovery key."""
+        key, other = self.ann.key, self._signer.key.identity
+        plan = RecoveryPlan(bytes(32), 2, (), b"")
+        return replacing_order(key.network, other, other.for_account(key.identity.node_id), plan)
 
     async def spare_tenant(self) -> access.TenantEnd:
         return access.TenantEnd((await self.owner.add_tenant(self.name())).name)
@@ -160,6 +179,9 @@ ROWS = {
     "rerun_step": of_agent("clauses:write", RerunOrder("7c1e", "", 0, "once")),
     "log_tile": of_agent("public", {"tile": "entries/000.p/1"}),
     "log_file": of_agent("public", {"digest": "00" * 32}),
+    "account_keys": Row("signed-in", lambda scene: {"account": scene.ann.account}),
+    "post_keys": Row("jobs:submit", lambda scene: scene.holding, "NotAllowed"),
+    "replace_keys": Row("jobs:submit", Scene.replacement, "PolicyRefused", "PolicyRefused", owner="PolicyRefused"),
     "post_anchor": Row("jobs:submit", lambda scene: scene.anchor, "NotAllowed"),
     "last_anchor": Row("signed-in", lambda scene: {"account": scene.ann.account, "log": "07" * 32}),
     "publish_text": of_agent("clauses:write", TextOrder(b"{}", ())),
@@ -181,6 +203,10 @@ ROWS = {
     "account": Row("signed-in", lambda scene: {"account": "p00"}),
     "move": Row("jobs:submit", foreign="NotAllowed"),
     "open_channel": Row("jobs:submit", foreign="NotAllowed"),
+    "post_service": Row("jobs:submit", foreign="NotAllowed"),
+    **dict.fromkeys(("services_of", "service_record"), Row("jobs:read")),
+    **dict.fromkeys(("give_service_key", "call_member"), Row("jobs:submit", foreign="UnknownContract")),
+    "visit_service": Row("jobs:submit"),
     "channels": plain("jobs:read"),
     "close_channel": Row("jobs:submit", lambda scene: {"channel": scene.channel}, "UnknownChannel"),
     "quote": Row("jobs:read"),

@@ -53,6 +53,10 @@ class Vault:
         """Raises BadSeal unless this vault has sealed `kept` for this job."""
         return open_chunks(digest("vault kept key", self._secret, job), kept, job)
 
+    def holder_key(self) -> SealKey:
+        """Opens the shares that this person holds for others. It survives a recovery, as the vault does."""
+        return SealKey(digest("vault holder key", self._secret))
+
     def service_secret(self, network: bytes, nonce: bytes) -> bytes:
         """The key of a service. Its nonce is on the ledger, so the vault alone brings the key back."""
         return digest("vault service key", self._secret, network, nonce)
