@@ -67,6 +67,7 @@ async def play(network: Network, browser: Any) -> list[list[Any]]:
         await page.fill("input", name)
         await page.keyboard.press("Enter")
         await page.wait_for_selector("nav")
+        await page.keyboard.down("ArrowLeft")  # on a slow machine, a player who rests would lose the seat
     await all_steer(pages, "ArrowLeft", 31)
     await shoot(pages, "before")
     network.kill(leader)
