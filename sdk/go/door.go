@@ -27,7 +27,7 @@ const (
 )
 
 // These verbs only read, or carry signed values that the node knows again. So they may be repeated if an answer is lost.
-var repeatable = []string{"submit", "draws", "wrap", "wait", "quote", "cancel", "missing_blobs", "contract", "deploy", "open_channel", "case"}
+var repeatable = []string{"submit", "draws", "wrap", "wait", "quote", "cancel", "missing_blobs", "contract", "deploy", "open_channel", "case", "visit_service"}
 
 // Address is where a node listens. It is the content of door.json.
 type Address struct {

@@ -19,12 +19,14 @@ import httpx2
 import pytest
 from msgspec.structs import replace
 from tests.support import guests
+from tests.support.apps import COUNTER
 from tests.support.commands import is_refused, quorate
 from tests.support.dashboards import PATIENCE_S, Dashboard, dashboard, words
 from tests.support.desks import ECHO
 from tests.support.long_mode import full_run_only
 from tests.support.network import QUICK_REFUNDS, Network, submitted_without_wraps, until
 from tests.support.repository import ROOT
+from tests.support.served_counter import serve_counter
 from tests.support.sites import answer, homes, invitation, unused_address
 
 from quorate import Job, Quorate, ResourceLimits, aconnect, connect
@@ -79,6 +81,16 @@ def counter(client: Quorate) -> tuple[str, str]:
     return contract, client.run(Job.builder().call(client.contract(contract), "add", 171).build()).job
 
 
+@pytest.fixture(scope="module")
+def service(network: Network, tmp_path_factory: pytest.TempPathFactory) -> str:
+    """The path of its page. It has two versions, and its last message has failed."""
+    serve_counter(network.home, folder := tmp_path_factory.mktemp("service"))
+    (app := folder / "second.wat").write_text(COUNTER.replace("text/plain", "text/plaid"))
+    answer(network.home, "serve", str(app), "--name", "book")
+    network.client().services.send("book", b"trap", "/<script>" + "w" * 300)
+    return "/services/book"
+
+
 def endless(client: Quorate) -> str:
     job = Job.builder().wasm(guests.TALKER).private_input(guests.talk(b"at work\n")).with_ownership_proof()
     limits = ResourceLimits(fuel=2 * 10**12, run_ms=600_000)
@@ -101,9 +113,11 @@ def test_only_the_browser_with_the_code_gets_in(board: Dashboard, jobs: dict[str
     with httpx2.Client(base_url=board.url, trust_env=False, timeout=PATIENCE_S) as stranger:
         for code in (board.code, ""):
             assert stranger.post("/enter", headers={"quorate-code": code}).status_code == 401
-        assert {stranger.get(path.format(job=jobs["done"], case="7c1e")).status_code for path in PAGES} == {401}
+        assert {
+            stranger.get(path.format(job=jobs["done"], case="7c1e", service="book")).status_code for path in PAGES
+        } == {401}
         stranger.cookies = board.http.cookies  # as a server on another port gets them
-        assert {stranger.post(path.format(job=jobs["done"])).status_code for path in BUTTONS} == {401}
+        assert {stranger.post(path.format(job=jobs["done"], service="book")).status_code for path in BUTTONS} == {401}
         page = f"/jobs/{jobs['done']}"
         assert ['id="output"' in one.get(page).text for one in (board.http, stranger)] == [True, False]
         assert stranger.get(page, headers={"quorate-form": ""}).status_code == 401
@@ -247,9 +261,12 @@ def test_nonsense_is_refused_in_words(board: Dashboard) -> None:
     for value in ("", "\0/..", "9" * 500):
         fields = dict.fromkeys(names, value)
         for path in PAGES:
-            assert board.http.get(path.format(job="zz", case="zz"), params=fields).status_code < 500, (path, value)
+            assert board.http.get(path.format(job="zz", case="zz", service="zz"), params=fields).status_code < 500, (
+                path,
+                value,
+            )
         for path in BUTTONS.keys() - {"/node/drain"}:
-            assert board.http.post(path.format(job="zz"), data=fields).status_code < 500, (path, value)
+            assert board.http.post(path.format(job="zz", service="zz"), data=fields).status_code < 500, (path, value)
     broken = {"content-type": "multipart/form-data; boundary=x"}
     assert "form: cannot be read" in board.http.post("/verify", content=b"--y", headers=broken).text
 
@@ -395,6 +412,31 @@ def test_a_viewer_sees_only_its_tenant_and_presses_nothing(
             assert theirs.http.get("/jobs").status_code in (401, 403)
 
 
+def test_a_service_is_paid_stopped_and_rolled_back(board: Dashboard, client: Quorate, service: str) -> None:
+    record = client.services.record("book")
+    assert (leader := record.seat_of(record.leader))
+    assert re.search(
+        rf"running http://book.localhost:.* {leader.operator} leads .* of 100,000", board.read("/services")
+    )
+    until(lambda: "500 POST /<script>" in board.read(service, "messages"), PATIENCE_S, 0.5)
+    assert "/<script>" not in board.http.get(service).text
+    assert re.search("Version 2 .* Messages 4 ", board.read(service, "program"))
+    with httpx2.Client(cookies=board.http.cookies, trust_env=False) as other_port:
+        assert words(other_port.get(board.url + service).text).startswith("Opening the service")
+    for days, said in (("", "days: missing"), ("4000", "1 to 3,650")):
+        assert said in board.press(f"{service}/pay", days=days)
+    board.press(f"{service}/pay", **{"days": "10", "spend-day": "200000"})
+    assert re.search(r"Balance 2,[12]\d\d,\d+ .* Limit of a day 200,000", board.read(service, "money"))
+    assert "version 3" in board.press(f"{service}/rollback")
+    assert client.services.send("book", b"", method="GET").headers[0].value == "text/plain"
+    board.press(f"{service}/stop")
+    assert board.read(service).startswith("book is stopped")
+    assert "the owner has stopped this service" in board.press(f"{service}/rollback")
+    board.press(f"{service}/start")
+    assert client.services.record("book").status == "running"
+    assert "no service has this name" in board.read("/services/nobody")
+
+
 # In a browser
 
 
@@ -466,12 +508,13 @@ def test_a_proved_job_from_the_prompt_to_its_page(
 
 
 async def test_every_page_is_accessible(
-    board: Dashboard, jobs: dict[str, str], on_shares: str, counter: tuple[str, str], tab: Any
+    board: Dashboard, jobs: dict[str, str], on_shares: str, counter: tuple[str, str], service: str, tab: Any
 ) -> None:
     board.press("/access/tokens", name="grafana", scope="metrics:read")
     paths = {entry: entry for entry in MENU if entry != "submit"}
     paths |= {"verify": f"verify?job={jobs['done']}", "contracts": f"contracts?contract={counter[0]}"}
     paths |= {f"job-{name}": f"jobs/{job}" for name, job in {**jobs, "shares": on_shares}.items()}
+    paths["service"] = service.lstrip("/")
     for name, path in paths.items():
         assert (await tab.goto(f"{board.url}/{path}")).ok
         await tab.wait_for_selector("main:not([data-page=frame])")

@@ -18,6 +18,7 @@ from tests.support.long_mode import FRESH, LONG, full_run_only, long_mode_only
 from tests.support.network import QUICK_REFUNDS, running, until
 from tests.support.repository import ROOT
 from tests.support.runtimes import runtimes_visible
+from tests.support.served_counter import serve_counter
 from tests.support.sites import answer, homes
 from tests.world.test_proofs_demanded import proved_receipt
 from wasmtime import wat2wasm
@@ -84,6 +85,7 @@ def test_at_a_real_node(tmp_path: Path) -> None:
         for name in ("search", "matmul"):
             answer(home, "function", "add", name)
         until(lambda: len(client.market(function="matmul").offers) == 4, 120, 0.5)
+        serve_counter(home, tmp_path)
         run("go test -count=1 -tags live .", QUORATE_HOME=str(home), URL=door_url(home / "node"), **given)
         assert check_json((tmp_path / "jury.json").read_bytes(), network=client.parties.network).outcome == "valid"
         report = check_json((tmp_path / "receipt.json").read_bytes(), network=client.parties.network)

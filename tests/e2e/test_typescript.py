@@ -22,6 +22,7 @@ from tests.support.long_mode import FRESH, LONG, full_run_only, long_mode_only
 from tests.support.network import Network, running, until
 from tests.support.repository import ROOT, repository_files
 from tests.support.runtimes import runtimes_visible
+from tests.support.served_counter import serve_counter
 from tests.support.sites import homes
 from tests.support.typescript import SDK, TOOLS, in_node, run
 from tests.world.test_proofs_demanded import proved_receipt
@@ -99,6 +100,11 @@ def at_the_door(network: Network, given: Given) -> Given:
 @pytest.mark.parametrize("name", ["values", "receipts", "sealing"])
 def test_offline(name: str) -> None:
     assert run("node", "--test", "--test-reporter=dot", f"test/{name}.test.js").startswith(".....")
+
+
+def test_a_service_takes_each_message_once(network: Network, tmp_path: Path) -> None:
+    given = {"home": network.home, "receipt": serve_counter(network.home, tmp_path).read_text()}
+    assert "cannot check the receipt of a service" in in_node("stories", "service", at_the_door(network, given))
 
 
 def require_the_bytes_of_python(made: Given) -> None:

@@ -304,7 +304,7 @@ FORGERIES: dict[str, tuple[str, Callable[[Receipt], dict[str, Any]]]] = {
     "one result": ("delivery", lambda true: {"deliveries": true.deliveries[:1]}),
     "one result twice": ("delivery", lambda true: {"deliveries": true.deliveries[:1] * 2}),
     "no warning": ("trust", lambda true: {"trust": tuple(line for line in true.trust if "split among" not in line)}),
-    "another name": ("trust", lambda true: {"trust": tuple(line.replace("operator-0", "uni") for line in true.trust)}),
+    "another name": ("trust", lambda true: {"trust": tuple(line.replace("operator-", "uni") for line in true.trust)}),
 }
 
 

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 
 	"quorate/fault"
@@ -73,6 +74,9 @@ func invalid(step int, held []string, err error) Report {
 
 const ofAJury = "unknown: this package cannot check the receipt of a jury; use quorate verify"
 const ofAProof = "unknown: " + terms.NoVerifier + "; use quorate verify"
+const noServices = "this package cannot check the receipt of a service"
+
+var ofAService = regexp.MustCompile(`^\s*\{\s*"format"\s*:\s*"quorate service receipt `)
 
 // Verify checks a receipt with nothing but the pins.
 func Verify(receipt *values.Receipt, pins Pins) Report {
@@ -146,6 +150,9 @@ func ToJSON(receipt *values.Receipt) []byte {
 
 // FromJSON reads a receipt file. It may differ from the output of ToJSON only in white space.
 func FromJSON(data []byte) (*values.Receipt, error) {
+	if ofAService.Match(data) {
+		return nil, fault.PolicyRefused.In("receipt", noServices).WithFix("use quorate verify")
+	}
 	var read file
 	if most := 2 * values.SizeMax(read.Receipt); len(data) > most {
 		return nil, fault.MalformedBytes.In("size", "%d bytes", len(data)).WithLimit("%d bytes", most)
@@ -171,6 +178,9 @@ func FromJSON(data []byte) (*values.Receipt, error) {
 // VerifyJSON checks a receipt file. Bytes that are not a receipt fail step 0. The only error is fault.OtherVersion, for
 // a receipt that this SDK cannot judge.
 func VerifyJSON(data []byte, pins Pins) (Report, error) {
+	if ofAService.Match(data) {
+		return Report{Outcome: Unauthenticated, Step: -1, Line: "unknown: " + noServices + "; use quorate verify"}, nil
+	}
 	receipt, err := FromJSON(data)
 	if errors.Is(err, fault.OtherVersion) {
 		return Report{}, err

@@ -48,6 +48,15 @@ type AccessGrant struct {
 
 func (AccessGrant) ValueNoun() string { return "grant" }
 
+// The present keys of an account. The first keys need no `proof`, because the id is their digest.
+type AccountKeys struct {
+	Bundle KeyBundle  `json:"bundle"`
+	Record KeyRecord  `json:"record"`
+	Proof  *KeysProof `json:"proof"`
+}
+
+func (AccountKeys) ValueNoun() string { return "account_keys" }
+
 // The ledger's answer. `holdings` is missing if there is no such account.
 type AccountNews struct {
 	Network  Digest    `json:"network"`
@@ -165,6 +174,14 @@ type Answer struct {
 
 func (Answer) ValueNoun() string { return "answer" }
 
+// `answered` has the `MessageAnswered`. `head` is the `ServiceHead` after its slot, under the same stamp.
+type AnswerAttested struct {
+	Answered MemberWord `json:"answered"`
+	Head     Signed     `json:"head"`
+}
+
+func (AnswerAttested) ValueNoun() string { return "answer_attested" }
+
 // The inputs of an array. They are committed to and sealed as a whole.
 type ArrayInput struct {
 	Items [][]byte `json:"items"`
@@ -228,6 +245,13 @@ type AskAnchor struct {
 
 func (AskAnchor) ValueNoun() string { return "ask_anchor" }
 
+// A sealed question: the member signs what its history has for message `number`.
+type AskAttested struct {
+	Number int64 `json:"number"`
+}
+
+func (AskAttested) ValueNoun() string { return "ask_attested" }
+
 // A node asks the ledger whether a job can be disputed.
 type AskCase struct {
 	Network Digest `json:"network"`
@@ -235,6 +259,14 @@ type AskCase struct {
 }
 
 func (AskCase) ValueNoun() string { return "ask_case" }
+
+// A node asks the ledger to prove the change of members with this number. The answer is a `Proven`.
+type AskChange struct {
+	Network Digest `json:"network"`
+	Number  int64  `json:"number"`
+}
+
+func (AskChange) ValueNoun() string { return "ask_change" }
 
 // A node asks the ledger about a channel. A validator below `height` stays silent. With `proof`, the proof of the
 // opening comes too.
@@ -265,6 +297,25 @@ type AskEngine struct {
 
 func (AskEngine) ValueNoun() string { return "ask_engine" }
 
+// Asks for the events of one stream from message `since` on, and for those that come.
+type AskEvents struct {
+	Service Digest `json:"service"`
+	Stream  string `json:"stream"`
+	Since   int64  `json:"since"`
+}
+
+func (AskEvents) ValueNoun() string { return "ask_events" }
+
+// A node asks one signer of the ledger to sign that `job` was paid for the result in `exhibit`. Without an exhibit, it
+// asks for the word that a jury has refuted the job.
+type AskEvmSignature struct {
+	Nonce   Digest      `json:"nonce"`
+	Job     Digest      `json:"job"`
+	Exhibit *EvmExhibit `json:"exhibit"`
+}
+
+func (AskEvmSignature) ValueNoun() string { return "ask_evm_signature" }
+
 // A node tells the node of a public job that it is about to download the program and the input, for a jury.
 type AskExhibits struct {
 	Network Digest `json:"network"`
@@ -294,6 +345,15 @@ type AskHistory struct {
 }
 
 func (AskHistory) ValueNoun() string { return "ask_history" }
+
+// A node asks the ledger for the keys of an account.
+type AskKeys struct {
+	Network Digest `json:"network"`
+	Account Digest `json:"account"`
+	Nonce   Digest `json:"nonce"`
+}
+
+func (AskKeys) ValueNoun() string { return "ask_keys" }
 
 // The requester's node asks a member for the bytes of a stream from `start` to before `end`.
 type AskLog struct {
@@ -336,6 +396,14 @@ type AskOrdered struct {
 
 func (AskOrdered) ValueNoun() string { return "ask_ordered" }
 
+// A gateway measures how long a member needs to answer this.
+type AskOutlook struct {
+	Service Digest `json:"service"`
+	Nonce   Digest `json:"nonce"`
+}
+
+func (AskOutlook) ValueNoun() string { return "ask_outlook" }
+
 // Answered by `PiecesGiven`, with those that the member has and that fit.
 type AskPieces struct {
 	Digests []Digest `json:"digests"`
@@ -350,6 +418,24 @@ type AskPrepared struct {
 }
 
 func (AskPrepared) ValueNoun() string { return "ask_prepared" }
+
+// Asks for a read from a state with at least `least` messages. With `again`, it repeats what another member has just
+// read. The app's random numbers follow from `nonce`.
+type AskRead struct {
+	Service Digest      `json:"service"`
+	Nonce   Digest      `json:"nonce"`
+	Request WebRequest  `json:"request"`
+	Least   int64       `json:"least"`
+	Again   *ReadMoment `json:"again"`
+}
+
+func (AskRead) ValueNoun() string { return "ask_read" }
+
+// A sealed question. Reads are not in the history, so only the member that ran one knows how it went.
+type AskReadNotes struct {
+}
+
+func (AskReadNotes) ValueNoun() string { return "ask_read_notes" }
 
 // A provider's signed offer for an ask, or else its `refusal`. In an auction, `salt` opens the bid.
 type AskReply struct {
@@ -388,6 +474,15 @@ type AskServices struct {
 }
 
 func (AskServices) ValueNoun() string { return "ask_services" }
+
+// Asks for pieces of a site. No member hands out any other piece in this way.
+type AskSitePieces struct {
+	Service Digest   `json:"service"`
+	Nonce   Digest   `json:"nonce"`
+	Digests []Digest `json:"digests"`
+}
+
+func (AskSitePieces) ValueNoun() string { return "ask_site_pieces" }
 
 // A node asks for the valid offers and the reputation of the `providers` that it names.
 type AskStanding struct {
@@ -484,6 +579,15 @@ type BidsClosed struct {
 }
 
 func (BidsClosed) ValueNoun() string { return "bids_closed" }
+
+// A seat proposes a bill to the others, or answers a proposal, with its own signature.
+type BillSigned struct {
+	Bill      ServiceBill `json:"bill"`
+	Signature []byte      `json:"signature"`
+	IsAnswer  bool        `json:"is_answer"`
+}
+
+func (BillSigned) ValueNoun() string { return "bill_signed" }
 
 // Everything that a replay needs: the context, the transactions with the stamps of their signers, and the resulting
 // digest.
@@ -1239,6 +1343,18 @@ type EscrowOpened struct {
 
 func (EscrowOpened) ValueNoun() string { return "escrow_opened" }
 
+// All events of the stream from message `since` to before `until`. With `is_cut`, the member has no older ones.
+type EventsShown struct {
+	Service Digest          `json:"service"`
+	Stream  string          `json:"stream"`
+	Since   int64           `json:"since"`
+	Until   int64           `json:"until"`
+	IsCut   bool            `json:"is_cut"`
+	Events  []NumberedEvent `json:"events"`
+}
+
+func (EventsShown) ValueNoun() string { return "events_shown" }
+
 // A client's fresh nonce for the drawn members of these jobs. The answer may wait up to `wait_ms`.
 type EvidenceOrder struct {
 	Jobs   []Digest `json:"jobs"`
@@ -1247,6 +1363,67 @@ type EvidenceOrder struct {
 }
 
 func (EvidenceOrder) ValueNoun() string { return "evidence_order" }
+
+// The bytes of a job and of its result. The ledger has their digests.
+type EvmExhibit struct {
+	Job    []byte `json:"job"`
+	Result []byte `json:"result"`
+}
+
+// A `statement` about `job`, signed by more than two thirds of the power of the signers to whom `handovers` lead.
+// `constructor` has the arguments that make a contract for these signers, and `calldata` calls its `check`. Without a
+// statement, this is a refutation: `calldata` calls `refute`, and `stdout` is empty.
+type EvmReceipt struct {
+	Network     Digest         `json:"network"`
+	Job         Digest         `json:"job"`
+	Statement   *EvmStatement  `json:"statement"`
+	Stdout      []byte         `json:"stdout"`
+	Signatures  []EvmSignature `json:"signatures"`
+	Handovers   []Handover     `json:"handovers"`
+	Constructor []byte         `json:"constructor"`
+	Calldata    []byte         `json:"calldata"`
+}
+
+func (EvmReceipt) ValueNoun() string { return "evm_receipt" }
+
+// r, s and v, by the key that the seat of `account` names.
+type EvmSignature struct {
+	Account   Digest `json:"account"`
+	Signature []byte `json:"signature"`
+}
+
+// The answer of one signer: its `signature`, or the word of its `refusal`. A refutation has no `statement`.
+type EvmSignatureGiven struct {
+	Nonce     Digest        `json:"nonce"`
+	Refusal   string        `json:"refusal"`
+	Statement *EvmStatement `json:"statement"`
+	Signature []byte        `json:"signature"`
+}
+
+func (EvmSignatureGiven) ValueNoun() string { return "evm_signature_given" }
+
+// The block at `height` paid the `agreed` members of a job for one `result`. `task` is the digest of its `EvmTask`.
+// `output` is SHA-256 of the standard output in that result. A jury can be called until `disputable_until_s`, which is
+// 0 if no jury can judge such a job.
+type EvmStatement struct {
+	Program          Digest `json:"program"`
+	Task             Digest `json:"task"`
+	Result           Digest `json:"result"`
+	Output           Digest `json:"output"`
+	Agreed           int64  `json:"agreed"`
+	Height           int64  `json:"height"`
+	DisputableUntilS int64  `json:"disputable_until_s"`
+}
+
+// What a job computes, whoever asks and whenever. `input` is the digest of the input, which for a script has its
+// source and its files.
+type EvmTask struct {
+	Program   Program  `json:"program"`
+	Arguments []string `json:"arguments"`
+	Input     Digest   `json:"input"`
+}
+
+func (EvmTask) ValueNoun() string { return "evm_task" }
 
 // Asks for a refund of the escrow. Anyone may send it after `settle_by_ms`. Valid openings in the evidence still earn
 // attempt fees.
@@ -1340,22 +1517,23 @@ type Gathering struct {
 func (Gathering) ValueNoun() string { return "gathering" }
 
 // The rules of a network. `version` is the version of the protocol. `ledger` has the keys that sign checkpoints. If
-// they are validators, `validators` has their other keys, in the same order; it is empty for a sequencer. `suites` has
-// the accepted signature suites. `threshold` is the fraction of members that must agree if a job names no number, such
-// as (7, 10); the number is rounded up. `reputation_gate` is the lowest reputation, of 10,000, with which a provider
-// may be drawn. Providers give `fee_per_mille` of their pay to a pot for rewards. `kibibyte_micro` is the price of one
-// KiB that the ledger keeps for ever: contracts pay it when they are deployed, and 0 makes that free. `draw_blocks`
-// says which block gives the beacon of an escrow: 0 the one with its transaction, 1 the next one. `epoch_ms` is the
-// length of an epoch for contracts. `seed` makes each genesis unique. `term_ms_max` is the longest term of an
-// agreement; stake takes a day longer to come back. With `hubs`, nodes talk through some public nodes, and not each
-// with each. After a payer has closed a channel, the payee has `channel_window_ms` to show a higher voucher.
-// `verifier` is the digest of the file with which the proofs of jobs are made and checked. A network without one has
-// no proof `stark`.
+// they are validators, `validators` has their other keys, in the same order; it is empty for a sequencer. With
+// `sequencer_evm`, a sequencer signs receipts for EVM contracts. `suites` has the accepted signature suites.
+// `threshold` is the fraction of members that must agree if a job names no number, such as (7, 10); the number is
+// rounded up. `reputation_gate` is the lowest reputation, of 10,000, with which a provider may be drawn. Providers
+// give `fee_per_mille` of their pay to a pot for rewards. `kibibyte_micro` is the price of one KiB that the ledger
+// keeps for ever: contracts pay it when they are deployed, and 0 makes that free. `draw_blocks` says which block gives
+// the beacon of an escrow: 0 the one with its transaction, 1 the next one. `epoch_ms` is the length of an epoch for
+// contracts. `seed` makes each genesis unique. `term_ms_max` is the longest term of an agreement; stake takes a day
+// longer to come back. With `hubs`, nodes talk through some public nodes, and not each with each. After a payer has
+// closed a channel, the payee has `channel_window_ms` to show a higher voucher. `verifier` is the digest of the file
+// with which the proofs of jobs are made and checked. A network without one has no proof `stark`.
 type Genesis struct {
 	Version         int64            `json:"version"`
 	Name            string           `json:"name"`
 	Ledger          []KeyBundle      `json:"ledger"`
 	Validators      []SeatKeys       `json:"validators"`
+	SequencerEvm    *[]byte          `json:"sequencer_evm"`
 	Suites          []string         `json:"suites"`
 	Caps            Caps             `json:"caps"`
 	Windows         Windows          `json:"windows"`
@@ -1397,6 +1575,15 @@ type GiveServiceKey struct {
 }
 
 func (GiveServiceKey) ValueNoun() string { return "give_service_key" }
+
+// A holder's answer to a `RecoveryRequest`.
+type GivenShare struct {
+	Account Digest `json:"account"`
+	Holder  Digest `json:"holder"`
+	Wrap    []byte `json:"wrap"`
+}
+
+func (GivenShare) ValueNoun() string { return "given_share" }
 
 // A node says that its process ends now. The time of its clock shows whether a Hello was sent before or after.
 type Goodbye struct {
@@ -1467,6 +1654,13 @@ type HeadShown struct {
 
 func (HeadShown) ValueNoun() string { return "head_shown" }
 
+// One share, wrapped for its holder. `check` is the digest of the share, by which a wrong one is noticed.
+type HeldShare struct {
+	Holder Digest `json:"holder"`
+	Check  Digest `json:"check"`
+	Wrap   []byte `json:"wrap"`
+}
+
 // Introduces a signer, with its key bundle, whose digest is its NodeId, and the time of its clock, so that the
 // receiver can notice a wrong clock. `service` says whether it takes new work.
 type Hello struct {
@@ -1494,6 +1688,17 @@ type Hold struct {
 	UntilMs  int64  `json:"until_ms"`
 	Machines int64  `json:"machines"`
 }
+
+// The signer is willing to hold shares that are wrapped for `seal_key`. `signature` is over the digest of that key, so
+// no node can put a key of its own in its place. It expires like a transfer.
+type HoldShares struct {
+	Network   Digest `json:"network"`
+	SealKey   []byte `json:"seal_key"`
+	Signature []byte `json:"signature"`
+	ExpiresMs int64  `json:"expires_ms"`
+}
+
+func (HoldShares) ValueNoun() string { return "hold_shares" }
 
 // The money of one account. `balance_micro` is free. `lent_micro` of the stake belong to the treasury. `leaving` comes
 // in addition to `stake_micro`, the earliest first. `channels_micro` is what its channels still hold. `reputation` is
@@ -1748,6 +1953,63 @@ type KeyBundle struct {
 
 func (KeyBundle) ValueNoun() string { return "key_bundle" }
 
+// The node passes the wrapped key on. It cannot open it.
+type KeyForMember struct {
+	Member Digest         `json:"member"`
+	Given  GiveServiceKey `json:"given"`
+}
+
+func (KeyForMember) ValueNoun() string { return "key_for_member" }
+
+// The ledger's answer. `bundle` is missing if there is no such account.
+type KeyNews struct {
+	Network Digest     `json:"network"`
+	Nonce   Digest     `json:"nonce"`
+	Bundle  *KeyBundle `json:"bundle"`
+	Record  KeyRecord  `json:"record"`
+}
+
+func (KeyNews) ValueNoun() string { return "key_news" }
+
+// What the ledger keeps beside the keys of an account. `replaced` counts its replacements.
+type KeyRecord struct {
+	Plan     *RecoveryPlan `json:"plan"`
+	Holding  *HoldShares   `json:"holding"`
+	Replaced int64         `json:"replaced"`
+}
+
+// From now on `account` has the keys `bundle`, and the recovery key of `successor`.
+type KeyReplacement struct {
+	Account   Digest       `json:"account"`
+	Bundle    KeyBundle    `json:"bundle"`
+	Successor RecoveryPlan `json:"successor"`
+}
+
+func (KeyReplacement) ValueNoun() string { return "key_replacement" }
+
+// A `KeysReplaced` event, with all that a reader needs who has the genesis.
+type KeysProof struct {
+	Replaced  Proven     `json:"replaced"`
+	Handovers []Handover `json:"handovers"`
+	Stamps    []Stamp    `json:"stamps"`
+}
+
+func (KeysProof) ValueNoun() string { return "keys_proof" }
+
+// Ledger event: after this block `account` signs with `bundle`, and no longer with `former`. `number` counts it among
+// the changes of members, so every node hears of it.
+type KeysReplaced struct {
+	Network Digest    `json:"network"`
+	Number  int64     `json:"number"`
+	Account Digest    `json:"account"`
+	Former  KeyBundle `json:"former"`
+	Bundle  KeyBundle `json:"bundle"`
+	Height  int64     `json:"height"`
+	TimeMs  int64     `json:"time_ms"`
+}
+
+func (KeysReplaced) ValueNoun() string { return "keys_replaced" }
+
 // An owner's wraps for the three places of a job. Without wraps, it withdraws.
 type LastWord struct {
 	Proposal Digest   `json:"proposal"`
@@ -1803,6 +2065,24 @@ type LedgerTrust struct {
 	Signers []Digest `json:"signers"`
 }
 
+// A member's signature, for the members of the service `to`. They answer with `MessageServed`.
+type LetterSent struct {
+	To        Digest      `json:"to"`
+	Named     NamedLetter `json:"named"`
+	Signature []byte      `json:"signature"`
+}
+
+func (LetterSent) ValueNoun() string { return "letter_sent" }
+
+// The warrant of a message that message `number` of `service` has sent as a letter.
+type LetterWarrant struct {
+	Service    Digest          `json:"service"`
+	Number     int64           `json:"number"`
+	Signatures []SeatSignature `json:"signatures"`
+}
+
+func (LetterWarrant) ValueNoun() string { return "letter_warrant" }
+
 // The first 16 bytes of the digest of each message to and from one peer, round by round.
 type LineRecord struct {
 	Sent     []byte `json:"sent"`
@@ -1857,6 +2137,22 @@ type MemberNews struct {
 }
 
 func (MemberNews) ValueNoun() string { return "member_news" }
+
+// A member tells the seats that it keeps the service, has `count` messages, and is so busy with reads.
+type MemberTally struct {
+	Service      Digest `json:"service"`
+	Count        int64  `json:"count"`
+	LoadPerMille int64  `json:"load_per_mille"`
+}
+
+func (MemberTally) ValueNoun() string { return "member_tally" }
+
+// A statement that a member has signed with its identity.
+type MemberWord struct {
+	Signed Signed    `json:"signed"`
+	Stamp  Stamp     `json:"stamp"`
+	Bundle KeyBundle `json:"bundle"`
+}
 
 type MemberWrap struct {
 	Member Digest `json:"member"`
@@ -1970,6 +2266,27 @@ type NameLeader struct {
 
 func (NameLeader) ValueNoun() string { return "name_leader" }
 
+// The signer names its first recovery key. Each later one is named by the one before it.
+type NameRecovery struct {
+	Network Digest       `json:"network"`
+	Plan    RecoveryPlan `json:"plan"`
+}
+
+func (NameRecovery) ValueNoun() string { return "name_recovery" }
+
+// What each member of a service signs for a letter that it saw agreed. The receiver knows it by `name`.
+type NamedLetter struct {
+	Letter ServiceLetter `json:"letter"`
+	Name   Digest        `json:"name"`
+}
+
+func (NamedLetter) ValueNoun() string { return "named_letter" }
+
+type NumberedEvent struct {
+	Number int64  `json:"number"`
+	Data   []byte `json:"data"`
+}
+
 // An open agreement in which the node has to act. `may_cancel`: it made the agreement and has not ended it.
 // `sealed_opening`: it is a member whose bond is at stake, and has not shown this opening yet. It may do so after
 // `commit_by_ms`.
@@ -1982,13 +2299,14 @@ type Obligation struct {
 
 // The ledger's answer. `agreements` counts the open ones that the node has made or was drawn for. `due` has some of
 // them. `offered_ms` is the time of the newest offer of the node that is not withdrawn, or 0. `channels` has some of
-// those whose vouchers the node signs or gets.
+// those whose vouchers the node signs or gets. `seats` has the names of the services in which it has a seat.
 type Obligations struct {
 	Network    Digest       `json:"network"`
 	Nonce      Digest       `json:"nonce"`
 	OfferedMs  int64        `json:"offered_ms"`
 	Agreements int64        `json:"agreements"`
 	Channels   []Digest     `json:"channels"`
+	Seats      []string     `json:"seats"`
 	Due        []Obligation `json:"due"`
 }
 
@@ -2004,7 +2322,8 @@ func (Obligations) ValueNoun() string { return "obligations" }
 // offer in `uptime_per_mille` of all hours; 0 promises nothing. `answers` is the digest of an `Ask`, and empty in a
 // standing offer. An offer that answers one serves only that ask, and at most `slots` of its jobs. Each of the
 // `functions` is also a capability, such as `function:search`. `region` is the provider's own word. `credentials` are
-// the digests of blobs with presentations that prove claims.
+// the digests of blobs with presentations that prove claims. `build` is the provider's own word too: the SHA-256 of
+// the list of its installed files, or empty without a list.
 type Offer struct {
 	Network            Digest          `json:"network"`
 	Provider           Digest          `json:"provider"`
@@ -2013,6 +2332,7 @@ type Offer struct {
 	Functions          []FunctionOffer `json:"functions"`
 	SealKey            []byte          `json:"seal_key"`
 	Engine             string          `json:"engine"`
+	Build              []byte          `json:"build"`
 	Capabilities       []string        `json:"capabilities"`
 	Isolation          []string        `json:"isolation"`
 	Simulated          []string        `json:"simulated"`
@@ -2128,6 +2448,20 @@ type Outcome struct {
 }
 
 func (Outcome) ValueNoun() string { return "outcome" }
+
+// `revision` is that of the member's record. If release `version` is a site, `site` is its folder. `halted` says why
+// the service refuses visitors. After a new release, the member says all this again.
+type OutlookShown struct {
+	Service  Digest  `json:"service"`
+	Nonce    Digest  `json:"nonce"`
+	Revision int64   `json:"revision"`
+	Version  int64   `json:"version"`
+	Site     *Digest `json:"site"`
+	Halted   string  `json:"halted"`
+	Load     int64   `json:"load"`
+}
+
+func (OutlookShown) ValueNoun() string { return "outlook_shown" }
 
 // How the guest ended and what it wrote to standard output (or returned, in the pure profile). `files` are those that
 // are new or changed in its working folder, sorted by path.
@@ -2284,6 +2618,15 @@ type PlanStep struct {
 	Operands   []int64 `json:"operands"`
 	Attributes []int64 `json:"attributes"`
 }
+
+// Asks the ledger to pay a bill that enough seats have signed. Anybody may bring it.
+type PostBill struct {
+	Network    Digest          `json:"network"`
+	Bill       ServiceBill     `json:"bill"`
+	Signatures []SeatSignature `json:"signatures"`
+}
+
+func (PostBill) ValueNoun() string { return "post_bill" }
 
 // Puts a signed Offer of the signer on the ledger, where it is valid until it expires.
 type PostOffer struct {
@@ -2442,6 +2785,59 @@ type QuoteRequest struct {
 
 func (QuoteRequest) ValueNoun() string { return "quote_request" }
 
+// The state and the time of a read.
+type ReadMoment struct {
+	At     Milestone `json:"at"`
+	TimeMs int64     `json:"time_ms"`
+}
+
+// Something that has happened `times` times, last at `time_ms`, and what the app has printed then.
+type ReadNote struct {
+	TimeMs int64  `json:"time_ms"`
+	Times  int64  `json:"times"`
+	Text   string `json:"text"`
+	Status int64  `json:"status"`
+	Log    []byte `json:"log"`
+}
+
+// What a member has noted since it started, the oldest first.
+type ReadNotes struct {
+	Reads int64      `json:"reads"`
+	Load  int64      `json:"load"`
+	Notes []ReadNote `json:"notes"`
+}
+
+func (ReadNotes) ValueNoun() string { return "read_notes" }
+
+// The member leaves this question to the others. `unknown`: it has no such moment. `site`: ask for pieces.
+type ReadPassed struct {
+	Nonce  Digest `json:"nonce"`
+	Reason string `json:"reason"`
+}
+
+func (ReadPassed) ValueNoun() string { return "read_passed" }
+
+// `signature` is over the `ReadStatement`.
+type ReadServed struct {
+	Nonce     Digest     `json:"nonce"`
+	Moment    ReadMoment `json:"moment"`
+	Reply     WebReply   `json:"reply"`
+	Signature []byte     `json:"signature"`
+}
+
+func (ReadServed) ValueNoun() string { return "read_served" }
+
+// What a member signs for a read. `request` and `reply` are digests of the values.
+type ReadStatement struct {
+	Service Digest     `json:"service"`
+	Nonce   Digest     `json:"nonce"`
+	Moment  ReadMoment `json:"moment"`
+	Request Digest     `json:"request"`
+	Reply   Digest     `json:"reply"`
+}
+
+func (ReadStatement) ValueNoun() string { return "read_statement" }
+
 // The whole chain of a job: offers, agreement, escrow, rounds, verdict and settlement, with the stamps and key bundles
 // to verify it. It also lists every trust assumption, and every simulated part (first, so that no reader misses it).
 // `outcome` is the agreed output of a contract call. It is empty for other jobs, or if the node has no copy.
@@ -2449,7 +2845,8 @@ func (QuoteRequest) ValueNoun() string { return "quote_request" }
 // that compute together, or the bytecode of a proved run, and empty for other jobs. For a job in enclaves, `evidence`
 // has that for the wrap of each assignment, and then that for each opening. If a channel paid, `escrow` proves its
 // opening, and `voucher` stands in place of the settlement. `proved` is the statement of the accepted claim's proof.
-// The proof is a file beside the receipt, and the `evidence` of that claim is its digest.
+// The proof is a file beside the receipt, and the `evidence` of that claim is its digest. If later keys of the
+// requester signed the job, `replaced` proves that the ledger gave them to it.
 type Receipt struct {
 	Simulated  []string         `json:"simulated"`
 	Trust      []string         `json:"trust"`
@@ -2469,11 +2866,42 @@ type Receipt struct {
 	Outcome    []byte           `json:"outcome"`
 	Settlement *Proven          `json:"settlement"`
 	Voucher    *Signed          `json:"voucher"`
+	Replaced   *Proven          `json:"replaced"`
 	Bundles    []KeyBundle      `json:"bundles"`
 	Stamps     []Stamp          `json:"stamps"`
 }
 
 func (Receipt) ValueNoun() string { return "receipt" }
+
+// A `ServiceChanged` in the ledger's log, with all that a reader needs beside the genesis.
+type RecordProof struct {
+	Proven    Proven     `json:"proven"`
+	Handovers []Handover `json:"handovers"`
+	Stamps    []Stamp    `json:"stamps"`
+}
+
+func (RecordProof) ValueNoun() string { return "record_proof" }
+
+// Any `needed` of the `shares` give one secret. From it follow the recovery key, whose bundle has the digest `key`,
+// and the key that opens the owner's `vaults`.
+type RecoveryPlan struct {
+	Key    Digest      `json:"key"`
+	Needed int64       `json:"needed"`
+	Shares []HeldShare `json:"shares"`
+	Vaults []byte      `json:"vaults"`
+}
+
+func (RecoveryPlan) ValueNoun() string { return "recovery_plan" }
+
+// A new device asks the holders of `account` to wrap their shares for `seal_key`. Anybody can write one. So a holder
+// compares its code with the one that the owner says.
+type RecoveryRequest struct {
+	Network Digest `json:"network"`
+	Account Digest `json:"account"`
+	SealKey []byte `json:"seal_key"`
+}
+
+func (RecoveryRequest) ValueNoun() string { return "recovery_request" }
 
 // Pays the amount of `key` to the signer. `signature` covers `prefix`, the key and the signer's own id, so the ticket
 // is worth nothing to anybody else. `nonce` tells a second redemption from a copy of the first.
@@ -2611,6 +3039,18 @@ type Renewed struct {
 }
 
 func (Renewed) ValueNoun() string { return "renewed" }
+
+// Ends the present keys of an account. The recovery key and the new keys have each signed the digest of `replacement`.
+// So any account may send it.
+type ReplaceKeys struct {
+	Network       Digest         `json:"network"`
+	Replacement   KeyReplacement `json:"replacement"`
+	RecoveryKey   KeyBundle      `json:"recovery_key"`
+	ByRecoveryKey []byte         `json:"by_recovery_key"`
+	ByNewKeys     []byte         `json:"by_new_keys"`
+}
+
+func (ReplaceKeys) ValueNoun() string { return "replace_keys" }
 
 // `kind` says what the account did. All but attempted, dissented and cleared change its operator's score. `absent`
 // stands for one hour. An account is `cleared` if the jury that had refuted it is refuted in turn, with the account's
@@ -2766,16 +3206,35 @@ type SeatBeat struct {
 
 func (SeatBeat) ValueNoun() string { return "seat_beat" }
 
-// The public keys of a validator: its engine votes with `vote`, and its shares of the coin go to `draw`.
+// The public keys of a validator: its engine votes with `vote`, and its shares of the coin go to `draw`. With `evm` it
+// signs receipts for EVM contracts.
 type SeatKeys struct {
 	Vote []byte `json:"vote"`
 	Draw Digest `json:"draw"`
+	Evm  []byte `json:"evm"`
 }
 
 type SeatSignature struct {
 	Member    Digest `json:"member"`
 	Signature []byte `json:"signature"`
 }
+
+// The first bill has the `number` 1. `count`, `fuel` and `minutes` are those of a head: sums since the first message.
+// The members have kept `stored_bytes` until `until_ms`. Who was `missing` gets nothing. The load asks for so many
+// `copies` from now on.
+type ServiceBill struct {
+	Service     Digest   `json:"service"`
+	Number      int64    `json:"number"`
+	UntilMs     int64    `json:"until_ms"`
+	Count       int64    `json:"count"`
+	Fuel        int64    `json:"fuel"`
+	Minutes     int64    `json:"minutes"`
+	StoredBytes int64    `json:"stored_bytes"`
+	Missing     []Digest `json:"missing"`
+	Copies      int64    `json:"copies"`
+}
+
+func (ServiceBill) ValueNoun() string { return "service_bill" }
 
 // Ledger event: the record of a service from `time_ms` on. Its members are told, and those that have just left.
 type ServiceChanged struct {
@@ -2822,6 +3281,13 @@ type ServiceLetter struct {
 
 func (ServiceLetter) ValueNoun() string { return "service_letter" }
 
+// Records as the ledger has told them to the node, by name. They come without proofs.
+type ServiceListing struct {
+	Records []ServiceRecord `json:"records"`
+}
+
+func (ServiceListing) ValueNoun() string { return "service_listing" }
+
 // A request that may change the state. Its `name` is secret: whoever knows it gets the reply. `warrant` proves an
 // origin other than `visitor` or `timer`.
 type ServiceMessage struct {
@@ -2833,6 +3299,23 @@ type ServiceMessage struct {
 
 func (ServiceMessage) ValueNoun() string { return "service_message" }
 
+// What is billed: the time until `until_ms`, and `count`, `fuel` and `minutes` of a head. The last bill had
+// `stored_bytes`. The ledger has paid `day_micro` on `day`, counted in days of UTC since 1970. It has held back
+// `owed_micro`, for lack of money or for the limit of a day. From `idle_ms` on, the service was stopped or had no
+// money; otherwise that is 0.
+type ServiceMeter struct {
+	Bills       int64 `json:"bills"`
+	UntilMs     int64 `json:"until_ms"`
+	Count       int64 `json:"count"`
+	Fuel        int64 `json:"fuel"`
+	Minutes     int64 `json:"minutes"`
+	StoredBytes int64 `json:"stored_bytes"`
+	Day         int64 `json:"day"`
+	DayMicro    int64 `json:"day_micro"`
+	OwedMicro   int64 `json:"owed_micro"`
+	IdleMs      int64 `json:"idle_ms"`
+}
+
 // The ledger's answer. If the question named one service, the proof of its last event arrives as `Proven`.
 type ServiceNews struct {
 	Network Digest          `json:"network"`
@@ -2841,6 +3324,18 @@ type ServiceNews struct {
 }
 
 func (ServiceNews) ValueNoun() string { return "service_news" }
+
+// The members that `seats` names have signed one `MessageAnswered`, which has the digests of request and reply.
+type ServiceReceipt struct {
+	Trust   []string     `json:"trust"`
+	Request WebRequest   `json:"request"`
+	Reply   WebReply     `json:"reply"`
+	Words   []MemberWord `json:"words"`
+	Seats   RecordProof  `json:"seats"`
+	Genesis Genesis      `json:"genesis"`
+}
+
+func (ServiceReceipt) ValueNoun() string { return "service_receipt" }
 
 // What the ledger knows of a service. Each change raises `revision`. `key_check` tells the service's key from others,
 // and the owner derives that key from `nonce`. Members need the capabilities in `needs`. `seats` vote, and `copies`
@@ -2863,6 +3358,7 @@ type ServiceRecord struct {
 	First        *Digest       `json:"first"`
 	Status       string        `json:"status"`
 	BalanceMicro int64         `json:"balance_micro"`
+	Meter        ServiceMeter  `json:"meter"`
 }
 
 // A member, with keys and prices of the offer that it had when it was drawn.
@@ -2881,6 +3377,15 @@ type ServiceTerms struct {
 	SpendDayMicro int64    `json:"spend_day_micro"`
 	Domains       []string `json:"domains"`
 }
+
+// A request for the service with this `name`. The same `nonce` again has no second effect.
+type ServiceVisit struct {
+	Name    string     `json:"name"`
+	Request WebRequest `json:"request"`
+	Nonce   Digest     `json:"nonce"`
+}
+
+func (ServiceVisit) ValueNoun() string { return "service_visit" }
 
 // One party's account of its last attempt. It is the sealed log of its claim. `peer` is the place that `fault` names,
 // or 0. `nonces` and `lines` are in the order of the places, and empty if no attempt began.
@@ -2998,6 +3503,14 @@ type SignedVow struct {
 	Vow Vow           `json:"vow"`
 	By  SeatSignature `json:"by"`
 }
+
+// The first piece that was asked for, and as many of the next as fit.
+type SitePiecesGiven struct {
+	Nonce  Digest   `json:"nonce"`
+	Pieces [][]byte `json:"pieces"`
+}
+
+func (SitePiecesGiven) ValueNoun() string { return "site_pieces_given" }
 
 // Ledger event: `offender` signed two contradictory statements about one agreement (protocol R8), or a claim whose
 // proof does not hold. It loses its bond.
@@ -3349,11 +3862,12 @@ type ValidatorPulse struct {
 
 func (ValidatorPulse) ValueNoun() string { return "validator_pulse" }
 
-// One validator. `power` follows from its stake.
+// One validator. `power` follows from its stake. `evm` is that of its `SeatKeys`, so a handover proves it.
 type ValidatorSeat struct {
 	Account  Digest `json:"account"`
 	Operator string `json:"operator"`
 	Power    int64  `json:"power"`
+	Evm      []byte `json:"evm"`
 }
 
 // The validators of one era, sorted by account, with their stakes of `time_ms`. The genesis names those of era 0.
@@ -3544,6 +4058,15 @@ type Wraps struct {
 }
 
 func (Wraps) ValueNoun() string { return "wraps" }
+
+// The content of an identity file after a recovery: the account, its present `keys`, and a digest over both.
+type LaterKeys struct {
+	Account Digest `json:"account"`
+	Keys    []byte `json:"keys"`
+	Check   Digest `json:"check"`
+}
+
+func (LaterKeys) ValueNoun() string { return "later_keys" }
 
 // The content of an identity file: the seeds of the components and a digest over everything. Without the digest, a
 // damaged seed would give a valid but different identity.
@@ -3895,6 +4418,13 @@ type FunctionView struct {
 	Build  string `json:"build"`
 	Exact  bool   `json:"exact"`
 	Prices Prices `json:"prices"`
+}
+
+// The service NAME is at http://NAME.localhost:PORT/ on the node's machine. `note` says why the port is not the one
+// that was wished for, or is empty.
+type GatewayAddress struct {
+	Port int64  `json:"port"`
+	Note string `json:"note"`
 }
 
 // A grant that holds now. `owner` and `to` begin with `did:quorate:`.
@@ -4860,243 +5390,287 @@ type WayLine struct {
 
 // Nouns makes an empty value of each noun.
 var Nouns = map[string]func() Value{
-	"absent":            func() Value { return new(Absent) },
-	"accepted":          func() Value { return new(Accepted) },
-	"grant":             func() Value { return new(AccessGrant) },
-	"account_news":      func() Value { return new(AccountNews) },
-	"ack":               func() Value { return new(Ack) },
-	"agreement":         func() Value { return new(Agreement) },
-	"anchor":            func() Value { return new(Anchor) },
-	"anchor_news":       func() Value { return new(AnchorNews) },
-	"anchor_proof":      func() Value { return new(AnchorProof) },
-	"anchored":          func() Value { return new(Anchored) },
-	"answer":            func() Value { return new(Answer) },
-	"array_input":       func() Value { return new(ArrayInput) },
-	"array_log":         func() Value { return new(ArrayLog) },
-	"array_outcome":     func() Value { return new(ArrayOutcome) },
-	"ask":               func() Value { return new(Ask) },
-	"ask_account":       func() Value { return new(AskAccount) },
-	"ask_anchor":        func() Value { return new(AskAnchor) },
-	"ask_case":          func() Value { return new(AskCase) },
-	"ask_channel":       func() Value { return new(AskChannel) },
-	"ask_contract":      func() Value { return new(AskContract) },
-	"ask_engine":        func() Value { return new(AskEngine) },
-	"ask_exhibits":      func() Value { return new(AskExhibits) },
-	"ask_handovers":     func() Value { return new(AskHandovers) },
-	"ask_head":          func() Value { return new(AskHead) },
-	"ask_history":       func() Value { return new(AskHistory) },
-	"ask_log":           func() Value { return new(AskLog) },
-	"ask_members":       func() Value { return new(AskMembers) },
-	"ask_obligations":   func() Value { return new(AskObligations) },
-	"ask_offer":         func() Value { return new(AskOffer) },
-	"ask_ordered":       func() Value { return new(AskOrdered) },
-	"ask_pieces":        func() Value { return new(AskPieces) },
-	"ask_prepared":      func() Value { return new(AskPrepared) },
-	"ask_reply":         func() Value { return new(AskReply) },
-	"ask_scores":        func() Value { return new(AskScores) },
-	"ask_service_key":   func() Value { return new(AskServiceKey) },
-	"ask_services":      func() Value { return new(AskServices) },
-	"ask_standing":      func() Value { return new(AskStanding) },
-	"ask_tickets":       func() Value { return new(AskTickets) },
-	"ask_voucher":       func() Value { return new(AskVoucher) },
-	"assignment":        func() Value { return new(Assignment) },
-	"attestation":       func() Value { return new(Attestation) },
-	"await":             func() Value { return new(Await) },
-	"bid":               func() Value { return new(Bid) },
-	"bids_closed":       func() Value { return new(BidsClosed) },
-	"block":             func() Value { return new(Block) },
-	"block_entry":       func() Value { return new(BlockEntry) },
-	"brief":             func() Value { return new(Brief) },
-	"buy_ticket":        func() Value { return new(BuyTicket) },
-	"call_arguments":    func() Value { return new(CallArguments) },
-	"call_declined":     func() Value { return new(CallDeclined) },
-	"call_outcome":      func() Value { return new(CallOutcome) },
-	"call_roll":         func() Value { return new(CallRoll) },
-	"call_world":        func() Value { return new(CallWorld) },
-	"cancel":            func() Value { return new(Cancel) },
-	"cancel_ack":        func() Value { return new(CancelAck) },
-	"cancel_order":      func() Value { return new(CancelOrder) },
-	"case_news":         func() Value { return new(CaseNews) },
-	"change_service":    func() Value { return new(ChangeService) },
-	"channel_drawn":     func() Value { return new(ChannelDrawn) },
-	"channel_news":      func() Value { return new(ChannelNews) },
-	"channel_opened":    func() Value { return new(ChannelOpened) },
-	"check_proof":       func() Value { return new(CheckProof) },
-	"checkpoint":        func() Value { return new(Checkpoint) },
-	"chunk_list":        func() Value { return new(ChunkList) },
-	"claim_body":        func() Value { return new(ClaimBody) },
-	"close_forced":      func() Value { return new(CloseForced) },
-	"commit":            func() Value { return new(Commit) },
-	"consent":           func() Value { return new(Consent) },
-	"contract":          func() Value { return new(Contract) },
-	"contract_head":     func() Value { return new(ContractHead) },
-	"data_order":        func() Value { return new(DataOrder) },
-	"declaration":       func() Value { return new(Declaration) },
-	"delivery":          func() Value { return new(Delivery) },
-	"delivery_ack":      func() Value { return new(DeliveryAck) },
-	"deploy":            func() Value { return new(Deploy) },
-	"deploy_order":      func() Value { return new(DeployOrder) },
-	"deployed":          func() Value { return new(Deployed) },
-	"deployment":        func() Value { return new(Deployment) },
-	"deposit":           func() Value { return new(DepositStake) },
-	"desk_refusal":      func() Value { return new(DeskRefusal) },
-	"desk_request":      func() Value { return new(DeskRequest) },
-	"desk_terms":        func() Value { return new(DeskTerms) },
-	"draw_channel":      func() Value { return new(DrawChannel) },
-	"draw_panel":        func() Value { return new(DrawPanel) },
-	"draw_shares":       func() Value { return new(DrawShares) },
-	"draws":             func() Value { return new(Draws) },
-	"enclave_challenge": func() Value { return new(EnclaveChallenge) },
-	"endorse":           func() Value { return new(Endorse) },
-	"engine_answer":     func() Value { return new(EngineAnswer) },
-	"envelope":          func() Value { return new(Envelope) },
-	"equivocation":      func() Value { return new(Equivocation) },
-	"escrow_opened":     func() Value { return new(EscrowOpened) },
-	"evidence_order":    func() Value { return new(EvidenceOrder) },
-	"expire":            func() Value { return new(Expire) },
-	"folder_listing":    func() Value { return new(FolderListing) },
-	"force_commit":      func() Value { return new(ForceCommit) },
-	"force_reveal":      func() Value { return new(ForceReveal) },
-	"force_round":       func() Value { return new(ForceRound) },
-	"gathered_evidence": func() Value { return new(GatheredEvidence) },
-	"gathering":         func() Value { return new(Gathering) },
-	"genesis":           func() Value { return new(Genesis) },
-	"give_service_key":  func() Value { return new(GiveServiceKey) },
-	"goodbye":           func() Value { return new(Goodbye) },
-	"grant_order":       func() Value { return new(GrantOrder) },
-	"grantee":           func() Value { return new(Grantee) },
-	"greeting":          func() Value { return new(Greeting) },
-	"handover":          func() Value { return new(Handover) },
-	"head_shown":        func() Value { return new(HeadShown) },
-	"hello":             func() Value { return new(Hello) },
-	"history_part":      func() Value { return new(HistoryPart) },
-	"job":               func() Value { return new(Job) },
-	"job_core":          func() Value { return new(JobCore) },
-	"job_file":          func() Value { return new(JobFile) },
-	"job_ids":           func() Value { return new(JobIds) },
-	"job_keys":          func() Value { return new(JobKeyFile) },
-	"job_secrets":       func() Value { return new(JobSecrets) },
-	"join_request":      func() Value { return new(JoinRequest) },
-	"join_tenant":       func() Value { return new(JoinTenant) },
-	"joined":            func() Value { return new(Joined) },
-	"joined_file":       func() Value { return new(JoinedFile) },
-	"keep_machines":     func() Value { return new(KeepMachines) },
-	"key_bundle":        func() Value { return new(KeyBundle) },
-	"last_word":         func() Value { return new(LastWord) },
-	"last_word_file":    func() Value { return new(LastWordFile) },
-	"leader_doubted":    func() Value { return new(LeaderDoubted) },
-	"log":               func() Value { return new(Log) },
-	"log_part":          func() Value { return new(LogPart) },
-	"machines_kept":     func() Value { return new(MachinesKept) },
-	"member_evidence":   func() Value { return new(MemberEvidence) },
-	"member_news":       func() Value { return new(MemberNews) },
-	"message_answered":  func() Value { return new(MessageAnswered) },
-	"message_done":      func() Value { return new(MessageDone) },
-	"message_refused":   func() Value { return new(MessageRefused) },
-	"message_sent":      func() Value { return new(MessageSent) },
-	"message_served":    func() Value { return new(MessageServed) },
-	"message_slot":      func() Value { return new(MessageSlot) },
-	"money_order":       func() Value { return new(MoneyOrder) },
-	"name_leader":       func() Value { return new(NameLeader) },
-	"obligations":       func() Value { return new(Obligations) },
-	"offer":             func() Value { return new(Offer) },
-	"open_channel":      func() Value { return new(OpenChannel) },
-	"open_escrow":       func() Value { return new(OpenEscrow) },
-	"open_service":      func() Value { return new(OpenService) },
-	"opening":           func() Value { return new(Opening) },
-	"outcome":           func() Value { return new(Outcome) },
-	"output":            func() Value { return new(Output) },
-	"own_machine":       func() Value { return new(OwnMachine) },
-	"owner_keys":        func() Value { return new(OwnerKeys) },
-	"proposal":          func() Value { return new(OwnersProposal) },
-	"panel_drawn":       func() Value { return new(PanelDrawn) },
-	"pieces_given":      func() Value { return new(PiecesGiven) },
-	"pieces_lacking":    func() Value { return new(PiecesLacking) },
-	"plan":              func() Value { return new(Plan) },
-	"post_offer":        func() Value { return new(PostOffer) },
-	"presence_answer":   func() Value { return new(PresenceAnswer) },
-	"presence_request":  func() Value { return new(PresenceRequest) },
-	"present":           func() Value { return new(Present) },
-	"program":           func() Value { return new(Program) },
-	"proposal_file":     func() Value { return new(ProposalFile) },
-	"proposal_sheet":    func() Value { return new(ProposalSheet) },
-	"proven":            func() Value { return new(Proven) },
-	"pulse":             func() Value { return new(Pulse) },
-	"quote_request":     func() Value { return new(QuoteRequest) },
-	"receipt":           func() Value { return new(Receipt) },
-	"redeem_ticket":     func() Value { return new(RedeemTicket) },
-	"redemption":        func() Value { return new(Redemption) },
-	"refuted":           func() Value { return new(Refuted) },
-	"register":          func() Value { return new(Register) },
-	"registered":        func() Value { return new(Registered) },
-	"release":           func() Value { return new(Release) },
-	"release_order":     func() Value { return new(ReleaseOrder) },
-	"remove":            func() Value { return new(Remove) },
-	"removed":           func() Value { return new(Removed) },
-	"renew_request":     func() Value { return new(RenewRequest) },
-	"renewed":           func() Value { return new(Renewed) },
-	"roster":            func() Value { return new(Roster) },
-	"round_abort":       func() Value { return new(RoundAbort) },
-	"round_close":       func() Value { return new(RoundClose) },
-	"run_input":         func() Value { return new(RunInput) },
-	"runtime":           func() Value { return new(Runtime) },
-	"score_news":        func() Value { return new(ScoreNews) },
-	"sealed_call":       func() Value { return new(SealedCall) },
-	"sealed_reply":      func() Value { return new(SealedReply) },
-	"seat_beat":         func() Value { return new(SeatBeat) },
-	"service_changed":   func() Value { return new(ServiceChanged) },
-	"service_head":      func() Value { return new(ServiceHead) },
-	"service_letter":    func() Value { return new(ServiceLetter) },
-	"service_message":   func() Value { return new(ServiceMessage) },
-	"service_news":      func() Value { return new(ServiceNews) },
-	"session_record":    func() Value { return new(SessionRecord) },
-	"settle":            func() Value { return new(Settle) },
-	"settlement":        func() Value { return new(Settlement) },
-	"sign_in":           func() Value { return new(SignIn) },
-	"sign_in_order":     func() Value { return new(SignInOrder) },
-	"sign_ticket":       func() Value { return new(SignTicket) },
-	"signature":         func() Value { return new(Signature) },
-	"signed":            func() Value { return new(Signed) },
-	"slashed":           func() Value { return new(Slashed) },
-	"slot_entry":        func() Value { return new(SlotEntry) },
-	"slot_lead":         func() Value { return new(SlotLead) },
-	"slot_opened":       func() Value { return new(SlotOpened) },
-	"slot_ran":          func() Value { return new(SlotRan) },
-	"slot_result":       func() Value { return new(SlotResult) },
-	"stamp":             func() Value { return new(Stamp) },
-	"standing":          func() Value { return new(Standing) },
-	"stark_proof":       func() Value { return new(StarkProof) },
-	"stark_statement":   func() Value { return new(StarkStatement) },
-	"started":           func() Value { return new(Started) },
-	"stopping":          func() Value { return new(Stopping) },
-	"stream_event":      func() Value { return new(StreamEvent) },
-	"submission":        func() Value { return new(Submission) },
-	"submitted":         func() Value { return new(Submitted) },
-	"tab":               func() Value { return new(Tab) },
-	"take_seat":         func() Value { return new(TakeSeat) },
-	"take_stake":        func() Value { return new(TakeStake) },
-	"tensors":           func() Value { return new(Tensors) },
-	"text_order":        func() Value { return new(TextOrder) },
-	"ticket_key":        func() Value { return new(TicketKey) },
-	"ticket_news":       func() Value { return new(TicketNews) },
-	"ticket_sales":      func() Value { return new(TicketSales) },
-	"tickets_sold":      func() Value { return new(TicketsSold) },
-	"transfer":          func() Value { return new(TransferCredits) },
-	"validator_pulse":   func() Value { return new(ValidatorPulse) },
-	"validator_set":     func() Value { return new(ValidatorSet) },
-	"validator_slashed": func() Value { return new(ValidatorSlashed) },
-	"verdict":           func() Value { return new(Verdict) },
-	"vouched":           func() Value { return new(Vouched) },
-	"voucher":           func() Value { return new(Voucher) },
-	"vow":               func() Value { return new(Vow) },
-	"vow_given":         func() Value { return new(VowGiven) },
-	"web_reply":         func() Value { return new(WebReply) },
-	"web_request":       func() Value { return new(WebRequest) },
-	"welcome":           func() Value { return new(Welcome) },
-	"windows_opened":    func() Value { return new(WindowsOpened) },
-	"withdraw_offer":    func() Value { return new(WithdrawOffer) },
-	"wrap_info":         func() Value { return new(WrapInfo) },
-	"wraps":             func() Value { return new(Wraps) },
-	"secret_keys":       func() Value { return new(SecretKeys) },
-	"secret_seal_key":   func() Value { return new(SecretSeed) },
+	"absent":              func() Value { return new(Absent) },
+	"accepted":            func() Value { return new(Accepted) },
+	"grant":               func() Value { return new(AccessGrant) },
+	"account_keys":        func() Value { return new(AccountKeys) },
+	"account_news":        func() Value { return new(AccountNews) },
+	"ack":                 func() Value { return new(Ack) },
+	"agreement":           func() Value { return new(Agreement) },
+	"anchor":              func() Value { return new(Anchor) },
+	"anchor_news":         func() Value { return new(AnchorNews) },
+	"anchor_proof":        func() Value { return new(AnchorProof) },
+	"anchored":            func() Value { return new(Anchored) },
+	"answer":              func() Value { return new(Answer) },
+	"answer_attested":     func() Value { return new(AnswerAttested) },
+	"array_input":         func() Value { return new(ArrayInput) },
+	"array_log":           func() Value { return new(ArrayLog) },
+	"array_outcome":       func() Value { return new(ArrayOutcome) },
+	"ask":                 func() Value { return new(Ask) },
+	"ask_account":         func() Value { return new(AskAccount) },
+	"ask_anchor":          func() Value { return new(AskAnchor) },
+	"ask_attested":        func() Value { return new(AskAttested) },
+	"ask_case":            func() Value { return new(AskCase) },
+	"ask_change":          func() Value { return new(AskChange) },
+	"ask_channel":         func() Value { return new(AskChannel) },
+	"ask_contract":        func() Value { return new(AskContract) },
+	"ask_engine":          func() Value { return new(AskEngine) },
+	"ask_events":          func() Value { return new(AskEvents) },
+	"ask_evm_signature":   func() Value { return new(AskEvmSignature) },
+	"ask_exhibits":        func() Value { return new(AskExhibits) },
+	"ask_handovers":       func() Value { return new(AskHandovers) },
+	"ask_head":            func() Value { return new(AskHead) },
+	"ask_history":         func() Value { return new(AskHistory) },
+	"ask_keys":            func() Value { return new(AskKeys) },
+	"ask_log":             func() Value { return new(AskLog) },
+	"ask_members":         func() Value { return new(AskMembers) },
+	"ask_obligations":     func() Value { return new(AskObligations) },
+	"ask_offer":           func() Value { return new(AskOffer) },
+	"ask_ordered":         func() Value { return new(AskOrdered) },
+	"ask_outlook":         func() Value { return new(AskOutlook) },
+	"ask_pieces":          func() Value { return new(AskPieces) },
+	"ask_prepared":        func() Value { return new(AskPrepared) },
+	"ask_read":            func() Value { return new(AskRead) },
+	"ask_read_notes":      func() Value { return new(AskReadNotes) },
+	"ask_reply":           func() Value { return new(AskReply) },
+	"ask_scores":          func() Value { return new(AskScores) },
+	"ask_service_key":     func() Value { return new(AskServiceKey) },
+	"ask_services":        func() Value { return new(AskServices) },
+	"ask_site_pieces":     func() Value { return new(AskSitePieces) },
+	"ask_standing":        func() Value { return new(AskStanding) },
+	"ask_tickets":         func() Value { return new(AskTickets) },
+	"ask_voucher":         func() Value { return new(AskVoucher) },
+	"assignment":          func() Value { return new(Assignment) },
+	"attestation":         func() Value { return new(Attestation) },
+	"await":               func() Value { return new(Await) },
+	"bid":                 func() Value { return new(Bid) },
+	"bids_closed":         func() Value { return new(BidsClosed) },
+	"bill_signed":         func() Value { return new(BillSigned) },
+	"block":               func() Value { return new(Block) },
+	"block_entry":         func() Value { return new(BlockEntry) },
+	"brief":               func() Value { return new(Brief) },
+	"buy_ticket":          func() Value { return new(BuyTicket) },
+	"call_arguments":      func() Value { return new(CallArguments) },
+	"call_declined":       func() Value { return new(CallDeclined) },
+	"call_outcome":        func() Value { return new(CallOutcome) },
+	"call_roll":           func() Value { return new(CallRoll) },
+	"call_world":          func() Value { return new(CallWorld) },
+	"cancel":              func() Value { return new(Cancel) },
+	"cancel_ack":          func() Value { return new(CancelAck) },
+	"cancel_order":        func() Value { return new(CancelOrder) },
+	"case_news":           func() Value { return new(CaseNews) },
+	"change_service":      func() Value { return new(ChangeService) },
+	"channel_drawn":       func() Value { return new(ChannelDrawn) },
+	"channel_news":        func() Value { return new(ChannelNews) },
+	"channel_opened":      func() Value { return new(ChannelOpened) },
+	"check_proof":         func() Value { return new(CheckProof) },
+	"checkpoint":          func() Value { return new(Checkpoint) },
+	"chunk_list":          func() Value { return new(ChunkList) },
+	"claim_body":          func() Value { return new(ClaimBody) },
+	"close_forced":        func() Value { return new(CloseForced) },
+	"commit":              func() Value { return new(Commit) },
+	"consent":             func() Value { return new(Consent) },
+	"contract":            func() Value { return new(Contract) },
+	"contract_head":       func() Value { return new(ContractHead) },
+	"data_order":          func() Value { return new(DataOrder) },
+	"declaration":         func() Value { return new(Declaration) },
+	"delivery":            func() Value { return new(Delivery) },
+	"delivery_ack":        func() Value { return new(DeliveryAck) },
+	"deploy":              func() Value { return new(Deploy) },
+	"deploy_order":        func() Value { return new(DeployOrder) },
+	"deployed":            func() Value { return new(Deployed) },
+	"deployment":          func() Value { return new(Deployment) },
+	"deposit":             func() Value { return new(DepositStake) },
+	"desk_refusal":        func() Value { return new(DeskRefusal) },
+	"desk_request":        func() Value { return new(DeskRequest) },
+	"desk_terms":          func() Value { return new(DeskTerms) },
+	"draw_channel":        func() Value { return new(DrawChannel) },
+	"draw_panel":          func() Value { return new(DrawPanel) },
+	"draw_shares":         func() Value { return new(DrawShares) },
+	"draws":               func() Value { return new(Draws) },
+	"enclave_challenge":   func() Value { return new(EnclaveChallenge) },
+	"endorse":             func() Value { return new(Endorse) },
+	"engine_answer":       func() Value { return new(EngineAnswer) },
+	"envelope":            func() Value { return new(Envelope) },
+	"equivocation":        func() Value { return new(Equivocation) },
+	"escrow_opened":       func() Value { return new(EscrowOpened) },
+	"events_shown":        func() Value { return new(EventsShown) },
+	"evidence_order":      func() Value { return new(EvidenceOrder) },
+	"evm_receipt":         func() Value { return new(EvmReceipt) },
+	"evm_signature_given": func() Value { return new(EvmSignatureGiven) },
+	"evm_task":            func() Value { return new(EvmTask) },
+	"expire":              func() Value { return new(Expire) },
+	"folder_listing":      func() Value { return new(FolderListing) },
+	"force_commit":        func() Value { return new(ForceCommit) },
+	"force_reveal":        func() Value { return new(ForceReveal) },
+	"force_round":         func() Value { return new(ForceRound) },
+	"gathered_evidence":   func() Value { return new(GatheredEvidence) },
+	"gathering":           func() Value { return new(Gathering) },
+	"genesis":             func() Value { return new(Genesis) },
+	"give_service_key":    func() Value { return new(GiveServiceKey) },
+	"given_share":         func() Value { return new(GivenShare) },
+	"goodbye":             func() Value { return new(Goodbye) },
+	"grant_order":         func() Value { return new(GrantOrder) },
+	"grantee":             func() Value { return new(Grantee) },
+	"greeting":            func() Value { return new(Greeting) },
+	"handover":            func() Value { return new(Handover) },
+	"head_shown":          func() Value { return new(HeadShown) },
+	"hello":               func() Value { return new(Hello) },
+	"history_part":        func() Value { return new(HistoryPart) },
+	"hold_shares":         func() Value { return new(HoldShares) },
+	"job":                 func() Value { return new(Job) },
+	"job_core":            func() Value { return new(JobCore) },
+	"job_file":            func() Value { return new(JobFile) },
+	"job_ids":             func() Value { return new(JobIds) },
+	"job_keys":            func() Value { return new(JobKeyFile) },
+	"job_secrets":         func() Value { return new(JobSecrets) },
+	"join_request":        func() Value { return new(JoinRequest) },
+	"join_tenant":         func() Value { return new(JoinTenant) },
+	"joined":              func() Value { return new(Joined) },
+	"joined_file":         func() Value { return new(JoinedFile) },
+	"keep_machines":       func() Value { return new(KeepMachines) },
+	"key_bundle":          func() Value { return new(KeyBundle) },
+	"key_for_member":      func() Value { return new(KeyForMember) },
+	"key_news":            func() Value { return new(KeyNews) },
+	"key_replacement":     func() Value { return new(KeyReplacement) },
+	"keys_proof":          func() Value { return new(KeysProof) },
+	"keys_replaced":       func() Value { return new(KeysReplaced) },
+	"last_word":           func() Value { return new(LastWord) },
+	"last_word_file":      func() Value { return new(LastWordFile) },
+	"leader_doubted":      func() Value { return new(LeaderDoubted) },
+	"letter_sent":         func() Value { return new(LetterSent) },
+	"letter_warrant":      func() Value { return new(LetterWarrant) },
+	"log":                 func() Value { return new(Log) },
+	"log_part":            func() Value { return new(LogPart) },
+	"machines_kept":       func() Value { return new(MachinesKept) },
+	"member_evidence":     func() Value { return new(MemberEvidence) },
+	"member_news":         func() Value { return new(MemberNews) },
+	"member_tally":        func() Value { return new(MemberTally) },
+	"message_answered":    func() Value { return new(MessageAnswered) },
+	"message_done":        func() Value { return new(MessageDone) },
+	"message_refused":     func() Value { return new(MessageRefused) },
+	"message_sent":        func() Value { return new(MessageSent) },
+	"message_served":      func() Value { return new(MessageServed) },
+	"message_slot":        func() Value { return new(MessageSlot) },
+	"money_order":         func() Value { return new(MoneyOrder) },
+	"name_leader":         func() Value { return new(NameLeader) },
+	"name_recovery":       func() Value { return new(NameRecovery) },
+	"named_letter":        func() Value { return new(NamedLetter) },
+	"obligations":         func() Value { return new(Obligations) },
+	"offer":               func() Value { return new(Offer) },
+	"open_channel":        func() Value { return new(OpenChannel) },
+	"open_escrow":         func() Value { return new(OpenEscrow) },
+	"open_service":        func() Value { return new(OpenService) },
+	"opening":             func() Value { return new(Opening) },
+	"outcome":             func() Value { return new(Outcome) },
+	"outlook_shown":       func() Value { return new(OutlookShown) },
+	"output":              func() Value { return new(Output) },
+	"own_machine":         func() Value { return new(OwnMachine) },
+	"owner_keys":          func() Value { return new(OwnerKeys) },
+	"proposal":            func() Value { return new(OwnersProposal) },
+	"panel_drawn":         func() Value { return new(PanelDrawn) },
+	"pieces_given":        func() Value { return new(PiecesGiven) },
+	"pieces_lacking":      func() Value { return new(PiecesLacking) },
+	"plan":                func() Value { return new(Plan) },
+	"post_bill":           func() Value { return new(PostBill) },
+	"post_offer":          func() Value { return new(PostOffer) },
+	"presence_answer":     func() Value { return new(PresenceAnswer) },
+	"presence_request":    func() Value { return new(PresenceRequest) },
+	"present":             func() Value { return new(Present) },
+	"program":             func() Value { return new(Program) },
+	"proposal_file":       func() Value { return new(ProposalFile) },
+	"proposal_sheet":      func() Value { return new(ProposalSheet) },
+	"proven":              func() Value { return new(Proven) },
+	"pulse":               func() Value { return new(Pulse) },
+	"quote_request":       func() Value { return new(QuoteRequest) },
+	"read_notes":          func() Value { return new(ReadNotes) },
+	"read_passed":         func() Value { return new(ReadPassed) },
+	"read_served":         func() Value { return new(ReadServed) },
+	"read_statement":      func() Value { return new(ReadStatement) },
+	"receipt":             func() Value { return new(Receipt) },
+	"record_proof":        func() Value { return new(RecordProof) },
+	"recovery_plan":       func() Value { return new(RecoveryPlan) },
+	"recovery_request":    func() Value { return new(RecoveryRequest) },
+	"redeem_ticket":       func() Value { return new(RedeemTicket) },
+	"redemption":          func() Value { return new(Redemption) },
+	"refuted":             func() Value { return new(Refuted) },
+	"register":            func() Value { return new(Register) },
+	"registered":          func() Value { return new(Registered) },
+	"release":             func() Value { return new(Release) },
+	"release_order":       func() Value { return new(ReleaseOrder) },
+	"remove":              func() Value { return new(Remove) },
+	"removed":             func() Value { return new(Removed) },
+	"renew_request":       func() Value { return new(RenewRequest) },
+	"renewed":             func() Value { return new(Renewed) },
+	"replace_keys":        func() Value { return new(ReplaceKeys) },
+	"roster":              func() Value { return new(Roster) },
+	"round_abort":         func() Value { return new(RoundAbort) },
+	"round_close":         func() Value { return new(RoundClose) },
+	"run_input":           func() Value { return new(RunInput) },
+	"runtime":             func() Value { return new(Runtime) },
+	"score_news":          func() Value { return new(ScoreNews) },
+	"sealed_call":         func() Value { return new(SealedCall) },
+	"sealed_reply":        func() Value { return new(SealedReply) },
+	"seat_beat":           func() Value { return new(SeatBeat) },
+	"service_bill":        func() Value { return new(ServiceBill) },
+	"service_changed":     func() Value { return new(ServiceChanged) },
+	"service_head":        func() Value { return new(ServiceHead) },
+	"service_letter":      func() Value { return new(ServiceLetter) },
+	"service_listing":     func() Value { return new(ServiceListing) },
+	"service_message":     func() Value { return new(ServiceMessage) },
+	"service_news":        func() Value { return new(ServiceNews) },
+	"service_receipt":     func() Value { return new(ServiceReceipt) },
+	"service_visit":       func() Value { return new(ServiceVisit) },
+	"session_record":      func() Value { return new(SessionRecord) },
+	"settle":              func() Value { return new(Settle) },
+	"settlement":          func() Value { return new(Settlement) },
+	"sign_in":             func() Value { return new(SignIn) },
+	"sign_in_order":       func() Value { return new(SignInOrder) },
+	"sign_ticket":         func() Value { return new(SignTicket) },
+	"signature":           func() Value { return new(Signature) },
+	"signed":              func() Value { return new(Signed) },
+	"site_pieces_given":   func() Value { return new(SitePiecesGiven) },
+	"slashed":             func() Value { return new(Slashed) },
+	"slot_entry":          func() Value { return new(SlotEntry) },
+	"slot_lead":           func() Value { return new(SlotLead) },
+	"slot_opened":         func() Value { return new(SlotOpened) },
+	"slot_ran":            func() Value { return new(SlotRan) },
+	"slot_result":         func() Value { return new(SlotResult) },
+	"stamp":               func() Value { return new(Stamp) },
+	"standing":            func() Value { return new(Standing) },
+	"stark_proof":         func() Value { return new(StarkProof) },
+	"stark_statement":     func() Value { return new(StarkStatement) },
+	"started":             func() Value { return new(Started) },
+	"stopping":            func() Value { return new(Stopping) },
+	"stream_event":        func() Value { return new(StreamEvent) },
+	"submission":          func() Value { return new(Submission) },
+	"submitted":           func() Value { return new(Submitted) },
+	"tab":                 func() Value { return new(Tab) },
+	"take_seat":           func() Value { return new(TakeSeat) },
+	"take_stake":          func() Value { return new(TakeStake) },
+	"tensors":             func() Value { return new(Tensors) },
+	"text_order":          func() Value { return new(TextOrder) },
+	"ticket_key":          func() Value { return new(TicketKey) },
+	"ticket_news":         func() Value { return new(TicketNews) },
+	"ticket_sales":        func() Value { return new(TicketSales) },
+	"tickets_sold":        func() Value { return new(TicketsSold) },
+	"transfer":            func() Value { return new(TransferCredits) },
+	"validator_pulse":     func() Value { return new(ValidatorPulse) },
+	"validator_set":       func() Value { return new(ValidatorSet) },
+	"validator_slashed":   func() Value { return new(ValidatorSlashed) },
+	"verdict":             func() Value { return new(Verdict) },
+	"vouched":             func() Value { return new(Vouched) },
+	"voucher":             func() Value { return new(Voucher) },
+	"vow":                 func() Value { return new(Vow) },
+	"vow_given":           func() Value { return new(VowGiven) },
+	"web_reply":           func() Value { return new(WebReply) },
+	"web_request":         func() Value { return new(WebRequest) },
+	"welcome":             func() Value { return new(Welcome) },
+	"windows_opened":      func() Value { return new(WindowsOpened) },
+	"withdraw_offer":      func() Value { return new(WithdrawOffer) },
+	"wrap_info":           func() Value { return new(WrapInfo) },
+	"wraps":               func() Value { return new(Wraps) },
+	"later_keys":          func() Value { return new(LaterKeys) },
+	"secret_keys":         func() Value { return new(SecretKeys) },
+	"secret_seal_key":     func() Value { return new(SecretSeed) },
 }

@@ -8,6 +8,7 @@ export type { Options } from "./client/connecting.js";
 export { type Draft, call, job, python, sold } from "./client/draft.js";
 export type { IdentityFiles } from "./client/keyring.js";
 export type { Result } from "./client/results.js";
+export type { ServiceReply, ServiceRequest } from "./client/services.js";
 export { hashesQuickly } from "./crypto/blake3.js";
 export { valueDigest } from "./crypto/digests.js";
 export { QuorateError } from "./error.js";

@@ -209,6 +209,31 @@ export async function badLine({ program, ...options }) {
   assert.equal(await q.send(prepared), prepared.id);
 }
 
+/** The service counts the requests that have a body, and it has had one. */
+export async function service({ receipt, ...options }) {
+  const q = await connect({ home: options.home });
+  const record = await q.service("book");
+  assert.deepEqual([record.seats.length, (await q.services())[0].service], [4, record.service]);
+  await assert.rejects(q.service("nobody"), quorate.UnknownContract);
+  for (const bad of [{ body: new Uint8Array(2 ** 20 + 1) }, { path: "/a b" }, { idempotencyKey: "" }])
+    await assert.rejects(q.visit("book", bad), quorate.InvalidField);
+  const says = async (client, request) => {
+    const reply = await client.visit("book", request);
+    return [reply.text(), reply.message];
+  };
+  assert.deepEqual(await says(q, { method: "GET" }), ["00000001", null]);
+  for (const _ of "12") assert.deepEqual(await says(q, { body: "once", idempotencyKey: "k" }), ["00000002", 2n]);
+  let answers = 0;
+  const lossy = await meddled(options, async ({ path }, ask) => {
+    const data = await ask();
+    if (path === "/v1/service-visits" && !answers++) throw new Error("the first answer is lost");
+    return data;
+  });
+  assert.deepEqual(await says(lossy, { body: "lost" }), ["00000003", 3n]);
+  assert.deepEqual([(await q.visit("book", { body: "trap" })).status, (await q.visit("nobody")).status], [500, 404]);
+  return verify(receipt, { network: q.network }).line;
+}
+
 export async function withoutRole({ url, home }) {
   await assert.rejects(connect({ url, identity: await readIdentity({ home }) }), /this key has no role here/);
 }

@@ -23,7 +23,19 @@ from quorate.crypto.digests import blob_digest
 from quorate.dashboard.entry import Doorkeeper
 from quorate.dashboard.jinja_pages import html_of
 from quorate.dashboard.page import Asking, Download, Elsewhere, Headline, Page, PageAnswer
-from quorate.dashboard.pages import access, clauses, contracts, job, jobs, ledger, market, network, submit, verify
+from quorate.dashboard.pages import (
+    access,
+    clauses,
+    contracts,
+    job,
+    jobs,
+    ledger,
+    market,
+    network,
+    services,
+    submit,
+    verify,
+)
 from quorate.doors.problems import problem_of
 from quorate.doors.sites import SameSite
 from quorate.errors import InvalidField, NoNetwork, NotSignedIn, QuorateError, TooLarge, UnknownCase, UnknownJob
@@ -41,6 +53,8 @@ PAGES: Mapping[str, PageMaker] = {
     "/jobs/{job}/receipt": job.save_receipt,
     "/jobs/{job}/proof": job.save_proof,
     "/submit": submit.show,
+    "/services": services.listing,
+    "/services/{service}": services.show,
     "/providers": market.providers,
     "/prices": market.prices,
     "/ledger": ledger.show,
@@ -57,6 +71,10 @@ BUTTONS: Mapping[str, PageMaker] = {
     "/jobs/{job}/dispute": job.dispute,
     "/submit/quote": submit.quote,
     "/submit": submit.send,
+    "/services/{service}/pay": services.pay,
+    "/services/{service}/stop": services.stop,
+    "/services/{service}/start": services.start,
+    "/services/{service}/rollback": services.roll_back,
     "/verify": verify.check_file,
     "/verify/report": verify.check_report,
     "/node/drain": network.drain,
@@ -73,7 +91,11 @@ BUTTONS: Mapping[str, PageMaker] = {
     "/access/grants/end": access.end_grant,
 }
 DOWNLOADS = (job.save_result, job.save_log, job.save_receipt, job.save_proof, clauses.save_export)
-OPENING: Mapping[PageMaker, str] = {job.show: "Opening the job", clauses.show_case: "Opening the case"}
+OPENING: Mapping[PageMaker, str] = {
+    job.show: "Opening the job",
+    clauses.show_case: "Opening the case",
+    services.show: "Opening the service",
+}
 """What the cookie alone gets for a page with private results. The script then asks again with the form key."""
 STATIC = {"style.css": "text/css", "live.js": "text/javascript", "icon.svg": "image/svg+xml"}
 HEADERS = {

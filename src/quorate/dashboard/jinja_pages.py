@@ -12,7 +12,19 @@ from quorate.client.wording import units
 from quorate.dashboard import charts, job_words
 from quorate.dashboard.page import Page, sentence
 
-MENU = ("network", "jobs", "submit", "providers", "prices", "ledger", "contracts", "clauses", "verify", "access")
+MENU = (
+    "network",
+    "jobs",
+    "submit",
+    "services",
+    "providers",
+    "prices",
+    "ledger",
+    "contracts",
+    "clauses",
+    "verify",
+    "access",
+)
 UNSEEN = re.compile(CONTROLS + r"|[\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
 """Control characters, those that turn the direction of text, and those that UTF-8 lacks."""
 

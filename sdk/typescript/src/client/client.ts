@@ -16,6 +16,7 @@ import { channelOpening, juryJob, providerNamed, requireSold } from "./market.js
 import { contractOf } from "./programs.js";
 import { type KnownJob, Result, firstGood, opened } from "./results.js";
 import { type SealedJob, seal } from "./sealing.js";
+import { type ServiceReply, type ServiceRequest, serviceNamed, servicesOf, visit } from "./services.js";
 import { errorNamed } from "./wire.js";
 
 /** A sealed job that has not been sent. It holds no secret in the clear. However often it is sent, it runs once. */
@@ -275,6 +276,21 @@ export class Client {
     const jury = juryJob(job, (await this.door.ask("case", { job })).case, parties, this.genesis, budget);
     const name = `jury of ${hex(jury.core.disputes!.job).slice(0, 8)}`;
     return this.send({ id: hex(valueDigest(jury)), job: jury, blob: NONE, kept: NONE, code: NONE, name });
+  }
+
+  /** Your services, or those of the account with this whole id. One that has ended stays until its money is back. */
+  async services(account?: string): Promise<v.ServiceRecord[]> {
+    return servicesOf(this.door, account ?? hex(this.#keys.identity.id));
+  }
+
+  /** Members, leader and money of anybody's service, as the node tells them. */
+  service(name: string): Promise<v.ServiceRecord> {
+    return serviceNamed(this.door, name);
+  }
+
+  /** Sends a request to anybody's service. The node reads request and reply. A status such as 500 is no error. */
+  visit(name: string, request: ServiceRequest = {}): Promise<ServiceReply> {
+    return visit(this.door, name, request);
   }
 
   get #keys(): Keyring {

@@ -22,6 +22,7 @@ const REPEATABLE_POSTS: (keyof Verbs)[] = [
   "contract",
   "open_channel",
   "case",
+  "visit_service",
 ];
 
 export function pause(ms: number, signal?: AbortSignal): Promise<void> {

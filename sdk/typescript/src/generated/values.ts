@@ -44,6 +44,16 @@ export interface AccessGrant {
 }
 
 /**
+ * The present keys of an account. The first keys need no `proof`, because the id is their digest.
+ */
+export interface AccountKeys {
+  readonly type: "account_keys";
+  readonly bundle: KeyBundle;
+  readonly record: KeyRecord;
+  readonly proof: KeysProof | null;
+}
+
+/**
  * The ledger's answer. `holdings` is missing if there is no such account.
  */
 export interface AccountNews {
@@ -171,6 +181,15 @@ export interface Answer {
 }
 
 /**
+ * `answered` has the `MessageAnswered`. `head` is the `ServiceHead` after its slot, under the same stamp.
+ */
+export interface AnswerAttested {
+  readonly type: "answer_attested";
+  readonly answered: MemberWord;
+  readonly head: Signed;
+}
+
+/**
  * The inputs of an array. They are committed to and sealed as a whole.
  */
 export interface ArrayInput {
@@ -240,12 +259,29 @@ export interface AskAnchor {
 }
 
 /**
+ * A sealed question: the member signs what its history has for message `number`.
+ */
+export interface AskAttested {
+  readonly type: "ask_attested";
+  readonly number: bigint;
+}
+
+/**
  * A node asks the ledger whether a job can be disputed.
  */
 export interface AskCase {
   readonly type: "ask_case";
   readonly network: Uint8Array;
   readonly job: Uint8Array;
+}
+
+/**
+ * A node asks the ledger to prove the change of members with this number. The answer is a `Proven`.
+ */
+export interface AskChange {
+  readonly type: "ask_change";
+  readonly network: Uint8Array;
+  readonly number: bigint;
 }
 
 /**
@@ -281,6 +317,27 @@ export interface AskEngine {
 }
 
 /**
+ * Asks for the events of one stream from message `since` on, and for those that come.
+ */
+export interface AskEvents {
+  readonly type: "ask_events";
+  readonly service: Uint8Array;
+  readonly stream: string;
+  readonly since: bigint;
+}
+
+/**
+ * A node asks one signer of the ledger to sign that `job` was paid for the result in `exhibit`. Without an exhibit, it
+ * asks for the word that a jury has refuted the job.
+ */
+export interface AskEvmSignature {
+  readonly type: "ask_evm_signature";
+  readonly nonce: Uint8Array;
+  readonly job: Uint8Array;
+  readonly exhibit: EvmExhibit | null;
+}
+
+/**
  * A node tells the node of a public job that it is about to download the program and the input, for a jury.
  */
 export interface AskExhibits {
@@ -312,6 +369,16 @@ export interface AskHistory {
   readonly number: bigint;
   readonly backwards: boolean;
   readonly offset: bigint;
+}
+
+/**
+ * A node asks the ledger for the keys of an account.
+ */
+export interface AskKeys {
+  readonly type: "ask_keys";
+  readonly network: Uint8Array;
+  readonly account: Uint8Array;
+  readonly nonce: Uint8Array;
 }
 
 /**
@@ -361,6 +428,15 @@ export interface AskOrdered {
 }
 
 /**
+ * A gateway measures how long a member needs to answer this.
+ */
+export interface AskOutlook {
+  readonly type: "ask_outlook";
+  readonly service: Uint8Array;
+  readonly nonce: Uint8Array;
+}
+
+/**
  * Answered by `PiecesGiven`, with those that the member has and that fit.
  */
 export interface AskPieces {
@@ -375,6 +451,26 @@ export interface AskPieces {
 export interface AskPrepared {
   readonly type: "ask_prepared";
   readonly release: Uint8Array;
+}
+
+/**
+ * Asks for a read from a state with at least `least` messages. With `again`, it repeats what another member has just
+ * read. The app's random numbers follow from `nonce`.
+ */
+export interface AskRead {
+  readonly type: "ask_read";
+  readonly service: Uint8Array;
+  readonly nonce: Uint8Array;
+  readonly request: WebRequest;
+  readonly least: bigint;
+  readonly again: ReadMoment | null;
+}
+
+/**
+ * A sealed question. Reads are not in the history, so only the member that ran one knows how it went.
+ */
+export interface AskReadNotes {
+  readonly type: "ask_read_notes";
 }
 
 /**
@@ -417,6 +513,16 @@ export interface AskServices {
   readonly name: string;
   readonly account: Uint8Array | null;
   readonly nonce: Uint8Array;
+}
+
+/**
+ * Asks for pieces of a site. No member hands out any other piece in this way.
+ */
+export interface AskSitePieces {
+  readonly type: "ask_site_pieces";
+  readonly service: Uint8Array;
+  readonly nonce: Uint8Array;
+  readonly digests: ReadonlyArray<Uint8Array>;
 }
 
 /**
@@ -525,6 +631,16 @@ export interface BidsClosed {
   readonly network: Uint8Array;
   readonly ask: Uint8Array;
   readonly commitments: ReadonlyArray<Uint8Array>;
+}
+
+/**
+ * A seat proposes a bill to the others, or answers a proposal, with its own signature.
+ */
+export interface BillSigned {
+  readonly type: "bill_signed";
+  readonly bill: ServiceBill;
+  readonly signature: Uint8Array;
+  readonly is_answer: boolean;
 }
 
 /**
@@ -1372,6 +1488,19 @@ export interface EscrowOpened {
 }
 
 /**
+ * All events of the stream from message `since` to before `until`. With `is_cut`, the member has no older ones.
+ */
+export interface EventsShown {
+  readonly type: "events_shown";
+  readonly service: Uint8Array;
+  readonly stream: string;
+  readonly since: bigint;
+  readonly until: bigint;
+  readonly is_cut: boolean;
+  readonly events: ReadonlyArray<NumberedEvent>;
+}
+
+/**
  * A client's fresh nonce for the drawn members of these jobs. The answer may wait up to `wait_ms`.
  */
 export interface EvidenceOrder {
@@ -1379,6 +1508,76 @@ export interface EvidenceOrder {
   readonly jobs: ReadonlyArray<Uint8Array>;
   readonly nonce: Uint8Array;
   readonly wait_ms: bigint;
+}
+
+/**
+ * The bytes of a job and of its result. The ledger has their digests.
+ */
+export interface EvmExhibit {
+  readonly job: Uint8Array;
+  readonly result: Uint8Array;
+}
+
+/**
+ * A `statement` about `job`, signed by more than two thirds of the power of the signers to whom `handovers` lead.
+ * `constructor` has the arguments that make a contract for these signers, and `calldata` calls its `check`. Without a
+ * statement, this is a refutation: `calldata` calls `refute`, and `stdout` is empty.
+ */
+export interface EvmReceipt {
+  readonly type: "evm_receipt";
+  readonly network: Uint8Array;
+  readonly job: Uint8Array;
+  readonly statement: EvmStatement | null;
+  readonly stdout: Uint8Array;
+  readonly signatures: ReadonlyArray<EvmSignature>;
+  readonly handovers: ReadonlyArray<Handover>;
+  readonly constructor: Uint8Array;
+  readonly calldata: Uint8Array;
+}
+
+/**
+ * r, s and v, by the key that the seat of `account` names.
+ */
+export interface EvmSignature {
+  readonly account: Uint8Array;
+  readonly signature: Uint8Array;
+}
+
+/**
+ * The answer of one signer: its `signature`, or the word of its `refusal`. A refutation has no `statement`.
+ */
+export interface EvmSignatureGiven {
+  readonly type: "evm_signature_given";
+  readonly nonce: Uint8Array;
+  readonly refusal: string;
+  readonly statement: EvmStatement | null;
+  readonly signature: Uint8Array;
+}
+
+/**
+ * The block at `height` paid the `agreed` members of a job for one `result`. `task` is the digest of its `EvmTask`.
+ * `output` is SHA-256 of the standard output in that result. A jury can be called until `disputable_until_s`, which is
+ * 0 if no jury can judge such a job.
+ */
+export interface EvmStatement {
+  readonly program: Uint8Array;
+  readonly task: Uint8Array;
+  readonly result: Uint8Array;
+  readonly output: Uint8Array;
+  readonly agreed: bigint;
+  readonly height: bigint;
+  readonly disputable_until_s: bigint;
+}
+
+/**
+ * What a job computes, whoever asks and whenever. `input` is the digest of the input, which for a script has its
+ * source and its files.
+ */
+export interface EvmTask {
+  readonly type: "evm_task";
+  readonly program: Program;
+  readonly arguments: ReadonlyArray<string>;
+  readonly input: Uint8Array;
 }
 
 /**
@@ -1487,17 +1686,17 @@ export interface Gathering {
 
 /**
  * The rules of a network. `version` is the version of the protocol. `ledger` has the keys that sign checkpoints. If
- * they are validators, `validators` has their other keys, in the same order; it is empty for a sequencer. `suites` has
- * the accepted signature suites. `threshold` is the fraction of members that must agree if a job names no number, such
- * as (7, 10); the number is rounded up. `reputation_gate` is the lowest reputation, of 10,000, with which a provider
- * may be drawn. Providers give `fee_per_mille` of their pay to a pot for rewards. `kibibyte_micro` is the price of one
- * KiB that the ledger keeps for ever: contracts pay it when they are deployed, and 0 makes that free. `draw_blocks`
- * says which block gives the beacon of an escrow: 0 the one with its transaction, 1 the next one. `epoch_ms` is the
- * length of an epoch for contracts. `seed` makes each genesis unique. `term_ms_max` is the longest term of an
- * agreement; stake takes a day longer to come back. With `hubs`, nodes talk through some public nodes, and not each
- * with each. After a payer has closed a channel, the payee has `channel_window_ms` to show a higher voucher.
- * `verifier` is the digest of the file with which the proofs of jobs are made and checked. A network without one has
- * no proof `stark`.
+ * they are validators, `validators` has their other keys, in the same order; it is empty for a sequencer. With
+ * `sequencer_evm`, a sequencer signs receipts for EVM contracts. `suites` has the accepted signature suites.
+ * `threshold` is the fraction of members that must agree if a job names no number, such as (7, 10); the number is
+ * rounded up. `reputation_gate` is the lowest reputation, of 10,000, with which a provider may be drawn. Providers
+ * give `fee_per_mille` of their pay to a pot for rewards. `kibibyte_micro` is the price of one KiB that the ledger
+ * keeps for ever: contracts pay it when they are deployed, and 0 makes that free. `draw_blocks` says which block gives
+ * the beacon of an escrow: 0 the one with its transaction, 1 the next one. `epoch_ms` is the length of an epoch for
+ * contracts. `seed` makes each genesis unique. `term_ms_max` is the longest term of an agreement; stake takes a day
+ * longer to come back. With `hubs`, nodes talk through some public nodes, and not each with each. After a payer has
+ * closed a channel, the payee has `channel_window_ms` to show a higher voucher. `verifier` is the digest of the file
+ * with which the proofs of jobs are made and checked. A network without one has no proof `stark`.
  */
 export interface Genesis {
   readonly type: "genesis";
@@ -1505,6 +1704,7 @@ export interface Genesis {
   readonly name: string;
   readonly ledger: ReadonlyArray<KeyBundle>;
   readonly validators: ReadonlyArray<SeatKeys>;
+  readonly sequencer_evm: Uint8Array | null;
   readonly suites: ReadonlyArray<string>;
   readonly caps: Caps;
   readonly windows: Windows;
@@ -1545,6 +1745,16 @@ export interface GenesisAccount {
 export interface GiveServiceKey {
   readonly type: "give_service_key";
   readonly service: Uint8Array;
+  readonly wrap: Uint8Array;
+}
+
+/**
+ * A holder's answer to a `RecoveryRequest`.
+ */
+export interface GivenShare {
+  readonly type: "given_share";
+  readonly account: Uint8Array;
+  readonly holder: Uint8Array;
   readonly wrap: Uint8Array;
 }
 
@@ -1626,6 +1836,15 @@ export interface HeadShown {
 }
 
 /**
+ * One share, wrapped for its holder. `check` is the digest of the share, by which a wrong one is noticed.
+ */
+export interface HeldShare {
+  readonly holder: Uint8Array;
+  readonly check: Uint8Array;
+  readonly wrap: Uint8Array;
+}
+
+/**
  * Introduces a signer, with its key bundle, whose digest is its NodeId, and the time of its clock, so that the
  * receiver can notice a wrong clock. `service` says whether it takes new work.
  */
@@ -1655,6 +1874,18 @@ export interface Hold {
   readonly from_ms: bigint;
   readonly until_ms: bigint;
   readonly machines: number;
+}
+
+/**
+ * The signer is willing to hold shares that are wrapped for `seal_key`. `signature` is over the digest of that key, so
+ * no node can put a key of its own in its place. It expires like a transfer.
+ */
+export interface HoldShares {
+  readonly type: "hold_shares";
+  readonly network: Uint8Array;
+  readonly seal_key: Uint8Array;
+  readonly signature: Uint8Array;
+  readonly expires_ms: bigint;
 }
 
 /**
@@ -1937,6 +2168,70 @@ export interface KeyBundle {
 }
 
 /**
+ * The node passes the wrapped key on. It cannot open it.
+ */
+export interface KeyForMember {
+  readonly type: "key_for_member";
+  readonly member: Uint8Array;
+  readonly given: GiveServiceKey;
+}
+
+/**
+ * The ledger's answer. `bundle` is missing if there is no such account.
+ */
+export interface KeyNews {
+  readonly type: "key_news";
+  readonly network: Uint8Array;
+  readonly nonce: Uint8Array;
+  readonly bundle: KeyBundle | null;
+  readonly record: KeyRecord;
+}
+
+/**
+ * What the ledger keeps beside the keys of an account. `replaced` counts its replacements.
+ */
+export interface KeyRecord {
+  readonly plan: RecoveryPlan | null;
+  readonly holding: HoldShares | null;
+  readonly replaced: bigint;
+}
+
+/**
+ * From now on `account` has the keys `bundle`, and the recovery key of `successor`.
+ */
+export interface KeyReplacement {
+  readonly type: "key_replacement";
+  readonly account: Uint8Array;
+  readonly bundle: KeyBundle;
+  readonly successor: RecoveryPlan;
+}
+
+/**
+ * A `KeysReplaced` event, with all that a reader needs who has the genesis.
+ */
+export interface KeysProof {
+  readonly type: "keys_proof";
+  readonly replaced: Proven;
+  readonly handovers: ReadonlyArray<Handover>;
+  readonly stamps: ReadonlyArray<Stamp>;
+}
+
+/**
+ * Ledger event: after this block `account` signs with `bundle`, and no longer with `former`. `number` counts it among
+ * the changes of members, so every node hears of it.
+ */
+export interface KeysReplaced {
+  readonly type: "keys_replaced";
+  readonly network: Uint8Array;
+  readonly number: bigint;
+  readonly account: Uint8Array;
+  readonly former: KeyBundle;
+  readonly bundle: KeyBundle;
+  readonly height: bigint;
+  readonly time_ms: bigint;
+}
+
+/**
  * An owner's wraps for the three places of a job. Without wraps, it withdraws.
  */
 export interface LastWord {
@@ -2003,6 +2298,26 @@ export interface LedgerTrust {
 }
 
 /**
+ * A member's signature, for the members of the service `to`. They answer with `MessageServed`.
+ */
+export interface LetterSent {
+  readonly type: "letter_sent";
+  readonly to: Uint8Array;
+  readonly named: NamedLetter;
+  readonly signature: Uint8Array;
+}
+
+/**
+ * The warrant of a message that message `number` of `service` has sent as a letter.
+ */
+export interface LetterWarrant {
+  readonly type: "letter_warrant";
+  readonly service: Uint8Array;
+  readonly number: bigint;
+  readonly signatures: ReadonlyArray<SeatSignature>;
+}
+
+/**
  * The first 16 bytes of the digest of each message to and from one peer, round by round.
  */
 export interface LineRecord {
@@ -2062,6 +2377,25 @@ export interface MemberNews {
   readonly type: "member_news";
   readonly network: Uint8Array;
   readonly changes: ReadonlyArray<Proven>;
+}
+
+/**
+ * A member tells the seats that it keeps the service, has `count` messages, and is so busy with reads.
+ */
+export interface MemberTally {
+  readonly type: "member_tally";
+  readonly service: Uint8Array;
+  readonly count: bigint;
+  readonly load_per_mille: number;
+}
+
+/**
+ * A statement that a member has signed with its identity.
+ */
+export interface MemberWord {
+  readonly signed: Signed;
+  readonly stamp: Stamp;
+  readonly bundle: KeyBundle;
 }
 
 export interface MemberWrap {
@@ -2191,6 +2525,29 @@ export interface NameLeader {
 }
 
 /**
+ * The signer names its first recovery key. Each later one is named by the one before it.
+ */
+export interface NameRecovery {
+  readonly type: "name_recovery";
+  readonly network: Uint8Array;
+  readonly plan: RecoveryPlan;
+}
+
+/**
+ * What each member of a service signs for a letter that it saw agreed. The receiver knows it by `name`.
+ */
+export interface NamedLetter {
+  readonly type: "named_letter";
+  readonly letter: ServiceLetter;
+  readonly name: Uint8Array;
+}
+
+export interface NumberedEvent {
+  readonly number: bigint;
+  readonly data: Uint8Array;
+}
+
+/**
  * An open agreement in which the node has to act. `may_cancel`: it made the agreement and has not ended it.
  * `sealed_opening`: it is a member whose bond is at stake, and has not shown this opening yet. It may do so after
  * `commit_by_ms`.
@@ -2205,7 +2562,7 @@ export interface Obligation {
 /**
  * The ledger's answer. `agreements` counts the open ones that the node has made or was drawn for. `due` has some of
  * them. `offered_ms` is the time of the newest offer of the node that is not withdrawn, or 0. `channels` has some of
- * those whose vouchers the node signs or gets.
+ * those whose vouchers the node signs or gets. `seats` has the names of the services in which it has a seat.
  */
 export interface Obligations {
   readonly type: "obligations";
@@ -2214,6 +2571,7 @@ export interface Obligations {
   readonly offered_ms: bigint;
   readonly agreements: bigint;
   readonly channels: ReadonlyArray<Uint8Array>;
+  readonly seats: ReadonlyArray<string>;
   readonly due: ReadonlyArray<Obligation>;
 }
 
@@ -2228,7 +2586,8 @@ export interface Obligations {
  * offer in `uptime_per_mille` of all hours; 0 promises nothing. `answers` is the digest of an `Ask`, and empty in a
  * standing offer. An offer that answers one serves only that ask, and at most `slots` of its jobs. Each of the
  * `functions` is also a capability, such as `function:search`. `region` is the provider's own word. `credentials` are
- * the digests of blobs with presentations that prove claims.
+ * the digests of blobs with presentations that prove claims. `build` is the provider's own word too: the SHA-256 of
+ * the list of its installed files, or empty without a list.
  */
 export interface Offer {
   readonly type: "offer";
@@ -2239,6 +2598,7 @@ export interface Offer {
   readonly functions: ReadonlyArray<FunctionOffer>;
   readonly seal_key: Uint8Array;
   readonly engine: string;
+  readonly build: Uint8Array;
   readonly capabilities: ReadonlyArray<string>;
   readonly isolation: ReadonlyArray<string>;
   readonly simulated: ReadonlyArray<string>;
@@ -2360,6 +2720,21 @@ export interface Outcome {
   readonly evidence: ReadonlyArray<MemberEvidence>;
   readonly paid_micro: bigint;
   readonly settlement: Uint8Array;
+}
+
+/**
+ * `revision` is that of the member's record. If release `version` is a site, `site` is its folder. `halted` says why
+ * the service refuses visitors. After a new release, the member says all this again.
+ */
+export interface OutlookShown {
+  readonly type: "outlook_shown";
+  readonly service: Uint8Array;
+  readonly nonce: Uint8Array;
+  readonly revision: bigint;
+  readonly version: bigint;
+  readonly site: Uint8Array | null;
+  readonly halted: string;
+  readonly load: number;
 }
 
 /**
@@ -2545,6 +2920,16 @@ export interface PlanStep {
 }
 
 /**
+ * Asks the ledger to pay a bill that enough seats have signed. Anybody may bring it.
+ */
+export interface PostBill {
+  readonly type: "post_bill";
+  readonly network: Uint8Array;
+  readonly bill: ServiceBill;
+  readonly signatures: ReadonlyArray<SeatSignature>;
+}
+
+/**
  * Puts a signed Offer of the signer on the ledger, where it is valid until it expires.
  */
 export interface PostOffer {
@@ -2722,6 +3107,67 @@ export interface QuoteRequest {
 }
 
 /**
+ * The state and the time of a read.
+ */
+export interface ReadMoment {
+  readonly at: Milestone;
+  readonly time_ms: bigint;
+}
+
+/**
+ * Something that has happened `times` times, last at `time_ms`, and what the app has printed then.
+ */
+export interface ReadNote {
+  readonly time_ms: bigint;
+  readonly times: bigint;
+  readonly text: string;
+  readonly status: bigint;
+  readonly log: Uint8Array;
+}
+
+/**
+ * What a member has noted since it started, the oldest first.
+ */
+export interface ReadNotes {
+  readonly type: "read_notes";
+  readonly reads: bigint;
+  readonly load: number;
+  readonly notes: ReadonlyArray<ReadNote>;
+}
+
+/**
+ * The member leaves this question to the others. `unknown`: it has no such moment. `site`: ask for pieces.
+ */
+export interface ReadPassed {
+  readonly type: "read_passed";
+  readonly nonce: Uint8Array;
+  readonly reason: "behind" | "busy" | "halted" | "site" | "unable" | "unknown";
+}
+
+/**
+ * `signature` is over the `ReadStatement`.
+ */
+export interface ReadServed {
+  readonly type: "read_served";
+  readonly nonce: Uint8Array;
+  readonly moment: ReadMoment;
+  readonly reply: WebReply;
+  readonly signature: Uint8Array;
+}
+
+/**
+ * What a member signs for a read. `request` and `reply` are digests of the values.
+ */
+export interface ReadStatement {
+  readonly type: "read_statement";
+  readonly service: Uint8Array;
+  readonly nonce: Uint8Array;
+  readonly moment: ReadMoment;
+  readonly request: Uint8Array;
+  readonly reply: Uint8Array;
+}
+
+/**
  * The whole chain of a job: offers, agreement, escrow, rounds, verdict and settlement, with the stamps and key bundles
  * to verify it. It also lists every trust assumption, and every simulated part (first, so that no reader misses it).
  * `outcome` is the agreed output of a contract call. It is empty for other jobs, or if the node has no copy.
@@ -2729,7 +3175,8 @@ export interface QuoteRequest {
  * that compute together, or the bytecode of a proved run, and empty for other jobs. For a job in enclaves, `evidence`
  * has that for the wrap of each assignment, and then that for each opening. If a channel paid, `escrow` proves its
  * opening, and `voucher` stands in place of the settlement. `proved` is the statement of the accepted claim's proof.
- * The proof is a file beside the receipt, and the `evidence` of that claim is its digest.
+ * The proof is a file beside the receipt, and the `evidence` of that claim is its digest. If later keys of the
+ * requester signed the job, `replaced` proves that the ledger gave them to it.
  */
 export interface Receipt {
   readonly type: "receipt";
@@ -2751,8 +3198,42 @@ export interface Receipt {
   readonly outcome: Uint8Array;
   readonly settlement: Proven | null;
   readonly voucher: Signed | null;
+  readonly replaced: Proven | null;
   readonly bundles: ReadonlyArray<KeyBundle>;
   readonly stamps: ReadonlyArray<Stamp>;
+}
+
+/**
+ * A `ServiceChanged` in the ledger's log, with all that a reader needs beside the genesis.
+ */
+export interface RecordProof {
+  readonly type: "record_proof";
+  readonly proven: Proven;
+  readonly handovers: ReadonlyArray<Handover>;
+  readonly stamps: ReadonlyArray<Stamp>;
+}
+
+/**
+ * Any `needed` of the `shares` give one secret. From it follow the recovery key, whose bundle has the digest `key`,
+ * and the key that opens the owner's `vaults`.
+ */
+export interface RecoveryPlan {
+  readonly type: "recovery_plan";
+  readonly key: Uint8Array;
+  readonly needed: bigint;
+  readonly shares: ReadonlyArray<HeldShare>;
+  readonly vaults: Uint8Array;
+}
+
+/**
+ * A new device asks the holders of `account` to wrap their shares for `seal_key`. Anybody can write one. So a holder
+ * compares its code with the one that the owner says.
+ */
+export interface RecoveryRequest {
+  readonly type: "recovery_request";
+  readonly network: Uint8Array;
+  readonly account: Uint8Array;
+  readonly seal_key: Uint8Array;
 }
 
 /**
@@ -2901,6 +3382,19 @@ export interface RenewRequest {
 export interface Renewed {
   readonly type: "renewed";
   readonly certificate_pem: Uint8Array;
+}
+
+/**
+ * Ends the present keys of an account. The recovery key and the new keys have each signed the digest of `replacement`.
+ * So any account may send it.
+ */
+export interface ReplaceKeys {
+  readonly type: "replace_keys";
+  readonly network: Uint8Array;
+  readonly replacement: KeyReplacement;
+  readonly recovery_key: KeyBundle;
+  readonly by_recovery_key: Uint8Array;
+  readonly by_new_keys: Uint8Array;
 }
 
 /**
@@ -3079,16 +3573,36 @@ export interface SeatBeat {
 }
 
 /**
- * The public keys of a validator: its engine votes with `vote`, and its shares of the coin go to `draw`.
+ * The public keys of a validator: its engine votes with `vote`, and its shares of the coin go to `draw`. With `evm` it
+ * signs receipts for EVM contracts.
  */
 export interface SeatKeys {
   readonly vote: Uint8Array;
   readonly draw: Uint8Array;
+  readonly evm: Uint8Array;
 }
 
 export interface SeatSignature {
   readonly member: Uint8Array;
   readonly signature: Uint8Array;
+}
+
+/**
+ * The first bill has the `number` 1. `count`, `fuel` and `minutes` are those of a head: sums since the first message.
+ * The members have kept `stored_bytes` until `until_ms`. Who was `missing` gets nothing. The load asks for so many
+ * `copies` from now on.
+ */
+export interface ServiceBill {
+  readonly type: "service_bill";
+  readonly service: Uint8Array;
+  readonly number: bigint;
+  readonly until_ms: bigint;
+  readonly count: bigint;
+  readonly fuel: bigint;
+  readonly minutes: bigint;
+  readonly stored_bytes: bigint;
+  readonly missing: ReadonlyArray<Uint8Array>;
+  readonly copies: number;
 }
 
 /**
@@ -3140,6 +3654,14 @@ export interface ServiceLetter {
 }
 
 /**
+ * Records as the ledger has told them to the node, by name. They come without proofs.
+ */
+export interface ServiceListing {
+  readonly type: "service_listing";
+  readonly records: ReadonlyArray<ServiceRecord>;
+}
+
+/**
  * A request that may change the state. Its `name` is secret: whoever knows it gets the reply. `warrant` proves an
  * origin other than `visitor` or `timer`.
  */
@@ -3152,6 +3674,25 @@ export interface ServiceMessage {
 }
 
 /**
+ * What is billed: the time until `until_ms`, and `count`, `fuel` and `minutes` of a head. The last bill had
+ * `stored_bytes`. The ledger has paid `day_micro` on `day`, counted in days of UTC since 1970. It has held back
+ * `owed_micro`, for lack of money or for the limit of a day. From `idle_ms` on, the service was stopped or had no
+ * money; otherwise that is 0.
+ */
+export interface ServiceMeter {
+  readonly bills: bigint;
+  readonly until_ms: bigint;
+  readonly count: bigint;
+  readonly fuel: bigint;
+  readonly minutes: bigint;
+  readonly stored_bytes: bigint;
+  readonly day: bigint;
+  readonly day_micro: bigint;
+  readonly owed_micro: bigint;
+  readonly idle_ms: bigint;
+}
+
+/**
  * The ledger's answer. If the question named one service, the proof of its last event arrives as `Proven`.
  */
 export interface ServiceNews {
@@ -3159,6 +3700,19 @@ export interface ServiceNews {
   readonly network: Uint8Array;
   readonly nonce: Uint8Array;
   readonly records: ReadonlyArray<ServiceRecord>;
+}
+
+/**
+ * The members that `seats` names have signed one `MessageAnswered`, which has the digests of request and reply.
+ */
+export interface ServiceReceipt {
+  readonly type: "service_receipt";
+  readonly trust: ReadonlyArray<string>;
+  readonly request: WebRequest;
+  readonly reply: WebReply;
+  readonly words: ReadonlyArray<MemberWord>;
+  readonly seats: RecordProof;
+  readonly genesis: Genesis;
 }
 
 /**
@@ -3184,6 +3738,7 @@ export interface ServiceRecord {
   readonly first: Uint8Array | null;
   readonly status: "ended" | "running" | "stopped";
   readonly balance_micro: bigint;
+  readonly meter: ServiceMeter;
 }
 
 /**
@@ -3205,6 +3760,16 @@ export interface ServiceTerms {
   readonly copies_max: number;
   readonly spend_day_micro: bigint;
   readonly domains: ReadonlyArray<string>;
+}
+
+/**
+ * A request for the service with this `name`. The same `nonce` again has no second effect.
+ */
+export interface ServiceVisit {
+  readonly type: "service_visit";
+  readonly name: string;
+  readonly request: WebRequest;
+  readonly nonce: Uint8Array;
 }
 
 /**
@@ -3332,6 +3897,15 @@ export interface SignedLead {
 export interface SignedVow {
   readonly vow: Vow;
   readonly by: SeatSignature;
+}
+
+/**
+ * The first piece that was asked for, and as many of the next as fit.
+ */
+export interface SitePiecesGiven {
+  readonly type: "site_pieces_given";
+  readonly nonce: Uint8Array;
+  readonly pieces: ReadonlyArray<Uint8Array>;
 }
 
 /**
@@ -3729,12 +4303,13 @@ export interface ValidatorPulse {
 }
 
 /**
- * One validator. `power` follows from its stake.
+ * One validator. `power` follows from its stake. `evm` is that of its `SeatKeys`, so a handover proves it.
  */
 export interface ValidatorSeat {
   readonly account: Uint8Array;
   readonly operator: string;
   readonly power: bigint;
+  readonly evm: Uint8Array;
 }
 
 /**
@@ -3946,6 +4521,16 @@ export interface WrapInfo {
 export interface Wraps {
   readonly type: "wraps";
   readonly jobs: ReadonlyArray<JobWraps>;
+}
+
+/**
+ * The content of an identity file after a recovery: the account, its present `keys`, and a digest over both.
+ */
+export interface LaterKeys {
+  readonly type: "later_keys";
+  readonly account: Uint8Array;
+  readonly keys: Uint8Array;
+  readonly check: Uint8Array;
 }
 
 /**
@@ -4360,6 +4945,15 @@ export interface FunctionView {
   readonly build: string;
   readonly exact: boolean;
   readonly prices: Prices;
+}
+
+/**
+ * The service NAME is at http://NAME.localhost:PORT/ on the node's machine. `note` says why the port is not the one
+ * that was wished for, or is empty.
+ */
+export interface GatewayAddress {
+  readonly port: bigint;
+  readonly note: string;
 }
 
 /**
@@ -5504,6 +6098,7 @@ export interface Nouns {
   absent: Absent;
   accepted: Accepted;
   grant: AccessGrant;
+  account_keys: AccountKeys;
   account_news: AccountNews;
   ack: Ack;
   agreement: Agreement;
@@ -5512,31 +6107,41 @@ export interface Nouns {
   anchor_proof: AnchorProof;
   anchored: Anchored;
   answer: Answer;
+  answer_attested: AnswerAttested;
   array_input: ArrayInput;
   array_log: ArrayLog;
   array_outcome: ArrayOutcome;
   ask: Ask;
   ask_account: AskAccount;
   ask_anchor: AskAnchor;
+  ask_attested: AskAttested;
   ask_case: AskCase;
+  ask_change: AskChange;
   ask_channel: AskChannel;
   ask_contract: AskContract;
   ask_engine: AskEngine;
+  ask_events: AskEvents;
+  ask_evm_signature: AskEvmSignature;
   ask_exhibits: AskExhibits;
   ask_handovers: AskHandovers;
   ask_head: AskHead;
   ask_history: AskHistory;
+  ask_keys: AskKeys;
   ask_log: AskLog;
   ask_members: AskMembers;
   ask_obligations: AskObligations;
   ask_offer: AskOffer;
   ask_ordered: AskOrdered;
+  ask_outlook: AskOutlook;
   ask_pieces: AskPieces;
   ask_prepared: AskPrepared;
+  ask_read: AskRead;
+  ask_read_notes: AskReadNotes;
   ask_reply: AskReply;
   ask_scores: AskScores;
   ask_service_key: AskServiceKey;
   ask_services: AskServices;
+  ask_site_pieces: AskSitePieces;
   ask_standing: AskStanding;
   ask_tickets: AskTickets;
   ask_voucher: AskVoucher;
@@ -5545,6 +6150,7 @@ export interface Nouns {
   await: Await;
   bid: Bid;
   bids_closed: BidsClosed;
+  bill_signed: BillSigned;
   block: Block;
   block_entry: BlockEntry;
   brief: Brief;
@@ -5593,7 +6199,11 @@ export interface Nouns {
   envelope: Envelope;
   equivocation: Equivocation;
   escrow_opened: EscrowOpened;
+  events_shown: EventsShown;
   evidence_order: EvidenceOrder;
+  evm_receipt: EvmReceipt;
+  evm_signature_given: EvmSignatureGiven;
+  evm_task: EvmTask;
   expire: Expire;
   folder_listing: FolderListing;
   force_commit: ForceCommit;
@@ -5603,6 +6213,7 @@ export interface Nouns {
   gathering: Gathering;
   genesis: Genesis;
   give_service_key: GiveServiceKey;
+  given_share: GivenShare;
   goodbye: Goodbye;
   grant_order: GrantOrder;
   grantee: Grantee;
@@ -5611,6 +6222,7 @@ export interface Nouns {
   head_shown: HeadShown;
   hello: Hello;
   history_part: HistoryPart;
+  hold_shares: HoldShares;
   job: Job;
   job_core: JobCore;
   job_file: JobFile;
@@ -5623,14 +6235,22 @@ export interface Nouns {
   joined_file: JoinedFile;
   keep_machines: KeepMachines;
   key_bundle: KeyBundle;
+  key_for_member: KeyForMember;
+  key_news: KeyNews;
+  key_replacement: KeyReplacement;
+  keys_proof: KeysProof;
+  keys_replaced: KeysReplaced;
   last_word: LastWord;
   last_word_file: LastWordFile;
   leader_doubted: LeaderDoubted;
+  letter_sent: LetterSent;
+  letter_warrant: LetterWarrant;
   log: Log;
   log_part: LogPart;
   machines_kept: MachinesKept;
   member_evidence: MemberEvidence;
   member_news: MemberNews;
+  member_tally: MemberTally;
   message_answered: MessageAnswered;
   message_done: MessageDone;
   message_refused: MessageRefused;
@@ -5639,6 +6259,8 @@ export interface Nouns {
   message_slot: MessageSlot;
   money_order: MoneyOrder;
   name_leader: NameLeader;
+  name_recovery: NameRecovery;
+  named_letter: NamedLetter;
   obligations: Obligations;
   offer: Offer;
   open_channel: OpenChannel;
@@ -5646,6 +6268,7 @@ export interface Nouns {
   open_service: OpenService;
   opening: Opening;
   outcome: Outcome;
+  outlook_shown: OutlookShown;
   output: Output;
   own_machine: OwnMachine;
   owner_keys: OwnerKeys;
@@ -5654,6 +6277,7 @@ export interface Nouns {
   pieces_given: PiecesGiven;
   pieces_lacking: PiecesLacking;
   plan: Plan;
+  post_bill: PostBill;
   post_offer: PostOffer;
   presence_answer: PresenceAnswer;
   presence_request: PresenceRequest;
@@ -5664,7 +6288,14 @@ export interface Nouns {
   proven: Proven;
   pulse: Pulse;
   quote_request: QuoteRequest;
+  read_notes: ReadNotes;
+  read_passed: ReadPassed;
+  read_served: ReadServed;
+  read_statement: ReadStatement;
   receipt: Receipt;
+  record_proof: RecordProof;
+  recovery_plan: RecoveryPlan;
+  recovery_request: RecoveryRequest;
   redeem_ticket: RedeemTicket;
   redemption: Redemption;
   refuted: Refuted;
@@ -5676,6 +6307,7 @@ export interface Nouns {
   removed: Removed;
   renew_request: RenewRequest;
   renewed: Renewed;
+  replace_keys: ReplaceKeys;
   roster: Roster;
   round_abort: RoundAbort;
   round_close: RoundClose;
@@ -5685,11 +6317,15 @@ export interface Nouns {
   sealed_call: SealedCall;
   sealed_reply: SealedReply;
   seat_beat: SeatBeat;
+  service_bill: ServiceBill;
   service_changed: ServiceChanged;
   service_head: ServiceHead;
   service_letter: ServiceLetter;
+  service_listing: ServiceListing;
   service_message: ServiceMessage;
   service_news: ServiceNews;
+  service_receipt: ServiceReceipt;
+  service_visit: ServiceVisit;
   session_record: SessionRecord;
   settle: Settle;
   settlement: Settlement;
@@ -5698,6 +6334,7 @@ export interface Nouns {
   sign_ticket: SignTicket;
   signature: Signature;
   signed: Signed;
+  site_pieces_given: SitePiecesGiven;
   slashed: Slashed;
   slot_entry: SlotEntry;
   slot_lead: SlotLead;
@@ -5738,6 +6375,7 @@ export interface Nouns {
   withdraw_offer: WithdrawOffer;
   wrap_info: WrapInfo;
   wraps: Wraps;
+  later_keys: LaterKeys;
   secret_keys: SecretKeys;
   secret_seal_key: SecretSeed;
 }
@@ -5768,6 +6406,10 @@ export interface Verbs {
    * The credits and the stake of an account. The ledger shows them to every member.
    */
   account: { takes: { account: string }; gives: AccountView };
+  /**
+   * The services that an account owns or runs.
+   */
+  services_of: { takes: { account: string }; gives: ServiceListing };
   /**
    * Whose the agent is, and how many cases it has in hand.
    */
@@ -5969,6 +6611,10 @@ export interface Verbs {
    */
   remove_friend: { takes: { node: string }; gives: FriendList };
   /**
+   * From now on the node shows all services to the browsers of its machine, also after a restart.
+   */
+  open_gateway: { takes: {  }; gives: GatewayAddress };
+  /**
    * The genesis, whose digest is the network id.
    */
   genesis: { takes: {  }; gives: Genesis };
@@ -6042,6 +6688,15 @@ export interface Verbs {
    */
   events: { takes: { job: string; after?: string }; gives: AsyncIterable<JobView> };
   /**
+   * The word of the ledger's signers on a public job that was settled in the last day, for an EVM contract.
+   */
+  evm_receipt: { takes: { job: string }; gives: EvmReceipt };
+  /**
+   * The word of the ledger's signers that a jury has refuted a job in the last day, for an EVM contract. The node's
+   * owner may name anybody's job, by its whole id.
+   */
+  evm_refutation: { takes: { job: string }; gives: EvmReceipt };
+  /**
    * Why a job is in its present state: which rule left which node out, who was asked, and which clock runs.
    */
   explain: { takes: { job: string }; gives: Explanation };
@@ -6065,6 +6720,14 @@ export interface Verbs {
    * The steps of a job with their times, who ran it, how they voted, and what they were paid.
    */
   timeline: { takes: { job: string }; gives: Timeline };
+  /**
+   * Brings a signed `hold_shares` or `name_recovery` to the ledger.
+   */
+  post_keys: { takes: { body: MoneyOrder }; gives: void };
+  /**
+   * The present keys of an account, and who holds the shares of its recovery key.
+   */
+  account_keys: { takes: { account: string }; gives: AccountKeys };
   /**
    * Who orders the ledger, and whether it goes on.
    */
@@ -6184,6 +6847,10 @@ export interface Verbs {
    */
   note_repayment: { takes: { body: Repayment }; gives: FriendList };
   /**
+   * Replaces the keys of any account whose recovery key has signed. The same order again changes nothing.
+   */
+  replace_keys: { takes: { body: ReplaceKeys }; gives: KeysProof };
+  /**
    * Repeats a step as a new job, which the agent's owner pays. It waits up to 30 seconds for the result.
    */
   rerun_step: { takes: { body: RerunOrder }; gives: RerunView };
@@ -6211,6 +6878,27 @@ export interface Verbs {
    * The changes of all operators' scores, in the order of the ledger. The last page has the published scores.
    */
   score_feed: { takes: { start?: number }; gives: ScoreFeed };
+  /**
+   * Brings a sealed question to one member of a service, and its sealed answer back.
+   */
+  call_member: { takes: { body: SealedCall }; gives: SealedReply };
+  /**
+   * Sends the wrapped key of a service to one member, once. A call shows whether it has arrived.
+   */
+  give_service_key: { takes: { body: KeyForMember }; gives: void };
+  /**
+   * Sends a request to any service, as a gateway does. The node reads request and reply.
+   */
+  visit_service: { takes: { body: ServiceVisit }; gives: WebReply };
+  /**
+   * Brings a signed `open_service` or `change_service` to the ledger, and gives the record after it. The same order
+   * again changes nothing.
+   */
+  post_service: { takes: { body: MoneyOrder }; gives: ServiceListing };
+  /**
+   * The record of a service, with the ledger's proof. Check it before you wrap a key for its members.
+   */
+  service_record: { takes: { name: string }; gives: RecordProof };
   /**
    * Begins a session of 15 minutes for a key that has joined a tenant, or redeemed a ticket.
    */

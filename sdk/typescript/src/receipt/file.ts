@@ -1,6 +1,6 @@
 /** The file that `quorate receipt` writes. It has one form, apart from white space. */
 import { valueDigest } from "../crypto/digests.js";
-import { MalformedBytes, OtherVersion } from "../generated/errors.js";
+import { MalformedBytes, OtherVersion, PolicyRefused } from "../generated/errors.js";
 import type { Receipt } from "../generated/values.js";
 import { WORDS } from "../generated/words.js";
 import { type Bytes, hex, textOf } from "../model/bytes.js";
@@ -8,6 +8,8 @@ import { sizeMax } from "../model/codec.js";
 import { OF_FILES, betweenStrings, fromJson, parseExactly, toJson } from "../model/json.js";
 
 const FORMAT = "quorate receipt 1";
+const OF_A_SERVICE = /^\s*\{\s*"format"\s*:\s*"quorate service receipt /;
+export const NO_SERVICES = "this package cannot check the receipt of a service";
 const RECEIPT = { form: "map", type: "Receipt" } as const;
 
 export function requireSpoken(version: number | bigint): void {
@@ -26,7 +28,12 @@ export function receiptFile(receipt: Receipt): string {
   return `${head.slice(0, -1)},"receipt":${toJson(RECEIPT, receipt, OF_FILES)}}`;
 }
 
+export function isOfAService(file: string | Bytes): boolean {
+  return OF_A_SERVICE.test(typeof file === "string" ? file : new TextDecoder().decode(file.subarray(0, 100)));
+}
+
 export function readReceipt(file: string | Bytes): Receipt {
+  if (isOfAService(file)) throw new PolicyRefused(NO_SERVICES, { field: "receipt", fix: "use quorate verify" });
   const most = 2 * sizeMax("receipt");
   if (file.length > most) throw new MalformedBytes(`${file.length} bytes`, { field: "size", limit: `${most} bytes` });
   let text, plain;

@@ -7,7 +7,7 @@ import { type Bytes, hex, idOf } from "../model/bytes.js";
 import { NO_VERIFIER, OWN_RULE, OWN_RUN } from "../rules/dials.js";
 import { isPaid } from "./channel.js";
 import { Exam } from "./exam.js";
-import { readReceipt, requireSpoken } from "./file.js";
+import { NO_SERVICES, isOfAService, readReceipt, requireSpoken } from "./file.js";
 import * as rounds from "./rounds.js";
 import { checkSettlement } from "./settlement.js";
 import * as terms from "./terms.js";
@@ -75,21 +75,19 @@ const STEPS = Object.entries({
 export function verify(given: Receipt | string | Bytes, { network, checkpoint }: Pins = {}): ReceiptCheck {
   const pinned = network === undefined || network === null ? undefined : idOf(network, "network");
   const steps: StepResult[] = [];
+  const nothing = { job: "", accepted: false, settled: false, simulated: [], trust: [] };
+  const notJudged = (line: string): ReceiptCheck => ({ outcome: "unauthenticated", step: -1, line, steps, ...nothing });
+  const isFile = typeof given === "string" || given instanceof Uint8Array;
+  if (isFile && isOfAService(given)) return notJudged(`unknown: ${NO_SERVICES}; use quorate verify`);
   try {
-    const receipt = typeof given === "string" || given instanceof Uint8Array ? readReceipt(given) : given;
+    const receipt = isFile ? readReceipt(given) : given;
     if (typeof receipt?.genesis?.version === "bigint") requireSpoken(receipt.genesis.version);
-    if (receipt?.verdict?.rule === OWN_RULE) {
-      const nothing = { job: "", accepted: false, settled: false, simulated: [], trust: [] };
-      return { outcome: "unauthenticated", step: -1, line: OWN_RUN, steps, ...nothing };
-    }
+    if (receipt?.verdict?.rule === OWN_RULE) return notJudged(OWN_RUN);
     const exam = new Exam(receipt, pinned, checkpoint);
     for (const [name, step] of STEPS) {
       steps.push({ number: steps.length, name, holds: true, sentence: step(exam) });
       const line = name === "job" && unjudged(exam.job().core);
-      if (line) {
-        const nothing = { job: "", accepted: false, settled: false, simulated: [], trust: [] };
-        return { outcome: "unauthenticated", step: -1, line, steps, ...nothing };
-      }
+      if (line) return notJudged(line);
     }
     return consistent(exam, steps);
   } catch (fault) {
@@ -97,17 +95,7 @@ export function verify(given: Receipt | string | Bytes, { network, checkpoint }:
     const [step, [name]] = [steps.length, STEPS[steps.length]];
     steps.push({ number: step, name, holds: false, sentence: fault.message });
     const line = `INVALID: step ${step}, ${name}: ${fault.message}`;
-    return {
-      outcome: "invalid",
-      step,
-      line,
-      steps,
-      job: "",
-      accepted: false,
-      settled: false,
-      simulated: [],
-      trust: [],
-    };
+    return { outcome: "invalid", step, line, steps, ...nothing };
   }
 }
 

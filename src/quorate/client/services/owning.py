@@ -26,6 +26,7 @@ from quorate.client.services.log_lines import MessageLine, lines_of, lines_of_re
 from quorate.client.services.members import CallingTools, ServiceMembers
 from quorate.client.services.wishes import USUAL, HostingWish, Serving, checked_request, require_service_name
 from quorate.doors import verbs
+from quorate.doors.verbs.gateway import GatewayAddress, open_gateway
 from quorate.errors import (
     BadSignature,
     InvalidField,
@@ -33,6 +34,7 @@ from quorate.errors import (
     NameTaken,
     NotAllowed,
     NotServing,
+    PortTaken,
     QuorateError,
     TooFewCredits,
     UnknownContract,
@@ -162,6 +164,13 @@ class Services:
         account = verbs.services.ServiceAccount(self._notary.identity.node_id.hex())
         records = (await self._courier.ask(verbs.services.services_of, account)).records
         return tuple(record for record in records if record.status != "ended" or record.balance_micro)
+
+    async def gateway(self) -> GatewayAddress | None:
+        """Opens the gateway of your node. None for a tenant, whose node is on another machine."""
+        try:
+            return await self._courier.ask(open_gateway, None)
+        except (NotAllowed, PortTaken):
+            return None
 
     async def record(self, name: str) -> ServiceRecord:
         """The record of anybody's service, as the ledger proves it. Raises UnknownContract."""
@@ -342,7 +351,7 @@ class BlockingServices:
         self.serve, self.rollback = blocking(inner.serve), blocking(inner.rollback)
         self.list, self.record, self.show = blocking(inner.list), blocking(inner.record), blocking(inner.show)
         self.pay, self.stop, self.start = blocking(inner.pay), blocking(inner.stop), blocking(inner.start)
-        self.send, self.logs = blocking(inner.send), blocking(inner.logs)
+        self.send, self.logs, self.gateway = blocking(inner.send), blocking(inner.logs), blocking(inner.gateway)
         self.receipt, self.replay = blocking(inner.receipt), blocking(inner.replay)
 
     def follow(self, name: str, last: int = 20) -> Iterator[MessageLine]:

@@ -195,6 +195,6 @@ document.addEventListener("visibilitychange", () => document.hidden || refresh()
 document.querySelector("nav").scrollLeft = (document.querySelector("[aria-current]")?.offsetLeft ?? 0) - innerWidth / 2;
 setInterval(showAge, 1000);
 showChosen();
-if (location.pathname.startsWith("/jobs/")) refresh();
+if (/^\/(jobs|services)\//.test(location.pathname)) refresh();
 else refreshLater();
 enter();

@@ -1,0 +1,145 @@
+"""The list of your services, and the page of one. The ledger tells members and money; the members tell the rest."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from typing import NamedTuple
+
+from quorate.client.services.log_lines import MessageLine
+from quorate.client.services.owning import Services
+from quorate.client.services.wishes import Serving
+from quorate.client.wording.units import money, plural
+from quorate.dashboard.opening import end_of
+from quorate.dashboard.page import Asking, Care, Headline, Page, Tone, done, if_allowed, sentence
+from quorate.doors.verbs.gateway import GatewayAddress
+from quorate.errors import InvalidField, MissingKey, NotAllowed, NotServing, PeerError
+from quorate.hosting.money import DAY_USED, KEPT_DAYS, NO_MONEY, can_work, ends_ms, spent_today
+from quorate.model.service import ServiceRecord
+
+MESSAGES = 20
+AGAIN_S = 5
+MEMBERS_S = 6
+"""The page waits so long for members. Its buttons must also work when they are gone."""
+
+
+class ServiceRow(NamedTuple):
+    """What both pages say of a record. `why` is empty for a service that works."""
+
+    record: ServiceRecord
+    tone: Tone
+    state: str
+    why: str
+    url: str
+    leader: str
+    spent_micro: int
+    ends_ms: int | None
+
+
+def row_of(record: ServiceRecord, gateway: GatewayAddress | None, now_ms: int) -> ServiceRow:
+    leader, url = record.seat_of(record.leader), gateway.url_of(record.name) if gateway else ""
+    spent = spent_today(record, now_ms)
+    return ServiceRow(
+        record, *_standing(record, now_ms), url, leader.operator if leader else "", spent, ends_ms(record)
+    )
+
+
+def _standing(record: ServiceRecord, now_ms: int) -> tuple[Tone, str, str]:
+    if record.status == "ended":
+        return "plain", "removed", "the rest of its money comes back with the last bill"
+    if record.status == "stopped":
+        return "plain", "stopped", "it keeps its state, and costs only its storage"
+    if can_work(record, now_ms):
+        return "good", "running", ""
+    return ("warn", "without money", NO_MONEY) if ends_ms(record) else ("warn", "at its limit", DAY_USED)
+
+
+def _now_ms() -> int:
+    return time.time_ns() // 1_000_000
+
+
+async def listing(asking: Asking) -> Page:
+    services = asking.client.services
+    records = await if_allowed(services.list()) or ()
+    gateway = await services.gateway() if records else None
+    rows = [row_of(record, gateway, _now_ms()) for record in records]
+    care = [
+        Care("warn", row.record.name, sentence(row.why), f"/services/{row.record.name}", "Pay")
+        for row in rows
+        if row.tone == "warn"
+    ]
+    return Page("services", _overview(rows, len(care)), {"rows": rows}, care, again_s=AGAIN_S)
+
+
+def _overview(rows: list[ServiceRow], needy: int) -> Headline:
+    if not rows:
+        return Headline("plain", "You have no service yet", "quorate serve app.py --name NAME puts one up.")
+    running = sum(row.tone == "good" for row in rows)
+    said = f"{plural(running, 'service')} running" if running else "No service is running"
+    more = f"As the ledger tells it. Paid today: {money(sum(row.spent_micro for row in rows))}."
+    if needy:
+        return Headline("warn", f"{said}, {needy:,} {'needs' if needy == 1 else 'need'} you", more)
+    return Headline("good" if running else "plain", said, more)
+
+
+async def show(asking: Asking) -> Page:
+    services, name = asking.client.services, asking.text("service")
+    record = await services.record(name)
+    is_own = record.owner == asking.client.parties.requester
+    row = row_of(record, await services.gateway() if is_own else None, _now_ms())
+    serving, lines, lack = await _from_members(services, name)
+    log = [(line, end_of(line.log.encode()).text) for line in reversed(lines) if not line.is_quiet_tick]
+    facts = {"row": row, "is_own": is_own, "head": serving and serving.head, "log": log, "lack": lack}
+    return Page("service", _headline(row, serving, lack if is_own else ""), facts, subject=name, again_s=AGAIN_S)
+
+
+async def _from_members(services: Services, name: str) -> tuple[Serving | None, tuple[MessageLine, ...], str]:
+    """Head and log as far as they came, and why the rest did not."""
+    serving = None
+    try:
+        async with asyncio.timeout(MEMBERS_S):
+            serving = await services.show(name)
+            return serving, await services.logs(name, MESSAGES), ""
+    except TimeoutError:
+        return serving, (), f"its members did not answer within {MEMBERS_S} s"
+    except (NotServing, NotAllowed, MissingKey, PeerError) as lack:
+        return serving, (), str(lack)
+
+
+def _headline(row: ServiceRow, serving: Serving | None, lack: str) -> Headline:
+    record = row.record
+    if row.why:
+        return Headline(row.tone, f"{record.name} is {row.state}", sentence(row.why))
+    if serving is None and lack:
+        return Headline("warn", f"It is not known whether {record.name} runs", sentence(lack))
+    if serving and serving.halted:
+        return Headline("warn", f"{record.name} refuses visitors", sentence(serving.halted))
+    if serving and not serving.head.release:
+        return Headline("plain", f"{record.name} has no program yet", "quorate serve gives it one.")
+    seats = len(record.seats)
+    more = f"{record.needed} of its {seats} members must agree on every answer."
+    return Headline("good", f"{record.name} is running", more if seats > 1 else "Nobody checks its only member.")
+
+
+async def pay(asking: Asking) -> Page:
+    days, limit = asking.number("days"), asking.number("spend-day")
+    if not days and limit is None:
+        raise InvalidField("missing", field="days", fix="give a number of days, or another limit for a day")
+    record = await asking.client.services.pay(asking.text("service"), days or 0, limit)
+    more = f"A day costs at most {money(record.terms.spend_day_micro)}."
+    return done(f"{record.name} has {money(record.balance_micro)}", more)
+
+
+async def stop(asking: Asking) -> Page:
+    record = await asking.client.services.stop(asking.text("service"))
+    return done(f"{record.name} is stopped", f"It keeps its name and its state for {KEPT_DAYS} days.")
+
+
+async def start(asking: Asking) -> Page:
+    row = row_of(await asking.client.services.start(asking.text("service")), None, _now_ms())
+    return done(f"{row.record.name} is {row.state}", sentence(row.why))
+
+
+async def roll_back(asking: Asking) -> Page:
+    head = await asking.client.services.rollback(name := asking.text("service"))
+    return done(f"{name} runs its former program again", f"That is version {head.version:,}. The state is as it was.")
