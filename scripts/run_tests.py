@@ -1,9 +1,10 @@
-"""Run all tests in three runs of pytest, or, with arguments for pytest, exactly one run with those arguments.
+"""Run all tests in four runs of pytest, or, with arguments for pytest, exactly one run with those arguments.
 
 1. What only computes, on all cores.
 2. PROCESSES: tests that start networks and workers, and often wait. They run beside the first run, which uses the time
    that they leave. Their report follows its report.
 3. ALONE: tests that hold the machine to a clock, one after another.
+4. PATIENT: some worlds on virtual time. They run beside the third run, and only on a core that it leaves idle.
 
 The last line counts the third run; the sum of all stands a few lines above it.
 
@@ -14,8 +15,10 @@ busy: it refuses when another test failed too.
 from __future__ import annotations
 
 import compileall
+import contextlib
 import json
 import os
+import signal
 import subprocess
 import sys
 import tempfile
@@ -58,12 +61,18 @@ ALONE = (
     "tests/e2e/test_timeouts.py",
     "tests/unit/execute/test_pool.py",
 )
+PATIENT = (  # no real clock, so no wait can fail them; together about as much work as ALONE leaves room for
+    "tests/world/test_finding.py",
+    "tests/world/test_planted_bugs.py",
+    "tests/world/test_adversaries.py",
+    "tests/world/test_witnesses.py",
+)
 CORES = min(4, len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1)
 NICE = ("nice", "-n", "5")
 """The priority of a jailed guest. With a higher one the first run would starve the guests of the second."""
 PYTEST = (sys.executable, "-m", "pytest")
-CACHES = (ROOT / ".pytest_cache", ROOT / ".pytest_cache" / "computing")
-"""Two runs at a time would overwrite each other's list of failed tests, so the first run has its own cache."""
+CACHES = (ROOT / ".pytest_cache", ROOT / ".pytest_cache" / "computing", ROOT / ".pytest_cache" / "patient")
+"""Two runs at a time would overwrite each other's list of failed tests, so the first and the fourth have their own."""
 LAST_FAILED = [cache / "v" / "cache" / "lastfailed" for cache in CACHES]
 FAILED = 1
 """What pytest returns when it ran and a test failed; anything higher means that it could not run."""
@@ -71,7 +80,7 @@ FAILED = 1
 
 def computing() -> list[str]:
     """The arguments of the first run. Worksteal keeps the order of a file, so its fixtures are rarely made twice."""
-    others = [f"--ignore={path}" for path in PROCESSES + ALONE]
+    others = [f"--ignore={path}" for path in PROCESSES + ALONE + PATIENT]
     return [f"--numprocesses={CORES}", "--dist=worksteal", "-o", f"cache_dir={CACHES[1]}", *others]
 
 
@@ -79,6 +88,10 @@ def processes() -> list[str]:
     """The arguments of the second run. The tests of a file share a network, so each file stays in one process."""
     files = dict.fromkeys(file for path in PROCESSES for file in files_of(path) if file not in ALONE)
     return [f"--numprocesses={CORES + 1}", "--dist=loadfile", "--no-loadscope-reorder", *files]
+
+
+def patient() -> list[str]:
+    return [f"--numprocesses={CORES}", "--dist=worksteal", "-o", f"cache_dir={CACHES[2]}", *PATIENT]
 
 
 def files_of(path: str) -> list[str]:
@@ -101,7 +114,34 @@ def all_runs(folder: Path) -> int:
         first = subprocess.run([*NICE, *counted, *computing()], cwd=ROOT)
         follow(beside, folder / "report")
     status = worst(first.returncode, beside.returncode)
-    return status if status > FAILED else worst(status, subprocess.run([*counted, *ALONE], cwd=ROOT).returncode)
+    return status if status > FAILED else worst(status, last_runs(counted, folder))
+
+
+def last_runs(pytest: tuple[str, ...], folder: Path) -> int:
+    """The worse exit status of the third and the fourth run."""
+    yielding = ["nice", "-n", "10", *pytest, *patient()]
+    with (
+        (folder / "alone").open("wb") as report,
+        (folder / "patient").open("wb") as other,
+        subprocess.Popen([*pytest, *ALONE], cwd=ROOT, stdout=report, stderr=report) as alone,
+        subprocess.Popen(yielding, cwd=ROOT, stdout=other, stderr=other, start_new_session=True) as beside,
+    ):
+        try:
+            nice_session(beside.pid, 19)
+            alone.wait()
+            nice_session(beside.pid, 0)  # or other work on this machine would starve it
+            follow(beside, folder / "patient")
+        finally:
+            if beside.poll() is None:  # Ctrl-C does not reach its session
+                os.killpg(beside.pid, signal.SIGKILL)
+        follow(alone, folder / "alone")
+    return worst(alone.returncode, beside.returncode)
+
+
+def nice_session(leader: int, niceness: int) -> None:
+    """Linux may share the cores among sessions first (sched(7), autogroup), and each node has a session of its own."""
+    with contextlib.suppress(OSError):
+        Path(f"/proc/{leader}/autogroup").write_text(str(niceness))
 
 
 def worst(*statuses: int) -> int:
@@ -134,7 +174,8 @@ def second_chance() -> int:
         print(f"no second chance: no load explains {', '.join(without) or 'a run without a failed test'}", flush=True)
         return FAILED
     # Without their parameters: some are drawn anew in each run.
-    functions = dict.fromkeys(test.partition("[")[0] for test in failed)
+    # Of the third run whole files: some tests there look at what the ones before them have left.
+    functions = dict.fromkeys(test.partition("::" if test.startswith(ALONE) else "[")[0] for test in failed)
     return subprocess.run([*PYTEST, *functions], cwd=ROOT).returncode
 
 

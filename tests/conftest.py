@@ -11,11 +11,14 @@ import os
 import random
 import signal
 from collections.abc import Generator
+from functools import lru_cache
 from typing import Any
 
 import pytest
 from hypothesis import HealthCheck, settings
+from nacl.bindings import crypto_sign_open
 
+from quorate.crypto import signing
 from quorate.execute.runtimes.shelf import RuntimeShelf
 
 IN_CI = os.environ.get("CI", "").lower() == "true"
@@ -56,6 +59,9 @@ def pytest_configure(config: pytest.Config) -> None:
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:  # as in the background; processes of tests would inherit it
         signal.signal(signal.SIGINT, signal.default_int_handler)
     gc.set_threshold(50_000, 20, 20)  # as in a node's process
+    # The nodes of a world share a process, and would each give libsodium the same signature. Only the bytes that it
+    # has accepted are remembered: a refusal is an exception.
+    vars(signing)["crypto_sign_open"] = lru_cache(maxsize=4096)(crypto_sign_open)
     for marker in MARKERS:
         config.addinivalue_line("markers", marker)
 

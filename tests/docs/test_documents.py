@@ -38,6 +38,8 @@ from quorate.execute.wasm.artefacts import cache_folder
 from quorate.node.site import control
 
 RUN_BY_CI = frozenset({"make test", "make check", ".ci/run"})
+SHARED_CACHES = ("proofs", "proofs-tested", "models-tested")
+"""Compiling the proof system and testing prover and models again would cost each guide 7 s."""
 RUN_HERE = {"console", "python"}
 NEVER = {"sh", "bash", "shell", "zsh", "pycon", "doctest"}  # kinds that would slip past the test
 DOCUMENTS = [path for path in repository_files() if path.suffix == ".md" and "vectors" not in path.parts]
@@ -65,16 +67,17 @@ def environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[dic
     """A user with the `quorate` command on the path and an empty home. A network that an example started, and did not
     stop because it failed, is stopped."""
     monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}")
-    compiled = cache_folder() / "proofs"
+    own = cache_folder()
     monkeypatch.setenv("HOME", str(tmp_path / "home"))
     monkeypatch.setenv("QUORATE_HOME", str(tmp_path / "q"))
     monkeypatch.setenv("COLUMNS", "120")
     monkeypatch.delenv("CI", raising=False)
     (tmp_path / "home").mkdir()
-    if cache_folder().is_relative_to(tmp_path):  # compiling the proof system again would cost each guide 5 s
-        compiled.mkdir(mode=0o700, parents=True, exist_ok=True)
+    if cache_folder().is_relative_to(tmp_path):
         cache_folder().mkdir(parents=True)
-        (cache_folder() / "proofs").symlink_to(compiled)
+        for name in SHARED_CACHES:
+            (own / name).mkdir(mode=0o700, parents=True, exist_ok=True)
+            (cache_folder() / name).symlink_to(own / name)
     with homes() as folder:
         folder.chmod(0o755)
         monkeypatch.setenv("TMPDIR", str(folder))

@@ -1,4 +1,4 @@
-"""A plugin of pytest that adds up several runs: each prints the sum of itself and of those that ended before it.
+"""A plugin of pytest that adds up several runs: the one that ends last prints the sum.
 
 Each run appends one line to the file that QUORATE_TEST_TOTALS names, so runs may go on at the same time.
 """
@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 OUTCOMES = ("passed", "failed", "error", "skipped", "deselected", "xfailed", "xpassed")
+RUNS = 4
 _started = time.monotonic()
 
 
@@ -32,5 +33,5 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     runs = [json.loads(text) for text in path.read_text().splitlines()]
     totals = {outcome: sum(run[outcome] for run in runs) for outcome in OUTCOMES}
     totals["seconds"] = time.monotonic() - min(run["started"] for run in runs)
-    if len(runs) > 1:
+    if len(runs) == RUNS:
         terminalreporter.write_line(f"\n{len(runs)} runs together: {line(totals)}")

@@ -29,6 +29,7 @@ from quorate.model.declaration import Declaration
 from quorate.model.demands import Proof
 from quorate.model.identity import KeyBundle, Suite
 from quorate.model.job import ARRAY_FUEL_MAX, ARRAY_OUTPUT_BYTES_MAX, ELEMENTS_MAX, InputPart, Job, JobCore
+from quorate.model.layout import described
 from quorate.model.network import Genesis
 from quorate.model.offer import PRICED_ROWS, Prices
 from quorate.model.owners import Consent, DataOwner, OwnersProposal
@@ -77,9 +78,7 @@ class Field(NamedTuple):
 def fields_of(kind: type[Value], plain: Mapping[str, Any]) -> Iterator[Field]:
     """Every field of a value and of the parts inside it; of a list its first entry; of a value inside only its
     place."""
-    info = inspect.type_info(kind)
-    assert isinstance(info, inspect.StructType)
-    for field in info.fields:
+    for field in described(kind).fields:
         yield from _fields(Field((field.encode_name,), field.type, plain[field.encode_name]))
 
 
@@ -134,7 +133,7 @@ def samples(kind: type[Value]) -> dict[str, Value]:
 
 def least_sample(kind: type[msgspec.Struct]) -> Any:
     """The `least` sample of a value or of a part."""
-    tag = inspect.type_info(kind).tag  # type: ignore[union-attr]
+    tag = described(kind).tag
     return _sample(kind, str(tag or kind.__name__), False)
 
 
@@ -156,7 +155,7 @@ def filler(place: str, size: int) -> bytes:
 
 
 def _sample(kind: type[msgspec.Struct], place: str, full: bool) -> Any:
-    info = inspect.type_info(kind)
+    info = described(kind)
     assert isinstance(info, inspect.StructType)
     made = {field.name: _of_type(field.type, f"{place}.{field.name}", full) for field in info.fields}
     return kind(**(made | BOUND.get(kind, _unbound)(made, place, full)))
@@ -374,7 +373,7 @@ def _hexed(plain: Any) -> Any:
 
 def from_json(kind: type[Value], data: Any) -> Value:
     """The value that a vector describes, made by its types' own constructors."""
-    return _from_json(inspect.type_info(kind), data)  # type: ignore[no-any-return]
+    return _from_json(described(kind), data)  # type: ignore[no-any-return]
 
 
 def _from_json(info: inspect.Type, data: Any) -> Any:

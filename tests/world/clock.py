@@ -8,46 +8,34 @@ that nothing depends on the machine.
 from __future__ import annotations
 
 import asyncio
-import selectors
 from collections.abc import Callable, Coroutine
 from contextvars import ContextVar
 from random import Random
 from typing import Any
 
+from tests.world.loop import LeapingLoop
+
 from quorate.errors import QuorateError
 from quorate.model.units import Millis
 
 START_MS = 1_800_000_000_000
+_RUNNING: list[VirtualLoop] = []
+"""Nodes read the clock all the time, and asking asyncio for its loop takes a call of the kernel."""
 
 
-class Asleep(RuntimeError):
-    """Everybody waits and nothing is planned: the world would stand still for ever."""
-
-
-class _Leap(selectors.SelectSelector):
-    """Where a loop would sleep until a socket moves, time moves."""
-
-    def __init__(self, loop: VirtualLoop) -> None:
-        super().__init__()
-        self._loop = loop
-
-    def select(self, timeout: float | None = None) -> list[Any]:
-        if timeout is None:
-            raise Asleep("nothing is planned any more")
-        self._loop.now_s += max(0.0, timeout)
-        return []
-
-
-class VirtualLoop(asyncio.SelectorEventLoop):
+class VirtualLoop(LeapingLoop):
     """Its tasks belong to the life in which they were begun."""
 
     def __init__(self) -> None:
-        self.now_s = 0.0
-        super().__init__(_Leap(self))
+        super().__init__()
         self.set_task_factory(_born)
 
-    def time(self) -> float:
-        return self.now_s
+    def run_forever(self) -> None:
+        _RUNNING.append(self)
+        try:
+            super().run_forever()
+        finally:
+            _RUNNING.remove(self)
 
     def leap(self, seconds: float) -> None:
         """Lets a long time pass in which nothing happens."""
@@ -117,7 +105,7 @@ class VirtualClock:
         self.ahead_ms = ahead_ms
 
     def monotonic_ms(self) -> Millis:
-        return Millis(int(1000 * asyncio.get_running_loop().time()))
+        return Millis(int(1000 * (_RUNNING[-1].now_s if _RUNNING else asyncio.get_running_loop().time())))
 
     def now_ms(self) -> Millis:
         return Millis(START_MS + self.ahead_ms + self.monotonic_ms())

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 
-from quorate.crypto.digests import value_digest
+from quorate.crypto.digests import remembered_digest, value_digest
 from quorate.crypto.signing import check_bundle, node_id, verify
 from quorate.errors import BadSignature
 from quorate.model.agreement import LedgerTrust
@@ -66,7 +66,7 @@ class Lineage:
     """The validators of all eras, as far as they are proved from the genesis. `keys` has their key bundles."""
 
     def __init__(self, genesis: Genesis, handovers: Iterable[Handover] = ()) -> None:
-        self.network = value_digest(genesis)
+        self.network = remembered_digest(genesis)
         self.keys = {node_id(bundle): bundle for bundle in genesis.ledger}
         self.handovers: list[Handover] = []
         self._eras = [first_validators(genesis)]

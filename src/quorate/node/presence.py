@@ -15,6 +15,7 @@ GOODBYE_MS = 10_000
 WITHDRAWAL_MS = 10_000
 """So long a peer's own word that it takes no work counts. Then the ledger's list of offers decides alone, because the
 Hello that takes the word back may be lost."""
+_NOBODY: frozenset[NodeId] = frozenset()
 
 
 class Presence:
@@ -34,10 +35,12 @@ class Presence:
         """Returns the peers that have appeared since the last look."""
         peers = self._connected()
         self._first_ms, self._looked_ms = self._first_ms or now, now
-        fresh = frozenset[NodeId]()
+        fresh = _NOBODY
         if peers is not self._peers:
             self._missed_ms |= dict.fromkeys(self._peers - peers, now)
             fresh, self._peers = peers - self._peers, peers
+        if not self._goodbyes:
+            return fresh
         fresh |= {peer for peer, came_ms in self._goodbyes.items() if peer in peers and now > came_ms + GOODBYE_MS}
         for peer in fresh:
             self._goodbyes.pop(peer, None)

@@ -388,8 +388,7 @@ class Shell:
     def _send_heartbeats(self) -> None:
         """Sends signs of life. They do not wait in the queue of the inbox, so a busy node is not taken for dead. They
         come from the event loop, so a node whose loop hangs is."""
-        awaiting = frozenset[NodeId]().union(*(role.awaiting() for role in self.roles))
-        if awaiting:
+        if awaiting := {peer for role in self.roles for peer in role.awaiting()}:
             hello = self.hello()
             letters = [Outgoing(peer, hello) for peer in sorted(awaiting)]
             self.spawn(self._outbox.deliver(self.postbox.seal(letters, {})))

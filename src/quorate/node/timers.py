@@ -52,7 +52,9 @@ class Timers:
         return self._heap[0][0] if self._heap else None
 
     def pop(self, now: Millis) -> list[TimerKey]:
-        keys = []
+        keys: list[TimerKey] = []
+        if not self._heap or self._heap[0][0] > now:
+            return keys
         while (due := self.next()) is not None and due <= now:
             key = heapq.heappop(self._heap)[1]
             del self._due[key]

@@ -29,7 +29,12 @@ def ci(folder: Path, *runs: tuple[int, str]) -> subprocess.CompletedProcess[str]
     """`.ci/run` where each `make test` in turn prints one of `runs` and ends with its status."""
     for name in ("bin", ".ci", "scripts", ".venv", ".venv/bin"):
         (folder / name).mkdir()
-    for idle in (".venv/bin/quorate", "bin/go", "bin/npm"):  # the real ones would download and build
+    for idle in (
+        ".venv/bin/quorate",
+        ".venv/bin/python",
+        "bin/go",
+        "bin/npm",
+    ):  # the real ones download and build
         (folder / idle).write_text(IDLE)
         (folder / idle).chmod(0o755)
     shutil.copy(ROOT / ".ci" / "run", folder / ".ci")

@@ -1,4 +1,4 @@
-"""`make test` runs every test once, in three runs of pytest, and says the sum of all."""
+"""`make test` runs every test once, in four runs of pytest, and says the sum of all."""
 
 from __future__ import annotations
 
@@ -26,6 +26,7 @@ PLANTED = {
     "tests/unit/test_beside.py": MEETS.format("computing", "waiting"),
     "tests/e2e/test_network.py": "def test_three(): ...\n",
     "tests/e2e/test_limits.py": "def test_four(): ...\n",
+    "tests/world/test_finding.py": "import os\ndef test_gives_way(): assert os.nice(0) >= 10\n",
 }
 TOO_BUSY_ONCE = """from pathlib import Path
 def test_clock():
@@ -37,7 +38,7 @@ def test_clock():
 
 
 def apart() -> list[str]:
-    """The paths of PROCESSES and ALONE, read from the script."""
+    """The paths of PROCESSES, ALONE and PATIENT, read from the script."""
     text = (ROOT / SCRIPT).read_text()
     return re.findall(r'^    "(tests/.+)",$', text, re.MULTILINE)
 
@@ -75,12 +76,21 @@ def test_every_test_runs_once_and_one_failure_fails_the_whole(tmp_path: Path) ->
     done = run(tmp_path)
     assert done.returncode == 1, done.stdout + done.stderr
     lines = done.stdout.splitlines()
-    assert any(re.fullmatch(r"3 runs together: 6 passed, 2 failed in \d+ s", line) for line in lines), done.stdout
+    assert any(re.fullmatch(r"4 runs together: 7 passed, 2 failed in \d+ s", line) for line in lines), done.stdout
     assert re.fullmatch(r"=+ 1 passed in [\d.]+s =+", lines[-1])
     assert "too late" in done.stdout, "the report of the second run is shown"
     again = run(tmp_path, "--second-chance")
     assert again.returncode == 1
     assert "no load explains tests/unit/test_sums.py::test_wrong" in again.stdout
+
+
+def test_a_failure_beside_the_third_run_fails_the_whole_without_a_second_chance(tmp_path: Path) -> None:
+    checkout(tmp_path)
+    (tmp_path / "tests/unit/test_sums.py").write_text("def test_one(): ...\n")
+    (tmp_path / "tests/unit/test_beside.py").unlink()
+    (tmp_path / "tests/world/test_finding.py").write_text(TOO_BUSY_ONCE)
+    assert run(tmp_path).returncode == 1
+    assert "no load explains tests/world/test_finding.py::test_clock" in run(tmp_path, "--second-chance").stdout
 
 
 def test_a_run_that_is_killed_fails_the_whole_without_a_second_chance(tmp_path: Path) -> None:
