@@ -23,7 +23,7 @@ WRONG_RESULTS_MAX = 3
 """So many in an hour cost a member its seat."""
 
 
-class Wait(NamedTuple):
+class Expectation(NamedTuple):
     """A member has expected something of its leader `since_ms`. It last heard the leader at `heard_ms`, and the service
     last moved at `moved_ms`. A message that it `is_passed_over` for has missed a slot that had room."""
 
@@ -33,7 +33,7 @@ class Wait(NamedTuple):
     is_passed_over: bool
 
 
-def doubts(wait: Wait, now_ms: int) -> bool:
+def doubts(wait: Expectation, now_ms: int) -> bool:
     # A leader that slept was not silent. It has a whole second from the time when it was needed.
     was_awake = wait.heard_ms > wait.since_ms - SILENCE_MS
     silent_ms = now_ms - (wait.heard_ms if was_awake else wait.since_ms)
@@ -43,7 +43,7 @@ def doubts(wait: Wait, now_ms: int) -> bool:
 
 def ends_term(record: ServiceRecord, wishes: Mapping[NodeId, NodeId | None], vowed: Set[NodeId]) -> bool:
     """`wishes` has those who want the next term, each with the member that it should be without. One liar cannot end a
-    term, unless it leads. A member is replaced only if so many wish it that the ledger will do it."""
+    term, unless it leads. A member is replaced only if all others wish it, so that any three vows show it."""
     doubting = vowed | {member for member, without in wishes.items() if without is None}
     against = Counter(without for without in wishes.values() if without is not None)
     return (

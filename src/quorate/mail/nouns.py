@@ -25,6 +25,7 @@ from quorate.model.friends import Tab, Vouched
 from quorate.model.holding import KeepMachines, MachinesKept, Stopping
 from quorate.model.keeping import (
     LeaderDoubted,
+    LetterSent,
     MessageRefused,
     MessageSent,
     MessageServed,
@@ -38,6 +39,7 @@ from quorate.model.ledger_events import Deployed, PanelDrawn, Registered, Window
 from quorate.model.live import AskLog, LogPart, Pulse
 from quorate.model.members import AskMembers, Joined, MemberNews, Removed
 from quorate.model.money import AccountNews, AskAccount
+from quorate.model.recovery import AskChange, AskKeys, KeyNews, KeysReplaced
 from quorate.model.release import AskServiceKey, GiveServiceKey
 from quorate.model.scores import AskScores, ScoreNews
 from quorate.model.service import AskServices, ServiceChanged, ServiceNews
@@ -90,6 +92,9 @@ _PLAIN: tuple[type[Value], ...] = (
     CaseNews,
     AskContract,
     AskEngine,
+    AskChange,
+    AskKeys,
+    KeyNews,
     AskEvmSignature,
     EvmSignatureGiven,
     AskLog,
@@ -130,6 +135,7 @@ _PLAIN: tuple[type[Value], ...] = (
     AskServices,
     GiveServiceKey,
     LeaderDoubted,
+    LetterSent,
     MessageRefused,
     MessageSent,
     MessageServed,
@@ -161,6 +167,7 @@ _ANSWERS: tuple[type[Value], ...] = (
     CaseNews,
     ChannelNews,
     ContractHead,
+    KeyNews,
     Obligations,
     ScoreNews,
     ServiceNews,
@@ -185,6 +192,7 @@ class Events:
             Deployed,
             EscrowOpened,
             Joined,
+            KeysReplaced,
             PanelDrawn,
             Refuted,
             Registered,

@@ -10,6 +10,7 @@ from quorate.model.codec import Value
 from quorate.model.service import COPIES_MAX, CopyCount
 from quorate.model.slot import SEATS_MAX, Ed25519Signature, SeatSignatures
 from quorate.model.units import Count, FuelAmount, Hash, Ms, Node
+from quorate.model.visiting import ReadLoad
 
 
 class ServiceBill(Value, frozen=True, tag="service_bill"):
@@ -49,4 +50,4 @@ class MemberTally(Value, frozen=True, tag="member_tally"):
 
     service: Hash
     count: Count
-    load_per_mille: Annotated[int, msgspec.Meta(ge=0, le=1000)]
+    load_per_mille: ReadLoad

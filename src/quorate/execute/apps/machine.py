@@ -72,7 +72,7 @@ class AppMachine(WasmtimeEngine):
     def __init__(self, release: Release, files: Mapping[str, int], pieces: Pieces) -> None:
         super().__init__()
         self._release, self.pieces = release, pieces
-        self._code = self.map(files[CODE]) if CODE in files else None
+        self._code = self.map(files[CODE], has_functions=release.kind == "wasi") if CODE in files else None
         self._store: wasmtime.Store | None = None
         self._python: Any = None
         self._clean_bytes = 0
@@ -87,7 +87,7 @@ class AppMachine(WasmtimeEngine):
         """The end of a request, and the sentence if the app has failed. Raises HostFault."""
         if refusal := cgi.refusal_of(call.request):
             return AppEnd(refusal, state), ""
-        visit, fuel = None, self._release.fuel
+        visit, fuel = None, int(self._release.fuel)
         try:
             task, enter = self._wasi_request(call) if self._image is None else self._python_request(call, self._image)
             visit = self._visit(task, state, call.seed)

@@ -12,6 +12,7 @@ from collections import OrderedDict
 
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import MalformedBytes, UnknownBlob, UserError, WorldError
+from quorate.execute.apps.forking import AppForker
 from quorate.execute.apps.orders import module_branch, module_in, release_fault
 from quorate.execute.apps.pieces import Pieces
 from quorate.execute.engine import Module
@@ -58,6 +59,7 @@ class AppShelf:
 
     def __init__(self, settings: PoolSettings, runtimes: RuntimeShelf, artefacts: ArtefactStore | None) -> None:
         self.settings, self._runtimes = settings, runtimes
+        self.forker = AppForker(dict(settings.environment))
         self._modules = Preparations(settings, artefacts, None)
         self._apps: OrderedDict[Release, PreparedApp] = OrderedDict()
         self._opened: dict[str, PreparedFiles] = {}
@@ -112,7 +114,7 @@ class AppShelf:
         if known.name not in self._opened:
             store = self._runtimes.store(known.name)
             parts = {name: part for name, part in parts_of(known.runtime).items() if name != IMAGE}
-            files = store and await asyncio.to_thread(opened, store, parts)
+            files = None if store is None else await asyncio.to_thread(opened, store, parts)
             if files is None:
                 raise WorldError("damaged", field="runtime", fix=f"quorate runtime add {known.name}")
             self._opened[known.name] = files
