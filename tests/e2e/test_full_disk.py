@@ -23,7 +23,7 @@ def free_bytes(folder: Path) -> int:
 
 
 def test_new_jobs_are_refused_until_there_is_room() -> None:
-    with running(1) as network:
+    with running(1, forks=False) as network:  # a fork has loaded what a node must load before its disk is full
         config, door = network.home / "node" / "config.json", network.home / "node" / "door.sock"
         network.kill("node")
         margin = min(MARGIN_BYTES, free_bytes(network.home) // 4)

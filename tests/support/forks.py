@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import functools
 import gc
+import importlib
 import json
 import os
 import runpy
@@ -25,6 +26,7 @@ from quorate.node.site.processes import ENTRY, Process, start_time
 
 LAST_PAGE_OF_256_MIB, LAST_PAGE_OF_1_MIB = bytes.fromhex("41ffff03"), bytes.fromhex("41ff8100")
 """The `i32.const` up to which the self-test writes to every page. That takes half a second for 256 MiB."""
+LATE_IMPORTS = ("cryptography.hazmat.backends.openssl.backend", "cryptography.hazmat.primitives.kdf.hkdf")
 _asking = threading.Lock()
 
 
@@ -61,12 +63,25 @@ def _move_in(folder: str, environment: dict[str, str]) -> None:
             os.dup2(file.fileno(), number)
 
 
+def _prepare() -> None:
+    """Does once what each node would do at its first job. That is half of its work in a short test."""
+    from quorate.crypto import ristretto
+    from quorate.model.codec import Value, prepare
+
+    for name in LATE_IMPORTS:
+        importlib.import_module(name)
+    ristretto.library()
+    for kind in Value.__subclasses__():
+        prepare(kind)
+
+
 def main() -> None:
     from quorate.doors import process, uvicorn_server  # noqa: F401  a node imports its server only later
     from quorate.node.roles.provider import selftest
 
     assert selftest.FILLS.count(LAST_PAGE_OF_256_MIB) == 1
     selftest.FILLS = selftest.FILLS.replace(LAST_PAGE_OF_256_MIB, LAST_PAGE_OF_1_MIB)
+    _prepare()
     gc.freeze()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # so no fork stays a zombie
     for line in sys.stdin:

@@ -13,8 +13,6 @@ blocks with `Signers` and check every signature and every result. Statements tha
 before the block was made, and their stamps are not stored. A ledger that reads its own blocks does not need `Signers`.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Annotated, NamedTuple

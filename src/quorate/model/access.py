@@ -1,7 +1,5 @@
 """What a person sends to sign in at a node and to join one of its tenants."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

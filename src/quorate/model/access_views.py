@@ -1,7 +1,5 @@
 """What callers say and see of tenants, tokens and the access log. It travels as JSON."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal, TypeAlias
 
 import msgspec

@@ -1,7 +1,5 @@
 """What a newcomer and the authority's desk say to each other. None of it reaches the ledger or the mesh."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import msgspec

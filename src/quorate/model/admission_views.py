@@ -1,7 +1,5 @@
 """What the owner of a node says and sees of invitations and members. It travels as JSON."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 import msgspec

@@ -1,8 +1,6 @@
 """Agreement: joins a job with a roster of offers and the terms. EscrowOpened: the ledger's answer that the escrow is
 open (protocol messages 3 and 4)."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import msgspec

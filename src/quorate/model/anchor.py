@@ -1,7 +1,5 @@
 """An anchor puts the size and the root of an agent's log on the ledger, which dates it (docs/adr/0123)."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

@@ -6,8 +6,6 @@
 The answers are ordinary offers, which name the ask in `answers`.
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

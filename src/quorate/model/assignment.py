@@ -1,8 +1,6 @@
 """Assignment: asks one member to run the job in one round, with the input key wrapped for this member. Also the small
 messages around it (protocol message 5)."""
 
-from __future__ import annotations
-
 from quorate.model.agreement import Roster
 from quorate.model.codec import Value
 from quorate.model.evidence import Proven, Signed

@@ -1,7 +1,5 @@
 """What a chip says about the code that it runs, as its vendor wrote it. `attestation/` verifies it."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import msgspec

@@ -1,7 +1,5 @@
 """What an agent says about its log."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import msgspec

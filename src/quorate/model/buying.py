@@ -1,7 +1,5 @@
 """The ways to buy. A job says how it wants to buy (`Buy`), and an offer says how it keeps its machine (`Hold`)."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final, Literal, NamedTuple
 
 import msgspec

@@ -5,8 +5,6 @@ requester of the job. `CallArguments` is the input of the job. `CallOutcome` is 
 the ledger applies its effects.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Final, Literal
 
 import msgspec

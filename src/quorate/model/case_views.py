@@ -1,7 +1,5 @@
 """What an agent shows of itself, its signed texts and its cases, and what its owner orders."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal, TypeAlias
 
 import msgspec

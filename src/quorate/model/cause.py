@@ -1,7 +1,5 @@
 """Why a job exists, and what it is about. Both are the requester's word, and providers and the ledger can read both."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Annotated

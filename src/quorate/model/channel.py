@@ -1,7 +1,5 @@
 """A channel holds a payer's money for one provider. Vouchers say how much of it is earned (docs/adr/0114)."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal, TypeAlias
 
 import msgspec

@@ -1,8 +1,6 @@
 """Claim: a member's commitment to an outcome, and later its opening. Also the closing of the round, which comes between
 them, and the delivery of the result (messages 6 to 10, R1, R4)."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

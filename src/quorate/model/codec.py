@@ -11,8 +11,6 @@ could use them: shared references (tags 28 and 29) can turn a megabyte into a gi
 quadratic time.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from functools import cache

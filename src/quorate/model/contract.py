@@ -4,8 +4,6 @@
 Contracts see only the first 16 bytes of this id (SELF).
 """
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Final, Literal
 

@@ -1,7 +1,5 @@
 """What users send and see when they issue, present, check and revoke credentials."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import msgspec

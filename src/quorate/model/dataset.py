@@ -8,8 +8,6 @@ read anywhere. Sixteen sealed blocks are a chunk, which is stored, sent and chec
     DataSet     the key and the names of the files   inside the sealed input: only members see it
 """
 
-from __future__ import annotations
-
 from typing import Annotated, TypeAlias
 
 import msgspec

@@ -1,8 +1,6 @@
 """The declaration of a WebAssembly contract, in its custom section `quorate.contract`. It lacks the digest and the size
 of the module, which a `Contract` also has, because the section is itself part of the module."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import msgspec

@@ -1,8 +1,6 @@
 """The requester's demands beside the limits: the proof method, the phase clocks, and the demands on providers and
 network."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import Annotated, Literal
 

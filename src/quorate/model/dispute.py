@@ -1,7 +1,5 @@
 """A dispute: a settled public job runs once more, before a jury that the ledger draws (docs/adr/0118)."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

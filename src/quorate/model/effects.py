@@ -2,8 +2,6 @@
 the state is saved. Some do not have to wait for the save, because a crash may undo them: starting a guest, and sending
 messages that can be repeated."""
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 import msgspec

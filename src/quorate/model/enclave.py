@@ -3,8 +3,6 @@
 Neither is signed by its sender. The evidence inside carries the signature of the enclave's root.
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

@@ -5,8 +5,6 @@ signed Merkle root, covers many bodies. So a `Signed` names its stamp by digest,
 has to carry its stamp.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cache
 from typing import Annotated, Literal, get_args, get_type_hints

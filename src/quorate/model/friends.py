@@ -1,7 +1,5 @@
 """The letters between friends, and what an operator writes and sees of them (docs/adr/0117)."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

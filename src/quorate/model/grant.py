@@ -1,7 +1,5 @@
 """Grants: one person lets another use a job, result, blob, data set or function at their node (docs/adr/0093)."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Literal
 

@@ -1,7 +1,5 @@
 """The letters of stoppable jobs and of reservations, and what users see of them (docs/adr/0116)."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 import msgspec

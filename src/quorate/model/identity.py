@@ -5,8 +5,6 @@ account, so that keys can be replaced without a new id. The suite belongs to the
 sizes come from RFC 8032 (Ed25519) and FIPS 204 (ML-DSA).
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from quorate.errors import InvalidField

@@ -5,8 +5,6 @@ A job with several elements is an array: it runs one program over several inputs
 settlement. Limits hold for each element. The sum for all elements follows from them, and is limited too.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import msgspec

@@ -1,7 +1,5 @@
 """The ledger's events, except EscrowOpened, Settlement and those of `members`."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import msgspec

@@ -4,8 +4,6 @@ None of it is signed, saved or voted on. Honest members write the same bytes, so
 at each of them, and any of them can continue where another one stopped.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Literal, get_args
 
 import msgspec

@@ -1,7 +1,5 @@
 """What a node shows of the market. Amounts are micro-credits. Providers state their regions, and nobody checks them."""
 
-from __future__ import annotations
-
 from typing import Literal, NamedTuple
 
 import msgspec

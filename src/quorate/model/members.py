@@ -1,7 +1,5 @@
 """Who belongs to a network: the events by which members come and go, and the letters that bring them to every node."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated
 

@@ -1,8 +1,6 @@
 """The output and log of a guest. Their bytes are tagged, sealed and voted on, so honest executors must produce the same
 bytes. Also the packed forms for arrays, which join the inputs, outcomes or logs of all elements in order."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

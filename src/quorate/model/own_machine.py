@@ -1,7 +1,5 @@
 """What a node can run for its owner, without asking anybody."""
 
-from __future__ import annotations
-
 from quorate.model.codec import Value
 from quorate.model.offer import DeviceClass, Offer
 from quorate.model.units import Count

@@ -4,8 +4,6 @@ A proposal says what is computed, on whose data, by which operators. Each owner 
 consents together are the program of the job, so the job's id covers them, and its receipt shows them.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, ClassVar, TypeAlias
 
 import msgspec

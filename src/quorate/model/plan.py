@@ -4,8 +4,6 @@ A plan computes on arrays of integers. Its values are numbered: first the inputs
 step. A step refers only to values before it. `mpc/plans/checker.py` says whether a plan is valid.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, ClassVar, Literal, TypeAlias, get_args
 
 import msgspec

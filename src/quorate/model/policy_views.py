@@ -1,7 +1,5 @@
 """What a node and an agent say about policies."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import msgspec

@@ -1,7 +1,5 @@
 """What an operator says about the price of a provider, and what it answers. Prices are for 10^6 of fuel."""
 
-from __future__ import annotations
-
 import msgspec
 
 from quorate.model.units import Small

@@ -1,7 +1,5 @@
 """Program: its kind, the BLAKE3-256 digest of its bytes, its entry, and what it needs."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final, Literal, get_args
 
 import msgspec

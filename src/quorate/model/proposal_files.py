@@ -1,7 +1,5 @@
 """The files through which a proposer and the owners talk. No node reads them (docs/adr/0104)."""
 
-from __future__ import annotations
-
 from typing import Annotated, ClassVar
 
 import msgspec

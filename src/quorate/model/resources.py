@@ -3,8 +3,6 @@
 The machine must have them, and the job gets no more (ADR 0120). Nothing is reserved.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated
 

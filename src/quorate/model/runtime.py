@@ -1,8 +1,6 @@
 """Runtime: an interpreter with its libraries, which providers install once. It is the program of a job that runs a
 script."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

@@ -1,7 +1,5 @@
 """The feed of scores: the ledger's events that change them, from which anybody can recompute them."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

@@ -1,7 +1,5 @@
 """What the three parties of a shares job tell each other beside their frames, and what each tells the client."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import msgspec

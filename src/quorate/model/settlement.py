@@ -1,7 +1,5 @@
 """Settlement: the payments from one escrow, and the changes of reputation. This ledger event ends its agreement."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import msgspec

@@ -4,8 +4,6 @@
 To find equivocation, compare leaves and never the bytes of signatures, because ML-DSA signatures differ each time.
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

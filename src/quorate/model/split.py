@@ -1,7 +1,5 @@
 """The terms of a job that is the middle of a model, and the sentences in which quotes and receipts state them."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import msgspec

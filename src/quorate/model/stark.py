@@ -1,7 +1,5 @@
 """What a STARK proves: this function of this program, called with these arguments, ended like this."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final, Literal, TypeAlias
 
 import msgspec

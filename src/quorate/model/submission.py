@@ -1,8 +1,6 @@
 """The messages between a client and the requester's node. They go through a door, which knows who calls.
 Everything that others must believe is signed."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

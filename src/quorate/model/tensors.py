@@ -1,7 +1,5 @@
 """Named arrays of numbers: the input and the output of a model."""
 
-from __future__ import annotations
-
 from math import prod
 from typing import Annotated, Literal
 

@@ -1,7 +1,5 @@
 """Tickets pay without a name: an account buys one blindly, and a fresh identity redeems it (docs/adr/0105)."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

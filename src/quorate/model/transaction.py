@@ -1,7 +1,5 @@
 """Transactions: what parties ask of the ledger. Each is signed. Its id is the digest of its body."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

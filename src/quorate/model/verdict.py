@@ -1,8 +1,6 @@
 """Verdict: the accepted vote, or the reason why there is none. Anyone can compute it again from the openings (protocol
 message 9)."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import msgspec

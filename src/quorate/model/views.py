@@ -3,8 +3,6 @@
 Unlike a value, a view is never hashed or signed. It holds no key.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Literal
 

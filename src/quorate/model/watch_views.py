@@ -1,8 +1,6 @@
 """Views for those who watch: changes and times of jobs, counts, providers, health and backups. Times are milliseconds
 since 1970 by the node's clock, and 0 for what has not happened."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 import msgspec

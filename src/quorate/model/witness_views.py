@@ -1,7 +1,5 @@
 """What an agent answers to witnesses."""
 
-from __future__ import annotations
-
 import msgspec
 
 

@@ -4,8 +4,6 @@ All of this is the job's input, so a private job seals it. Errors of this file n
 their text on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import pairwise
 from typing import Annotated, TypeAlias
