@@ -1,9 +1,9 @@
 """Commitments to inputs and to integers (protocol R3).
 
 An input has two commitments side by side. The Pedersen commitment C = vG + rH (Pedersen, CRYPTO 1991) hides the input
-as long as the salt is secret, and the ownership proof needs it. v is a reduced 64-byte hash of salt and input, so it binds the whole
-input. The salted BLAKE3 commitment stays binding even if somebody can compute discrete logarithms. H is made by hashing
-to the group, so nobody knows its logarithm to G.
+as long as the salt is secret, and the ownership proof needs it. v is a reduced 64-byte hash of salt and input, so it
+binds the whole input. The salted BLAKE3 commitment stays binding even if somebody can compute discrete logarithms. H is
+made by hashing to the group, so nobody knows its logarithm to G.
 
 The blinding r is derived from the secret salt, not from the input. So the executors, who get the salt, can open C. For
 everybody else r is random. Each seal draws a new salt, and no salt is used for two inputs.

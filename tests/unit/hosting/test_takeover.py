@@ -68,9 +68,10 @@ class Play:
     def sign(self, who: bytes, term: int, slot: bytes) -> None:
         self.ran[term, slot].add(who)
         before = self.before[slot]
-        if len(self.ran[term, slot]) >= 3:  # an answer may have left
-            if self.agreed.setdefault(before.count + 1, slot) != slot or self.agreed[before.count] != before.head:
-                raise Lost
+        if len(self.ran[term, slot]) < 3:  # no answer can have left
+            return
+        if self.agreed.setdefault(before.count + 1, slot) != slot or self.agreed[before.count] != before.head:
+            raise Lost
 
     def new_slot(self, before: Milestone) -> bytes:
         slot = self.chance.randbytes(32)
