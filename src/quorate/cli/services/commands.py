@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from quorate.model.service import ServiceRecord
 
 T = TypeVar("T")
-Name = Annotated[str, Parameter(help="A name from `quorate service list`.")]
+OfService = Annotated[str, Parameter(help="A name from `quorate service list`.")]
 FOUND = (errors.UnknownContract, errors.NotAllowed, *WORLD)
 CALLED = (*FOUND, errors.MissingKey, errors.NotServing)
 RECEIPT = Path("receipt.json")
@@ -75,7 +75,7 @@ def list_(*, output: OutputOptions = PLAIN) -> int:
 
 
 @app.command(help_epilogue=epilogue("quorate service show book", *CALLED))
-def show(name: Name, /, *, output: OutputOptions = PLAIN) -> int:
+def show(name: OfService, /, *, output: OutputOptions = PLAIN) -> int:
     """Show members, version, size and money of a service."""
     serving = _ask(lambda services: services.show(name))
     if output.json:
@@ -95,7 +95,7 @@ def show(name: Name, /, *, output: OutputOptions = PLAIN) -> int:
     )
 )
 def send(
-    name: Name,
+    name: OfService,
     body: Annotated[str, Parameter(allow_leading_hyphen=True)] = "",
     /,
     *,
@@ -146,7 +146,7 @@ def _header(text: str) -> tuple[str, str]:
 
 @app.command(help_epilogue=epilogue("quorate service logs book\nquorate service logs book -f", *CALLED))
 def logs(
-    name: Name,
+    name: OfService,
     /,
     *,
     follow: Annotated[bool, Parameter(name=("--follow", "-f"))] = False,
@@ -189,7 +189,7 @@ def logs(
         "quorate service receipt book 412\nquorate verify receipt.json", errors.InvalidField, *CALLED
     )
 )
-def receipt(name: Name, number: int, /, *, out: Path = RECEIPT, output: OutputOptions = PLAIN) -> int:
+def receipt(name: OfService, number: int, /, *, out: Path = RECEIPT, output: OutputOptions = PLAIN) -> int:
     """Write what proves one answer to a file. Anyone can verify it offline, and read request and reply in it.
 
     Parameters
@@ -221,7 +221,7 @@ def receipt(name: Name, number: int, /, *, out: Path = RECEIPT, output: OutputOp
         done="this machine has reached the head that the members have signed",
     )
 )
-def replay(name: Name, /, *, to: int | None = None, out: Path | None = None, output: OutputOptions = PLAIN) -> int:
+def replay(name: OfService, /, *, to: int | None = None, out: Path | None = None, output: OutputOptions = PLAIN) -> int:
     """Run all messages again on this machine, and compare each step with what the members have recorded.
 
     Parameters
@@ -256,7 +256,7 @@ def replay(name: Name, /, *, to: int | None = None, out: Path | None = None, out
         "quorate service pay book --days 30\nquorate service pay book --spend-day 500,000", errors.TooFewCredits, *FOUND
     )
 )
-def pay(name: Name, /, *, days: int = 0, spend_day: SpendDay = None, output: OutputOptions = PLAIN) -> int:
+def pay(name: OfService, /, *, days: int = 0, spend_day: SpendDay = None, output: OutputOptions = PLAIN) -> int:
     """Pay for more days, or set another limit for a day. What is not used comes back when the service is removed.
 
     Parameters
@@ -271,7 +271,7 @@ def pay(name: Name, /, *, days: int = 0, spend_day: SpendDay = None, output: Out
 
 
 @app.command(help_epilogue=epilogue("quorate service stop book\nquorate service stop book --remove", *FOUND))
-def stop(name: Name, /, *, remove: bool = False, output: OutputOptions = PLAIN) -> int:
+def stop(name: OfService, /, *, remove: bool = False, output: OutputOptions = PLAIN) -> int:
     """Stop a service. It keeps its name and its state for 30 days, and costs only its storage.
 
     Parameters
@@ -286,14 +286,14 @@ def stop(name: Name, /, *, remove: bool = False, output: OutputOptions = PLAIN) 
 
 
 @app.command(help_epilogue=epilogue("quorate service start book", *FOUND))
-def start(name: Name, /, *, output: OutputOptions = PLAIN) -> int:
+def start(name: OfService, /, *, output: OutputOptions = PLAIN) -> int:
     """Run a stopped service again."""
     record = _change(name, lambda services: services.start(name))
     return _done(record, f"{name} is {lines.standing(record)}; {lines.place(lines.address(name))}", output)
 
 
 @app.command(help_epilogue=epilogue("quorate service rollback book", errors.InvalidField, *CALLED))
-def rollback(name: Name, /, *, output: OutputOptions = PLAIN) -> int:
+def rollback(name: OfService, /, *, output: OutputOptions = PLAIN) -> int:
     """Bring the former program back, as the next version. The state stays as it is. A second rollback undoes it."""
     head = _change(name, lambda services: services.rollback(name))
     if output.json:

@@ -267,7 +267,7 @@ class Services:
         to: int | None = None,
         out: str | PathLike[str] | None = None,
         progress: Callable[[int, int], None] = _silent,
-    ) -> replaying.Replayed:
+    ) -> replaying.ServiceReplay:
         """Runs all messages again on this machine, up to the last one or number `to`, and compares each head. The new
         folder `out` gets the state after that message. Raises WrongResult if the members have recorded otherwise."""
         if folder := None if out is None else Path(out):

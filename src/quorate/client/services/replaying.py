@@ -21,7 +21,7 @@ PRUNE_PIECES = 2048
 """So many new pieces may lie in memory before those of earlier states are dropped."""
 
 
-class Replayed(NamedTuple):
+class ServiceReplay(NamedTuple):
     """This machine has reached `head`, which the `operators` have signed. `state` is that after message `number`."""
 
     number: int
@@ -32,7 +32,7 @@ class Replayed(NamedTuple):
 
 async def replay(
     members: ServiceMembers, runner: AppRunner, number: int, out: Path | None, progress: Callable[[int, int], None]
-) -> Replayed:
+) -> ServiceReplay:
     """Replays up to message `number`. If one member's history does not lead to the confirmed head, it tries the next
     one's. Raises WrongResult if none does."""
     last = await members.confirmed(number, members.record.needed)
@@ -58,7 +58,7 @@ async def replay(
     state = await members.in_turn(told_by, last.words)
     if out is not None:
         write_folder(pieces, state, out)
-    return Replayed(number, state, last.head, _operators(members, last))
+    return ServiceReplay(number, state, last.head, _operators(members, last))
 
 
 async def _fetch_orders(
