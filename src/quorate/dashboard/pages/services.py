@@ -117,7 +117,7 @@ def _headline(row: ServiceRow, serving: Serving | None, lack: str) -> Headline:
     if serving and not serving.head.release:
         return Headline("plain", f"{record.name} has no program yet", "quorate serve gives it one.")
     seats = len(record.seats)
-    more = f"{record.needed} of its {seats} members must agree on every answer."
+    more = f"{record.needed} of its {seats} members must agree on the answer to each message."
     return Headline("good", f"{record.name} is running", more if seats > 1 else "Nobody checks its only member.")
 
 
