@@ -102,8 +102,9 @@ def test_offline(name: str) -> None:
     assert run("node", "--test", "--test-reporter=dot", f"test/{name}.test.js").startswith(".....")
 
 
-def test_a_service_takes_each_message_once(network: Network, tmp_path: Path) -> None:
-    given = {"home": network.home, "receipt": serve_counter(network.home, tmp_path).read_text()}
+def test_a_service_takes_each_message_once(network: Network, tenant: Given, tmp_path: Path) -> None:
+    given = {"owner": network.home, "home": tenant["home"]}
+    given["receipt"] = serve_counter(network.home, tmp_path).read_text()
     assert "cannot check the receipt of a service" in in_node("stories", "service", at_the_door(network, given))
 
 

@@ -210,8 +210,8 @@ export async function badLine({ program, ...options }) {
 }
 
 /** The service counts the requests that have a body, and it has had one. */
-export async function service({ receipt, ...options }) {
-  const q = await connect({ home: options.home });
+export async function service({ receipt, owner, ...options }) {
+  const q = await connect({ home: owner });
   const record = await q.service("book");
   assert.deepEqual([record.seats.length, (await q.services())[0].service], [4, record.service]);
   await assert.rejects(q.service("nobody"), quorate.UnknownContract);
