@@ -17,6 +17,7 @@ import pytest
 from tests.support.apps import COUNTER
 from tests.support.network import Network, until
 
+from quorate.cli.services.here import name_for
 from quorate.cli.tree import app
 from quorate.client.services.here_store import HereStore
 from quorate.errors import JobFailed, WorldError
@@ -103,6 +104,11 @@ def here(home: Path, *arguments: str) -> Iterator[tuple[str, Path]]:
     assert "Traceback" not in printed.read_text()
 
 
+def test_here_gives_the_apps_of_two_folders_two_names() -> None:
+    targets = ("/a/shop/app.py", "/a/My Blog/app.py:site", "/a/poll/src/main.rs", "/a/docs/", "/a/ring.wasm", "/app.py")
+    assert list(map(name_for, targets)) == ["shop", "my-blog", "poll", "docs", "ring", "app"]
+
+
 def test_here_follows_each_saved_change_and_keeps_its_state(tmp_path: Path) -> None:
     (source := tmp_path / "app" / "count.wat").parent.mkdir()
     source.write_text(COUNTER)
@@ -111,7 +117,9 @@ def test_here_follows_each_saved_change_and_keeps_its_state(tmp_path: Path) -> N
             assert visit(url, b"once", idempotency_key="k") == visit(url, b"once", idempotency_key="k")
             assert b"data: 00000001\n" in iter(stream.readline, b"")
         with pytest.raises(WorldError, match="end the other quorate serve --here"):
-            HereStore(tmp_path / "here" / "app.sqlite")
+            HereStore(tmp_path / "here" / "count.sqlite")
+        assert visit(url, host="127.0.0.1")[0] == b"00000001"
+        assert b"does not know that Host" in visit(url, host="elsewhere.example")[0]
         source.write_text(NO_START)
         until(lambda: "version 1 stays: target: it does not start" in printed.read_text(), 60, 0.05)
         assert visit(url, b"more") == (b"00000002", "2")

@@ -72,6 +72,7 @@ def test_a_python_app_brings_its_modules_its_pages_and_flask() -> None:
         ("site", PackOptions(every_ms=50), "runs no program"),
         ("linked", PackOptions(), "leaves the folder"),
         ("hidden", PackOptions(), "no file to show"),
+        ("shop", PackOptions(), "would show main.py to everybody"),
         ("pure.wat", PackOptions(), "_start"),
         ("app.wat", PackOptions(every_ms=1), "at least 20 ms"),
         ("app.wat", PackOptions(fuel=1), "fuel"),
@@ -81,7 +82,7 @@ def test_a_python_app_brings_its_modules_its_pages_and_flask() -> None:
     ],
 )
 def test_what_cannot_be_served_is_refused_by_name(path: str, options: PackOptions, why: str) -> None:
-    write({"plain.py": "", "fast.py": "import fastapi", "unknown.py": "import unheard_of as app\napp = 1"})
+    write({"plain.py": "", "fast.py": "import fastapi", "shop/main.py": "", "unknown.py": "import unheard_of as app\napp = 1"})
     write({"site/index.html": "", "linked/a": "", "hidden/.a": "", "pure.wat": "(module)", "app.wat": COUNTER})
     Path("linked/out").symlink_to("../plain.py")
     with pytest.raises(UserError) as refusal:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import re
 import socket
 from collections.abc import Iterator
 from itertools import islice
@@ -26,13 +27,19 @@ from quorate.node.site.tcp_door import listen_tcp
 LOOK_S = 0.3
 WATCHED_MAX = 20_000
 UNWATCHED = ("__pycache__", "node_modules", "target", "venv")
+USUAL_NAMES = ("", "app", "main", "src", "wsgi")
+OWN_HOSTS = ("localhost", "127.0.0.1")
 
 
 async def serve_here(target: str, name: str, options: PackOptions, port: int | None, output: OutputOptions) -> int:
     """Runs until it is interrupted."""
-    require_service_name(name)
+    require_service_name(name := name or name_for(target))
     path, seen = home_folder() / "here" / f"{name}.sqlite", _marks(target, options)
     first = packed(target, options)
+
+    async def name_at(host: str) -> str | None:
+        return name if host in OWN_HOSTS else None  # not every resolver knows NAME.localhost
+
     with _listener(port) as listener, contextlib.closing(HereStore(path)) as store:
         async with contextlib.AsyncExitStack() as stack:
             runner = local_runner()
@@ -47,9 +54,16 @@ async def serve_here(target: str, name: str, options: PackOptions, port: int | N
                 render.say(f"{url} runs on this machine alone; each saved change starts a new version; Ctrl-C ends it")
             foreground.on_interruption(f"{name} has ended; its state stays in {path}")
             await asyncio.gather(
-                serve_gateway(listener, service), service.tick(), _watch(service, target, options, seen)
+                serve_gateway(listener, service, others=name_at), service.tick(), _watch(service, target, options, seen)
             )
     return 0
+
+
+def name_for(target: str) -> str:
+    """The name chooses the state and the cookies. So `shop/app.py` and `blog/app.py` must not get the same."""
+    path = Path(os.path.abspath(target.partition(".py:")[0]))
+    labels = (re.sub("[^a-z0-9]+", "-", one.lower())[:63].strip("-") for one in (path.stem, *path.parent.parts[::-1]))
+    return next((label for label in labels if label not in USUAL_NAMES), "app")
 
 
 def _listener(port: int | None) -> socket.socket:

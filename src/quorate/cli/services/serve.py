@@ -139,10 +139,11 @@ def serve(
     target
         A Python web app (app.py, or app.py:name), a WASI program (.wasm, .go, .rs), or a folder of files.
     name
-        It is unique in the network, and begins the host name: NAME.localhost.
+        It is unique in the network, and begins the host name: NAME.localhost. With --here, the default is the name of
+        the file or of its folder.
     """
     if local.here:
-        return _serve_here(target, name or "app", version, hosting, local.port, output)
+        return _serve_here(target, name, version, hosting, local.port, output)
     if local.port is not None:
         raise errors.ContradictoryOptions("is for --here", field="port", fix="for another port: quorate gateway")
     if not name:

@@ -121,9 +121,7 @@ def _found(text: str, note: Callable[[str], None], left_out: list[str]) -> _Foun
         app = python_app(path, name, runtime_named(RUNTIME), note)
         return _Found("python", app.entry, _files(folder, {*ASSETS, *app.beside}, left_out) | app.files)
     if path.is_dir() and not (path / "Cargo.toml").is_file() and not any(path.glob("*.go")):
-        if not (files := _files(folder, _names_in(folder), left_out)):
-            raise InvalidField(f"{path} has no file to show", field="program", fix="put an index.html into it")
-        return _Found("site", "", files)
+        return _Found("site", "", _site_files(path, left_out))
     if not path.is_dir() and path.suffix not in (".go", ".rs", ".wasm", ".wat"):
         limit = "a .py, .wasm, .wat, .go or .rs file, or a folder"
         raise InvalidField(f"{path} is no app", field="program", limit=limit, fix="for a site, name its folder")
@@ -131,6 +129,17 @@ def _found(text: str, note: Callable[[str], None], left_out: list[str]) -> _Foun
     module = built(path) if is_source else module_of(path, "program")
     check_program(inspect(module, GUARD), COMMAND)
     return _Found("wasi", MODULE_NAME, _files(folder, ASSETS if is_source else (), left_out) | {MODULE_NAME: module})
+
+
+def _site_files(path: Path, left_out: list[str]) -> dict[str, bytes]:
+    folder = path.resolve()
+    if not (files := _files(folder, _names_in(folder), left_out)):
+        raise InvalidField(f"{path} has no file to show", field="program", fix="put an index.html into it")
+    sources = [name for name in files if name.endswith(".py") and "/" not in name]
+    if sources and "index.html" not in files:
+        said = f"{path} has neither app.py nor index.html, and as a site it would show {sources[0]} to everybody"
+        raise InvalidField(said, field="program", fix="name the file of the app, or add an index.html for a site")
+    return files
 
 
 def _further(named: Iterable[Named], taken: dict[str, bytes]) -> dict[str, bytes]:
