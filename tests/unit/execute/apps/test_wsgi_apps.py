@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
@@ -109,6 +110,7 @@ async def test_each_failure_has_its_sentence_and_leaves_no_trace(runner: JailedA
         "open('/app/new', 'w')": "only /state",
         "open('big', 'w').write('x' * 100_000)": "state is full",
         "'x' * 2_000_000": "send it in parts",
+        "__import__('werkzeug.security').security.generate_password_hash('a')": "method='pbkdf2",
         "os._exit(0)": "exit code 0",
         "abort(500)": "Internal Server Error",
         "os.abort()": "crashed",
@@ -122,7 +124,7 @@ async def test_each_failure_has_its_sentence_and_leaves_no_trace(runner: JailedA
         assert why in failed.reply.body.decode(), failed.log
         assert (failed.reply.status, failed.state) == (507 if "full" in why else 500, NO_STATE)
         assert after == clean, body
-        assert "/ 0" not in body or b'File "/app/app.py", line 12, in run' in failed.log
+        assert "/ 0" not in body or b'File "/app/app.py", line 12, in run' in failed.log.splitlines()[2]
     for body in (b"len(bytearray(30 << 20))", b"len(bytearray(b'x') * (5 << 20))", b"__import__('decimal')"):
         assert (await runner.run(release, NO_STATE, [web_call(body=body)], pieces))[0].reply.status == 200
         assert await runner.run(release, NO_STATE, [probe], pieces) == [clean]
@@ -140,6 +142,14 @@ async def test_a_message_has_its_own_randomness_time_and_number(runner: JailedAp
     instance = b"os.makedirs(app.instance_path, exist_ok=True), app.open_instance_resource('a', 'w').close()"
     (end,) = await runner.run(release, NO_STATE, [web_call(body=instance)], pieces)
     assert [item.name for item in listing_of(pieces, end.state.folder)] == ["a", "note"]
+
+
+async def test_an_app_hashes_a_password_as_native_python_does(runner: JailedApps, many: Path) -> None:
+    release, pieces, _ = packed(many, OPTIONS)
+    cases = [("sha256", b"pw", b"salt", 100, None), ("sha1", b"p" * 99, b"", 1, 45), ("sha512", b"", b"s", 2, 9)]
+    body = f"[__import__('hashlib').pbkdf2_hmac(*case) for case in {cases}]".encode()
+    (end,) = await runner.run(release, NO_STATE, [web_call(body=body)], pieces)
+    assert end.reply.body.decode() == str([hashlib.pbkdf2_hmac(*case) for case in cases])
 
 
 async def test_an_app_that_uses_its_files_on_import_sees_the_present_state(runner: JailedApps, tmp_path: Path) -> None:
