@@ -60,6 +60,16 @@ def test_a_python_app_brings_its_modules_its_pages_and_flask() -> None:
     assert packed("app.py:other").release.entry == "app:other"
 
 
+@pytest.mark.parametrize("imported", ["net/http", "net/http/cgi"])
+def test_a_go_server_hears_of_cgi_before_it_is_built(imported: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    write({"main.go": f'import "{imported}"\nhttp.ListenAndServe(":80", nil)'})
+    monkeypatch.setenv("PATH", "")
+    notes: list[str] = []
+    with pytest.raises(UserError):
+        packed("main.go", PackOptions(note=notes.append))
+    assert (notes[-1], "cgi.Serve(handler)" in notes[0]) == ("building main.go", imported == "net/http")
+
+
 @pytest.mark.parametrize(
     ("path", "options", "why"),
     [
@@ -82,7 +92,14 @@ def test_a_python_app_brings_its_modules_its_pages_and_flask() -> None:
     ],
 )
 def test_what_cannot_be_served_is_refused_by_name(path: str, options: PackOptions, why: str) -> None:
-    write({"plain.py": "", "fast.py": "import fastapi", "shop/main.py": "", "unknown.py": "import unheard_of as app\napp = 1"})
+    write(
+        {
+            "plain.py": "",
+            "fast.py": "import fastapi",
+            "shop/main.py": "",
+            "unknown.py": "import unheard_of as app\napp = 1",
+        }
+    )
     write({"site/index.html": "", "linked/a": "", "hidden/.a": "", "pure.wat": "(module)", "app.wat": COUNTER})
     Path("linked/out").symlink_to("../plain.py")
     with pytest.raises(UserError) as refusal:

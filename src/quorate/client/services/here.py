@@ -57,7 +57,7 @@ class HereService:
                 return False
             # Tried first, so that a version that does not start uses up no number.
             if fault := release.kind != "site" and await self._program.runner.trial(release, store):
-                raise BadScript(NO_START + fault, field="target", fix="mend it, and save it")
+                raise BadScript(NO_START + fault, field="target", fix="mend the app")
             request = WebRequest(
                 "PUT", RELEASE_PATH, (), encode(ReleaseOrder(store.head.service, store.head.version + 1, digest))
             )

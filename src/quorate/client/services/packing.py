@@ -126,9 +126,19 @@ def _found(text: str, note: Callable[[str], None], left_out: list[str]) -> _Foun
         limit = "a .py, .wasm, .wat, .go or .rs file, or a folder"
         raise InvalidField(f"{path} is no app", field="program", limit=limit, fix="for a site, name its folder")
     is_source = path.is_dir() or path.suffix in (".go", ".rs")
-    module = built(path) if is_source else module_of(path, "program")
+    module = _built(path, note) if is_source else module_of(path, "program")
     check_program(inspect(module, GUARD), COMMAND)
     return _Found("wasi", MODULE_NAME, _files(folder, ASSETS if is_source else (), left_out) | {MODULE_NAME: module})
+
+
+def _built(path: Path, note: Callable[[str], None]) -> bytes:
+    """Building and starting take long, so the usual fault of a Go server is named before."""
+    sources = sorted(path.glob("*.go")) if path.is_dir() else [path] * (path.suffix == ".go")
+    text = b"".join(content_of(one, "program", RELEASE_BYTES_MAX) for one in sources)
+    if b"ListenAndServe" in text and b"net/http/cgi" not in text:
+        note("a service has no sockets: replace ListenAndServe by cgi.Serve(handler) of net/http/cgi")
+    note(f"building {path}")
+    return built(path)
 
 
 def _site_files(path: Path, left_out: list[str]) -> dict[str, bytes]:
