@@ -68,7 +68,6 @@ class ServiceKeeper:
         self._keys: dict[Digest, GiveServiceKey] = {}
         self._unkeyed: dict[Digest, ServiceRecord] = {}
         self._leaving: set[Digest] = set()
-        self._forgetful: set[Digest] = set()
         self._stirred: dict[Digest, KeptService] = {}
         self._bills = ServiceBills(node, self.slot_key, self.services, self.reading.load)
         self._records.listeners.append(self._learned)
@@ -89,7 +88,7 @@ class ServiceKeeper:
             seated = unpack(row, _Seated)
             kept = self._keep(seated.record, seated.key)
             if node.service.is_recovering:  # a backup has forgotten what this member has signed since
-                self._forgetful.add(seated.record.service)
+                kept.order.is_forgetful = True
                 kept.order.vow(turn)
             node.attempt(seated.record.service, partial(self._changed, kept, seated.record), turn)
         node.spawn(self._watch())
@@ -152,6 +151,8 @@ class ServiceKeeper:
                 listed = {record.service for record in await self._records.ask(account=self.node.node_id)}
                 for service in list(self.services.keys() - listed - self._leaving):
                     await self._records.ask(service=service)
+                for kept in self.services.values():  # only an answer shows the present term: an event may be old
+                    kept.order.is_forgetful = False
                 pause_s = ASK_LEDGER_S
             await asyncio.sleep(pause_s)
 
@@ -161,9 +162,6 @@ class ServiceKeeper:
             if record.revision > kept.record.revision:
                 turn.save(RECORD, service, pack(_Seated(record, self._keys[service])))
                 self._changed(kept, record, turn)
-            if service in self._forgetful:
-                self._forgetful.remove(service)
-                kept.order.vow(turn)
         elif not self._is_in(record):
             self._unkeyed.pop(service, None)
         else:

@@ -43,7 +43,8 @@ class _Saved(msgspec.Struct, frozen=True):
 
 class SlotOrder:
     """`opened` is the last slot that this member has held, in whichever term. `wrong` has the times at which members
-    have signed other results than the agreed ones."""
+    have signed other results than the agreed ones. A member that `is_forgetful` may have signed in a term before, so it
+    vows in each that it enters."""
 
     def __init__(
         self, place: MemberPlace, replica: ServiceReplica, intake: MessageIntake, rows: ServiceRows, go_on: Work
@@ -57,6 +58,7 @@ class SlotOrder:
         self.state = saved.state if saved.state.term == place.record.term else keeping.entered(place.record)
         self.opened = saved.opened
         self.wrong: dict[NodeId, list[int]] = {}
+        self.is_forgetful = False
         self._durable = self.state.open
         self._offered: tuple[SlotOpened, int] | None = None
         self._late: SignedLead | None = None
@@ -88,7 +90,7 @@ class SlotOrder:
         self._replica.learn(self.state.base)
         self._replica.ran = None  # if the members have differed, a second run may unite them
         self._awake_ms, self._said_ms = self._now(), 0
-        self._save(turn)
+        (self.vow if self.is_forgetful else self._save)(turn)
 
     def vow(self, turn: Turn) -> None:
         self.state = keeping.vowed(self.state)
