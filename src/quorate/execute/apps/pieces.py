@@ -78,8 +78,16 @@ def span_bytes(size_bytes: int) -> int:
     return span
 
 
+def items_in(listing: bytes) -> tuple[FolderItem, ...]:
+    """Raises MalformedBytes. A name that is a path would lead out of the folder to which a state is written."""
+    items = decode(listing, FolderListing).items
+    if any("/" in item.name or "\0" in item.name or item.name in (".", "..") for item in items):
+        raise MalformedBytes("a folder has a name that no file can have", field="piece")
+    return items
+
+
 def listing_of(pieces: Pieces, folder: Digest) -> tuple[FolderItem, ...]:
-    return decode(content_of(pieces, folder, FOLDER), FolderListing).items
+    return items_in(content_of(pieces, folder, FOLDER))
 
 
 def release_of(pieces: Pieces, release: Digest) -> Release:

@@ -7,11 +7,20 @@ from functools import cached_property, lru_cache
 from itertools import count
 
 from quorate.errors import MalformedBytes
-from quorate.execute.apps.pieces import DATA, DATA_BYTES, FOLDER, LIST, LIST_PIECES, Pieces, content_of, span_bytes
+from quorate.execute.apps.pieces import (
+    DATA,
+    DATA_BYTES,
+    FOLDER,
+    LIST,
+    LIST_PIECES,
+    Pieces,
+    content_of,
+    items_in,
+    span_bytes,
+)
 from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, Inode
 from quorate.execute.wasm.wasi.meter import ENTRY_BYTES, ENTRY_FUEL, FuelMeter, GuestStopped
-from quorate.model.codec import decode
-from quorate.model.release import FolderItem, FolderListing
+from quorate.model.release import FolderItem
 from quorate.model.trap import RunStatus
 from quorate.model.units import DIGEST_BYTES, Digest
 
@@ -49,9 +58,7 @@ class PieceReader:
         return inode
 
 
-@lru_cache(maxsize=16)
-def _items(listing: bytes) -> tuple[FolderItem, ...]:
-    return decode(listing, FolderListing).items
+_items = lru_cache(maxsize=16)(items_in)
 
 
 class PieceFolder(FolderInode):
@@ -67,14 +74,14 @@ class PieceFolder(FolderInode):
         return "entries" in vars(self)
 
     @cached_property
-    def items(self) -> tuple[FolderItem, ...]:
+    def items(self) -> dict[bytes, FolderItem]:
         items = _items(content_of(self._reader.pieces, self.item.piece, FOLDER))
         self._reader.meter.pay(ENTRY_FUEL * len(items))
-        return items
+        return {item.name.encode(): item for item in items}
 
     @cached_property
     def entries(self) -> dict[bytes, Inode]:  # type: ignore[override]
-        entries = {item.name.encode(): self._reader.inode(item, self.fixed) for item in self.items}
+        entries = {name: self._reader.inode(item, self.fixed) for name, item in self.items.items()}
         self._reader.meter.hold(ENTRY_BYTES * len(entries) + sum(map(len, entries)))
         for inode in entries.values():
             inode.names = 1

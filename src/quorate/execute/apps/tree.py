@@ -19,6 +19,7 @@ from quorate.execute.wasm.wasi.tree import AnyInode, FileTree, PathEnd
 from quorate.model.release import FolderItem, Release
 from quorate.model.slot import SENT_BYTES_MAX, SENT_MAX
 from quorate.model.trap import RunStatus
+from quorate.model.units import Digest
 from quorate.model.workspace import FILES_MAX, PATH_DEPTH_MAX
 
 _SENT_NAME = re.compile(rb"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
@@ -75,7 +76,7 @@ class AppTree(FileTree):
         if self.changed:
             lent = sum(item.size_bytes + ITEM_BYTES for item in self._lent.values() if item)
             self._require_room(_size_of(self.state, 0) - lent)
-        after = self._item(before.name, self.state) if self.changed else before
+        after = self._item(before.name, self.state, {}) if self.changed else before
         self._require_room(after.size_bytes)
         return AppState(after.piece, after.size_bytes)
 
@@ -109,24 +110,31 @@ class AppTree(FileTree):
                 self._place(b"dev/" + name, StreamInode(stream, STREAM_RIGHTS[stream]), fixed=True)
 
     def _lend(self, name: bytes) -> None:
-        if name not in self._lent:
-            items = () if name in self.state.entries else self.app.items
-            item = self._lent[name] = next((item for item in items if item.name.encode() == name), None)
-            if item is not None:
-                self._enter(self.state, name, self._reader.inode(item, fixed=False), self._meter.started_ns)
+        """Notes only names of the two listings. Others are without number, and the guest pays no memory for them."""
+        if name in self._lent:
+            return
+        if name in self.state.entries:
+            if name in self.state.items:
+                self._lent[name] = None
+        elif (item := self.app.items.get(name)) is not None:
+            self._lent[name] = item
+            self._enter(self.state, name, self._reader.inode(item, fixed=False), self._meter.started_ns)
 
     def _movable(self, end: PathEnd) -> Inode:
         inode = super()._movable(end)
         end.folder.require_changeable()
         return inode
 
-    def _item(self, name: str, inode: Inode) -> FolderItem:
+    def _item(self, name: str, inode: Inode, saved: dict[PieceFile, Digest]) -> FolderItem:
+        """A file with many names is `saved` once, as the guest has paid for it once."""
         if isinstance(inode, PieceFile):
-            return FolderItem(name, False, inode.size, inode.saved())
+            if inode not in saved:
+                saved[inode] = inode.saved()
+            return FolderItem(name, False, inode.size, saved[inode])
         if isinstance(inode, PieceFolder) and not inode.is_read:
             return FolderItem(name, True, inode.item.size_bytes, inode.item.piece)
         assert isinstance(inode, FolderInode)
-        items = [self._item(inner.decode(), entry) for inner, entry in _kept(inode)]
+        items = [self._item(inner.decode(), entry, saved) for inner, entry in _kept(inode)]
         if inode is self.state:
             items = [item for item in items if item != self._lent.get(item.name.encode())]
         try:

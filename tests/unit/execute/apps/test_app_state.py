@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 import random
+import tracemalloc
+from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
 from tests.support.apps import NO_STATE, wasi_release
 from tests.support.long_mode import seeds
 
+from quorate.client.services.replaying import write_folder
+from quorate.errors import MalformedBytes
 from quorate.execute.apps import pieces as pieces_module
 from quorate.execute.apps import state as state_module
-from quorate.execute.apps.pieces import HeldPieces, files_under, put_file, put_folder, read_file
+from quorate.execute.apps.pieces import HeldPieces, files_under, put_file, put_folder, put_listing, read_file
 from quorate.execute.apps.runner import AppState
 from quorate.execute.apps.state import PieceFile, PieceReader
 from quorate.execute.apps.tree import AppTree
@@ -20,6 +25,7 @@ from quorate.execute.wasm.linear_memory import LinearMemories
 from quorate.execute.wasm.wasi.abi import CallRefused
 from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, LinkInode
 from quorate.execute.wasm.wasi.meter import FuelMeter, GuestStopped
+from quorate.model.release import FolderItem
 from quorate.model.units import MIB, Digest
 
 
@@ -112,3 +118,38 @@ def test_events_beyond_their_limits_are_refused(names: list[bytes], size: int) -
     with pytest.raises(GuestStopped) as stop:
         tree.sent()
     assert "/out/stream" in stop.value.reason
+
+
+@pytest.mark.parametrize("name", ["../stolen", "{}/stolen", "..", "a\0"])
+def test_a_name_that_is_a_path_reaches_neither_a_guest_nor_the_owners_disk(name: str, tmp_path: Path) -> None:
+    """A guest can move a folder of its release into the state without looking into it."""
+    release, pieces = wasi_release()
+    folder, _ = put_listing(pieces, [FolderItem(name.format(tmp_path), False, 1, put_file(pieces, b"x"))])
+    with pytest.raises(MalformedBytes):
+        write_folder(pieces, folder, tmp_path / "out")
+    assert [path.name for path in tmp_path.iterdir()] == ["out"]
+    tree = AppTree(meter(), pieces, replace(release, files=folder), NO_STATE, ())
+    with pytest.raises(MalformedBytes):
+        tree.find(tree.root, b"a", False)
+
+
+def test_names_that_lead_nowhere_take_no_memory_of_the_host() -> None:
+    tree, _ = tree_of({}, {"a": b""})
+    tracemalloc.start()
+    try:
+        for number in range(1_000):
+            assert tree.find(tree.root, b"%0250d" % number, False).inode is None
+        assert tracemalloc.get_traced_memory()[0] < 100_000
+    finally:
+        tracemalloc.stop()
+
+
+def test_a_file_with_many_names_is_hashed_once() -> None:
+    tree, pieces = tree_of({}, {})
+    file = tree.add(tree.find(tree.root, b"a", False), FileInode())
+    file.write(meter(), 0, b"data")
+    for name in (b"b", b"c"):
+        tree.add(tree.find(tree.root, name, False), file)
+    with patch.object(pieces, "put", wraps=pieces.put) as put:
+        assert kept(tree, pieces) == dict.fromkeys("abc", b"data")
+    assert put.call_count == 2, "the file and its folder"
