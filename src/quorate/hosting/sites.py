@@ -9,15 +9,17 @@ from functools import lru_cache
 from typing import NamedTuple
 from urllib.parse import quote, unquote_to_bytes
 
-from quorate.execute.apps.pieces import FOLDER, Branch, Pieces, content_of, item_branch, read_file
+from quorate.errors import MalformedBytes
+from quorate.execute.apps.pieces import FOLDER, Branch, Pieces, content_of, item_branch, items_in, read_file
 from quorate.hosting.applying import NO_WRITES
 from quorate.hosting.front import Served
-from quorate.model.codec import decode
 from quorate.model.release import FolderItem, FolderListing
 from quorate.model.units import Digest
 from quorate.model.web import LINE_CHARACTERS_MAX, WebHeader, WebReply, WebRequest, header_of, sentence
+from quorate.model.workspace import PATH_DEPTH_MAX
 
 INDEX, NOT_FOUND = "index.html", "404.html"
+LISTINGS_BYTES_MAX = 2 * FolderListing.size_max
 _RANGE = re.compile(r"bytes=([0-9]{0,18})-([0-9]{0,18})")
 # The table of `mimetypes` depends on the machine. Every gateway must give a file the same type.
 _ENDINGS = {
@@ -86,15 +88,19 @@ def page_of(pieces: Pieces, folder: Digest, request: WebRequest) -> SitePage:
     return SitePage(sentence(404, "this site has no such file"))
 
 
-@lru_cache(maxsize=32)
-def _items(listing: bytes) -> tuple[FolderItem, ...]:
-    return decode(listing, FolderListing).items
+_items = lru_cache(maxsize=32)(items_in)
 
 
 def _found(pieces: Pieces, folder: Digest, names: Sequence[str]) -> FolderItem | None:
-    item = FolderItem("/", True, 0, folder)
-    for name in names:
-        items = _items(content_of(pieces, item.piece, FOLDER)) if item.is_folder else ()
+    """The owner of a site chooses its folders, and the gateway reads them for nothing. So their sum has a limit."""
+    item, read_bytes = FolderItem("/", True, 0, folder), 0
+    for depth, name in enumerate(names):
+        if not item.is_folder or depth >= PATH_DEPTH_MAX:
+            return None
+        listing = content_of(pieces, item.piece, FOLDER)
+        if (read_bytes := read_bytes + len(listing)) > LISTINGS_BYTES_MAX:
+            raise MalformedBytes("too many names on this path", field="site", limit=f"{LISTINGS_BYTES_MAX:,} bytes")
+        items = _items(listing)
         at = bisect_left(items, name, key=lambda one: one.name)
         if at == len(items) or items[at].name != name:
             return None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from quorate.errors import MalformedBytes
 from quorate.execute.apps.pieces import HeldPieces, put_folder
 from quorate.hosting.read_load import ReadMeter
 from quorate.hosting.sites import site_served
@@ -34,6 +35,15 @@ async def test_a_site_finds_its_files() -> None:
     assert (await asked("OPTIONS /"))[0] == 405
     _, headers, body = await asked("HEAD /a%20b/x.JS")
     assert (headers["content-type"], headers["content-length"], body) == ("text/javascript; charset=utf-8", "10", b"")
+
+
+async def test_a_hostile_site_cannot_make_a_gateway_read_folders_without_end() -> None:
+    for depth, status in ((31, 200), (32, 404)):
+        assert (await asked(f"GET /{'a/' * depth}", {"a/" * depth + "index.html": b""}))[0] == status
+    wide = {f"{'a/' * depth}{number:0250}": b"" for depth in range(3) for number in range(5_000)}
+    assert (await asked(f"GET /a/{0:0250}", wide))[0] == 200
+    with pytest.raises(MalformedBytes, match="too many names"):
+        await asked(f"GET /a/a/{0:0250}", wide)
 
 
 async def test_an_etag_holds_while_the_file_is_the_same() -> None:
