@@ -25,6 +25,7 @@ from quorate.client.services.wishes import HostingWish
 from quorate.crypto.digests import value_digest
 from quorate.execute.apps.runner import AppEnd
 from quorate.model.codec import decode, encode
+from quorate.model.release import ReleaseOrder
 from quorate.model.service import ServiceChanged
 from quorate.model.service_calls import AskHead, AskHistory, HeadShown, HistoryPart
 from quorate.model.service_receipt import AnswerAttested, AskAttested, MemberWord, ServiceReceipt
@@ -266,6 +267,37 @@ def test_a_replay_gives_the_state_after_a_message_whatever_one_member_says(tmp_p
         otherwise = patch.object(WorldApp, "end", lambda app, call, state, pieces: AppEnd(sentence(200, "no"), state))
         with otherwise, pytest.raises(errors.WrongResult, match=r"from message [01] on"):
             await services.replay("book")
+
+    owned(story)
+
+
+def test_a_replay_fetches_no_program_that_one_member_has_invented() -> None:
+    async def story(world: World) -> None:
+        services = await book(world, b"a")
+        members, invented, fetched = services._members(await services.record("book")), b"i" * 32, []
+        history, fetch = members.history, members.fetch_release
+
+        async def told(seat: Any, number: int) -> Any:
+            async for entry in history(seat, number):
+                if not liars or seat in liars:
+                    liars.append(seat)
+                    order, body = entry.slot.messages[0], encode(ReleaseOrder(entry.slot.service, 1, invented))
+                    forged = replace(order, request=replace(order.request, body=body))
+                    yield replace(entry, slot=replace(entry.slot, messages=(forged,)))
+                yield entry
+
+        async def noted(seat: Any, release: Any, pieces: Any) -> None:
+            fetched.append(release)
+            await fetch(seat, release, pieces)
+
+        liars: list[Any] = []
+        with patch.multiple(members, history=told, fetch_release=noted):
+            for keys in (members.record.owner_keys, world.town.genesis.ledger[0]):  # as after a recovery
+                members.record = replace(members.record, owner_keys=keys)
+                liars.clear()
+                assert (await replaying.replay(members, services.runner(), 1, None, lambda *_: None)).number == 1
+        assert len(fetched) == 2
+        assert invented not in fetched
 
     owned(story)
 

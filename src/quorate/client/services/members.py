@@ -12,14 +12,15 @@ from typing import NamedTuple, TypeVar
 from msgspec.structs import replace
 
 from quorate.client.courier import Courier
-from quorate.crypto.digests import value_digest
+from quorate.crypto.digests import blob_digest, value_digest
 from quorate.doors import verbs
 from quorate.errors import BadSignature, NotServing, QuorateError, UnknownBlob, WrongResult
 from quorate.execute.apps.pieces import RELEASE, Branch, Pieces, lacking
 from quorate.hosting.applying import NO_START
 from quorate.hosting.calling import NO_KEY, answer_in, entries_from, sealed_call
-from quorate.hosting.chain import first_head, is_entry_of
+from quorate.hosting.chain import first_head, is_entry_of, message_id
 from quorate.hosting.keys import ServiceKey
+from quorate.hosting.owner import is_owners_order
 from quorate.model.codec import V, Value
 from quorate.model.network import Genesis
 from quorate.model.release import OwnerPermit
@@ -27,7 +28,7 @@ from quorate.model.service import ServiceRecord, ServiceSeat
 from quorate.model.service_calls import CALL_PIECES_MAX, AskHead, AskPieces, HeadShown, HistoryPart, PiecesGiven
 from quorate.model.service_door import KeyForMember
 from quorate.model.service_receipt import AnswerAttested, AskAttested, MemberWord
-from quorate.model.slot import MessageAnswered, ServiceHead, SlotEntry
+from quorate.model.slot import MessageAnswered, ServiceHead, ServiceMessage, SlotEntry
 from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.receipt.service import said_in
 
@@ -171,11 +172,18 @@ class ServiceMembers:
 
         return await self.in_turn(told_by, last.words)
 
+    async def require_ordered(self, seat: ServiceSeat, number: int, message: ServiceMessage) -> None:
+        """Raises WrongResult for an order that this member has invented, so that the owner's machine does not fetch
+        and run its program. An order by keys that were replaced since needs the word of other members."""
+        is_signed = is_owners_order(self.record, value_digest(self._tools.genesis), message)
+        if not is_signed and (await self.confirmed(number)).answered.message != message_id(message):
+            raise WrongResult(f"{seat.operator} shows a version that you have not ordered", field="history")
+
     async def fetch_release(self, seat: ServiceSeat, release: Digest, pieces: Pieces) -> None:
         """A piece proves itself by its digest. Raises UnknownBlob if the member lacks one."""
         while wanted := tuple(islice(lacking(pieces, [Branch(release, RELEASE)]), CALL_PIECES_MAX)):
             given = await self.ask(seat, AskPieces(wanted), PiecesGiven)
-            if {pieces.put(piece) for piece in given.pieces}.isdisjoint(wanted):
+            if not [pieces.put(piece) for piece in given.pieces if blob_digest(piece) in wanted]:
                 raise UnknownBlob(f"{seat.operator} lacks a piece of program {release.hex()[:12]}", field="member")
 
 

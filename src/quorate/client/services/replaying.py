@@ -64,8 +64,9 @@ async def replay(
 async def _fetch_orders(
     members: ServiceMembers, seat: ServiceSeat, slot: MessageSlot, head: ServiceHead, pieces: Pieces
 ) -> None:
-    for order in filter(None, map(order_in, slot.messages)):
-        if order.version > head.version:
+    for number, message in enumerate(slot.messages, slot.number):
+        if (order := order_in(message)) and order.version > head.version:
+            await members.require_ordered(seat, number, message)
             await members.fetch_release(seat, order.release, pieces)
 
 
@@ -92,7 +93,7 @@ def require_empty(out: Path) -> None:
 
 
 def write_folder(pieces: Pieces, folder: Digest, out: Path) -> None:
-    """The folder is one that this machine has made, so its names are those that a guest may give."""
+    """`listing_of` refuses a name that would lead out of `out`."""
     try:
         out.mkdir(mode=0o700, parents=True, exist_ok=True)
         for item in listing_of(pieces, folder):
