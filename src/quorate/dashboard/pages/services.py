@@ -23,7 +23,7 @@ MEMBERS_S = 6
 """The page waits so long for members. Its buttons must also work when they are gone."""
 
 
-class ServiceRow(NamedTuple):
+class ShownService(NamedTuple):
     """What both pages say of a record. `why` is empty for a service that works."""
 
     record: ServiceRecord
@@ -36,10 +36,10 @@ class ServiceRow(NamedTuple):
     ends_ms: int | None
 
 
-def row_of(record: ServiceRecord, gateway: GatewayAddress | None, now_ms: int) -> ServiceRow:
+def row_of(record: ServiceRecord, gateway: GatewayAddress | None, now_ms: int) -> ShownService:
     leader, url = record.seat_of(record.leader), gateway.url_of(record.name) if gateway else ""
     spent = spent_today(record, now_ms)
-    return ServiceRow(
+    return ShownService(
         record, *_standing(record, now_ms), url, leader.operator if leader else "", spent, ends_ms(record)
     )
 
@@ -71,7 +71,7 @@ async def listing(asking: Asking) -> Page:
     return Page("services", _overview(rows, len(care)), {"rows": rows}, care, again_s=AGAIN_S)
 
 
-def _overview(rows: list[ServiceRow], needy: int) -> Headline:
+def _overview(rows: list[ShownService], needy: int) -> Headline:
     if not rows:
         return Headline("plain", "You have no service yet", "quorate serve app.py --name NAME puts one up.")
     running = sum(row.tone == "good" for row in rows)
@@ -106,7 +106,7 @@ async def _from_members(services: Services, name: str) -> tuple[Serving | None, 
         return serving, (), str(lack)
 
 
-def _headline(row: ServiceRow, serving: Serving | None, lack: str) -> Headline:
+def _headline(row: ShownService, serving: Serving | None, lack: str) -> Headline:
     record = row.record
     if row.why:
         return Headline(row.tone, f"{record.name} is {row.state}", sentence(row.why))
