@@ -32,7 +32,7 @@ async def shared(world: World, owner: Person, count: int = 3) -> list[Person]:
 
 async def given(new: Person, owner: Person, holders: list[Person]) -> list[GivenShare]:
     request, _ = await steps(new).request(owner.key.identity.node_id)
-    return [await steps(one).give(request, code_of(request)) for one in holders]
+    return [await steps(one).give(request, code_of(request), request.account) for one in holders]
 
 
 def reopened(world: World, one: Person) -> Person:

@@ -113,8 +113,10 @@ def test_wrong_foreign_and_too_few_shares_are_refused() -> None:
         await refused(errors.NameTaken, steps(ann).share(ids, 3))
         request, _ = await steps(new).request(account)
         swapped, _ = await steps(other).request(account)
-        await refused(errors.WrongKey, steps(holders[0]).give(swapped, splitting.code_of(request)))
-        await refused(errors.NotAllowed, steps(other).give(request, splitting.code_of(request)))
+        await refused(errors.WrongKey, steps(holders[0]).give(swapped, splitting.code_of(request), account))
+        await refused(errors.NotAllowed, steps(other).give(request, splitting.code_of(request), account))
+        caller = other.key.identity.node_id  # she reads her true code, for a request that names Ann
+        await refused(errors.NotAllowed, steps(holders[0]).give(swapped, splitting.code_of(swapped), caller))
         first, second = await given(new, ann, holders[:2])
         (elsewhere,) = await given(other, ann, holders[1:2])
         foreign, wrong = (splitting.given_for(request, who, bytes(66)) for who in (bytes(32), ids[1]))

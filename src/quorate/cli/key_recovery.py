@@ -58,12 +58,20 @@ def share(*, holders: Annotated[str, Parameter(name="--with")], needed: int = 2,
         render.say_json({"did": did, **_plain(plan)})
         return 0
     render.say(f"{_holders(plan)} can restore your identity and your vault")
-    render.say("this device has forgotten the recovery key; write your id down somewhere else:")
+    render.say("this device has forgotten the recovery key; write your id down, and let each holder note it:")
     render.say(did)
     return 0
 
 
-def give(request: Path, /, *, code: str, out: Path | None = None, output: OutputOptions = PLAIN) -> int:
+def give(
+    request: Path,
+    /,
+    *,
+    code: str,
+    account: Annotated[str, Parameter(name="--id")],
+    out: Path | None = None,
+    output: OutputOptions = PLAIN,
+) -> int:
     """Give your share to the new device of its owner. First call the owner, and let them read their code to you.
 
     Parameters
@@ -72,6 +80,8 @@ def give(request: Path, /, *, code: str, out: Path | None = None, output: Output
         The file that the new device has written.
     code
         What the owner has said. Never take it from the message that brought the file.
+    account
+        The id of the person who calls, from your own notes. Never take it from the call or the request.
     out
         The file for the owner. Only the new device can open it.
     """
@@ -80,7 +90,8 @@ def give(request: Path, /, *, code: str, out: Path | None = None, output: Output
     from quorate.model.recovery import RecoveryRequest
 
     asked = _read(request, RecoveryRequest, "request", "quorate key recover --id ID")
-    given = _run(lambda steps: steps.give(asked, code))
+    owner = _id(account, "id")
+    given = _run(lambda steps: steps.give(asked, code, owner))
     path = out or Path(f"{given.holder.hex()[:8]}.share")
     write_whole(path, encode(given), secret=False)
     if output.json:
@@ -134,7 +145,7 @@ def _ask(account: str, path: Path, output: OutputOptions) -> int:
         return 0
     render.say(f"1. send {path} to {_holders(plan)}")
     render.say(f"2. call each, and read this code to them: {code_of(request)}")
-    render.say(f"3. each types: quorate key give {path.name} --code CODE")
+    render.say(f"3. each types: quorate key give {path.name} --code CODE --id ID, with your id from their notes")
     render.say("4. with their files, type here: quorate key recover FILE FILE")
     return 0
 

@@ -141,7 +141,7 @@ app.command(
 app.command(
     key_recovery.give,
     help_epilogue=epilogue(
-        "quorate key give recovery.request --code ABCD-EFGH-JKLM-NPQR", errors.NotAllowed, *_REFUSED
+        "quorate key give recovery.request --code ABCD-EFGH-JKLM-NPQR --id ID", errors.NotAllowed, *_REFUSED
     ),
 )
 app.command(

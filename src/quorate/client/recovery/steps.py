@@ -29,7 +29,7 @@ from quorate.crypto.signing import Identity, RandomBytes, verify
 from quorate.crypto.vault import Vault
 from quorate.crypto.wrapping import SealKey, seal_key_digest
 from quorate.doors import verbs
-from quorate.errors import MissingKey, NameTaken, PolicyRefused, TooFewSignatures, WrongKey, WrongNetwork
+from quorate.errors import MissingKey, NameTaken, NotAllowed, PolicyRefused, TooFewSignatures, WrongKey, WrongNetwork
 from quorate.mail.orders import signed_order
 from quorate.model.network import Genesis
 from quorate.model.recovery import (
@@ -72,9 +72,13 @@ class KeyRecovery:
         await self._post(HoldShares(self._network, public, signature, Millis(_now_ms() + VALID_MS)))
         return identity.node_id
 
-    async def give(self, request: RecoveryRequest, code: str) -> GivenShare:
-        """`code` is what the owner has said by another channel than the one that brought the request."""
+    async def give(self, request: RecoveryRequest, code: str, owner: NodeId) -> GivenShare:
+        """`code` is what the `owner` has said by another channel than the one that brought the request. It shows only
+        who has made the request, and anybody can ask for any account."""
         splitting.require_code(request, code)
+        if request.account != owner:
+            fix = "give nothing: the caller asks for the identity of somebody else"
+            raise NotAllowed("is not the identity that this request asks for", field="id", fix=fix)
         if request.network != self._network:
             raise WrongNetwork("is of another network", field="request", fix="use the QUORATE_HOME of that network")
         holder, plan = self._keyring.identity().node_id, _plan_in(await keys_at(self._courier, request.account))
