@@ -44,7 +44,13 @@ class SharedBytes:
     def note(self, space: bytes, size: int, held: ExitStack) -> None:
         """Counts bytes that cannot be refused any more."""
         self._taken[space] += size
-        held.callback(self._taken.subtract, {space: size})
+        held.callback(self._give_back, space, size)
+
+    def _give_back(self, space: bytes, size: int) -> None:
+        """The visitors of a gateway choose the spaces, so an empty one must not stay."""
+        self._taken[space] -= size
+        if not self._taken[space]:
+            del self._taken[space]
 
 
 def declared_size(request: Request) -> int | None:

@@ -17,6 +17,7 @@ from tests.support.door_certificates import door_certificate
 from tests.support.long_mode import sample
 
 from quorate.cli import gateway as command
+from quorate.doors.bodies import SharedBytes
 from quorate.doors.gateway import app
 from quorate.doors.gateway.public import Certificates, OwnDomains
 from quorate.doors.gateway.relay import RelayedFront, serve_front
@@ -114,6 +115,35 @@ async def test_what_no_app_may_get_is_refused_with_one_sentence(front: NotingFro
     assert {body.count(b"\n") for _, _, body in answers} == {1}
     assert not front.asked
     assert (await front.ask("GET /a..b/_quorate/?up=../..", host="Book.LOCALHOST."))[0] == 200
+
+
+async def test_no_page_of_the_web_opens_a_strangers_service_as_a_page_of_this_machine(front: NotingFront) -> None:
+    async def status(site: str, kind: str, referer: str, at: NotingFront = front, **more: Any) -> int:
+        headers = (f"Sec-Fetch-Site: {site}", f"Sec-Fetch-Dest: {kind}", *[f"Referer: {referer}"] * bool(referer))
+        return (await at.ask("GET /", *headers, **more))[0]
+
+    for referer in ("", "https://evil.example/", "http://localhost.evil.example/", "http://127.0.0.1:1@evil.example/"):
+        assert [await status("cross-site", kind, referer) for kind in ("document", "iframe")] == [403, 403]
+    assert not front.asked
+    for referer in ("http://127.0.0.1:7070/", "http://ring.localhost:7272/a"):
+        assert await status("cross-site", "document", referer) == 200
+    assert [await status("none", "document", ""), await status("cross-site", "empty", "")] == [200, 200]
+    async with gateway(NotingFront(), domain="apps.example") as public:
+        assert await status("cross-site", "document", "", public, host="book.apps.example") == 200
+
+
+async def test_an_app_gives_no_orders_to_a_proxy_in_front_of_the_gateway(front: NotingFront) -> None:
+    names = ("x-accel-redirect", "x-sendfile", "x-accel-buffering")
+    front.served = Served(WebReply(200, tuple(WebHeader(name, "no") for name in names), b""))
+    assert [line for line in (await front.ask("GET /"))[1] if line.startswith("x-")] == ["x-accel-buffering: no"]
+
+
+def test_the_names_that_visitors_have_sent_bodies_to_are_forgotten() -> None:
+    room = SharedBytes(100, "bodies")
+    with contextlib.ExitStack() as held:
+        for name in (b"a", b"a", b"b"):
+            room.take(name, 10, held)
+    assert not room._taken
 
 
 async def test_an_endless_header_and_an_endless_body_are_cut_off(front: NotingFront) -> None:

@@ -20,6 +20,7 @@ from quorate.doors.events import send_until_gone
 from quorate.doors.gateway.cleaning import (
     has_body,
     headers_for_visitor,
+    is_opened_from_outside,
     is_own_path,
     name_by_key,
     refusal_of,
@@ -77,6 +78,9 @@ class Gateway:
         target = (scope["raw_path"] + (b"?" + query if query else b"")).decode("latin-1")
         if (name := await self._name_at(asked.headers.get("host", ""))) is None:
             return Served(sentence(421, f"this gateway does not know that Host: a service is at NAME.{self._domain}"))
+        # Browsers and tools for developers trust pages of localhost, and any stranger's service is one here.
+        if self._domain == LOCAL_DOMAIN and is_opened_from_outside(scope["headers"]):
+            return Served(sentence(403, "a page of another site has led you here: if you trust it, type the address"))
         if refusal := refusal_of(method, target, scope["headers"]):
             return Served(refusal)
         if is_own_path(target):

@@ -34,12 +34,13 @@ _NOT_FOR_APPS = re.compile(
         (*_HOP, "proxy(-.*)?", "quorate-.*", "expect", "forwarded", "x-forwarded-.*", "x-real-ip", ".*[^a-z0-9-].*")
     )
 )
-# The last three speak for the whole server, or for the domain that all services share.
-_NOT_FOR_VISITORS = re.compile(
-    "|".join((*_HOP, "proxy-.*", "quorate-.*", "date", "alt-svc", "clear-site-data", "origin-agent-cluster"))
-)
+# These speak for the whole server or for the domain that all services share, or give orders to a proxy in front.
+_NOT_OF_ONE_APP = ("alt-svc", "clear-site-data", "origin-agent-cluster", "x-accel-(?!buffering).*", "x-sendfile")
+_NOT_FOR_VISITORS = re.compile("|".join((*_HOP, "proxy-.*", "quorate-.*", "date", *_NOT_OF_ONE_APP)))
 _NAME = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]{1,64}")
 _VALUE = re.compile(r"[\t\x20-\x7e\x80-\xff]*")
+_LOCAL_PAGE = re.compile(rb"https?://(127\.0\.0\.1|\[::1\]|([a-z0-9-]+\.)?localhost)(:[0-9]+)?/")
+_PAGES = (b"document", b"iframe", b"frame", b"embed", b"object", b"fencedframe")
 _DIGITS = re.compile(r"[0-9]{1,18}")
 
 
@@ -68,6 +69,13 @@ def refusal_of(method: str, target: str, headers: RawHeaders) -> WebReply | None
         limit = f"{count_max} headers, each of {LINE_CHARACTERS_MAX} bytes and together of {bytes_max}"
         return sentence(431, f"a request may have {limit}: send less, or delete cookies")
     return None
+
+
+def is_opened_from_outside(headers: RawHeaders) -> bool:
+    """Whether a page that is not of this machine has led the browser here, or shows this page in a frame."""
+    named = dict(headers)
+    is_led = named.get(b"sec-fetch-site") == b"cross-site" and named.get(b"sec-fetch-dest") in _PAGES
+    return is_led and not _LOCAL_PAGE.match(named.get(b"referer", b""))
 
 
 def request_of(method: str, target: str, raw: RawHeaders, body: bytes, scheme: str) -> tuple[WebRequest, str]:
