@@ -31,8 +31,15 @@ FUEL, STATE_BYTES = 5 * 10**9, 64 * MIB
 RELEASE_BYTES_MAX = 256 * MIB
 ASSETS = ("static", "templates")
 """Folders beside a source that travel with it."""
-_UNASKED = re.compile(r"(?i).*\.(db|sqlite3?|db-\w+|pem|key|p12|pfx|jks|kdbx|env)|id_(rsa|dsa|ecdsa|ed25519)")
-_UNASKED_CONTENT = re.compile(rb"\ASQLite format 3\0|-----BEGIN [A-Z ]*PRIVATE KEY( BLOCK)?-----\r?\n[A-Za-z0-9+/\r\n]")
+_UNASKED = re.compile(
+    r"(?i)(.*\.((db|sqlite3?)(-\w+)?|pem|key|ppk|p12|pfx|jks|kdbx|env|tfstate)|id_(rsa|dsa|ecdsa|ed25519))"
+    r"(~|\.(bak|backup|old|orig))?"
+)
+_UNASKED_CONTENT = re.compile(
+    rb"\ASQLite format 3\0|-----BEGIN [A-Z ]*PRIVATE KEY( BLOCK)?-----"
+    rb"(\r?\n[ \t]*[A-Za-z0-9+/\r\n]|(\\r)?\\n[A-Za-z0-9+/]{32})"  # as a file, in YAML, or in a text of JSON
+)
+_SOURCE = re.compile(r"([^/]+/)?([^/]+\.(py|go|rs|php|rb)|package\.json)")
 _TOOLS = ("__pycache__", "node_modules")
 
 
@@ -123,6 +130,9 @@ def _found(text: str, note: Callable[[str], None], left_out: list[str]) -> _Foun
     if path.is_dir() and not (path / "Cargo.toml").is_file() and not any(path.glob("*.go")):
         if not (files := _files(folder, _names_in(folder), left_out)):
             raise InvalidField(f"{path} has no file to show", field="program", fix="put an index.html into it")
+        if "index.html" not in files and (source := next(filter(_SOURCE.fullmatch, files), None)):
+            said, fix = f"as a site, {path} would show {source} to everybody", "name the app, or add an index.html"
+            raise InvalidField(said, field="program", fix=fix)
         return _Found("site", "", files)
     if not path.is_dir() and path.suffix not in (".go", ".rs", ".wasm", ".wat"):
         limit = "a .py, .wasm, .wat, .go or .rs file, or a folder"
