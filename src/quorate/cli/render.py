@@ -69,8 +69,10 @@ def note(line: str) -> None:
 def _tamed(text: str, stream: IO[str] | None) -> str:
     """Programs and providers may colour their text, but give a terminal no other order, such as to fill the clipboard.
     A pipe or a file gets the text as it is."""
-    if stream is None or not stream.isatty():
-        return text
+    return only_coloured(text) if stream is not None and stream.isatty() else text
+
+
+def only_coloured(text: str) -> str:
     text = re.sub(_STEERING, "?", text)
     return f"{text}\x1b[0m" if "\x1b" in text else text
 

@@ -6,7 +6,10 @@ from pathlib import Path
 
 import pytest
 
+from quorate.cli.everywhere import PLAIN
+from quorate.cli.services.lines import say_line
 from quorate.cli.tree import app
+from quorate.client.services.log_lines import MessageLine
 from quorate.errors import UserError
 
 
@@ -33,3 +36,8 @@ def test_a_wrong_option_is_named(options: str, field: str, tmp_path: Path, monke
     with pytest.raises(UserError) as refusal:
         app(["serve", "app.py", *options.split()])
     assert refusal.value.field == field
+
+
+def test_a_visitor_gives_no_orders_to_a_terminal_behind_a_pipe(capsys: pytest.CaptureFixture[str]) -> None:
+    say_line(MessageLine(1, 0, "visitor", "POST /\x9b2J", 200, "\x1b]52;c;cm0=\x07 \x1b[31mred"), PLAIN)
+    assert capsys.readouterr().out.endswith("POST /?2J\n        ?]52;c;cm0=? \x1b[31mred\x1b[0m\n")

@@ -128,4 +128,5 @@ def say_line(line: MessageLine, output: OutputOptions) -> None:
     number = "read" if line.number is None else line.number
     render.say(f"{number:>6}  {moment:%H:%M:%S}  {line.status}  {render.printable(request)}")
     for printed in line.log.splitlines():
-        render.say(f"{'':8}{printed}")
+        # Visitors write into logs, and `| tail` ends on a terminal too.
+        render.say(" " * 8 + render.only_coloured(printed))
