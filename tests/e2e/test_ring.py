@@ -78,7 +78,7 @@ async def play(network: Network, browser: Any) -> list[list[Any]]:
         assert await page.evaluate("document.documentElement.scrollWidth <= innerWidth")
     assert network.name_of(network.client().services.record("ring").leader) != leader
     assert faults == []
-    return [await page.evaluate("seen") for page in pages]
+    return [json.loads(await page.evaluate("JSON.stringify(seen)")) for page in pages]
 
 
 async def played(network: Network) -> list[list[Any]]:
@@ -100,7 +100,6 @@ def test_the_game_goes_on_when_its_leader_is_killed() -> None:
         seen, boards = asyncio.run(played(network)), dict[int, Any]()
         for own in seen:
             assert {later["tick"] - board["tick"] for board, later in pairwise(own)} == {1}
-            print("longest pause, ms:", round(max(b["at"] - a["at"] for a, b in pairwise(own[1:]))), "of", len(own))
             for board in own:
                 assert boards.setdefault(board["number"], board["snakes"]) == board["snakes"]
         replayed = said(network, "service", "replay", "ring")

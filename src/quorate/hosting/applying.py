@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from quorate.crypto.digests import digest, value_digest
 from quorate.execute.apps.pieces import Pieces, listing_of, release_of
 from quorate.execute.apps.runner import AppCall, AppEnd, AppRunner, AppState
-from quorate.hosting.chain import leaf_tree, message_id, rest_digest
+from quorate.hosting.chain import leaf_tree, message_id, rest_digest, slot_digest
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.owner import order_in
 from quorate.model.release import TICK_MS_MIN, Release
@@ -89,7 +89,7 @@ class ServiceProgram:
         head = replace(
             head,
             before=slot.before,
-            slot=value_digest(slot),
+            slot=slot_digest(slot),
             leaves=leaf_tree(outcomes)[-1][0],
             time_ms=slot.time_ms,
             minutes=head.minutes + (slot.time_ms // MINUTE_MS > before.time_ms // MINUTE_MS),

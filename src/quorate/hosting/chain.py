@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import lru_cache
 
 from quorate.crypto import merkle
 from quorate.crypto.digests import digest, value_digest
@@ -15,6 +16,7 @@ from quorate.model.slot import (
     AgreedSlot,
     LeafProof,
     MessageOutcome,
+    MessageSlot,
     Milestone,
     SeatSignature,
     ServiceHead,
@@ -50,8 +52,14 @@ def first_head(service: Digest) -> ServiceHead:
     )
 
 
+@lru_cache(maxsize=64)  # a member asks for it at every step of a slot
 def milestone_of(head: ServiceHead) -> Milestone:
     return Milestone(head.count, value_digest(head))
+
+
+@lru_cache(maxsize=2)  # a member needs it to admit a slot, and again when it has run
+def slot_digest(slot: MessageSlot) -> Digest:
+    return value_digest(slot)
 
 
 def roots_of(head: ServiceHead) -> list[Branch]:

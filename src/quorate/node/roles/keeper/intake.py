@@ -35,9 +35,14 @@ class MessageIntake:
         self._place, self._replica, self._now = place, replica, place.node.now
         self._new: list[WaitingMessage] = []
         self._awaited: dict[Digest, asyncio.Future[MessageOutcome]] = {}
+        self._halted: tuple[object, str] = None, ""
 
     def why_halted(self) -> str:
-        return why_halted(self._place.record, self._replica.head, self._place.node.ports.clock.now_ms())
+        """Every message and every read asks. The answer looks a minute ahead, so it holds for a second."""
+        record, head, now_ms = self._place.record, self._replica.head, self._place.node.ports.clock.now_ms()
+        if (case := (record, head, now_ms // 1000)) != self._halted[0]:
+            self._halted = case, why_halted(record, head, now_ms)
+        return self._halted[1]
 
     def is_new(self, key: Digest, message: ServiceMessage) -> bool:
         waiting = self.waiting.get(key)

@@ -9,7 +9,6 @@ from typing import NamedTuple
 from quorate.execute.apps.runner import AppRunner
 from quorate.hosting.applying import ServiceProgram
 from quorate.hosting.keys import ServiceKey, SlotKey
-from quorate.hosting.money import why_halted
 from quorate.model.codec import Value
 from quorate.model.service import ServiceRecord
 from quorate.model.slot import ServiceHead, SlotEntry
@@ -75,7 +74,7 @@ class KeptService:
         return self.replica.history
 
     def why_halted(self) -> str:
-        return why_halted(self.record, self.head, self._node.ports.clock.now_ms())
+        return self.intake.why_halted()
 
     def tell_seats(self, value: Value, turn: Turn) -> None:
         self.place.tell(self.place.other_seats, value, turn)

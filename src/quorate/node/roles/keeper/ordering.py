@@ -8,12 +8,11 @@ from functools import partial
 
 import msgspec
 
-from quorate.crypto.digests import value_digest
 from quorate.errors import WorldError
 from quorate.hosting import keeping
 from quorate.hosting.admitting import TIME_OFF_MS_MAX, may_follow
 from quorate.hosting.applying import tick_after, tick_due_ms
-from quorate.hosting.chain import is_agreed, is_led, milestone_of
+from quorate.hosting.chain import is_agreed, is_led, milestone_of, slot_digest
 from quorate.hosting.keeping import Keeping
 from quorate.hosting.keys import has_signed
 from quorate.hosting.patience import BEAT_MS, WRONG_RESULTS_MAX
@@ -101,7 +100,7 @@ class SlotOrder:
         is_known = self._offered is not None and self._offered[0].signed == opened.signed
         if opened.signed == self.state.open or is_known:
             self._repeat_result([sender], turn)
-        elif lead.slot == value_digest(opened.slot) and (lead.slot == record.first or is_led(record, opened.signed)):
+        elif lead.slot == slot_digest(opened.slot) and (lead.slot == record.first or is_led(record, opened.signed)):
             self._replica.offer(lead.slot, opened.slot)
             if lead.term == record.term and (lead.slot != record.first or is_led(record, opened.signed)):
                 self._slot_led(sender, opened, turn)
@@ -184,7 +183,7 @@ class SlotOrder:
         required = keeping.required_slot(state, record)
         slot = self._replica.slot(required) if required else self._next_slot()
         if slot is not None:
-            lead = SlotLead(record.service, state.term, state.base, required or value_digest(slot))
+            lead = SlotLead(record.service, state.term, state.base, required or slot_digest(slot))
             opened = SlotOpened(SignedLead(lead, self._place.key.sign(lead)), slot, state.agreed)
             self._replica.offer(lead.slot, slot)
             self._hold(opened, turn)
