@@ -21,7 +21,7 @@ PRUNE_PIECES = 2048
 """So many new pieces may lie in memory before those of earlier states are dropped."""
 
 
-class Replayed(NamedTuple):
+class ServiceReplay(NamedTuple):
     """This machine has reached `head`, which the `operators` have signed. `state` is that after message `number`."""
 
     number: int
@@ -32,7 +32,7 @@ class Replayed(NamedTuple):
 
 async def replay(
     members: ServiceMembers, runner: AppRunner, number: int, out: Path | None, progress: Callable[[int, int], None]
-) -> Replayed:
+) -> ServiceReplay:
     """Replays up to message `number`. If one member's history does not lead to the confirmed head, it tries the next
     one's. Raises WrongResult if none does."""
     last = await members.confirmed(number, members.record.needed)
@@ -58,14 +58,15 @@ async def replay(
     state = await members.in_turn(told_by, last.words)
     if out is not None:
         write_folder(pieces, state, out)
-    return Replayed(number, state, last.head, _operators(members, last))
+    return ServiceReplay(number, state, last.head, _operators(members, last))
 
 
 async def _fetch_orders(
     members: ServiceMembers, seat: ServiceSeat, slot: MessageSlot, head: ServiceHead, pieces: Pieces
 ) -> None:
-    for order in filter(None, map(order_in, slot.messages)):
-        if order.version > head.version:
+    for number, message in enumerate(slot.messages, slot.number):
+        if (order := order_in(message)) and order.version > head.version:
+            await members.require_ordered(seat, number, message)
             await members.fetch_release(seat, order.release, pieces)
 
 
@@ -92,7 +93,7 @@ def require_empty(out: Path) -> None:
 
 
 def write_folder(pieces: Pieces, folder: Digest, out: Path) -> None:
-    """The folder is one that this machine has made, so its names are those that a guest may give."""
+    """`listing_of` refuses a name that would lead out of `out`."""
     try:
         out.mkdir(mode=0o700, parents=True, exist_ok=True)
         for item in listing_of(pieces, folder):
