@@ -30,7 +30,7 @@ class WorldApp:
     """An `AppRunner`."""
 
     def __init__(self, dice: Random) -> None:
-        self._dice = dice
+        self._dice, self.closings = dice, 0
 
     def lacks(self, release: Release) -> str:
         return ""
@@ -58,4 +58,4 @@ class WorldApp:
         return AppEnd(reply, after, FUEL, b"", (("all", body[:100]),), letters)
 
     async def close(self) -> None:
-        """It has no process."""
+        self.closings += 1

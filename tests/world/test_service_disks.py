@@ -21,6 +21,7 @@ from quorate.model.service import ServiceNews
 from quorate.model.slot import SlotEntry, SlotResult
 from quorate.model.units import NodeId
 from quorate.model.web import sentence
+from quorate.node.roles.keeper import catching_up
 from quorate.node.services.records import ServiceRecords
 
 
@@ -150,5 +151,32 @@ def test_a_member_that_catches_up_takes_no_false_history() -> None:
         await service.settled(but=(service.followers[2],))
         entries = map(service.kept(behind).history.entry_of, (1, 2, 3))
         assert [entry and entry.outcomes[0].reply.body for entry in entries] == [b"1 hello", b"2 hello", b"3 hello"]
+
+    hosted(story)
+
+
+def test_a_member_without_the_history_of_the_last_day_signs_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It could not tell a message that comes for the second time."""
+
+    async def story(world: World) -> None:
+        service, fetch = await opened(world), catching_up.CatchingUp.history
+        behind, dead, _ = service.followers
+        await behind.kill()
+        for _ in range(3):
+            await service.send(b"hello")
+        may_fetch = asyncio.Event()
+
+        async def late(others: catching_up.CatchingUp) -> None:
+            await may_fetch.wait()
+            await fetch(others)
+
+        monkeypatch.setattr(catching_up.CatchingUp, "history", late)
+        await behind.start()
+        await dead.kill()
+        sending = asyncio.ensure_future(service.send(b"needs its signature"))
+        await asyncio.sleep(3)
+        assert (service.kept(behind).head.count, sending.done()) == (4, False)
+        may_fetch.set()
+        assert (await sending)[0].number == 4
 
     hosted(story)

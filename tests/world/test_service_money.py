@@ -86,6 +86,20 @@ def test_a_member_that_was_away_is_not_paid_and_one_with_a_seat_cannot_leave(mon
     play(story, providers=4, hosts=True, longest_s=1_000)
 
 
+def test_the_workers_of_a_service_that_nobody_calls_end(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("quorate.node.roles.keeper.kept.ASLEEP_MS", 10_000)
+
+    async def story(world: World) -> None:
+        service = await opened(world, members=1)
+        app: Any = service.kept(service.leader).program.runner
+        for closings, pause_s in ((0, 6), (0, 6), (1, 30), (2, 30)):
+            await service.send(b"hello")
+            await asyncio.sleep(pause_s)
+            assert app.closings == closings
+
+    play(story, providers=1, hosts=True)
+
+
 def test_without_the_ledger_members_halt_at_the_limit_of_the_day() -> None:
     async def story(world: World) -> None:
         terms = made(ServiceTerms, spend_day_micro=14 * MINUTE_MICRO)

@@ -255,6 +255,9 @@ def test_a_replay_gives_the_state_after_a_message_whatever_one_member_says(tmp_p
         with patch.object(replaying, "PRUNE_PIECES", 1):
             whole = await services.replay("book")
         assert (whole.number, whole.state) == (7, (await services.show("book")).head.state)
+        for number, count in enumerate([0, 1, 1, 1, 2, 3, 4, 5]):  # the last four may share a slot
+            await services.replay("book", to=number, out=tmp_path / str(number))
+            assert [int(path.read_text()) for path in (tmp_path / str(number)).glob("count")] == [count] * bool(count)
         await services.replay("book", to=5, out=tmp_path / "state")
         assert {path.name: path.read_bytes() for path in (tmp_path / "state").iterdir()} == {
             "count": b"3",
