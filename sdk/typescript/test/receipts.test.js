@@ -77,7 +77,8 @@ test("an enclave gets no key, because the client does not ask for its evidence",
 
 test("no forged agreement, roster or escrow gets a key", () => {
   const ofTheLedger = ["the_escrow_holds_less", "the_escrow_is_younger_than_its_checkpoint"]; // these choose nobody
-  for (const each of CASES.filter(({ step, name }) => step >= 5 && step <= 7 && !ofTheLedger.includes(name))) {
+  const drawn = CASES.filter(({ base }) => base !== "later_keys"); // a draw has no proof of the requester's keys
+  for (const each of drawn.filter(({ step, name }) => step >= 5 && step <= 7 && !ofTheLedger.includes(name))) {
     assert.throws(() => drawOf(each), PeerError, each.name);
   }
   const unsigned = (signed) => ({ ...signed, salt: new Uint8Array(16) });
