@@ -48,6 +48,22 @@ def test_a_site_leaves_out_secrets_and_says_so() -> None:
     assert (packed("site").release.kind, packed("site").needs) == ("site", ())
 
 
+def test_keys_inside_other_files_and_copies_of_databases_stay_behind() -> None:
+    begin, key = "-----BEGIN PRIVATE " + "KEY-----", "M" * 64
+    inside = {"account.json": f'{{"key": "{begin}\\n{key}"}}', "config.yml": f"key: |\n  {begin}\n  {key}"}
+    copies = dict.fromkeys(("book.sqlite3-wal", "prod.env.bak", "book.db~", "terraform.tfstate"), "")
+    write({**inside, **copies, "pem.js": f'head = "{begin}\\n" + key'}, "site")
+    assert paths("site") == ["pem.js"]
+
+
+def test_the_folder_of_an_app_does_not_become_a_site_that_shows_its_source() -> None:
+    write({"main.py": "SECRET_KEY = 'a'", "templates/index.html": ""}, "shop")
+    with pytest.raises(UserError, match=r"would show main\.py to everybody"):
+        packed("shop")
+    write({"index.html": ""}, "shop")
+    assert "main.py" in paths("shop")
+
+
 def test_a_python_app_brings_its_modules_its_pages_and_flask() -> None:
     source = "import flask, helper\nfrom shop import views\nsite = flask.Flask('a')\nopen('schema.sql'), 'notes.txt'"
     beside = ("helper.py", "schema.sql", "shop/templates/a.html", "shop/views.py", "static/a.css", "templates/b.html")
@@ -82,7 +98,6 @@ def test_a_go_server_hears_of_cgi_before_it_is_built(imported: str, monkeypatch:
         ("site", PackOptions(every_ms=50), "runs no program"),
         ("linked", PackOptions(), "leaves the folder"),
         ("hidden", PackOptions(), "no file to show"),
-        ("shop", PackOptions(), "would show main.py to everybody"),
         ("pure.wat", PackOptions(), "_start"),
         ("app.wat", PackOptions(every_ms=1), "at least 20 ms"),
         ("app.wat", PackOptions(fuel=1), "fuel"),
@@ -92,14 +107,7 @@ def test_a_go_server_hears_of_cgi_before_it_is_built(imported: str, monkeypatch:
     ],
 )
 def test_what_cannot_be_served_is_refused_by_name(path: str, options: PackOptions, why: str) -> None:
-    write(
-        {
-            "plain.py": "",
-            "fast.py": "import fastapi",
-            "shop/main.py": "",
-            "unknown.py": "import unheard_of as app\napp = 1",
-        }
-    )
+    write({"plain.py": "", "fast.py": "import fastapi", "unknown.py": "import unheard_of as app\napp = 1"})
     write({"site/index.html": "", "linked/a": "", "hidden/.a": "", "pure.wat": "(module)", "app.wat": COUNTER})
     Path("linked/out").symlink_to("../plain.py")
     with pytest.raises(UserError) as refusal:
