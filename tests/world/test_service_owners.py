@@ -23,11 +23,12 @@ from quorate.client.services import replaying
 from quorate.client.services.owning import Services
 from quorate.client.services.wishes import HostingWish
 from quorate.crypto.digests import value_digest
+from quorate.execute.apps.pieces import HeldPieces, put_folder, put_listing, put_release
 from quorate.execute.apps.runner import AppEnd
 from quorate.model.codec import decode, encode
-from quorate.model.release import ReleaseOrder
+from quorate.model.release import FolderItem, ReleaseOrder
 from quorate.model.service import ServiceChanged
-from quorate.model.service_calls import AskHead, AskHistory, HeadShown, HistoryPart
+from quorate.model.service_calls import AskHead, AskHistory, HeadShown, HistoryPart, PiecesGiven, PiecesLacking
 from quorate.model.service_receipt import AnswerAttested, AskAttested, MemberWord, ServiceReceipt
 from quorate.model.slot import MessageAnswered, SlotEntry
 from quorate.model.web import header_of, sentence
@@ -213,6 +214,24 @@ def test_logs_follow_and_a_new_version_needs_three_members() -> None:
             await services.serve(ONE, "book")
         for computer in computers[:2]:
             await computer.start()
+
+    owned(story)
+
+
+def test_a_release_that_is_no_folder_or_hides_its_size_never_runs_and_ends_no_member() -> None:
+    async def story(world: World) -> None:
+        services = await book(world)
+        members, pieces = services._members(await services.record("book")), HeldPieces()
+        hiding, _ = put_listing(pieces, [FolderItem("free", True, 0, put_folder(pieces, {"a": bytes(999)})[0])])
+        releases = [put_release(pieces, replace(ONE.release, files=one)) for one in (hiding, pieces.put(b"Fnone"))]
+        for seat in members.record.seats:
+            await members.ask(seat, PiecesGiven(tuple(pieces.values())), PiecesLacking)
+        head = await members.head()
+        for release in releases:  # an owner need not ask the members to prepare it
+            with pytest.raises((TimeoutError, errors.QuorateError)):
+                await asyncio.wait_for(services._ordered(members, head, release), 3)
+            assert (await services.send("book", b"a")).status == 200
+        assert (await members.head()).version == 1
 
     owned(story)
 

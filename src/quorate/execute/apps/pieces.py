@@ -49,7 +49,8 @@ class HeldPieces(dict[Digest, bytes]):
 
 
 class Branch(NamedTuple):
-    """A piece as its parent knows it. `size_bytes` is how much of a file lies under it."""
+    """A piece as its parent knows it. `size_bytes` is how much of a file lies under it, or what a folder counts in
+    its parent. A folder without a parent has 0."""
 
     piece: Digest
     kind: bytes
@@ -99,7 +100,10 @@ def children(pieces: Pieces, branch: Branch) -> list[Branch]:
     if branch.kind == RELEASE:
         return [Branch(release_of(pieces, branch.piece).files, FOLDER)]
     if branch.kind == FOLDER:
-        return [item_branch(item) for item in listing_of(pieces, branch.piece)]
+        items = listing_of(pieces, branch.piece)
+        if branch.size_bytes not in (0, ITEM_BYTES + _size_of(items)):  # members are paid by these sizes
+            raise MalformedBytes("does not fit the size of its folder", field="piece", evidence=branch.piece)
+        return [item_branch(item) for item in items]
     if branch.kind == DATA:
         return []
     listed, span = content_of(pieces, branch.piece, LIST), span_bytes(branch.size_bytes)
@@ -111,7 +115,13 @@ def children(pieces: Pieces, branch: Branch) -> list[Branch]:
 
 
 def item_branch(item: FolderItem) -> Branch:
-    return Branch(item.piece, FOLDER) if item.is_folder else file_branch(item.piece, item.size_bytes)
+    if item.is_folder:
+        return Branch(item.piece, FOLDER, ITEM_BYTES + item.size_bytes)
+    return file_branch(item.piece, item.size_bytes)
+
+
+def _size_of(items: Iterable[FolderItem]) -> int:
+    return sum(ITEM_BYTES + item.size_bytes for item in items)
 
 
 def reached(pieces: Pieces, roots: Iterable[Branch], enters: Callable[[Digest], bool]) -> Iterator[Digest]:
@@ -165,7 +175,7 @@ def put_file(pieces: Pieces, data: bytes | memoryview) -> Digest:
 def put_listing(pieces: Pieces, items: Sequence[FolderItem]) -> tuple[Digest, int]:
     """The digest of a folder, and its size."""
     listing = FolderListing(tuple(sorted(items, key=lambda item: item.name)))
-    return pieces.put(FOLDER + encode(listing)), sum(ITEM_BYTES + item.size_bytes for item in items)
+    return pieces.put(FOLDER + encode(listing)), _size_of(items)
 
 
 def put_folder(pieces: Pieces, files: Mapping[str, bytes]) -> tuple[Digest, int]:
