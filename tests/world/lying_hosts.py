@@ -65,6 +65,13 @@ class LyingHost(Role):
         )
         return self._led(value, replace(value.slot, messages=(forged,))) if value.slot.number else value
 
+    def repeats(self, to: NodeId, value: Value) -> Value | None:
+        """It orders message 1 once more."""
+        if not isinstance(value, SlotOpened) or not self._leads(value):
+            return value
+        earlier = self.keeper.services[value.slot.service].history.entry_from(1)
+        return self._led(value, replace(value.slot, messages=earlier.slot.messages)) if earlier else value
+
     def wrong_results(self, to: NodeId, value: Value) -> Value | None:
         if not isinstance(value, SlotRan):
             return value

@@ -366,7 +366,7 @@ def test_a_leader_that_signs_two_slots_for_one_place_loses_its_seat_and_its_bond
     with_liar(story, providers=5)
 
 
-@pytest.mark.parametrize("way", ["ignores", "forges_order", "silence"])
+@pytest.mark.parametrize("way", ["ignores", "forges_order", "repeats", "silence"])
 def test_a_leader_that_ignores_a_visitor_or_forges_a_message_is_replaced(way: str) -> None:
     async def story(world: World) -> None:
         service = await opened(world)

@@ -161,6 +161,29 @@ def test_a_visitor_reads_own_writes_though_the_nearest_member_is_behind() -> Non
     hosted(story)
 
 
+def test_a_read_that_is_older_than_the_visitors_write_is_not_taken() -> None:
+    past = list[ReadServed]()
+
+    def stale(forger: Forger, said: Value) -> Value | None:
+        past.extend([said] if isinstance(said, ReadServed) else [])
+        return forger.signed(replace(past[0], nonce=said.nonce)) if isinstance(said, ReadServed) else None
+
+    async def story(world: World) -> None:
+        service = await opened(world)
+        nearest(service, liar := service.followers[0].node_id)
+        Forger.lies[liar] = stale
+        while not past:
+            await get(world)
+            await asyncio.sleep(0.5)
+        answered, _ = await service.send(b"hello")
+        await asyncio.sleep(0.2)
+        past[1:] = []
+        assert await get(world, mark=mark_of(service.service, answered.number)) == (200, b"1")
+        assert len(past) > 1
+
+    hosted(story)
+
+
 @pytest.mark.parametrize("lie", ["reply", "moment", "signature"])
 def test_a_member_that_lies_in_reads_is_found_and_avoided(lie: str) -> None:
     def forged(forger: Forger, said: Value) -> Value | None:
