@@ -17,7 +17,7 @@ from quorate.attestation.policy import EvidencePolicy
 from quorate.clauses.events import read_event
 from quorate.clauses.read import read_clause
 from quorate.crypto.signing import Identity
-from quorate.doors.gateway.cleaning import headers_for_visitor, is_own_path, refusal_of, request_of
+from quorate.doors.gateway.cleaning import headers_for_visitor, refusal_of, request_of
 from quorate.errors import QuorateError
 from quorate.execute.apps import cgi
 from quorate.execute.apps.pieces import HeldPieces, put_folder
@@ -40,7 +40,7 @@ from quorate.model.keeping import MessageServed
 from quorate.model.outcome import Receipt
 from quorate.model.slot import ServiceMessage, SlotEntry
 from quorate.model.units import Digest, Millis
-from quorate.model.web import WebReply, WebRequest
+from quorate.model.web import WebReply, WebRequest, is_own_path
 from quorate.policy.read import read_policy
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.verify import check

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from urllib.parse import unquote
 
 from quorate.hosting.applying import tick_after, tick_due_ms
 from quorate.hosting.chain import message_id
@@ -14,27 +13,22 @@ from quorate.model.release import Release
 from quorate.model.service import ServiceRecord
 from quorate.model.slot import SLOT_BYTES_MAX, SLOT_MESSAGES_MAX, MessageSlot, ServiceHead, ServiceMessage
 from quorate.model.units import Digest
-from quorate.model.web import HEADERS_BYTES_MAX, OWN_PATHS, WebRequest
+from quorate.model.web import HEADERS_BYTES_MAX, WEB_METHODS, WebRequest, is_own_path, is_plain_header, is_plain_path
 
 TIME_OFF_MS_MAX = 2_000
 MESSAGE_OVERHEAD_BYTES = 512
-_METHOD = re.compile(r"[A-Z-]{1,32}")
-_TARGET = re.compile(r"/[\x21-\x7e\x80-\xff]*")
-_HEADER_NAME = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]+")
-_HEADER_VALUE = re.compile(r"[\t\x20-\x7e\x80-\xff]*")
+_TARGET = re.compile(r"[\x21-\x7e\x80-\xff]+")
 
 
 def is_visitors_request(request: WebRequest) -> bool:
     """Any node can be a gateway, so members do not rely on one to have checked this."""
-    path = unquote(request.target.partition("?")[0])
-    names = [name for name in path.split("/") if name not in ("", ".")]
     return bool(
-        _METHOD.fullmatch(request.method)
+        request.method in WEB_METHODS
         and _TARGET.fullmatch(request.target)
-        and ".." not in names
-        and names[:1] != [OWN_PATHS.strip("/")]
+        and is_plain_path(request.target)
+        and not is_own_path(request.target)
         and sum(len(header.name) + len(header.value) for header in request.headers) <= HEADERS_BYTES_MAX
-        and all(_HEADER_NAME.fullmatch(one.name) and _HEADER_VALUE.fullmatch(one.value) for one in request.headers)
+        and all(map(is_plain_header, request.headers))
     )
 
 

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from typing import Annotated, TypeAlias
+from urllib.parse import unquote
 
 import msgspec
 
@@ -21,6 +23,9 @@ LINE_CHARACTERS_MAX = 8 * KIB
 OWN_PATHS = "/_quorate/"
 """No visitor reaches a path of the app that begins so. Ticks and letters arrive there."""
 READING_METHODS = ("GET", "HEAD", "OPTIONS")
+WEB_METHODS = (*READING_METHODS, "POST", "PUT", "PATCH", "DELETE")
+_HEADER_NAME = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]{1,64}")
+_HEADER_VALUE = re.compile(r"[\t\x20-\x7e\x80-\xff]*")
 
 WebLine: TypeAlias = Annotated[str, msgspec.Meta(max_length=LINE_CHARACTERS_MAX)]
 """Each character stands for one byte, as in ISO 8859-1."""
@@ -53,6 +58,25 @@ class WebReply(Value, frozen=True, tag="web_reply"):
     status: Annotated[int, msgspec.Meta(ge=200, le=599)]
     headers: WebHeaders
     body: Annotated[bytes, msgspec.Meta(max_length=READ_REPLY_BYTES_MAX)]
+
+
+def steps_of(target: str) -> list[str]:
+    """The names in a path, as the most lenient app would read them."""
+    return [step for step in re.split(r"[/\\]", unquote(target.partition("?")[0])) if step not in ("", ".")]
+
+
+def is_own_path(target: str) -> bool:
+    return steps_of(target)[:1] == [OWN_PATHS.strip("/")]
+
+
+def is_plain_path(target: str) -> bool:
+    """Whether it begins with /, and has neither `..` nor a zero byte."""
+    return target.startswith("/") and ".." not in steps_of(target) and "%00" not in target.partition("?")[0]
+
+
+def is_plain_header(header: WebHeader) -> bool:
+    """Whether HTTP can carry it as one line."""
+    return bool(_HEADER_NAME.fullmatch(header.name) and _HEADER_VALUE.fullmatch(header.value))
 
 
 def header_of(value: WebRequest | WebReply, name: str) -> str:

@@ -20,18 +20,16 @@ from quorate.doors.events import send_until_gone
 from quorate.doors.gateway.cleaning import (
     has_body,
     headers_for_visitor,
-    is_own_path,
-    name_by_key,
+    message_of,
     refusal_of,
     request_of,
-    steps_of,
 )
 from quorate.doors.uvicorn_server import Patience, affordable, answer_on
 from quorate.errors import QuorateError, TooFast, TooLarge
 from quorate.hosting.front import Front, Served
-from quorate.model.slot import ServiceMessage
+from quorate.model.service import is_service_name
 from quorate.model.units import DIGEST_BYTES, MIB
-from quorate.model.web import OWN_PATHS, READING_METHODS, REQUEST_BYTES_MAX, sentence
+from quorate.model.web import OWN_PATHS, READING_METHODS, REQUEST_BYTES_MAX, is_own_path, sentence, steps_of
 
 log = logging.getLogger("quorate.gateway")
 
@@ -41,7 +39,6 @@ BODIES_BYTES = 256 * MIB
 NameOfHost: TypeAlias = Callable[[str], Awaitable[str | None]]
 """The service that a host name stands for."""
 _STATUS: dict[type[QuorateError], int] = {TooLarge: 413, TooFast: 429}
-_LABEL = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 _PORT = re.compile(r"\.?(:[0-9]{1,5})?\Z")
 _NUMBER = re.compile(r"[0-9]{1,15}")
 
@@ -86,7 +83,7 @@ class Gateway:
         if method in READING_METHODS:
             served, count = await self._front.read(name, request, mark), self._room.take
         else:
-            message = ServiceMessage(name_by_key(request) or secrets.token_bytes(DIGEST_BYTES), "visitor", request, b"")
+            message = message_of(request, secrets.token_bytes(DIGEST_BYTES))
             served, count = await self._front.send(name, message), self._room.note
         if len(served.reply.body) > FREE_BYTES:
             count(name.encode(), len(served.reply.body), held)
@@ -95,7 +92,7 @@ class Gateway:
     async def _name_at(self, header: str) -> str | None:
         host = _PORT.sub("", header.lower())
         label, _, domain = host.partition(".")
-        if domain == self._domain and _LABEL.fullmatch(label):
+        if domain == self._domain and is_service_name(label):
             return label
         return await self._others(host) if self._others else None
 

@@ -5,18 +5,21 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Sequence
 from typing import TypeAlias
-from urllib.parse import unquote
 
 from quorate.crypto.digests import digest
 from quorate.hosting.front import Served, mark_of
+from quorate.model.slot import ServiceMessage
 from quorate.model.web import (
     HEADERS_BYTES_MAX,
     HEADERS_MAX,
     LINE_CHARACTERS_MAX,
     OWN_PATHS,
+    WEB_METHODS,
     WebHeader,
     WebReply,
     WebRequest,
+    is_plain_header,
+    is_plain_path,
     sentence,
 )
 
@@ -26,7 +29,6 @@ MARK_COOKIE = "quorate-seen"
 MARK_KEPT_S = 3_600
 OWN_HEADERS = 2
 """The gateway adds so many to a request."""
-METHODS = ("GET", "HEAD", "OPTIONS", "POST", "PUT", "PATCH", "DELETE")
 _HOP = ("connection", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade", "content-length")
 # In CGI, `Proxy` would become the variable HTTP_PROXY, and `Quorate_Origin` the same variable as `Quorate-Origin`.
 _NOT_FOR_APPS = re.compile(
@@ -38,29 +40,18 @@ _NOT_FOR_APPS = re.compile(
 _NOT_FOR_VISITORS = re.compile(
     "|".join((*_HOP, "proxy-.*", "quorate-.*", "date", "alt-svc", "clear-site-data", "origin-agent-cluster"))
 )
-_NAME = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]{1,64}")
-_VALUE = re.compile(r"[\t\x20-\x7e\x80-\xff]*")
 _DIGITS = re.compile(r"[0-9]{1,18}")
-
-
-def steps_of(target: str) -> list[str]:
-    """The names in a path, as the most lenient app would read them."""
-    return [step for step in re.split(r"[/\\]", unquote(target.partition("?")[0])) if step not in ("", ".")]
-
-
-def is_own_path(target: str) -> bool:
-    return steps_of(target)[:1] == [OWN_PATHS.strip("/")]
 
 
 def refusal_of(method: str, target: str, headers: RawHeaders) -> WebReply | None:
     """Why no app gets this request."""
     if any(name == b"upgrade" and b"websocket" in value.lower() for name, value in headers):
         return sentence(501, f"a service has no WebSocket: send with POST, and listen at {OWN_PATHS}stream/NAME")
-    if method not in METHODS:
-        return sentence(501, f"a service knows only these methods: {', '.join(METHODS)}")
+    if method not in WEB_METHODS:
+        return sentence(501, f"a service knows only these methods: {', '.join(WEB_METHODS)}")
     if len(target) > LINE_CHARACTERS_MAX:
         return sentence(414, f"path and query may have {LINE_CHARACTERS_MAX} bytes: send the rest as a body")
-    if not target.startswith("/") or ".." in steps_of(target) or "%00" in target.partition("?")[0]:
+    if not is_plain_path(target):
         return sentence(400, "a path must begin with / and have neither .. nor a zero byte in it")
     count_max, bytes_max = HEADERS_MAX - OWN_HEADERS, HEADERS_BYTES_MAX // 2
     sizes = [len(name) + len(value) for name, value in headers]
@@ -87,11 +78,11 @@ def request_of(method: str, target: str, raw: RawHeaders, body: bytes, scheme: s
     return WebRequest(method, target, tuple(kept), body), mark
 
 
-def name_by_key(request: WebRequest) -> bytes | None:
-    """The name of a message with an `Idempotency-Key`. Who guesses the key of a visitor with a session gets nothing."""
+def message_of(request: WebRequest, nonce: bytes) -> ServiceMessage:
+    """An `Idempotency-Key` names it, or else the nonce. Who guesses the key of a signed-in visitor gets nothing."""
     named = ("idempotency-key", "authorization", "cookie")
     key, *who = ("\n".join(one.value for one in request.headers if one.name == name).encode() for name in named)
-    return digest("idempotency key", key, *who) if key else None
+    return ServiceMessage(digest("idempotency key", key, *who) if key else nonce, "visitor", request, b"")
 
 
 def headers_for_visitor(served: Served, method: str, scheme: str) -> RawHeaders:
@@ -136,7 +127,7 @@ def _is_mark(cookie: str) -> bool:
 def _passing(headers: Sequence[WebHeader], barred: re.Pattern[str]) -> Iterable[WebHeader]:
     hops = {name.strip().lower() for one in headers if one.name == "connection" for name in one.value.split(",")}
     for header in headers:
-        name, value = header.name.lower(), header.value.strip(" \t")
-        is_hop = name in hops and name != "host"
-        if _NAME.fullmatch(name) and _VALUE.fullmatch(value) and not barred.fullmatch(name) and not is_hop:
-            yield WebHeader(name, value)
+        clean = WebHeader(header.name.lower(), header.value.strip(" \t"))
+        is_hop = clean.name in hops and clean.name != "host"
+        if is_plain_header(clean) and not barred.fullmatch(clean.name) and not is_hop:
+            yield clean

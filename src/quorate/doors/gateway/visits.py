@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import contextlib
 
-from quorate.doors.gateway.cleaning import is_own_path, name_by_key, refusal_of, request_of
+from quorate.doors.gateway.cleaning import message_of, refusal_of, request_of
 from quorate.errors import InvalidField
 from quorate.hosting.front import Front
 from quorate.model.service_door import ServiceVisit
-from quorate.model.slot import ServiceMessage
 from quorate.model.web import (
     HEADERS_MAX,
     OWN_PATHS,
@@ -17,6 +16,7 @@ from quorate.model.web import (
     WebHeader,
     WebReply,
     header_of,
+    is_own_path,
     sentence,
 )
 
@@ -38,9 +38,7 @@ async def reply_to(front: Front, visit: ServiceVisit) -> WebReply:
     if request.method in READING_METHODS:
         served = await front.read(visit.name, request, mark)
     else:
-        served = await front.send(
-            visit.name, ServiceMessage(name_by_key(request) or visit.nonce, "visitor", request, b"")
-        )
+        served = await front.send(visit.name, message_of(request, visit.nonce))
     body = bytearray(served.reply.body)
     if served.rest is not None:
         async with contextlib.aclosing(served.rest) as parts:
