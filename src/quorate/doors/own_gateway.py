@@ -10,6 +10,7 @@ import os
 from quorate.doors.rest import listen_unix
 from quorate.doors.verbs.gateway import GatewayAddress
 from quorate.errors import InvalidField, QuorateError
+from quorate.model.endpoints import PORT_MAX
 from quorate.node.config import GATEWAY_SOCKET, NodeConfig
 from quorate.node.shell import Shell
 
@@ -17,7 +18,6 @@ log = logging.getLogger("quorate.gateway")
 
 PORT_VARIABLE = "QUORATE_GATEWAY_PORT"
 PORT_FILE = "gateway.port"
-PORT_MAX = 65_535
 
 
 class OwnGateway:

@@ -28,16 +28,14 @@ from quorate.model.slot import (
     SlotEntry,
     StreamEvent,
 )
-from quorate.model.units import AMOUNT_MAX, Digest, Fuel, Millis
-from quorate.model.web import OWN_PATHS, WebRequest, header_of, sentence
+from quorate.model.units import AMOUNT_MAX, MINUTE_MS, Digest, Fuel, Millis
+from quorate.model.web import OWN_PATHS, TICKS_HEADER, WebRequest, header_of, sentence
 
-MINUTE_MS = 60_000
 ENTRY_BYTES = 512
 """What a message counts in the history, beside its bodies and its log."""
 TICK = WebRequest("POST", OWN_PATHS + "tick", (), b"")
-TICKS_HEADER = "quorate-ticks"
-"""A reply with the value `pause` ends the ticks until the next message."""
 NO_START = "it does not start: "
+WROTE = "a read has changed /state, and the change was dropped: use POST, PUT, PATCH or DELETE"
 NO_RELEASE = sentence(503, "this service has no program yet")
 NO_WRITES = sentence(405, "this service is a folder of files; it answers only GET and HEAD")
 

@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import TypeAlias, TypeVar
+from typing import TypeAlias
 
 from quorate.errors import MalformedBytes, NotServing
 from quorate.hosting.keys import ServiceKey
-from quorate.model.codec import Value, decode, encode, noun, noun_in
+from quorate.model.codec import V, Value, decode, encode, noun, noun_in
 from quorate.model.release import OwnerPermit
 from quorate.model.service_calls import AskHistory, CallDeclined, HistoryPart, SealedCall, SealedReply
 from quorate.model.slot import SlotEntry
 from quorate.model.units import Digest, NodeId
 
 NO_KEY = "the member does not have the key of the service yet"
-V = TypeVar("V", bound=Value)
 AskMember: TypeAlias = Callable[[AskHistory], Awaitable[HistoryPart]]
 
 

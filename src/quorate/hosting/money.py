@@ -14,9 +14,8 @@ from msgspec.structs import replace
 from quorate.model.offer import HostingOffer
 from quorate.model.service import ServiceRecord
 from quorate.model.slot import ServiceHead
-from quorate.model.units import AMOUNT_MAX, DAY_MS, MIB, MicroCredits, Millis, NodeId
+from quorate.model.units import AMOUNT_MAX, DAY_MS, MIB, MINUTE_MS, MicroCredits, Millis, NodeId
 
-MINUTE_MS = 60_000
 DAY_MINUTES = DAY_MS // MINUTE_MS
 GIGA = 10**9
 KEPT_DAYS = 30

@@ -16,9 +16,13 @@ RELEASE_PATH = OWN_PATHS + "release"
 _ORDER, _PERMIT = "service order", "service permit"
 
 
+def order_request(order: ReleaseOrder) -> WebRequest:
+    return WebRequest("PUT", RELEASE_PATH, (), encode(order))
+
+
 def order_message(owner: Identity, network: Digest, order: ReleaseOrder, name: bytes) -> ServiceMessage:
     """`name` has 32 random bytes."""
-    request = WebRequest("PUT", RELEASE_PATH, (), encode(order))
+    request = order_request(order)
     return ServiceMessage(name, "owner", request, owner.sign(_ORDER, network, _order_digest(name, request)))
 
 

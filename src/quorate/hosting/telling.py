@@ -31,7 +31,7 @@ class _Told:
         return self.events[0].number if self.events else self.until
 
 
-class StreamTally:
+class StreamMerger:
     """Everything before message `count` is decided."""
 
     def __init__(self, liars_max: int) -> None:

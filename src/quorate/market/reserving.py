@@ -16,7 +16,7 @@ from quorate.market.pricing import MEGA_FUEL, times
 from quorate.model.buying import MACHINES_MAX, Hold
 from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.offer import Offer, Prices
-from quorate.model.units import DAY_MS
+from quorate.model.units import DAY_MS, MINUTE_MS
 
 STOPPABLE_PER_MILLE = 400
 """Of the standing prices."""
@@ -24,7 +24,6 @@ RESERVED_PER_MILLE = 700
 """Of what a machine earns at the standing prices when it is never idle."""
 NO_ROOM = "machines free in that time: "
 """A refusal that ends with a number."""
-MINUTE_MS = 60_000
 AHEAD_MINUTES = 10
 LATE_MS_MAX = MINUTE_MS
 """A reservation "from now" is a little old when it arrives."""

@@ -8,6 +8,7 @@ from typing import Literal, NamedTuple
 
 from quorate.errors import InvalidField
 
+PORT_MAX = 65_535
 LinkKind = Literal["tls", "quic"]
 """TLS 1.3 over TCP, or QUIC over UDP. Both use the same certificates, and the same number of a port."""
 
@@ -35,7 +36,7 @@ def parse_endpoint(text: str, field: str) -> Endpoint:
     """Raises InvalidField for anything but a host and a port. A name is not looked up."""
     match = _FORM.fullmatch(text.lower())
     host = _host(match) if match else None
-    if match is None or host is None or not 1 <= int(match["port"]) <= 65535:
+    if match is None or host is None or not 1 <= int(match["port"]) <= PORT_MAX:
         fix = "write it like 10.0.0.1:7700, [fd00::1]:7700 or host.example:7700"
         raise InvalidField(f"{text[:80]!r} is no address", field=field, limit="HOST:1 to HOST:65535", fix=fix)
     return Endpoint(host, int(match["port"]))

@@ -123,6 +123,9 @@ class ServiceRecord(Part, frozen=True):
         """The seat of a member that votes."""
         return next((seat for seat in self.seats if seat.member == member), None)
 
+    def seat_or_copy_of(self, member: bytes) -> ServiceSeat | None:
+        return next((seat for seat in (*self.seats, *self.copies) if seat.member == member), None)
+
 
 class OpenService(Value, frozen=True, tag="open_service"):
     """The signer opens a service, and pays `amount_micro` into it. Its name is unique in the network. The ledger draws

@@ -24,6 +24,10 @@ OWN_PATHS = "/_quorate/"
 """No visitor reaches a path of the app that begins so. Ticks and letters arrive there."""
 READING_METHODS = ("GET", "HEAD", "OPTIONS")
 WEB_METHODS = (*READING_METHODS, "POST", "PUT", "PATCH", "DELETE")
+HOP_HEADERS = ("connection", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade")
+"""They speak of one connection, so nobody passes them on."""
+TICKS_HEADER = "quorate-ticks"
+"""A reply with the value `pause` ends the ticks until the next message."""
 _HEADER_NAME = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]{1,64}")
 _HEADER_VALUE = re.compile(r"[\t\x20-\x7e\x80-\xff]*")
 

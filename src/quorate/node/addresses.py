@@ -10,10 +10,9 @@ from collections.abc import Sequence
 from typing import Any
 
 from quorate.errors import InvalidField, PortTaken
-from quorate.model.endpoints import Endpoint, parse_endpoint
+from quorate.model.endpoints import PORT_MAX, Endpoint, parse_endpoint
 
 LOOPBACK = "127.0.0.1"
-PORT_MAX = 65_535
 
 
 def in_a_row(first: str, count: int) -> list[Endpoint]:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import heapq
 from typing import NamedTuple, TypeAlias
 
@@ -75,3 +77,10 @@ class Alarm(NamedTuple):
     def set(self, due: Millis | None) -> None:
         """Sets when the task is due next; None switches the alarm off."""
         self.timers.set((self.name, b""), due)
+
+
+async def set_within(event: asyncio.Event, ms: float) -> None:
+    """Waits until the event is set, or the time is over."""
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(max(1.0, ms) / 1000):
+            await event.wait()

@@ -1,4 +1,4 @@
-"""Sites, the tally of a stream, and the load of a member."""
+"""Sites, the merger of a stream, and the load of a member."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import pytest
 from quorate.execute.apps.pieces import HeldPieces, put_folder
 from quorate.hosting.read_load import ReadMeter
 from quorate.hosting.sites import site_served
-from quorate.hosting.telling import StreamTally
+from quorate.hosting.telling import StreamMerger
 from quorate.model.units import Digest, NodeId
 from quorate.model.visiting import EventsShown, NumberedEvent
 from quorate.model.web import WebHeader, WebRequest
@@ -64,23 +64,23 @@ def shown(since: int, until: int, *numbers: int, is_cut: bool = False) -> Events
 
 
 def test_one_member_neither_adds_nor_hides_nor_skips_an_event() -> None:
-    tally = StreamTally(1)
-    tally.take(A, shown(0, 9, 3, 5))
-    tally.take(B, shown(0, 10**9, 2, 5))
-    assert not list(tally.agreed())
-    assert not tally.take(C, shown(4, 9, 5))
-    tally.take(C, shown(0, 9, 3, 5))
-    assert [event.number for event in tally.agreed()] == [3, 5]
-    tally.take(B, shown(10**10, 10**10, is_cut=True))
-    assert (tally.skip_lost(), tally.count) == (False, 9)
+    merger = StreamMerger(1)
+    merger.take(A, shown(0, 9, 3, 5))
+    merger.take(B, shown(0, 10**9, 2, 5))
+    assert not list(merger.agreed())
+    assert not merger.take(C, shown(4, 9, 5))
+    merger.take(C, shown(0, 9, 3, 5))
+    assert [event.number for event in merger.agreed()] == [3, 5]
+    merger.take(B, shown(10**10, 10**10, is_cut=True))
+    assert (merger.skip_lost(), merger.count) == (False, 9)
 
 
 def test_a_tally_goes_on_where_two_members_still_have_the_events() -> None:
-    tally = StreamTally(1)
+    merger = StreamMerger(1)
     for member, since in ((A, 5), (B, 7), (C, 20)):
-        tally.take(member, shown(since, 20, *range(since, 9), is_cut=True))
-    assert tally.skip_lost()
-    assert [event.number for event in tally.agreed()] == [7, 8]
+        merger.take(member, shown(since, 20, *range(since, 9), is_cut=True))
+    assert merger.skip_lost()
+    assert [event.number for event in merger.agreed()] == [7, 8]
 
 
 def test_the_load_is_the_busy_part_of_the_last_ten_seconds() -> None:

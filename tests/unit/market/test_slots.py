@@ -7,9 +7,10 @@ from random import Random
 import pytest
 
 from quorate.errors import InvalidField, ReservationInPast
-from quorate.market.reserving import MINUTE_MS, due_minutes, most_kept, require_bookable, total_micro
+from quorate.market.reserving import due_minutes, most_kept, require_bookable, total_micro
 from quorate.market.slots import SlotUser, free_for, moves
 from quorate.model.buying import Hold
+from quorate.model.units import MINUTE_MS
 
 
 def kept(from_min: int, until_min: int, machines: int = 1) -> Hold:

@@ -16,15 +16,15 @@ from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.options import whole_number
 from quorate.cli.services import lines
 from quorate.cli.services.lines import SpendDay
-from quorate.model.units import HOUR_MS, MIB
+from quorate.model.endpoints import PORT_MAX
+from quorate.model.units import DAY_MS, HOUR_MS, MIB, MINUTE_MS
 
 if TYPE_CHECKING:
     from quorate.client.services.packing import PackOptions
     from quorate.client.services.wishes import HostingWish, Serving
 
 OF_VERSION, OF_SERVICE = Group("Of this version", sort_key=1), Group("Of the service; they stay", sort_key=2)
-UNITS_MS = {"ms": 1, "s": 1_000, "m": 60_000, "h": HOUR_MS, "d": 24 * HOUR_MS}
-PORT_MAX = 65_535
+UNITS_MS = {"ms": 1, "s": 1_000, "m": MINUTE_MS, "h": HOUR_MS, "d": DAY_MS}
 
 app = App(
     name="serve",

@@ -14,19 +14,16 @@ from quorate.crypto.digests import value_digest
 from quorate.errors import BadScript, CannotRunHere
 from quorate.execute.apps.pieces import put_release
 from quorate.execute.apps.runner import AppRunner
-from quorate.hosting.applying import NO_START, ServiceProgram, tick_after, tick_due_ms
+from quorate.hosting.applying import NO_START, WROTE, ServiceProgram, tick_after, tick_due_ms
 from quorate.hosting.chain import message_id
 from quorate.hosting.front import Served
-from quorate.hosting.owner import RELEASE_PATH
+from quorate.hosting.owner import order_request
 from quorate.hosting.sites import site_served
-from quorate.model.codec import encode
 from quorate.model.release import Release, ReleaseOrder
 from quorate.model.slot import MessageOutcome, MessageSlot, ServiceMessage
 from quorate.model.units import DIGEST_BYTES, Digest, Millis
 from quorate.model.web import WebRequest, sentence
 from quorate.node.services.event_ring import EventRing
-
-WROTE = "this read has changed /state, and the change is dropped: write with POST, PUT, PATCH or DELETE\n"
 
 
 class HereService:
@@ -58,9 +55,7 @@ class HereService:
             # Tried first, so that a version that does not start uses up no number.
             if fault := release.kind != "site" and await self._program.runner.trial(release, store):
                 raise BadScript(NO_START + fault, field="target", fix="mend it, and save it")
-            request = WebRequest(
-                "PUT", RELEASE_PATH, (), encode(ReleaseOrder(store.head.service, store.head.version + 1, digest))
-            )
+            request = order_request(ReleaseOrder(store.head.service, store.head.version + 1, digest))
             await self._applied(ServiceMessage(secrets.token_bytes(DIGEST_BYTES), "owner", request, b""))
         self._has_warned = False
         return True
@@ -88,7 +83,7 @@ class HereService:
                 end = await self._program.read(head, request, _now_ms(), secrets.token_bytes(DIGEST_BYTES))
                 served, log = Served(end.reply), end.log.decode(errors="replace")
                 if end.wrote and not self._has_warned:
-                    self._has_warned, log = True, log + WROTE
+                    self._has_warned, log = True, f"{log}{WROTE}\n"
         self._tell(
             MessageLine(None, _now_ms(), "visitor", f"{request.method} {request.target}", served.reply.status, log)
         )

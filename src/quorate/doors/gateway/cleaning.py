@@ -12,6 +12,7 @@ from quorate.model.slot import ServiceMessage
 from quorate.model.web import (
     HEADERS_BYTES_MAX,
     HEADERS_MAX,
+    HOP_HEADERS,
     LINE_CHARACTERS_MAX,
     OWN_PATHS,
     WEB_METHODS,
@@ -27,9 +28,9 @@ RawHeaders: TypeAlias = list[tuple[bytes, bytes]]
 
 MARK_COOKIE = "quorate-seen"
 MARK_KEPT_S = 3_600
-OWN_HEADERS = 2
+ADDED_HEADERS = 2
 """The gateway adds so many to a request."""
-_HOP = ("connection", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade", "content-length")
+_HOP = (*HOP_HEADERS, "content-length")
 # In CGI, `Proxy` would become the variable HTTP_PROXY, and `Quorate_Origin` the same variable as `Quorate-Origin`.
 _NOT_FOR_APPS = re.compile(
     "|".join(
@@ -53,7 +54,7 @@ def refusal_of(method: str, target: str, headers: RawHeaders) -> WebReply | None
         return sentence(414, f"path and query may have {LINE_CHARACTERS_MAX} bytes: send the rest as a body")
     if not is_plain_path(target):
         return sentence(400, "a path must begin with / and have neither .. nor a zero byte in it")
-    count_max, bytes_max = HEADERS_MAX - OWN_HEADERS, HEADERS_BYTES_MAX // 2
+    count_max, bytes_max = HEADERS_MAX - ADDED_HEADERS, HEADERS_BYTES_MAX // 2
     sizes = [len(name) + len(value) for name, value in headers]
     if len(sizes) > count_max or sum(sizes) > bytes_max or max(sizes, default=0) > LINE_CHARACTERS_MAX:
         limit = f"{count_max} headers, each of {LINE_CHARACTERS_MAX} bytes and together of {bytes_max}"

@@ -11,9 +11,11 @@ from quorate.model.trap import RunStatus
 from quorate.model.web import (
     HEADERS_BYTES_MAX,
     HEADERS_MAX,
+    HOP_HEADERS,
     LINE_CHARACTERS_MAX,
     MESSAGE_REPLY_BYTES_MAX,
     READ_REPLY_BYTES_MAX,
+    TICKS_HEADER,
     WebHeader,
     WebReply,
     WebRequest,
@@ -23,9 +25,7 @@ from quorate.model.web import (
 
 NO_WEBSOCKET = "a service has no WebSocket; take messages by POST, and write events to /out/stream/NAME"
 OWN_HEADERS = "quorate-"
-_TICKS = "quorate-ticks"
-_OF_THE_CONNECTION = ("connection", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade")
-_NOT_PASSED = ("content-length", "proxy", *_OF_THE_CONNECTION)
+_NOT_PASSED = ("content-length", "proxy", *HOP_HEADERS)
 """`Proxy` would become HTTP_PROXY, which libraries take for a setting."""
 _PASSED_NAME = re.compile(r"[a-z0-9-]+")
 """With `_`, a visitor could write a name that has the same variable as one of ours."""
@@ -93,9 +93,9 @@ def reply_of(output: bytes, call: AppCall) -> WebReply:
         raise GuestStopped(RunStatus.NONZERO_EXIT, NO_WEBSOCKET)
     if not (status := _STATUS.fullmatch(stated)):
         raise _wrong("must have a status from 200 to 599")
-    dropped = ("status", *_OF_THE_CONNECTION, *(() if call.request.method == "HEAD" else ("content-length",)))
+    dropped = ("status", *HOP_HEADERS, *(() if call.request.method == "HEAD" else ("content-length",)))
     kept = [one for one in headers if one.name not in dropped]
-    kept = [one for one in kept if one.name == _TICKS or not one.name.startswith(OWN_HEADERS)]
+    kept = [one for one in kept if one.name == TICKS_HEADER or not one.name.startswith(OWN_HEADERS)]
     if len(kept) > HEADERS_MAX:
         raise _wrong(f"may have {HEADERS_MAX} headers, and has {len(kept)}")
     return WebReply(int(status[1]), tuple(kept), output[end.end() :])

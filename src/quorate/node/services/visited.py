@@ -24,6 +24,7 @@ from quorate.model.service import ServiceRecord
 from quorate.model.units import DIGEST_BYTES, NodeId
 from quorate.model.visiting import AskOutlook, OutlookShown, ReadPassed, ReadServed, SitePiecesGiven
 from quorate.node.shell import Shell
+from quorate.node.timers import set_within
 from quorate.node.turn import Turn
 
 LOOK_MS = 1_000
@@ -213,9 +214,3 @@ class VisitedService:
 
     def _unask(self, member: NodeId) -> None:
         self.gauges[member].asked -= 1
-
-
-async def set_within(event: asyncio.Event, ms: float) -> None:
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(max(1.0, ms) / 1000):
-            await event.wait()

@@ -50,7 +50,7 @@ async def read_app(visited: VisitedService, request: WebRequest, least: int) -> 
 
 
 def _is_signed(visited: VisitedService, member: NodeId, ask: AskRead, served: ReadServed) -> bool:
-    seat = next((seat for seat in (*visited.record.seats, *visited.record.copies) if seat.member == member), None)
+    seat = visited.record.seat_or_copy_of(member)
     return has_signed(seat, read_statement(ask, served.moment, served.reply), served.signature)
 
 

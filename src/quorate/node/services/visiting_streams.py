@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from quorate.hosting.front import Served
-from quorate.hosting.telling import StreamTally
+from quorate.hosting.telling import StreamMerger
 from quorate.mail.postbox import Letter
 from quorate.model.codec import decode
 from quorate.model.slot import StreamEvent
@@ -13,8 +13,9 @@ from quorate.model.units import KIB, Digest, NodeId
 from quorate.model.visiting import LEASE_MS, AskEvents, EventsShown
 from quorate.model.web import sentence
 from quorate.node.services.event_ring import EventRing
-from quorate.node.services.visited import VisitedService, set_within
+from quorate.node.services.visited import VisitedService
 from quorate.node.shell import Shell
+from quorate.node.timers import set_within
 from quorate.node.turn import Turn
 
 FEEDS_MAX, SERVICE_FEEDS_MAX = 1_024, 256
@@ -29,18 +30,18 @@ TOO_FEW = sentence(503, "too few members of this service answer: try again later
 class _Feed:
     def __init__(self, visited: VisitedService, stream: str) -> None:
         self.visited, self.stream = visited, stream
-        self.ring, self.tally = EventRing(bytes_max=FEED_BYTES), StreamTally(visited.record.liars_max)
+        self.ring, self.merger = EventRing(bytes_max=FEED_BYTES), StreamMerger(visited.record.liars_max)
         self.begun = asyncio.Event()
         self.read_ms: int = visited.node.now()
         self._asked_again: set[NodeId] = set()
 
     def ask(self, member: NodeId) -> None:
-        self.visited.tell([member], AskEvents(self.visited.record.service, self.stream, self.tally.wanted_of(member)))
+        self.visited.tell([member], AskEvents(self.visited.record.service, self.stream, self.merger.wanted_of(member)))
 
     def renew(self) -> None:
         seats = self.visited.seats
         # A member that has lost its seat no longer counts among those of which only one can lie.
-        self.tally.told = {member: told for member, told in self.tally.told.items() if member in seats}
+        self.merger.told = {member: told for member, told in self.merger.told.items() if member in seats}
         self._asked_again.clear()
         self._advance(may_skip=True)
         for member in seats:
@@ -50,21 +51,21 @@ class _Feed:
         record = self.visited.record
         if record.seat_of(member) is None:
             return
-        if not self.tally.take(member, shown) and member not in self._asked_again:
+        if not self.merger.take(member, shown) and member not in self._asked_again:
             self._asked_again.add(member)
             self.ask(member)
-        self._advance(may_skip=len(self.tally.told) >= record.needed)
+        self._advance(may_skip=len(self.merger.told) >= record.needed)
 
     def _advance(self, *, may_skip: bool) -> None:
         self._hand_on()
-        if may_skip and self.tally.skip_lost():
-            self.ring.skip_to(self.tally.count)
+        if may_skip and self.merger.skip_lost():
+            self.ring.skip_to(self.merger.count)
             self._hand_on()
-        if self.tally.reached is not None:
+        if self.merger.reached is not None:
             self.begun.set()
 
     def _hand_on(self) -> None:
-        for event in self.tally.agreed():
+        for event in self.merger.agreed():
             self.ring.add(StreamEvent(self.visited.record.service, event.number, self.stream, event.data))
 
 
@@ -83,9 +84,9 @@ class StreamFeeds:
             self._node.errand(service, self._follow(feed))
         feed.read_ms = self._node.now()
         await set_within(feed.begun, BEGIN_MS)
-        if (reached := feed.tally.reached) is None:
+        if (reached := feed.merger.reached) is None:
             return Served(TOO_FEW)
-        return feed.ring.follow(stream, max(reached, feed.tally.count) - 1 if after is None else after)
+        return feed.ring.follow(stream, max(reached, feed.merger.count) - 1 if after is None else after)
 
     async def _follow(self, feed: _Feed) -> None:
         now, wait_ms = self._node.now, FIRST_MS

@@ -12,8 +12,8 @@ from tests.support.repository import ROOT
 
 from quorate.client.services.packing import packed
 from quorate.execute.apps.runner import AppCall, AppEnd
-from quorate.hosting.applying import TICK, TICKS_HEADER
-from quorate.model.web import header_of
+from quorate.hosting.applying import TICK
+from quorate.model.web import TICKS_HEADER, header_of
 
 RING = ROOT / "examples/services/ring"
 WAIT_TICKS, IDLE_TICKS = 30, 600

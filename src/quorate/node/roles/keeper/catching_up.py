@@ -17,7 +17,7 @@ from quorate.hosting.calling import answer_in, entries_from, sealed_call
 from quorate.hosting.chain import is_entry_of, roots_of
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.owner import order_in
-from quorate.model.codec import Value
+from quorate.model.codec import V, Value
 from quorate.model.service import ServiceRecord
 from quorate.model.service_calls import CALL_PIECES_MAX, AskPieces, HistoryPart, PiecesGiven
 from quorate.model.slot import Milestone, SlotEntry
@@ -28,7 +28,6 @@ from quorate.node.services.calls import MemberCalls
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn, in_turn
 
-V = TypeVar("V", bound=Value)
 T = TypeVar("T")
 ASK_S = 3.0
 PIECES_AHEAD_MAX = 16 * CALL_PIECES_MAX

@@ -27,7 +27,7 @@ CROWDED = sentence(503, "too many messages wait for this service; try again in a
 
 
 class MessageIntake:
-    """A message is `passed_over` if a slot has left it out that had room and came long after it."""
+    """`is_passed_over` says that the last slot has left out a message that had waited too long."""
 
     def __init__(self, place: MemberPlace, replica: ServiceReplica) -> None:
         self.waiting = WaitingMessages()

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -17,7 +17,7 @@ from quorate.errors import NoNetwork
 from quorate.execute.apps.runner import AppRunner
 from quorate.hosting.keys import ServiceKey, SlotKey
 from quorate.mail.postbox import Letter
-from quorate.model.codec import Value, decode
+from quorate.model.codec import V, decode
 from quorate.model.keeping import LeaderDoubted, MessageSent, SeatBeat, SlotOpened, SlotRan, VowGiven
 from quorate.model.offer import HostingOffer
 from quorate.model.release import AskServiceKey, GiveServiceKey
@@ -37,7 +37,6 @@ from quorate.node.services.records import ServiceRecords
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn, in_turn
 
-V = TypeVar("V", bound=Value)
 ASK_KEY_S = 1.0
 ASK_LEDGER_S = 120
 """The ledger tells each change only once."""
@@ -194,8 +193,7 @@ class ServiceKeeper:
         service = decode(letter.body, AskServiceKey).service
         if (kept := self.services.get(service)) is None:
             return
-        seat = next((seat for seat in (*kept.record.seats, *kept.record.copies) if seat.member == letter.sender), None)
-        if seat is None:
+        if (seat := kept.record.seat_or_copy_of(letter.sender)) is None:
             self._records.refresh(service, letter.sender)
         else:
             turn.send(letter.sender, kept.key.given_to(service, seat), after_save=False)

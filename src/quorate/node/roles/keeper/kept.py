@@ -9,8 +9,6 @@ from typing import NamedTuple
 from quorate.execute.apps.runner import AppRunner
 from quorate.hosting.applying import ServiceProgram
 from quorate.hosting.keys import ServiceKey, SlotKey
-from quorate.hosting.money import why_halted
-from quorate.model.codec import Value
 from quorate.model.service import ServiceRecord
 from quorate.model.slot import ServiceHead, SlotEntry
 from quorate.node.roles.keeper.history import ServiceHistory
@@ -75,10 +73,7 @@ class KeptService:
         return self.replica.history
 
     def why_halted(self) -> str:
-        return why_halted(self.record, self.head, self._node.ports.clock.now_ms())
-
-    def tell_seats(self, value: Value, turn: Turn) -> None:
-        self.place.tell(self.place.other_seats, value, turn)
+        return self.intake.why_halted()
 
     def changed(self, record: ServiceRecord, turn: Turn) -> None:
         is_next_term = record.term != self.record.term

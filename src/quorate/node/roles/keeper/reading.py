@@ -16,6 +16,7 @@ from quorate.errors import QuorateError
 from quorate.execute.apps.pieces import FOLDER, Branch, reached
 from quorate.execute.apps.runner import AppEnd
 from quorate.hosting.admitting import TIME_OFF_MS_MAX, is_visitors_request
+from quorate.hosting.applying import WROTE
 from quorate.hosting.chain import milestone_of, read_statement
 from quorate.hosting.read_load import ReadMeter
 from quorate.mail.postbox import Letter
@@ -43,8 +44,8 @@ from quorate.model.visiting import (
 from quorate.model.web import READING_METHODS, WebRequest
 from quorate.node.roles.keeper.kept import KeptService
 from quorate.node.roles.keeper.streaming import MemberStreams
-from quorate.node.services.visited import set_within
 from quorate.node.shell import Shell
+from quorate.node.timers import set_within
 from quorate.node.turn import Turn
 
 Asked = TypeVar("Asked", AskOutlook, AskRead, AskSitePieces, AskEvents)
@@ -54,7 +55,6 @@ AGAIN_MS = 30_000
 """A read is repeated only so long after its state was the present one. Otherwise a stranger could read the past."""
 FORMER_SITE_MS = 600_000
 """So long after a new version, downloads of the former one can go on."""
-WROTE = "a read has changed /state, and the change was dropped: use POST, PUT, PATCH or DELETE"
 
 
 class _Reads:
