@@ -8,7 +8,7 @@ import re
 from pathlib import Path
 
 import pytest
-from tests.support.repository import ROOT, SOURCE
+from tests.support.repository import ROOT, SOURCE, name_of, repository_files
 
 import quorate
 
@@ -108,3 +108,15 @@ def test_the_files_that_the_page_names_exist() -> None:
 def test_the_glossary_has_each_word_once_and_in_order() -> None:
     words = re.findall(r"(?m)^\| (.+?) \|", (ROOT / "GLOSSARY.md").read_text().lower())[1:]
     assert words == sorted(set(words))
+
+
+def test_every_link_leads_to_a_file_and_every_guide_has_one() -> None:
+    pages = [path for path in repository_files() if path.suffix == ".md" and "vectors" not in path.parts]
+    links = {
+        (name_of(page), (page.parent / link).resolve())
+        for page in pages
+        for link in re.findall(r"\]\(([\w./-]+\.md)(?:#[\w-]*)?\)", page.read_text(encoding="utf-8"))
+    }
+    assert sorted((page, target.name) for page, target in links if not target.exists()) == []
+    guides = {page for page in pages if page.is_relative_to(ROOT / "docs") and page.parent.name != "adr"}
+    assert sorted(map(name_of, guides - {target for _, target in links})) == []
