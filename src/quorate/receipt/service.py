@@ -17,20 +17,18 @@ from functools import cached_property
 
 import msgspec
 
-from quorate.crypto import merkle
 from quorate.crypto.batch import Verifier
-from quorate.crypto.checkpoints import Lineage, agreed_checkpoint, last_era, tolerance
+from quorate.crypto.checkpoints import Lineage, last_era, tolerance
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import check_bundle, node_id
 from quorate.errors import BadSignature, MalformedBytes, QuorateError
-from quorate.ledger.journal import event_leaf
 from quorate.model.codec import V, decode, encode, noun
-from quorate.model.evidence import Signed
 from quorate.model.network import Genesis, require_spoken
 from quorate.model.service import ServiceChanged, ServiceRecord
 from quorate.model.service_receipt import SERVICE_FORMAT, MemberWord, RecordProof, ServiceReceipt
 from quorate.model.slot import MessageAnswered
 from quorate.model.units import Digest
+from quorate.receipt.events import event_in
 from quorate.receipt.exam import StepFailed, require, short
 from quorate.receipt.trust import OPERATORS
 from quorate.receipt.verify import UNPINNED, Finding, StepResult
@@ -47,17 +45,7 @@ KEYS = "Nobody has stolen the keys of a member. A reader without a node cannot s
 
 def proven_record(genesis: Genesis, proof: RecordProof) -> ServiceRecord:
     """Raises PeerError unless the ledger of this genesis has recorded it."""
-    lineage, proven = Lineage(genesis, proof.handovers), proof.proven
-    verifier, stamps = Verifier(lineage.keys, lineage.network), {value_digest(one): one for one in proof.stamps}
-
-    def check(signed: Signed) -> None:
-        if signed.stamp not in stamps:
-            raise BadSignature("its stamp is missing", field="stamp")
-        verifier.check_signed(signed, stamps[signed.stamp])
-
-    checkpoint = agreed_checkpoint(proven.checkpoints, lineage, check)
-    merkle.verify(checkpoint.root, event_leaf(proven.event), proven.index, checkpoint.size, proven.path)
-    return decode(proven.event, ServiceChanged).record
+    return event_in(proof.proven, ServiceChanged, Lineage(genesis, proof.handovers), proof.stamps).record
 
 
 def said_in(word: MemberWord, kind: type[V], genesis: Genesis) -> V:

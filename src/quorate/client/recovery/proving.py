@@ -3,20 +3,16 @@
 from __future__ import annotations
 
 from quorate.client.courier import Courier
-from quorate.crypto import merkle
-from quorate.crypto.batch import Verifier
-from quorate.crypto.checkpoints import Lineage, agreed_checkpoint
+from quorate.crypto.checkpoints import Lineage
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import node_id
 from quorate.doors import verbs
 from quorate.errors import BadSignature
-from quorate.ledger.journal import event_leaf
-from quorate.model.codec import decode
-from quorate.model.evidence import Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.network import Genesis
 from quorate.model.recovery import AccountKeys, KeysProof, KeysReplaced
 from quorate.model.units import Digest, NodeId
+from quorate.receipt.events import event_in
 
 
 async def keys_at(courier: Courier, account: NodeId) -> AccountKeys:
@@ -28,7 +24,7 @@ def check_keys_of(account: NodeId, bundle: KeyBundle, proof: KeysProof | None, g
     """Raises a PeerError unless `bundle` are the first keys of `account`, or the ledger has given them to it."""
     if node_id(bundle) == account:
         return
-    event = _proven_event(proof, genesis) if proof else None
+    event = event_in(proof.replaced, KeysReplaced, Lineage(genesis, proof.handovers), proof.stamps) if proof else None
     if event is None or (event.account, event.bundle) != (account, bundle):
         raise BadSignature("the node answered with the key of somebody else", field="keys", fix="check your node")
 
@@ -39,17 +35,3 @@ async def require_keys_of(courier: Courier, network: Digest, account: NodeId, bu
         genesis = await courier.ask(verbs.genesis, None)
         proof = (await keys_at(courier, account)).proof if value_digest(genesis) == network else None
         check_keys_of(account, bundle, proof, genesis)
-
-
-def _proven_event(proof: KeysProof, genesis: Genesis) -> KeysReplaced:
-    lineage, proven = Lineage(genesis, proof.handovers), proof.replaced
-    verifier, stamps = Verifier(lineage.keys, lineage.network), {value_digest(stamp): stamp for stamp in proof.stamps}
-
-    def check(signed: Signed) -> None:
-        if signed.stamp not in stamps:
-            raise BadSignature("its stamp is missing", field="stamp")
-        verifier.check_signed(signed, stamps[signed.stamp])
-
-    checkpoint = agreed_checkpoint(proven.checkpoints, lineage, check)
-    merkle.verify(checkpoint.root, event_leaf(proven.event), proven.index, checkpoint.size, proven.path)
-    return decode(proven.event, KeysReplaced)

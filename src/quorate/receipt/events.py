@@ -1,0 +1,29 @@
+"""Checks one event of the ledger offline, with nothing but the genesis."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from quorate.crypto import merkle
+from quorate.crypto.batch import Verifier
+from quorate.crypto.checkpoints import Lineage, agreed_checkpoint
+from quorate.crypto.digests import value_digest
+from quorate.errors import BadSignature
+from quorate.ledger.journal import event_leaf
+from quorate.model.codec import V, decode
+from quorate.model.evidence import Proven, Signed
+from quorate.model.signature import Stamp
+
+
+def event_in(proven: Proven, kind: type[V], lineage: Lineage, stamps: Iterable[Stamp]) -> V:
+    """Raises PeerError unless the event is in the log, under a checkpoint that this ledger has signed."""
+    verifier, by_digest = Verifier(lineage.keys, lineage.network), {value_digest(stamp): stamp for stamp in stamps}
+
+    def check(signed: Signed) -> None:
+        if signed.stamp not in by_digest:
+            raise BadSignature("its stamp is missing", field="stamp")
+        verifier.check_signed(signed, by_digest[signed.stamp])
+
+    checkpoint = agreed_checkpoint(proven.checkpoints, lineage, check)
+    merkle.verify(checkpoint.root, event_leaf(proven.event), proven.index, checkpoint.size, proven.path)
+    return decode(proven.event, kind)
