@@ -10,19 +10,15 @@ import hashlib
 
 from quorate.audit.notes import TreeHead
 from quorate.clauses.entries import NO_LABELS, Entry, LogOpened, file_name
-from quorate.crypto import merkle
-from quorate.crypto.batch import Verifier
-from quorate.crypto.checkpoints import Lineage, agreed_checkpoint, last_era
+from quorate.crypto.checkpoints import Lineage, last_era
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, BrokenLog, QuorateError
-from quorate.ledger.journal import event_leaf
 from quorate.model.anchor import Anchored, AnchorProof
-from quorate.model.codec import decode
-from quorate.model.evidence import Signed
 from quorate.model.grant import did_of
 from quorate.model.network import Genesis
 from quorate.model.units import Digest
+from quorate.receipt.events import event_in
 from quorate.texts.signed import read_signed, sign, signers_of
 from quorate.texts.strict import json_bytes
 
@@ -69,18 +65,11 @@ def checked_opening(entry: Entry, binding: bytes, key: str, network: bytes) -> L
 def checked_anchor(proof: AnchorProof, genesis: Genesis, opened: LogOpened) -> Anchored:
     """The event in `proof`. Raises a PeerError unless the ledger of `genesis` has it, as an anchor of this log by its
     owner. The caller compares `anchored_head` with the log."""
-    lineage, proven = Lineage(genesis, proof.handovers), proof.anchored
-    verifier, stamps = Verifier(lineage.keys, lineage.network), {value_digest(stamp): stamp for stamp in proof.stamps}
+    proven, stamps = proof.anchored, {value_digest(stamp) for stamp in proof.stamps}
     needed = {signed.stamp for signed in proven.checkpoints}
-    if (set(stamps), len(proof.stamps), len(proof.handovers)) != (needed, len(needed), last_era((proven,))):
+    if (stamps, len(proof.stamps), len(proof.handovers)) != (needed, len(needed), last_era((proven,))):
         raise BadSignature("has other stamps or handovers than it needs", field="anchor")
-
-    def check(signed: Signed) -> None:
-        verifier.check_signed(signed, stamps[signed.stamp])
-
-    checkpoint = agreed_checkpoint(proven.checkpoints, lineage, check)
-    merkle.verify(checkpoint.root, event_leaf(proven.event), proven.index, checkpoint.size, proven.path)
-    event = decode(proven.event, Anchored)
+    event = event_in(proven, Anchored, Lineage(genesis, proof.handovers), proof.stamps)
     if (event.network.hex(), did_of(event.account), event.log) != (opened.network, opened.owner, log_id(opened.key)):
         raise BrokenLog("is of another log, owner or network", field="anchor")
     return event
