@@ -76,6 +76,16 @@ def test_a_python_app_brings_its_modules_its_pages_and_flask() -> None:
     assert packed("app.py:other").release.entry == "app:other"
 
 
+@pytest.mark.parametrize("imported", ["net/http", "net/http/cgi"])
+def test_a_go_server_hears_of_cgi_before_it_is_built(imported: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    write({"main.go": f'import "{imported}"\nhttp.ListenAndServe(":80", nil)'})
+    monkeypatch.setenv("PATH", "")
+    notes: list[str] = []
+    with pytest.raises(UserError):
+        packed("main.go", PackOptions(note=notes.append))
+    assert (notes[-1], "cgi.Serve(handler)" in notes[0]) == ("building main.go", imported == "net/http")
+
+
 @pytest.mark.parametrize(
     ("path", "options", "why"),
     [

@@ -54,7 +54,7 @@ class HereService:
                 return False
             # Tried first, so that a version that does not start uses up no number.
             if fault := release.kind != "site" and await self._program.runner.trial(release, store):
-                raise BadScript(NO_START + fault, field="target", fix="mend it, and save it")
+                raise BadScript(NO_START + fault, field="target", fix="mend the app")
             request = order_request(ReleaseOrder(store.head.service, store.head.version + 1, digest))
             await self._applied(ServiceMessage(secrets.token_bytes(DIGEST_BYTES), "owner", request, b""))
         self._has_warned = False
