@@ -9,7 +9,6 @@ from typing import NamedTuple
 from quorate.execute.apps.runner import AppRunner
 from quorate.hosting.applying import ServiceProgram
 from quorate.hosting.keys import ServiceKey, SlotKey
-from quorate.model.codec import Value
 from quorate.model.service import ServiceRecord
 from quorate.model.slot import ServiceHead, SlotEntry
 from quorate.node.roles.keeper.history import ServiceHistory
@@ -75,9 +74,6 @@ class KeptService:
 
     def why_halted(self) -> str:
         return self.intake.why_halted()
-
-    def tell_seats(self, value: Value, turn: Turn) -> None:
-        self.place.tell(self.place.other_seats, value, turn)
 
     def changed(self, record: ServiceRecord, turn: Turn) -> None:
         is_next_term = record.term != self.record.term
