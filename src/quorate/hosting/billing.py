@@ -1,12 +1,12 @@
 """What one seat has seen since the last bill: the bill that it would propose, and those that it signs (docs/adr/0138).
 
-A seat signs no more than it has seen itself. Three must sign, so one liar cannot raise a bill. A bill that is too low
-only puts off fuel, because the next one has the sum again.
+A seat signs no more than it has seen itself. Three must sign, so one liar cannot raise a bill. A bill may put off
+only the fuel of the last minutes: the service halts once unbilled work reaches the limit of a day.
 """
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, deque
 
 from quorate.hosting.copies import LoadSample, recent, wanted_copies
 from quorate.hosting.money import can_work
@@ -24,6 +24,8 @@ TURN_MS = 2 * LOOK_MS
 QUARREL_MS = 600_000
 """If a bill is due for so long, the seats disagree about who was missing. Then the doubt counts for that member."""
 CLOCKS_MS = 5_000
+FUEL_LOOKS = 8
+"""A bill has at least the fuel that a seat saw so many looks ago."""
 
 
 class BillWatch:
@@ -38,6 +40,7 @@ class BillWatch:
         self._looked_ms, self._watched_ms = now_ms, 0
         self._due_ms: int | None = None
         self._has_newcomer = False
+        self._fuels = deque[int](maxlen=FUEL_LOOKS)
         self._lacks_copies = False
 
     def follow(self, record: ServiceRecord, now_ms: int) -> None:
@@ -58,8 +61,9 @@ class BillWatch:
         if member in self._heard and tally.count >= self.record.meter.count:
             self._heard[member], self._loads[member] = now_ms, LoadSample(now_ms, tally.load_per_mille)
 
-    def look(self, now_ms: int) -> None:
-        """Call this every `LOOK_MS`."""
+    def look(self, now_ms: int, fuel: int = 0) -> None:
+        """Call this every `LOOK_MS`, with the fuel of the agreed head."""
+        self._fuels.append(fuel)
         passed, self._looked_ms = min(max(0, now_ms - self._looked_ms), TALLY_MS), now_ms
         self._watched_ms += passed
         silent = self._silent(now_ms)
@@ -103,6 +107,7 @@ class BillWatch:
             "it counts more work": bill.count > head.count or bill.fuel > head.fuel or bill.minutes > head.minutes,
             "it counts time that is to come": bill.until_ms > now_ms + CLOCKS_MS,
             "it leaves time to the next bill": bill.until_ms < now_ms - TURN_MS or bill.minutes + 2 < head.minutes,
+            "it leaves fuel to the next bill": len(self._fuels) == FUEL_LOOKS and bill.fuel < self._fuels[0],
             "it counts other bytes": not stored_bytes // 2 - MIB <= bill.stored_bytes <= max(stored_bytes, MIB),
             "it leaves out a member that was there": not missing <= self._away(quarters=1),
             "it pays a member that was away": not self._is_quarrel(now_ms) and not self._away(quarters=3) <= missing,

@@ -34,7 +34,7 @@ def watched(until_ms: int, load: int = 0, watch: BillWatch | None = None, since_
     for now in range(since_ms + LOOK_MS, until_ms + 1, LOOK_MS):
         for member in (OWN, LEADER, THERE):
             watch.hear(member, MemberTally(RECORD.service, HEAD.count, load), now)
-        watch.look(now)
+        watch.look(now, HEAD.fuel)
     return watch
 
 
@@ -44,6 +44,7 @@ def watched(until_ms: int, load: int = 0, watch: BillWatch | None = None, since_
         {"number": 2},
         {"count": 10},
         {"fuel": 1_001},
+        {"fuel": 999},
         {"minutes": 6},
         {"minutes": 0},
         {"until_ms": HOUR_MS + 60_000},

@@ -94,7 +94,7 @@ class ServiceBills:
         if tally.load_per_mille or abs(now - desk.told_ms) >= TALLY_MS:
             desk.told_ms = now
             self._tell_seats(record, tally, turn)
-        watch.look(now)
+        watch.look(now, desk.head.fuel)
         if record.seat_of(own) and watch.is_own_turn(now) and not desk.is_posting:
             # The head of the last look is one that the other seats have reached too.
             desk.bill = watch.proposal(head, min(stored_bytes, desk.stored_bytes) or desk.stored_bytes, now)
