@@ -62,16 +62,22 @@ def has_room(slot: MessageSlot) -> bool:
     return len(slot.messages) + 1 < SLOT_MESSAGES_MAX and size_bytes + 2 * ServiceMessage.size_max <= SLOT_BYTES_MAX
 
 
+def is_tick_due(head: ServiceHead, release: Release | None, time_ms: int) -> bool:
+    """A slot of this time must then begin with the tick, or a leader could stop the timer and keep its place."""
+    due_ms = tick_due_ms(head, release)
+    return due_ms is not None and due_ms <= time_ms
+
+
 def may_follow(
     head: ServiceHead, release: Release | None, slot: MessageSlot, is_new: Callable[[Digest, ServiceMessage], bool]
 ) -> bool:
     """`is_new` gets each message but a tick, with its id. It says whether that is warranted and has no number yet."""
-    due_ms = tick_due_ms(head, release)
-    has_tick = due_ms is not None and due_ms <= slot.time_ms and slot.messages[0] == tick_after(slot.before)
+    has_tick = is_tick_due(head, release, slot.time_ms)
     others = {message_id(message): message for message in slot.messages[has_tick:]}
     return (
         (slot.service, slot.number) == (head.service, head.count)
         and slot.time_ms >= head.time_ms
+        and (not has_tick or slot.messages[0] == tick_after(slot.before))
         and len(others) + has_tick == len(slot.messages)
         and all(is_new(*other) for other in others.items())
     )

@@ -31,8 +31,10 @@ def order_in(message: ServiceMessage) -> ReleaseOrder | None:
 
 def is_owners_order(record: ServiceRecord, network: Digest, message: ServiceMessage) -> bool:
     order = order_in(message)
-    signed = _order_digest(message.name, message.request)
-    return bool(order and order.service == record.service and _holds(record, network, _ORDER, signed, message.warrant))
+    # With headers, the request could be too large to have a digest.
+    if order is None or order.service != record.service or message.request.headers:
+        return False
+    return _holds(record, network, _ORDER, _order_digest(message.name, message.request), message.warrant)
 
 
 def permit_for(owner: Identity, network: Digest, service: Digest, node: NodeId, expires_ms: Millis) -> OwnerPermit:

@@ -78,9 +78,10 @@ def test_one_member_ends_a_term_only_if_it_leads() -> None:
     ("change", "is_admitted"),
     [
         ({}, True),
-        ({"messages": (tick_after(START.head), HELLO)}, True),
+        ({"time_ms": 1_050}, False),
+        ({"messages": (tick_after(START.head), HELLO), "time_ms": 1_050}, True),
         ({"messages": (tick_after(START.head),), "time_ms": 1_049}, False),
-        ({"messages": (HELLO, tick_after(START.head))}, False),
+        ({"messages": (HELLO, tick_after(START.head)), "time_ms": 1_050}, False),
         ({"messages": (HELLO, HELLO)}, False),
         ({"messages": (replace(HELLO, name=OTHER),)}, False),
         ({"time_ms": 999}, False),
@@ -88,8 +89,8 @@ def test_one_member_ends_a_term_only_if_it_leads() -> None:
         ({"service": OTHER}, False),
     ],
 )
-def test_a_slot_has_new_messages_once_and_a_tick_only_when_it_is_due(change: dict, is_admitted: bool) -> None:
-    slot = replace(MessageSlot(SERVICE, 0, START.head, 1_050, (HELLO,)), **change)
+def test_a_slot_has_new_messages_once_and_a_tick_just_when_it_is_due(change: dict, is_admitted: bool) -> None:
+    slot = replace(MessageSlot(SERVICE, 0, START.head, 1_049, (HELLO,)), **change)
     assert may_follow(HEAD, made(Release, every_ms=50), slot, lambda key, message: message == HELLO) is is_admitted
 
 

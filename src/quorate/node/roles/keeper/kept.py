@@ -90,14 +90,20 @@ class KeptService:
         self.go_on(turn)
 
     def go_on(self, turn: Turn) -> None:
-        if self._is_closed:
-            return
-        now = self._node.now()
-        self._wake_in(BUSY_MS)  # first, so that an error below does not stop the clocks
+        """A fault in a slot must not keep this member from ending the term, or its caller from saving the next."""
+        if not self._is_closed:
+            self._wake_in(BUSY_MS)
+            self._node.attempt(self.record.service, self._move_slots, turn)
+            self._node.attempt(self.record.service, self._keep_time, turn)
+
+    def _move_slots(self, turn: Turn) -> None:
         self._commit(turn)
         if self.order.go_on(turn):
             self._commit(turn)
             self.order.go_on(turn)
+
+    def _keep_time(self, turn: Turn) -> None:
+        now = self._node.now()
         self.intake.pass_on(turn)
         if now - self._looked_ms >= BUSY_MS:
             self._looked_ms = now

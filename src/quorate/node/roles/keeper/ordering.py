@@ -11,11 +11,12 @@ import msgspec
 from quorate.crypto.digests import value_digest
 from quorate.errors import WorldError
 from quorate.hosting import keeping
-from quorate.hosting.admitting import TIME_OFF_MS_MAX, may_follow
+from quorate.hosting.admitting import TIME_OFF_MS_MAX, is_tick_due, may_follow
 from quorate.hosting.applying import tick_after, tick_due_ms
 from quorate.hosting.chain import is_agreed, is_led, milestone_of
 from quorate.hosting.keeping import Keeping
 from quorate.hosting.keys import has_signed
+from quorate.hosting.money import why_halted
 from quorate.hosting.patience import BEAT_MS, WRONG_RESULTS_MAX
 from quorate.model.keeping import SeatBeat, SlotOpened, SlotRan
 from quorate.model.slot import AgreedSlot, MessageSlot, SeatSignature, SignedLead, SlotLead, SlotResult
@@ -137,7 +138,9 @@ class SlotOrder:
         if agreed is None:
             return
         known = self._replica.proof(agreed.result.slot)
-        if (known is None or known.result.term < agreed.result.term) and is_agreed(self._place.record, agreed):
+        if known is not None and known.result.term >= agreed.result.term:
+            self.state = keeping.advanced(self.state, known)  # it may have come before this member knew its term
+        elif is_agreed(self._place.record, agreed):
             self._agree(agreed)
 
     def _compare(self, signed: SignedLead) -> None:
@@ -191,13 +194,13 @@ class SlotOrder:
             self._place.tell(self._place.others, opened, turn, after_save=True)
 
     def _next_slot(self) -> MessageSlot | None:
-        replica, is_due = self._replica, self.is_tick_near(0)
+        replica, time_ms = self._replica, Millis(max(self._civil(), self._replica.head.time_ms))
+        is_due = is_tick_due(replica.head, replica.program.release(replica.head), time_ms)
         if not (self._intake.waiting or is_due) or not self._is_ready() or self._intake.why_halted():
             return None
         has = replica.history.has_message
         news = self._intake.waiting.next_slot(lambda key, message: not has(key) and replica.can_run(message))
         messages = (*([tick_after(replica.at.head)] if is_due else []), *news)
-        time_ms = Millis(max(self._civil(), replica.head.time_ms))
         return (
             MessageSlot(replica.head.service, replica.at.count, replica.at.head, time_ms, messages)
             if messages
@@ -224,6 +227,8 @@ class SlotOrder:
         return (
             self._is_ready()
             and slot.time_ms <= self._civil() + TIME_OFF_MS_MAX
+            # The leader has judged at the time of its slot, and a halt may have begun or ended since.
+            and not (self._intake.why_halted() and why_halted(self._place.record, replica.head, slot.time_ms))
             and may_follow(replica.head, replica.program.release(replica.head), slot, self._intake.is_new)
             and all(map(replica.can_run, slot.messages))
         )
