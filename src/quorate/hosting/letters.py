@@ -39,7 +39,8 @@ def is_letter_for(
     except MalformedBytes:
         return False
     sender, data = record_of(warrant.service), message.request.body
-    if sender is None or len(data) > SENT_BYTES_MAX:
+    # The name of a service that has ended may belong to another by now.
+    if sender is None or sender.status == "ended" or len(data) > SENT_BYTES_MAX:
         return False
     named = NamedLetter(ServiceLetter(sender.service, warrant.number, receiver.name, data), message.name)
     is_signed = enough_signed(sender, named, warrant.signatures)

@@ -45,7 +45,7 @@ class MessageIntake:
         return not self._replica.history.has_message(key) and (is_checked or self._is_warranted(message))
 
     def _is_warranted(self, message: ServiceMessage) -> bool:
-        """A letter may fail only because this node knows the members of its sender too little."""
+        """Nobody tells this node when the sender of a letter ends or gets other members, so it asks."""
         node, asked = self._place.node, list[Digest]()
         records = node.part(ServiceRecords)
 
@@ -53,7 +53,8 @@ class MessageIntake:
             asked.append(service)
             return records.known(service)
 
-        if not (is_proved := is_warranted(self._place.record, node.network, message, record_of)) and asked:
+        is_proved = is_warranted(self._place.record, node.network, message, record_of)
+        if asked:
             records.refresh(asked[0], self._place.record.service)
         return is_proved
 
