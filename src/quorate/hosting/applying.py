@@ -6,13 +6,14 @@ number and a reply.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator, Sequence
 from itertools import groupby
 
 from msgspec.structs import replace
 
 from quorate.crypto.digests import digest, value_digest
-from quorate.execute.apps.pieces import Pieces, listing_of, release_of
+from quorate.execute.apps.pieces import RELEASE, Branch, Pieces, reached, release_of
 from quorate.execute.apps.runner import AppCall, AppEnd, AppRunner, AppState
 from quorate.hosting.chain import leaf_tree, message_id, rest_digest
 from quorate.hosting.keys import ServiceKey
@@ -28,10 +29,11 @@ from quorate.model.slot import (
     SlotEntry,
     StreamEvent,
 )
-from quorate.model.units import AMOUNT_MAX, Digest, Fuel, Millis
+from quorate.model.units import Digest, Fuel, Millis
 from quorate.model.web import OWN_PATHS, WebRequest, header_of, sentence
 
 MINUTE_MS = 60_000
+PIECES_A_STEP = 64
 ENTRY_BYTES = 512
 """What a message counts in the history, beside its bodies and its log."""
 TICK = WebRequest("POST", OWN_PATHS + "tick", (), b"")
@@ -113,15 +115,24 @@ class ServiceProgram:
         self, head: ServiceHead, message: ServiceMessage, now: Millis
     ) -> tuple[ServiceHead, list[AppEnd]]:
         order, state = order_in(message), _state_of(head)
+        if order is not None:  # members keep its pieces for a replay, whatever the reply is
+            head = replace(head, history_bytes=head.history_bytes + await self._bytes_under(order.release))
         if order is None or order.version != head.version + 1:
             return head, [AppEnd(sentence(409, f"the next version is {head.version + 1}"), state)]
         release = release_of(self.pieces, order.release)
         if release.kind != "site" and (fault := await self.runner.trial(release, self.pieces)):
             return head, [AppEnd(sentence(422, NO_START + fault), state)]
         switched = replace(head, version=order.version, release=order.release, former=head.release, tick_ms=now)
-        files_bytes = sum(item.size_bytes for item in listing_of(self.pieces, release.files))
-        switched = replace(switched, history_bytes=min(AMOUNT_MAX // 2, head.history_bytes + files_bytes))
         return switched, [AppEnd(sentence(200, f"version {order.version} runs"), state)]
+
+    async def _bytes_under(self, release: Digest) -> int:
+        """It reads the pieces, because the sizes in a listing are only the owner's word."""
+        size_bytes = 0
+        for count, piece in enumerate(set(reached(self.pieces, [Branch(release, RELEASE)], self.pieces.has)), 1):
+            size_bytes += len(self.pieces.get(piece) or b"")
+            if count % PIECES_A_STEP == 0:
+                await asyncio.sleep(0)
+        return size_bytes
 
     def _outcome(self, head: ServiceHead, message: ServiceMessage, end: AppEnd, now: Millis) -> MessageOutcome:
         service, number = head.service, head.count

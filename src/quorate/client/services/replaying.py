@@ -43,7 +43,7 @@ async def replay(
         async for told in members.history(seat, 0):
             if len(pieces) > kept + PRUNE_PIECES:
                 kept = prune(pieces, head)
-            await _fetch_orders(members, seat, told.slot, head, pieces)
+            await _fetch_orders(members, seat, told.slot, pieces)
             own = await program.apply(head, told.slot)
             if told.slot.before != milestone_of(head).head or own.head != told.head:
                 raise _differs(seat, told.slot.number)
@@ -61,12 +61,9 @@ async def replay(
     return ServiceReplay(number, state, last.head, _operators(members, last))
 
 
-async def _fetch_orders(
-    members: ServiceMembers, seat: ServiceSeat, slot: MessageSlot, head: ServiceHead, pieces: Pieces
-) -> None:
+async def _fetch_orders(members: ServiceMembers, seat: ServiceSeat, slot: MessageSlot, pieces: Pieces) -> None:
     for order in filter(None, map(order_in, slot.messages)):
-        if order.version > head.version:
-            await members.fetch_release(seat, order.release, pieces)
+        await members.fetch_release(seat, order.release, pieces)
 
 
 def _differs(seat: ServiceSeat, number: int) -> WrongResult:

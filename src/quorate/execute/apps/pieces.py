@@ -13,12 +13,14 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import MalformedBytes, UnknownBlob
 from quorate.model.codec import decode, encode
 from quorate.model.release import FolderItem, FolderListing, Release
-from quorate.model.units import DIGEST_BYTES, KIB, Digest
+from quorate.model.units import AMOUNT_MAX, DIGEST_BYTES, KIB, Digest
 
 DATA_BYTES = 64 * KIB
 LIST_PIECES = 128
 ITEM_BYTES = 256
 """What a file or a folder counts towards the size of a state, beside its content."""
+RELEASE_BRANCHES_MAX = 100_000
+"""A few small pieces can name millions of branches. The largest release that a client packs has about 25,000."""
 DATA, LIST, FOLDER, RELEASE = b"D", b"L", b"F", b"R"
 EMPTY_FOLDER_PIECE = FOLDER + encode(FolderListing(()))
 EMPTY_FOLDER = blob_digest(EMPTY_FOLDER_PIECE)
@@ -106,10 +108,16 @@ def item_branch(item: FolderItem) -> Branch:
     return Branch(item.piece, FOLDER) if item.is_folder else file_branch(item.piece, item.size_bytes)
 
 
-def reached(pieces: Pieces, roots: Iterable[Branch], enters: Callable[[Digest], bool]) -> Iterator[Digest]:
-    """Each piece under the roots, once. It looks under a piece only if it `enters` it."""
+def reached(
+    pieces: Pieces, roots: Iterable[Branch], enters: Callable[[Digest], bool], most: int = AMOUNT_MAX
+) -> Iterator[Digest]:
+    """Each piece under the roots, once. It looks under a piece only if it `enters` it. Raises MalformedBytes after
+    `most` branches."""
     ahead, seen = list(roots), set[Branch]()
     while ahead:
+        if len(ahead) > most:
+            raise MalformedBytes("has too many files and parts of files", field="release")
+        most -= 1
         if (branch := ahead.pop()) not in seen:
             seen.add(branch)
             yield branch.piece
@@ -117,9 +125,9 @@ def reached(pieces: Pieces, roots: Iterable[Branch], enters: Callable[[Digest], 
                 ahead += children(pieces, branch)
 
 
-def lacking(pieces: Pieces, roots: Iterable[Branch]) -> Iterator[Digest]:
+def lacking(pieces: Pieces, roots: Iterable[Branch], most: int = AMOUNT_MAX) -> Iterator[Digest]:
     """The missing pieces that are known by now. Once they are there, more may be found under them."""
-    return (digest for digest in reached(pieces, roots, pieces.has) if not pieces.has(digest))
+    return (digest for digest in reached(pieces, roots, pieces.has, most) if not pieces.has(digest))
 
 
 def read_file(pieces: Pieces, file: Branch, start: int = 0, end: int | None = None) -> Iterator[bytes]:

@@ -21,7 +21,7 @@ from quorate.model.codec import Value
 from quorate.model.service import ServiceRecord
 from quorate.model.service_calls import CALL_PIECES_MAX, AskPieces, HistoryPart, PiecesGiven
 from quorate.model.slot import Milestone, SlotEntry
-from quorate.model.units import DIGEST_BYTES, Digest, NodeId
+from quorate.model.units import AMOUNT_MAX, DIGEST_BYTES, Digest, NodeId
 from quorate.node.roles.keeper.history import HistoryGap, ServiceHistory
 from quorate.node.roles.keeper.shelf import PieceShelf
 from quorate.node.services.calls import MemberCalls
@@ -68,8 +68,8 @@ class CatchingUp:
         await self.pieces([*roots_of(entry.head), *(Branch(one, RELEASE) for one in releases_in(entry))])
         return entry
 
-    async def pieces(self, roots: Sequence[Branch]) -> None:
-        while wanted := dict.fromkeys(islice(lacking(self._shelf, roots), PIECES_AHEAD_MAX)):
+    async def pieces(self, roots: Sequence[Branch], most: int = AMOUNT_MAX) -> None:
+        while wanted := dict.fromkeys(islice(lacking(self._shelf, roots, most), PIECES_AHEAD_MAX)):
             while wanted:
                 await self._from_anyone(partial(self._some_pieces, wanted))
                 await self._saved()

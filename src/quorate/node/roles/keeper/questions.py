@@ -10,7 +10,7 @@ from itertools import islice
 from typing import Any, TypeVar
 
 from quorate.errors import NotAllowed, NotServing, QuorateError, TooLarge
-from quorate.execute.apps.pieces import RELEASE, Branch, lacking, release_of
+from quorate.execute.apps.pieces import RELEASE, RELEASE_BRANCHES_MAX, Branch, lacking, release_of
 from quorate.hosting.applying import NO_START
 from quorate.hosting.calling import question_in, sealed_reply
 from quorate.hosting.chain import message_id
@@ -104,7 +104,7 @@ class SealedQuestions:
         if (hour := node.now() // HOUR_MS) != self._hour:
             self._uploaded, self._hour = Counter(), hour
         if not self._uploaded[service]:
-            kept.replica.uploads.clear()
+            kept.replica.age_uploads()
         self._uploaded[service] += sum(UPLOAD_OVERHEAD_BYTES + len(piece) for piece in given.pieces)
         if self._uploaded[service] > UPLOAD_BYTES_MAX:
             raise TooLarge(f"more than {UPLOAD_BYTES_MAX // MIB} MiB of files in an hour; try later", field="files")
@@ -115,7 +115,8 @@ class SealedQuestions:
     async def _prepared(self, kept: KeptService, ask: AskPrepared) -> PiecesLacking:
         _require_running(kept)
         shelf, runner = kept.replica.shelf, kept.program.runner
-        if missing := tuple(islice(lacking(shelf, [Branch(ask.release, RELEASE)]), CALL_PIECES_MAX)):
+        wanted = lacking(shelf, [Branch(ask.release, RELEASE)], RELEASE_BRANCHES_MAX)
+        if missing := tuple(islice(wanted, CALL_PIECES_MAX)):
             return PiecesLacking(missing)
         release, kept.used_ms = release_of(shelf, ask.release), self._node.now()
         if release.kind != "site" and (fault := runner.lacks(release) or await runner.trial(release, shelf)):

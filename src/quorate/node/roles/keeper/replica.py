@@ -10,8 +10,8 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from quorate.errors import QuorateError
-from quorate.execute.apps.pieces import RELEASE, Branch, lacking
+from quorate.errors import MalformedBytes, QuorateError
+from quorate.execute.apps.pieces import RELEASE, RELEASE_BRANCHES_MAX, Branch, lacking
 from quorate.execute.apps.runner import AppRunner
 from quorate.hosting.admitting import message_bytes
 from quorate.hosting.applying import ServiceProgram
@@ -25,6 +25,7 @@ from quorate.node.roles.keeper.catching_up import CatchingUp, releases_in
 from quorate.node.roles.keeper.history import HistoryGap, ServiceHistory
 from quorate.node.roles.keeper.rows import OWN, ServiceRows
 from quorate.node.roles.keeper.shelf import PieceShelf
+from quorate.node.roles.keeper.waiting import MESSAGES_MAX
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn, Work
 
@@ -55,6 +56,9 @@ class ServiceReplica:
         self.recent = deque([self.head], RECENT_HEADS)
         self.ran: SlotEntry | None = None
         self.uploads: set[Digest] = set()
+        self._older_uploads: set[Digest] = set()
+        self._is_sweep_due = False
+        self._malformed = deque[Digest](maxlen=MESSAGES_MAX)
         self.moved_ms = self._saved_ms = node.now()
         self._behind_ms: int | None = None
         self._others = CatchingUp(node, rows.key, record, self.shelf, self.history)
@@ -97,13 +101,24 @@ class ServiceReplica:
             if len(self._proofs) > BACKLOG_SLOTS:
                 self._proofs.popitem(last=False)
 
+    def age_uploads(self) -> None:
+        """Those before the last call go, unless a release needs them. A sweep must not wait for a message."""
+        self._is_sweep_due |= bool(self._older_uploads)
+        self._older_uploads, self.uploads = self.uploads, set()
+
     def can_run(self, message: ServiceMessage) -> bool:
         """Whether the release that a message orders is here, and fits this machine. It begins to fetch what is not."""
         if (order := order_in(message)) is None:
             return True
         roots = [Branch(order.release, RELEASE)]
-        if any(lacking(self.shelf, roots)):
-            self._begin("release", partial(self._others.pieces, roots))
+        try:
+            if order.release in self._malformed:
+                return False
+            if any(lacking(self.shelf, roots, RELEASE_BRANCHES_MAX)):
+                self._begin("release", partial(self._others.pieces, roots, RELEASE_BRANCHES_MAX))
+                return False
+        except MalformedBytes:
+            self._malformed.append(order.release)
             return False
         release = self.program.release(replace(self.head, release=order.release))
         return release is not None and (release.kind == "site" or not self.program.runner.lacks(release))
@@ -178,7 +193,7 @@ class ServiceReplica:
 
     def _save_if_due(self, turn: Turn) -> None:
         is_due = self._node.now() - self._saved_ms >= SNAPSHOT_MS or self.shelf.loose_bytes >= SNAPSHOT_BYTES
-        if self.head is not self._saved and is_due:
+        if (self.head is not self._saved or self._is_sweep_due) and is_due:
             self._save(is_whole=self.head.version != self._saved.version)
             turn.saves_side_rows = True
 
@@ -190,8 +205,10 @@ class ServiceReplica:
         self._rows.put(OWN, _SNAPSHOT, encode(self.head))
         self._saved, self._saved_ms = self.head, self._node.now()
         is_fetching = self._tasks.keys() & {"release", "history"}
-        if self.shelf.stored_bytes > max(SWEEP_BYTES_MIN, self.head.state_bytes) and not is_fetching:
-            self.shelf.sweep([*recent, *releases], self.uploads)
+        has_grown = self.shelf.stored_bytes > max(SWEEP_BYTES_MIN, self.head.state_bytes)
+        if (has_grown or self._is_sweep_due) and not is_fetching:
+            self.shelf.sweep([*recent, *releases], self.uploads | self._older_uploads)
+            self._is_sweep_due = False
 
     # Work beside the loop
 
