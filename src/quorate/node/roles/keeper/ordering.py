@@ -8,12 +8,11 @@ from functools import partial
 
 import msgspec
 
-from quorate.crypto.digests import value_digest
 from quorate.errors import WorldError
 from quorate.hosting import keeping
 from quorate.hosting.admitting import TIME_OFF_MS_MAX, is_tick_due, may_follow
 from quorate.hosting.applying import tick_after, tick_due_ms
-from quorate.hosting.chain import is_agreed, is_led, milestone_of
+from quorate.hosting.chain import is_agreed, is_led, milestone_of, slot_digest
 from quorate.hosting.keeping import Keeping
 from quorate.hosting.keys import has_signed
 from quorate.hosting.money import why_halted
@@ -44,7 +43,8 @@ class _Saved(msgspec.Struct, frozen=True):
 
 class SlotOrder:
     """`opened` is the last slot that this member has held, in whichever term. `wrong` has the times at which members
-    have signed other results than the agreed ones."""
+    have signed other results than the agreed ones. A member that `is_forgetful` may have signed in a term before, so it
+    vows in each that it enters."""
 
     def __init__(
         self, place: MemberPlace, replica: ServiceReplica, intake: MessageIntake, rows: ServiceRows, go_on: Work
@@ -58,6 +58,7 @@ class SlotOrder:
         self.state = saved.state if saved.state.term == place.record.term else keeping.entered(place.record)
         self.opened = saved.opened
         self.wrong: dict[NodeId, list[int]] = {}
+        self.is_forgetful = False
         self._durable = self.state.open
         self._offered: tuple[SlotOpened, int] | None = None
         self._late: SignedLead | None = None
@@ -89,7 +90,7 @@ class SlotOrder:
         self._replica.learn(self.state.base)
         self._replica.ran = None  # if the members have differed, a second run may unite them
         self._awake_ms, self._said_ms = self._now(), 0
-        self._save(turn)
+        (self.vow if self.is_forgetful else self._save)(turn)
 
     def vow(self, turn: Turn) -> None:
         self.state = keeping.vowed(self.state)
@@ -102,7 +103,7 @@ class SlotOrder:
         is_known = self._offered is not None and self._offered[0].signed == opened.signed
         if opened.signed == self.state.open or is_known:
             self._repeat_result([sender], turn)
-        elif lead.slot == value_digest(opened.slot) and (lead.slot == record.first or is_led(record, opened.signed)):
+        elif lead.slot == slot_digest(opened.slot) and (lead.slot == record.first or is_led(record, opened.signed)):
             self._replica.offer(lead.slot, opened.slot)
             if lead.term == record.term and (lead.slot != record.first or is_led(record, opened.signed)):
                 self._slot_led(sender, opened, turn)
@@ -187,7 +188,7 @@ class SlotOrder:
         required = keeping.required_slot(state, record)
         slot = self._replica.slot(required) if required else self._next_slot()
         if slot is not None:
-            lead = SlotLead(record.service, state.term, state.base, required or value_digest(slot))
+            lead = SlotLead(record.service, state.term, state.base, required or slot_digest(slot))
             opened = SlotOpened(SignedLead(lead, self._place.key.sign(lead)), slot, state.agreed)
             self._replica.offer(lead.slot, slot)
             self._hold(opened, turn)
