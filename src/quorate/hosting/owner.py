@@ -13,6 +13,8 @@ from quorate.model.units import Digest, Millis, NodeId
 from quorate.model.web import OWN_PATHS, WebRequest
 
 RELEASE_PATH = OWN_PATHS + "release"
+ORDER_BYTES_MAX = 512
+"""Anybody can send a false order, and a mebibyte of noise is slow to refuse."""
 _ORDER, _PERMIT = "service order", "service permit"
 
 
@@ -23,8 +25,10 @@ def order_message(owner: Identity, network: Digest, order: ReleaseOrder, name: b
 
 
 def order_in(message: ServiceMessage) -> ReleaseOrder | None:
+    if message.origin != "owner" or len(message.request.body) > ORDER_BYTES_MAX:
+        return None
     try:
-        return decode(message.request.body, ReleaseOrder) if message.origin == "owner" else None
+        return decode(message.request.body, ReleaseOrder)
     except MalformedBytes:
         return None
 
