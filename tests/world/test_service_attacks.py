@@ -32,7 +32,7 @@ def lead_by_hand(service: WorldService, *messages: ServiceMessage) -> None:
     slot = MessageSlot(service.service, state.base.count, state.base.head, leader.clock.now_ms(), messages)
     lead = SlotLead(service.service, state.term, state.base, value_digest(slot))
     said = SlotOpened(SignedLead(lead, kept.place.key.sign(lead)), slot, state.agreed)
-    leader.node.put(lambda turn: kept.tell_seats(said, turn))
+    leader.node.put(lambda turn: kept.place.tell(kept.place.other_seats, said, turn))
 
 
 def test_a_slot_that_cannot_be_checked_does_not_keep_its_leader_in_place() -> None:
