@@ -82,6 +82,19 @@ def test_versions_take_over_and_go_back_and_the_state_stays() -> None:
     owned(story)
 
 
+def test_serve_names_a_limit_that_is_too_low_and_the_options_that_a_version_drops() -> None:
+    async def story(world: World) -> None:
+        services, said = services_of(world), list[str]()
+        with pytest.raises(errors.TooFewCredits, match="spend-day: 10 micro-credits do not pay"):
+            await services.serve(ONE, "book", HostingWish(spend_day_micro=10))
+        await services.serve(world_app(environment=("KEY=secret", "A=1"), every_ms=60_000), "book", DAY, said.append)
+        await services.serve(world_app(environment=("A=2",), every_ms=0), "book", DAY, said.append)
+        told = [line for line in said if not line.startswith("starting it")]
+        assert told == ["version 1 has --env KEY, --every, and the new one has not"]
+
+    owned(story)
+
+
 def test_a_member_gets_only_the_pieces_that_it_lacks() -> None:
     async def story(world: World) -> None:
         large = {f"part-{number}": Random(number).randbytes(100_000) for number in range(3)}

@@ -112,6 +112,8 @@ class Services:
             record = await self._funded(record, replace(wish, days=1) if is_new else wish, is_new=is_new)
             if before.release != release:
                 self._require_open(record, before)
+                if before.release and (lost := await releasing.dropped_options(members, before.release, app.release)):
+                    progress(f"version {before.version} has {', '.join(lost)}, and the new one has not")
                 progress(f"starting it on {', '.join(sorted(seat.operator for seat in record.seats))}")
                 await releasing.prepare(members, release, app.pieces, releasing.upload_counter(progress))
             record = await self._funded(record, wish, is_new=is_new)
@@ -132,6 +134,9 @@ class Services:
         if reason := why_halted(record, head, self._now_ms()):
             if record.status != "running":
                 raise NotServing(reason, field="service", fix=f"quorate service start {record.name}")
+            if not head.version:
+                said = f"{record.terms.spend_day_micro:,} micro-credits do not pay its members for one minute"
+                raise TooFewCredits(said, field="spend-day", fix="give more, or leave it out")
             fix = "give quorate serve or quorate service pay more --days, or a higher --spend-day"
             raise TooFewCredits(reason, field="service", fix=fix)
 

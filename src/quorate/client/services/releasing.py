@@ -3,20 +3,24 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 
 from quorate.client.services.members import ServiceMembers, outcomes
 from quorate.client.wording.units import file_size
 from quorate.errors import BadScript, NoNetwork, QuorateError, StateConflict, WrongResult
+from quorate.execute.apps.pieces import HeldPieces, release_of
 from quorate.hosting.applying import NO_START
 from quorate.hosting.chain import message_id
+from quorate.model.release import Release
 from quorate.model.service import ServiceSeat
 from quorate.model.service_calls import (
     CALL_BYTES_MAX,
     CALL_PIECES_MAX,
     AskHead,
     AskOrdered,
+    AskPieces,
     AskPrepared,
     HeadShown,
     MessageDone,
@@ -48,6 +52,24 @@ async def prepare(
     if believed := next((one for one in said if said.count(one) > record.liars_max), ""):
         raise BadScript(believed, field="target", fix="mend it; quorate serve --here tries each saved change")
     raise members.too_few("have started this version", ready, record.needed, faults)
+
+
+async def dropped_options(members: ServiceMembers, running: Digest, new: Release) -> list[str]:
+    """What the running version was given and the new one is not. A forgotten secret key would else go unnoticed."""
+
+    async def shown_by(seat: ServiceSeat) -> Release:
+        pieces = HeldPieces()
+        for piece in (await members.ask(seat, AskPieces((running,)), PiecesGiven)).pieces:
+            pieces.put(piece)
+        return release_of(pieces, running)
+
+    with contextlib.suppress(QuorateError, TimeoutError):  # only a hint, which must not hold the version up
+        async with members.at_once(shown_by) as tasks, asyncio.timeout(LAST_MEMBER_S):
+            async for old in outcomes(tasks, []):
+                before, now = ({entry.partition("=")[0] for entry in one.environment} for one in (old, new))
+                ticks = ["--every"] if old.every_ms and not new.every_ms else []
+                return [f"--env {name}" for name in sorted(before - now)] + ticks
+    return []
 
 
 def upload_counter(progress: Callable[[str], None]) -> Callable[[int], None]:
