@@ -18,6 +18,7 @@ from tests.world.releases import world_app
 from tests.world.world import Story, World, play
 
 from quorate import errors
+from quorate.cli.services.lines import standing
 from quorate.client.courier import Courier
 from quorate.client.services import replaying
 from quorate.client.services.owning import Services
@@ -91,6 +92,8 @@ def test_serve_names_a_limit_that_is_too_low_and_the_options_that_a_version_drop
         await services.serve(world_app(environment=("A=2",), every_ms=0), "book", DAY, said.append)
         told = [line for line in said if not line.startswith("starting it")]
         assert told == ["version 1 has --env KEY, --every, and the new one has not"]
+        assert standing(await services.record("book")) == "running"
+        assert standing(await services.pay("book", spend_day_micro=1)) == "at its limit for today"
 
     owned(story)
 

@@ -35,12 +35,12 @@ def operators(record: ServiceRecord) -> str:
 
 
 def standing(record: ServiceRecord) -> str:
-    from quorate.hosting.money import ends_ms
+    from quorate.hosting.money import can_work, ends_ms
 
     if record.status == "ended":
         return "ended, its money is on the way back"
     if (until_ms := ends_ms(record)) is None:
-        return "running"
+        return "running" if can_work(record, time.time_ns() // 1_000_000) else "at its limit for today"
     day = datetime.fromtimestamp(until_ms / 1000, UTC).astimezone()
     return f"{'stopped' if record.status == 'stopped' else 'without money'}, kept until {day.day} {day:%B}"
 
