@@ -18,6 +18,7 @@ from tests.world.releases import world_app
 from tests.world.world import Story, World, play
 
 from quorate import errors
+from quorate.cli.services.lines import standing
 from quorate.client.courier import Courier
 from quorate.client.services import replaying
 from quorate.client.services.owning import Services
@@ -78,6 +79,21 @@ def test_versions_take_over_and_go_back_and_the_state_stays() -> None:
         assert (await services.send("book", b"", "/_quorate/tick")).status == 404
         with pytest.raises(errors.ContradictoryOptions, match="members: book has 4"):
             await services.serve(ONE, "book", HostingWish(members=1))
+
+    owned(story)
+
+
+def test_serve_names_a_limit_that_is_too_low_and_the_options_that_a_version_drops() -> None:
+    async def story(world: World) -> None:
+        services, said = services_of(world), list[str]()
+        with pytest.raises(errors.TooFewCredits, match="spend-day: 10 micro-credits do not pay"):
+            await services.serve(ONE, "book", HostingWish(spend_day_micro=10))
+        await services.serve(world_app(environment=("KEY=secret", "A=1"), every_ms=60_000), "book", DAY, said.append)
+        await services.serve(world_app(environment=("A=2",), every_ms=0), "book", DAY, said.append)
+        told = [line for line in said if not line.startswith("starting it")]
+        assert told == ["version 1 has --env KEY, --every, and the new one has not"]
+        assert standing(await services.record("book")) == "running"
+        assert standing(await services.pay("book", spend_day_micro=1)) == "at its limit for today"
 
     owned(story)
 
