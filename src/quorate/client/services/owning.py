@@ -338,9 +338,8 @@ async def _lines(members: ServiceMembers, start: int, end: int) -> AsyncIterator
     for first in range(start, end, LINES_AT_ONCE):
         numbers = range(first, min(end, first + LINES_AT_ONCE))
         for entry in await members.entries(first, await members.confirmed(numbers[-1])):
-            for line in lines_of(entry):
-                if line.number in numbers:
-                    yield line
+            for line in [one for one in lines_of(entry) if one.number in numbers]:
+                yield line
 
 
 class BlockingServices:
