@@ -337,10 +337,10 @@ async def _read_lines(members: ServiceMembers) -> list[MessageLine]:
 async def _lines(members: ServiceMembers, start: int, end: int) -> AsyncIterator[MessageLine]:
     for first in range(start, end, LINES_AT_ONCE):
         numbers = range(first, min(end, first + LINES_AT_ONCE))
-        for entry in await members.entries(first, await members.confirmed(numbers[-1])):
-            for line in lines_of(entry):
-                if line.number in numbers:
-                    yield line
+        entries = await members.entries(first, await members.confirmed(numbers[-1]))
+        for line in itertools.chain.from_iterable(map(lines_of, entries)):
+            if line.number in numbers:
+                yield line
 
 
 class BlockingServices:
