@@ -13,6 +13,8 @@ from quorate.model.units import Digest, Millis, NodeId
 from quorate.model.web import OWN_PATHS, WebRequest
 
 RELEASE_PATH = OWN_PATHS + "release"
+ORDER_BYTES_MAX = 512
+"""Anybody can send a false order, and a mebibyte of noise is slow to refuse."""
 _ORDER, _PERMIT = "service order", "service permit"
 
 
@@ -27,16 +29,20 @@ def order_message(owner: Identity, network: Digest, order: ReleaseOrder, name: b
 
 
 def order_in(message: ServiceMessage) -> ReleaseOrder | None:
+    if message.origin != "owner" or len(message.request.body) > ORDER_BYTES_MAX:
+        return None
     try:
-        return decode(message.request.body, ReleaseOrder) if message.origin == "owner" else None
+        return decode(message.request.body, ReleaseOrder)
     except MalformedBytes:
         return None
 
 
 def is_owners_order(record: ServiceRecord, network: Digest, message: ServiceMessage) -> bool:
     order = order_in(message)
-    signed = _order_digest(message.name, message.request)
-    return bool(order and order.service == record.service and _holds(record, network, _ORDER, signed, message.warrant))
+    # With headers, the request could be too large to have a digest.
+    if order is None or order.service != record.service or message.request.headers:
+        return False
+    return _holds(record, network, _ORDER, _order_digest(message.name, message.request), message.warrant)
 
 
 def permit_for(owner: Identity, network: Digest, service: Digest, node: NodeId, expires_ms: Millis) -> OwnerPermit:

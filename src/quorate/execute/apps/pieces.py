@@ -13,12 +13,14 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import MalformedBytes, UnknownBlob
 from quorate.model.codec import decode, encode
 from quorate.model.release import FolderItem, FolderListing, Release
-from quorate.model.units import DIGEST_BYTES, KIB, Digest
+from quorate.model.units import AMOUNT_MAX, DIGEST_BYTES, KIB, Digest
 
 DATA_BYTES = 64 * KIB
 LIST_PIECES = 128
 ITEM_BYTES = 256
 """What a file or a folder counts towards the size of a state, beside its content."""
+RELEASE_BRANCHES_MAX = 100_000
+"""A few small pieces can name millions of branches. The largest release that a client packs has about 25,000."""
 DATA, LIST, FOLDER, RELEASE = b"D", b"L", b"F", b"R"
 EMPTY_FOLDER_PIECE = FOLDER + encode(FolderListing(()))
 EMPTY_FOLDER = blob_digest(EMPTY_FOLDER_PIECE)
@@ -49,7 +51,8 @@ class HeldPieces(dict[Digest, bytes]):
 
 
 class Branch(NamedTuple):
-    """A piece as its parent knows it. `size_bytes` is how much of a file lies under it."""
+    """A piece as its parent knows it. `size_bytes` is how much of a file lies under it, or what a folder counts in
+    its parent. A folder without a parent has 0."""
 
     piece: Digest
     kind: bytes
@@ -99,7 +102,10 @@ def children(pieces: Pieces, branch: Branch) -> list[Branch]:
     if branch.kind == RELEASE:
         return [Branch(release_of(pieces, branch.piece).files, FOLDER)]
     if branch.kind == FOLDER:
-        return [item_branch(item) for item in listing_of(pieces, branch.piece)]
+        items = listing_of(pieces, branch.piece)
+        if branch.size_bytes not in (0, ITEM_BYTES + _size_of(items)):  # members are paid by these sizes
+            raise MalformedBytes("does not fit the size of its folder", field="piece", evidence=branch.piece)
+        return [item_branch(item) for item in items]
     if branch.kind == DATA:
         return []
     listed, span = content_of(pieces, branch.piece, LIST), span_bytes(branch.size_bytes)
@@ -111,13 +117,25 @@ def children(pieces: Pieces, branch: Branch) -> list[Branch]:
 
 
 def item_branch(item: FolderItem) -> Branch:
-    return Branch(item.piece, FOLDER) if item.is_folder else file_branch(item.piece, item.size_bytes)
+    if item.is_folder:
+        return Branch(item.piece, FOLDER, ITEM_BYTES + item.size_bytes)
+    return file_branch(item.piece, item.size_bytes)
 
 
-def reached(pieces: Pieces, roots: Iterable[Branch], enters: Callable[[Digest], bool]) -> Iterator[Digest]:
-    """Each piece under the roots, once. It looks under a piece only if it `enters` it."""
+def _size_of(items: Iterable[FolderItem]) -> int:
+    return sum(ITEM_BYTES + item.size_bytes for item in items)
+
+
+def reached(
+    pieces: Pieces, roots: Iterable[Branch], enters: Callable[[Digest], bool], most: int = AMOUNT_MAX
+) -> Iterator[Digest]:
+    """Each piece under the roots, once. It looks under a piece only if it `enters` it. Raises MalformedBytes after
+    `most` branches."""
     ahead, seen = list(roots), set[Branch]()
     while ahead:
+        if len(ahead) > most:
+            raise MalformedBytes("has too many files and parts of files", field="release")
+        most -= 1
         if (branch := ahead.pop()) not in seen:
             seen.add(branch)
             yield branch.piece
@@ -125,9 +143,9 @@ def reached(pieces: Pieces, roots: Iterable[Branch], enters: Callable[[Digest], 
                 ahead += children(pieces, branch)
 
 
-def lacking(pieces: Pieces, roots: Iterable[Branch]) -> Iterator[Digest]:
+def lacking(pieces: Pieces, roots: Iterable[Branch], most: int = AMOUNT_MAX) -> Iterator[Digest]:
     """The missing pieces that are known by now. Once they are there, more may be found under them."""
-    return (digest for digest in reached(pieces, roots, pieces.has) if not pieces.has(digest))
+    return (digest for digest in reached(pieces, roots, pieces.has, most) if not pieces.has(digest))
 
 
 def read_file(pieces: Pieces, file: Branch, start: int = 0, end: int | None = None) -> Iterator[bytes]:
@@ -165,7 +183,7 @@ def put_file(pieces: Pieces, data: bytes | memoryview) -> Digest:
 def put_listing(pieces: Pieces, items: Sequence[FolderItem]) -> tuple[Digest, int]:
     """The digest of a folder, and its size."""
     listing = FolderListing(tuple(sorted(items, key=lambda item: item.name)))
-    return pieces.put(FOLDER + encode(listing)), sum(ITEM_BYTES + item.size_bytes for item in items)
+    return pieces.put(FOLDER + encode(listing)), _size_of(items)
 
 
 def put_folder(pieces: Pieces, files: Mapping[str, bytes]) -> tuple[Digest, int]:
