@@ -1646,10 +1646,9 @@ type Head struct {
 	Panel        Panel      `json:"panel"`
 }
 
-// The member has the history from message `history_from` on. A new member fetches the older part later.
+// The answer to `AskHead`.
 type HeadShown struct {
-	Head        ServiceHead `json:"head"`
-	HistoryFrom int64       `json:"history_from"`
+	Head ServiceHead `json:"head"`
 }
 
 func (HeadShown) ValueNoun() string { return "head_shown" }

@@ -54,10 +54,9 @@ class AskHead(Value, frozen=True, tag="ask_head"):
 
 
 class HeadShown(Value, frozen=True, tag="head_shown"):
-    """The member has the history from message `history_from` on. A new member fetches the older part later."""
+    """The answer to `AskHead`."""
 
     head: ServiceHead
-    history_from: Count
 
 
 class AskPieces(Value, frozen=True, tag="ask_pieces"):

@@ -1827,12 +1827,11 @@ export interface Head {
 }
 
 /**
- * The member has the history from message `history_from` on. A new member fetches the older part later.
+ * The answer to `AskHead`.
  */
 export interface HeadShown {
   readonly type: "head_shown";
   readonly head: ServiceHead;
-  readonly history_from: bigint;
 }
 
 /**

@@ -37,10 +37,6 @@ class ServiceHistory:
         self.gaps, self.releases = msgspec.structs.astuple(unpack(saved, _Outline) if saved else _Outline())
         self._last: SlotEntry | None = None
 
-    @property
-    def whole_from(self) -> int:
-        return int(self.gaps[-1].end) if self.gaps else 0
-
     def knows_last_day(self, head: ServiceHead) -> bool:
         """Only then can this member tell whether a message comes for the second time."""
         return not self.gaps or self.gaps[-1].time_ms < head.time_ms - DAY_MS

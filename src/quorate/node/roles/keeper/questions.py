@@ -146,7 +146,7 @@ def _require_running(kept: KeptService) -> None:
 
 
 async def _head(kept: KeptService, ask: AskHead) -> HeadShown:
-    return HeadShown(kept.head, kept.history.whole_from)
+    return HeadShown(kept.head)
 
 
 async def _history(kept: KeptService, ask: AskHistory) -> Value:
