@@ -261,7 +261,7 @@ def lie(computer: Any) -> None:
         return replace(entry, slot=slot, outcomes=tuple(replace(one, reply=forged) for one in entry.outcomes))
 
     async def head(kept: Any, ask: AskHead) -> HeadShown:
-        return HeadShown(replace(kept.head, count=10**6), 0)
+        return HeadShown(replace(kept.head, count=10**6))
 
     async def history(kept: Any, ask: AskHistory) -> HistoryPart:
         bodies = tuple(encode(forge(decode(body, SlotEntry))) for body in kept.history.part(ask).entries)
