@@ -22,7 +22,6 @@ from quorate.cli.help_pages import epilogue
 from quorate.cli.proofs.checking import NO_DEMANDS, ProofDemands, check_proof, print_proof_check
 from quorate.client.proofs.files import PROOF_FILE_BYTES_MAX, PROOF_SUFFIX, is_proof, proof_beside
 from quorate.doors import problems
-from quorate.model.service_receipt import SERVICE_FORMAT
 from quorate.model.units import Millis, digest_named
 
 if TYPE_CHECKING:
@@ -132,6 +131,8 @@ def _is_case(asked: VerifyQuestion) -> bool:
 
 
 def _is_answer(asked: VerifyQuestion) -> bool:
+    from quorate.model.service_receipt import SERVICE_FORMAT
+
     return SERVICE_FORMAT.encode() in asked.data[:256]
 
 
