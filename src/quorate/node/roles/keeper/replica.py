@@ -130,7 +130,7 @@ class ServiceReplica:
         if self.is_running or "snapshot" in self._tasks:
             return
         if self.ran is not None and self._is_agreed(self.ran):
-            yield self._commit(self.ran, turn)
+            yield self._commit(self.ran)
         self._save_if_due(turn)
         slot = self._agreed_slot() or (held if held and held.before == self.at.head else None)
         if slot and (self.ran is None or self.ran.slot != slot) and all(map(self.can_run, slot.messages)):
@@ -161,12 +161,12 @@ class ServiceReplica:
         known = self.history.entry_from(entry.slot.number)
         return known is not None and known.head == entry.head
 
-    def _commit(self, entry: SlotEntry, turn: Turn) -> SlotEntry:
+    def _commit(self, entry: SlotEntry) -> SlotEntry:
+        """The entry needs no save of its own: it goes to disk before, or with, the slot that replaces the held one."""
         known = self.history.entry_from(entry.slot.number)
         entry = known or replace(entry, agreed=self._proofs.get(entry.head.slot))
         if known is None:
             self.history.add(entry, releases_in(entry))
-            turn.saves_side_rows = True
         self._reach(entry.head)
         return entry
 
