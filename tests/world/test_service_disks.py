@@ -21,7 +21,7 @@ from quorate.model.service import ServiceNews
 from quorate.model.slot import SlotEntry, SlotResult
 from quorate.model.units import NodeId
 from quorate.model.web import sentence
-from quorate.node.roles.keeper import catching_up
+from quorate.node.roles.keeper import catching_up, replica
 from quorate.node.services.records import ServiceRecords
 
 
@@ -125,10 +125,14 @@ def test_a_restored_member_takes_the_present_term_only_from_the_ledgers_answer()
     hosted(story)
 
 
-def test_a_member_that_catches_up_takes_no_false_history() -> None:
+@pytest.mark.parametrize("missed_max", [0, replica.MISSED_MESSAGES_MAX], ids=["state", "slots"])
+def test_a_member_that_catches_up_takes_no_false_history(monkeypatch: pytest.MonkeyPatch, missed_max: int) -> None:
+    monkeypatch.setattr(replica, "MISSED_MESSAGES_MAX", missed_max)
+
     async def story(world: World) -> None:
         service, lies = await opened(world), list[int]()
         behind, liar, _ = service.followers
+        await asyncio.sleep(11)  # until message 0 is in its snapshot
         await behind.kill()
         for _ in range(3):
             await service.send(b"hello")
@@ -157,6 +161,7 @@ def test_a_member_that_catches_up_takes_no_false_history() -> None:
 
 def test_a_member_without_the_history_of_the_last_day_signs_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     """It could not tell a message that comes for the second time."""
+    monkeypatch.setattr(replica, "MISSED_MESSAGES_MAX", 0)
 
     async def story(world: World) -> None:
         service, fetch = await opened(world), catching_up.CatchingUp.history

@@ -297,6 +297,7 @@ def test_two_members_cannot_write_a_letter_for_their_service() -> None:
 
 
 def test_a_member_that_stays_away_is_replaced_and_later_forgets_the_service(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(replica, "MISSED_MESSAGES_MAX", 0)
     monkeypatch.setattr(vowing, "ABSENT_MS", 40_000)
     monkeypatch.setattr(keeper, "HANDING_OVER_S", 5)
 
@@ -380,6 +381,23 @@ def test_a_leader_that_ignores_a_visitor_or_forges_a_message_is_replaced(way: st
         await others
         assert await service.check(but=(liar,)) == 11
         assert service.kept(service.leader).head.version == 1
+
+    with_liar(story)
+
+
+def test_a_leader_that_fills_its_slots_cannot_leave_out_a_message_that_was_sent_once() -> None:
+    async def story(world: World) -> None:
+        service = await opened(world)
+        liar, message = service.leader, visit(b"unwelcome", b"name")
+        LyingHost.liars[liar.node_id] = "ignores"
+        await service.send(b"before")
+        for follower in service.followers:
+            service.tell(follower.node_id, MessageSent(service.service, message))
+        for _ in range(9):
+            await service.send(bytes(800_000))
+            await asyncio.sleep(4)
+        assert service.leader is not liar
+        assert service.kept(service.leader).history.has_message(message_id(message))
 
     with_liar(story)
 

@@ -14,7 +14,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import MalformedBytes, NoNetwork, NotServing, PeerError
 from quorate.execute.apps.pieces import RELEASE, Branch, lacking
 from quorate.hosting.calling import answer_in, entries_from, sealed_call
-from quorate.hosting.chain import is_entry_of, roots_of
+from quorate.hosting.chain import is_entry_of, milestone_of, roots_of
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.owner import order_in
 from quorate.model.codec import V, Value
@@ -54,6 +54,21 @@ class CatchingUp:
     ) -> None:
         self._node, self._key, self._record, self._shelf, self._history = node, key, record, shelf, history
         self._asked = 0
+
+    async def entries(self, start: Milestone, target: Milestone) -> list[SlotEntry]:
+        """The entries that lead from `start` to `target`."""
+
+        async def entries_at(member: NodeId) -> list[SlotEntry]:
+            found, head = list[SlotEntry](), start.head
+            async for entry in entries_from(partial(self._ask, member, HistoryPart), start.count):
+                if entry.head.before != head or len(found) == target.count - start.count:
+                    break
+                found.append(self._checked(entry, head := milestone_of(entry.head).head))
+                if head == target.head:
+                    return found
+            raise NotServing("it lacks the entries", field="member")
+
+        return await self._from_anyone(entries_at)
 
     async def snapshot(self, target: Milestone) -> SlotEntry:
         """The entry that has led to `target`, once all pieces of its head are here."""

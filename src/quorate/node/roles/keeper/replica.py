@@ -1,5 +1,5 @@
 """A member's copy of a service: its head, and the work that moves it on. It runs one slot at a time, and commits the
-entry once that is agreed. If it has missed slots, or has reached another result, it takes the agreed state."""
+entry once that is agreed. If it has missed many slots, or has reached another result, it takes the agreed state."""
 
 from __future__ import annotations
 
@@ -30,6 +30,7 @@ from quorate.node.shell import Shell
 from quorate.node.turn import Turn, Work
 
 RECENT_HEADS = 32
+MISSED_MESSAGES_MAX = 128
 BACKLOG_SLOTS, BACKLOG_BYTES = 256, 32 * MIB
 SNAPSHOT_MS, SNAPSHOT_BYTES = 5_000, 32 * MIB
 SWEEP_BYTES_MIN = 64 * MIB
@@ -141,7 +142,7 @@ class ServiceReplica:
         elif self._behind_ms is None:
             self._behind_ms = self._node.now()
         elif self._node.now() - self._behind_ms >= BEHIND_MS:
-            self._begin("snapshot", self._take_snapshot)
+            self._begin("snapshot", self._catch_up)
 
     def _agreed_slot(self) -> MessageSlot | None:
         """After a restart the own history has the next slots."""
@@ -179,6 +180,14 @@ class ServiceReplica:
         self.ran = None
         self.ran = await self.program.apply(self.head, slot)
         self.moved_ms = self._node.now()
+
+    async def _catch_up(self) -> None:
+        """A few missed slots are run like those after a restart, so that no stream loses their events."""
+        if self.target.count - self.at.count > MISSED_MESSAGES_MAX or self.history.entry_from(self.at.count):
+            return await self._take_snapshot()
+        for entry in await self._others.entries(self.at, self.target):
+            self.history.add(replace(entry, agreed=self._proofs.get(entry.head.slot)), releases_in(entry))
+        return None
 
     async def _take_snapshot(self) -> None:
         entry = await self._others.snapshot(self.target)

@@ -7,14 +7,15 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
 from quorate.hosting.admitting import MESSAGE_OVERHEAD_BYTES, message_bytes
+from quorate.hosting.patience import CROWDED_OUT_MS
 from quorate.model.slot import SLOT_BYTES_MAX, SLOT_MESSAGES_MAX, ServiceMessage
 from quorate.model.units import MIB, Digest, NodeId
 
 SENDER_MESSAGES_MAX, SENDER_BYTES_MAX = 512, 16 * MIB
 MESSAGES_MAX, BYTES_MAX = 2_048, 64 * MIB
 """For all senders but members, so that a full queue does not make a leader ignore them."""
-FORGOTTEN_MS = 10_000
-"""A message that nobody has sent again for so long is dropped."""
+FORGOTTEN_MS = CROWDED_OUT_MS + 10_000
+"""A message that nobody has sent again for so long is dropped. By then a leader that leaves it out is replaced."""
 
 
 @dataclass
