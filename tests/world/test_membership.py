@@ -33,7 +33,7 @@ def test_one_joins_and_one_is_removed_during_50_jobs() -> None:
     async def story(world: World) -> None:
         work = asyncio.ensure_future(world.work(50, Habits(private_per_mille=300)))
         await asyncio.sleep(2)
-        late, gone = await world.join("p05"), world.computers["p00"]
+        late, gone = await world.join("p06"), world.computers["p00"]
         await asyncio.sleep(3)
         await world.remove("p00")
         await asyncio.sleep(5)
@@ -45,7 +45,8 @@ def test_one_joins_and_one_is_removed_during_50_jobs() -> None:
             await check_receipt(world, job)
         assert world.money.state.accounts[late.node_id].balance_micro
 
-    play(story, providers=5, weather=Weather(drop_per_mille=20))
+    # If the member goes between its commitment and its opening, the job needs three others for a second round.
+    play(story, providers=6, weather=Weather(drop_per_mille=20))
 
 
 def test_a_late_user_runs_a_private_job_on_late_providers_after_all_have_restarted() -> None:

@@ -209,7 +209,7 @@ BUGS = (
     Planted(terminal_state_moves, HONEST, ("states move along the allowed graph",)),
     Planted(submission_forgotten, KILLING, ("an acknowledged job is never lost",)),
 )
-SEEDS = range(1, 9)
+SEEDS = (1, 11, *range(2, 9))
 """Tried one after the other until the bug shows."""
 
 
