@@ -199,7 +199,7 @@ BUGS = (
     Planted(most_voted_wins, LYING, ("the threshold is met", "no wrong result without enough colluders")),
     # If the sequencer loses an escrow that it has announced, the node stops waiting for its settlement.
     Planted(said_before_saved, KILLING, (*UNSAVED, "an opened escrow is settled")),
-    Planted(said_before_earlier_saves, REPEATING, UNSAVED),
+    Planted(said_before_earlier_saves, REPEATING, (*UNSAVED, "an opened escrow is settled")),
     Planted(claims_are_not_kept, KILLING, UNSAVED),
     Planted(paid_twice, HONEST, ("nobody is paid twice",)),
     Planted(bond_kept, HONEST, ("an escrow pays out what it holds", "the ledger's invariants")),
@@ -209,7 +209,7 @@ BUGS = (
     Planted(terminal_state_moves, HONEST, ("states move along the allowed graph",)),
     Planted(submission_forgotten, KILLING, ("an acknowledged job is never lost",)),
 )
-SEEDS = (1, 11, *range(2, 9))
+SEEDS = range(1, 9)
 """Tried one after the other until the bug shows."""
 
 
