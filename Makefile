@@ -8,7 +8,7 @@ PYTHON_IN_VENV = .venv/bin/python
 help:
 	@echo 'make setup    make .venv with the quorate command in it'
 	@echo 'make demo     a Python script over a CSV file as a private job, up to its verified receipt'
-	@echo 'make test     the tests; QUORATE_LONG=1 adds the full samples and the heavy scenarios'
+	@echo 'make test     the tests; QUORATE_LONG=1 adds the large samples and the heavy scenarios'
 	@echo 'make check    style, types and import directions'
 	@echo 'make sim      whole networks on virtual time, with faults'
 	@echo 'make bench    measure, and write bench/RESULTS.md'

@@ -23,7 +23,7 @@ from quorate.language.opcodes import Trap
 from quorate.language.reference import run
 from quorate.language.verify import load
 
-PROGRAMS = int(os.environ.get("QUORATE_DIFFERENTIAL_PROGRAMS", sample(100, in_ci=500)))
+PROGRAMS = int(os.environ.get("QUORATE_DIFFERENTIAL_PROGRAMS", sample(100, large=500)))
 SEED = int(os.environ.get("QUORATE_DIFFERENTIAL_SEED", "0"))
 BATCH = 100
 CYCLES = 4000

@@ -19,7 +19,7 @@ from quorate.execute.contracts.engines import CallRequest
 from quorate.execute.contracts.machine import MachineEngine
 from quorate.language.host import CallEnd
 
-COUNT = int(os.environ.get("QUORATE_DIFFERENTIAL_PROGRAMS", sample(2_000, in_ci=10_000)))
+COUNT = int(os.environ.get("QUORATE_DIFFERENTIAL_PROGRAMS", sample(2_000, large=10_000)))
 FIRST = int(os.environ.get("QUORATE_DIFFERENTIAL_SEED", "0"))
 ENDINGS_MIN = 30
 """So many different endings, traps, refusals and rejections together, a batch of this size must show."""

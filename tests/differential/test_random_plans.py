@@ -48,7 +48,7 @@ def exact_plans():
 @pytest.mark.timeout(1800)
 def test_random_plans_equal_numpy_exactly() -> None:
     used, primes = set(), set()
-    for made, traced in islice(exact_plans(), sample(50, in_ci=1_000)):
+    for made, traced in islice(exact_plans(), sample(50, large=1_000)):
         previews = qs.program(made.function).preview(secrets_of(made))
         for found, preview, plain in zip(by_three(traced), previews, made.function(made.exact_inputs()), strict=True):
             expected = plain.astype(float) if found.dtype == float else plain
@@ -61,7 +61,7 @@ def test_random_plans_equal_numpy_exactly() -> None:
 @pytest.mark.timeout(1800)
 def test_random_plans_that_round_equal_numpy_to_the_stated_places() -> None:
     used = set()
-    for seed in range(sample(3, in_ci=3)):
+    for seed in range(sample(3, large=3)):
         made = random_program(seed, ROUNDED, 10**6, 6, 6)
         program = qs.program(made.function, places=5)
         traced, plain = program.trace(secrets_of(made)), made.function([array / 10**6 for array in made.integers])
@@ -74,7 +74,7 @@ def test_random_plans_that_round_equal_numpy_to_the_stated_places() -> None:
 @pytest.mark.skipif(not find_spec("mpyc"), reason="needs MPyC, of the extra [dev]")
 def test_a_sample_equals_mpyc() -> None:
     """MPyC reads the command line when it is imported, so it gets a process. It runs its protocols with one party."""
-    seeds = list(range(sample(3, in_ci=6)))
+    seeds = list(range(sample(3, large=6)))
     command = [sys.executable, "-m", "tests.support.random_programs", "--no-log"]
     done = subprocess.run(command, input=json.dumps(seeds), cwd=ROOT, stdout=subprocess.PIPE, text=True, check=True)
     for made, expected in zip(map(for_mpyc, seeds), json.loads(done.stdout), strict=True):

@@ -12,7 +12,7 @@ from random import Random
 
 import msgspec
 import pytest
-from tests.support.long_mode import FRESH, FULL, LONG
+from tests.support.long_mode import FRESH, LARGE, LONG
 from tests.support.proof_lab import SALT, TERMS, ask
 from tests.support.provable_programs import provable_call
 from tests.support.repository import ROOT
@@ -30,7 +30,7 @@ from quorate.verify.stark.statements import LAST_PROVABLE_TRAP, argument_of
 from quorate.verify.stark.system import Hidden, TracedRun, shipped, traced_run_in
 
 FILES = sorted(path.stem for path in (ROOT / "tests/vectors/bytecode").glob("*.json"))
-COMPARED, PROVED = (1_000, 10) if FULL else (300, 4)
+COMPARED, PROVED = (1_000, 10) if LARGE else (300, 4)
 """Random programs in one batch."""
 Vector = tuple[str, bytes, Call, Json]
 

@@ -19,7 +19,7 @@ from tests.support.runtimes import needs_runtime, runtimes_visible
 import quorate
 
 EVERYDAY = ROOT / "examples" / "everyday"
-POINTS = min(1000, sample(35, in_ci=105))
+POINTS = min(1000, sample(35, large=105))
 WITHOUT_A_GUARD = """
 import quorate, pytest
 print("the module runs")

@@ -20,7 +20,7 @@ from quorate.doors import verbs
 from quorate.errors import IdempotencyConflict
 from quorate.model.submission import Accepted, Submission
 
-ROUNDS_OF_RACE = sample(1, in_ci=4)
+ROUNDS_OF_RACE = sample(1, large=4)
 SUBMIT = """
 import sys, quorate
 from pathlib import Path

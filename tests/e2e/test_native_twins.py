@@ -20,7 +20,7 @@ from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.runtimes.install import script_task
 
 TABLE = tomllib.loads(Path(__file__).with_name("native_twins.toml").read_text("utf-8"))
-NAMES = list(TABLE["scripts"])[:: max(1, 30 // sample(6, in_ci=30))]
+NAMES = list(TABLE["scripts"])[:: max(1, 30 // sample(6, large=30))]
 SCRIPTS = {name: "\n".join((TABLE["head"], TABLE["scripts"][name], TABLE["foot"])) for name in NAMES}
 HOSTS = (("0", "C", "UTC"), ("1", "C.UTF-8", "Asia/Kathmandu"), ("4711", "tr_TR.UTF-8", "America/St_Johns"))
 WORKER = (sys.executable, "-B", "-P", "-m", "quorate.execute.worker")

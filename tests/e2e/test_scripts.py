@@ -156,7 +156,7 @@ def test_matplotlib_draws(run: Run) -> None:
 
 @both
 def test_the_published_modules_and_packages_are_there(run: Run, name: str) -> None:
-    known, step = needs_runtime(name), max(1, 40 // sample(1, in_ci=40))
+    known, step = needs_runtime(name), max(1, 40 // sample(1, large=40))
     packages = dict(sorted(known.packages.items())[::step])
     source = f"""import json
 lacking = []

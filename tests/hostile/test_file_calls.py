@@ -90,7 +90,7 @@ def wild(seed, worked):
 def test_wild_calls_leave_host_and_memory_intact(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     worked, statuses = set(), set()
-    for seed in range(sample(600, in_ci=5_000)):
+    for seed in range(sample(600, large=5_000)):
         ended = wild(seed, worked)
         statuses.add(ended.status)
         require_paths([file.path for file in ended.files])
@@ -147,7 +147,7 @@ def step_on_both(draw, guest):
 
 
 def test_orderly_calls_do_what_they_do_on_linux(tmp_path, monkeypatch):
-    for seed in range(sample(60, in_ci=300)):
+    for seed in range(sample(60, large=300)):
         draw, guest, folder = random.Random(seed), CallingGuest(), tmp_path / str(seed)
         folder.mkdir()
         monkeypatch.chdir(folder)

@@ -27,7 +27,7 @@ MADE = {
     "gpu": Gpu(),
     "cca": Realm(),
 }
-ROUNDS = sample(60, in_ci=300)
+ROUNDS = sample(60, large=300)
 
 
 def damaged_and_signed(issued: bytes, issuer: Signer, chance: random.Random) -> bytes:

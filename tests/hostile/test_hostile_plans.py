@@ -116,7 +116,7 @@ def grown(draw: random.Random) -> Plan:
 
 @pytest.mark.timeout(1800)
 def test_what_the_checker_accepts_is_true() -> None:
-    for seed in range(sample(10, in_ci=15)):
+    for seed in range(sample(10, large=15)):
         draw = random.Random(seed)
         circuit = check(plan := grown(draw))
         arrays = [np.resize(draw.choices((x.low, x.high), k=4), x.shape) for x in plan.inputs]

@@ -62,7 +62,7 @@ def test_no_signed_nonsense_finds_the_agent_at_a_loss() -> None:
         signed.append((witnesses.object_to_step, objection.to_bytes()))
         assert len(signed) == 5
         office.agent_process.cases.open_max = 0
-        for _ in range(sample(100, in_ci=400)):
+        for _ in range(sample(100, large=400)):
             verb, envelope = dice.choice(signed)
             kind, signer = (EVENT_TYPE, office.met) if verb is clauses.send_event else (TESTIMONY_TYPE, ben.identity)
             payload = json_bytes(altered(json.loads(read_signed(envelope, None).payload), dice))

@@ -1,8 +1,8 @@
 """How much the tests do (ADR 0083).
 
-A plain `make test` takes small samples and skips the heavy scenarios. The full run leaves nothing out: `.ci/run`
-makes it, and so does QUORATE_LONG=1. QUORATE_LONG=N also draws N times as many random cases. Part of the seeds are
-fresh in every run, and printed: QUORATE_SEED repeats a run with the same ones.
+A plain `make test` takes small samples and skips the heavy scenarios. The full run of `.ci/run` has every scenario.
+QUORATE_LONG=1 also takes the large samples, and QUORATE_LONG=N draws N times as many random cases. Part of the seeds
+are fresh in every run, and printed: QUORATE_SEED repeats a run with the same ones.
 """
 
 from __future__ import annotations
@@ -12,7 +12,8 @@ from collections.abc import Callable
 
 import pytest
 
-FULL = "QUORATE_LONG" in os.environ or os.environ.get("CI", "").lower() == "true"
+LARGE = "QUORATE_LONG" in os.environ
+FULL = LARGE or os.environ.get("CI", "").lower() == "true"
 LONG = max(1, int(os.environ.get("QUORATE_LONG", "1")))
 FRESH = int(os.environ.get("QUORATE_SEED", "0"))
 """A seed that nobody has seen before; `tests/conftest.py` draws it."""
@@ -25,11 +26,11 @@ def long_mode_only(test: Callable[..., None]) -> Callable[..., None] | None:
     return test if LONG > 1 else None
 
 
-def sample(usual: int, *, in_ci: int) -> int:
-    """How many cases to draw, times the long mode. `in_ci` is the number of the full run."""
-    return LONG * (in_ci if FULL else usual)
+def sample(usual: int, *, large: int) -> int:
+    """How many cases to draw, times the long mode."""
+    return LONG * (large if LARGE else usual)
 
 
 def seeds(count: int) -> list[int]:
-    """1, 2, 3 ... and at the end the fresh one: `count` of them, times the long mode. A plain run has two at most."""
-    return [*range(1, sample(min(2, count), in_ci=count)), FRESH]
+    """1, 2, 3 ... and at the end the fresh one: `count` of them, times the long mode. A small sample has two."""
+    return [*range(1, sample(min(2, count), large=count)), FRESH]

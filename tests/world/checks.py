@@ -209,7 +209,12 @@ class Jobs:
         assert settled is not None
         if verdict is None or settled.cause != "settle":
             return
-        must(settled.verdict == value_digest(verdict), "ledger and node count the same", state.state)
+        # Where nothing is accepted, a member that the node has not heard may open in the ledger's window.
+        heard_later = {item.account for item in settled.payments if item.reason == "attempt"}.intersection(
+            member for tally in verdict.rounds for member in tally.silent
+        )
+        may_differ = bool(heard_later) and not (verdict.accepted or settled.accepted)
+        must(may_differ or settled.verdict == value_digest(verdict), "ledger and node count the same", state.state)
         if verdict.accepted:
             paid = {item.account for item in settled.payments if item.reason == "price"}
             due = set(verdict.rounds[-1].agreed if state.terms.price_max_micro else ())

@@ -190,7 +190,7 @@ async def insist(office: Office, event_id: str) -> str:
 
 
 def test_two_agents_with_the_same_keys_and_many_kills_make_each_job_once() -> None:
-    events, kills = sample(8, in_ci=20), sample(24, in_ci=60)
+    events, kills = sample(8, large=20), sample(24, large=60)
 
     async def story(world: World) -> None:
         offices, dice = [await Office(world, name).start() for name in ("one", "two")], world.town.dice("kills")

@@ -495,5 +495,5 @@ def test_a_network_cut_in_two_for_ten_minutes_loses_and_doubles_no_payment(apart
         # A result that was lost in the cut is not paid for.
         await close_and_compare(world, channel, (before[0] - by_escrow, before[1] + by_escrow), slack_micro=3 * dearest)
 
-    count = sample(8, in_ci=20)
+    count = sample(8, large=20)
     play(story, providers=1, longest_s=3_000)

@@ -97,7 +97,7 @@ def resigned(world: World, found: MemberEvidence, **other: Any) -> MemberEvidenc
 
 
 @pytest.mark.parametrize(
-    ("proof", "members"), [("attestation", 1), ("quorum", 3), ("trust", 1), ("rerun", 2)][: sample(2, in_ci=4)]
+    ("proof", "members"), [("attestation", 1), ("quorum", 3), ("trust", 1), ("rerun", 2)][: sample(2, large=4)]
 )
 def test_a_job_runs_in_enclaves_and_only_their_keys_open_it(proof: str, members: int) -> None:
     async def story(world: World) -> None:
@@ -285,7 +285,7 @@ LIES: dict[str, tuple[type[Exception], Callable[[World, MemberEvidence], MemberE
 }
 
 
-@pytest.mark.parametrize("lie", list(LIES)[: sample(4, in_ci=len(LIES))])
+@pytest.mark.parametrize("lie", list(LIES)[: sample(4, large=len(LIES))])
 def test_a_lying_node_gets_no_key(lie: str) -> None:
     error, change = LIES[lie]
 
@@ -405,7 +405,7 @@ HOSTS: dict[str, tuple[Callable[[World, MemberEvidence], MemberEvidence | None],
 }
 
 
-@pytest.mark.parametrize("way", list(HOSTS)[: sample(2, in_ci=len(HOSTS))])
+@pytest.mark.parametrize("way", list(HOSTS)[: sample(2, large=len(HOSTS))])
 def test_a_host_that_goes_on_with_wrong_evidence_has_its_result_refused(way: str) -> None:
     change, why = HOSTS[way]
 

@@ -102,7 +102,7 @@ async def batch(world: World, proof: str = "trust") -> Counter[str]:
     return Counter(names[state.current.slots[0].member] for state in world.jobs.states.values())
 
 
-@pytest.mark.parametrize("seed", range(sample(1, in_ci=3)))
+@pytest.mark.parametrize("seed", range(sample(1, large=3)))
 def test_fifty_jobs_on_five_unequal_providers_end_near_the_lower_bound(
     monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:

@@ -393,7 +393,7 @@ def test_no_changed_byte_of_a_file_is_taken_or_ends_a_process() -> None:
         readers |= {"a.keys": lambda: papers.last_word(0), "job": made.owner("b").give_keys}
         for name, read in readers.items():
             whole, taken = (made.folder / name).read_bytes(), 0
-            for _ in range(sample(15, in_ci=150)):
+            for _ in range(sample(15, large=150)):
                 at = dice.randrange(len(whole))
                 (made.folder / name).write_bytes(
                     whole[:at] + bytes([whole[at] ^ 1 << dice.randrange(8)]) + whole[at + 1 :]

@@ -39,7 +39,7 @@ async def restore(world: World, computer: Computer, rows: list[Row]) -> None:
     await computer.start()
 
 
-@pytest.mark.parametrize("seed", range(1, 1 + sample(1, in_ci=2)))
+@pytest.mark.parametrize("seed", range(1, 1 + sample(1, large=2)))
 @pytest.mark.parametrize("names", ["p00", "node0", "node0 p00 p01"])
 def test_restored_from_a_backup_with_50_jobs_under_way(names: str, seed: int) -> None:
     async def story(world: World) -> None:

@@ -432,7 +432,7 @@ def test_a_member_that_has_reached_another_result_takes_the_agreed_state() -> No
 @pytest.mark.parametrize("seed", seeds(2))
 def test_no_answer_is_lost_or_doubled_under_kills_losses_cuts_and_a_liar(seed: int) -> None:
     """QUORATE_LONG=20 makes it 10,000 messages and 200 kills for each seed."""
-    each, kills = sample(10, in_ci=20), []
+    each, kills = sample(10, large=20), []
 
     async def story(world: World) -> None:
         service, dice = await opened(world), world.town.dice("faults")

@@ -255,7 +255,7 @@ def test_a_member_gets_its_own_part_and_the_node_keeps_all_for_a_month() -> None
     live(story, shares=True)
 
 
-@pytest.mark.parametrize("seed", range(sample(2, in_ci=4)))
+@pytest.mark.parametrize("seed", range(sample(2, large=4)))
 def test_in_bad_weather_a_job_has_the_right_answer_or_none(seed: int) -> None:
     """The world itself checks the money, and that everything comes to its end."""
 

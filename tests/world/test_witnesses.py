@@ -100,7 +100,7 @@ def test_a_case_stays_owed_while_votes_or_money_lack_and_then_pays_once() -> Non
     play(story, **CAST)
 
 
-@pytest.mark.parametrize("seed", range(sample(1, in_ci=3)))
+@pytest.mark.parametrize("seed", range(sample(1, large=3)))
 def test_with_losses_and_kills_each_event_is_paid_exactly_once(seed: int) -> None:
     readings = {f"ev-{number}": 121 + number for number in range(4)}
 

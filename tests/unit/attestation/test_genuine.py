@@ -157,7 +157,7 @@ def test_single_changed_bits_are_all_refused(name: str) -> None:
     """A plain run changes 1,020 bits in all, and the full run 3,000."""
     evidence, policy, chance = SOUND[name].evidence(), SOUND[name].policy("debug", SGX_STATUS), random.Random(FRESH)
     verify(evidence, policy, day_ms(THEN))
-    for _ in range(sample(170, in_ci=500)):
+    for _ in range(sample(170, large=500)):
         with pytest.raises(
             (errors.AlteredEvidence, errors.ForeignChain, errors.MalformedEvidence, errors.MissingCollateral)
         ):

@@ -83,7 +83,7 @@ def story(dice: Random) -> list[told.Entry]:
 
 def test_no_order_of_events_starts_a_step_without_a_permit_and_a_verified_step_before_it() -> None:
     ends, names = set(), [step.name for step in STEPS]
-    for seed in range(sample(40, in_ci=150)):
+    for seed in range(sample(40, large=150)):
         entries, allowed, verified, is_over, has_paid = story(Random(seed)), set(), set(), False, False
         assert [entry.at_ms for entry in entries] == sorted(entry.at_ms for entry in entries)
         for entry in entries:

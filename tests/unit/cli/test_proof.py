@@ -230,7 +230,7 @@ def test_who_demands_a_program_of_a_receipt_is_sent_to_its_proof(run: Cli) -> No
 def test_a_damaged_file_is_invalid(run: Cli) -> None:
     good, draw = Path("low.proof").read_bytes(), random.Random(1)
     statement = len(good) - len(encode(proof_in("low.proof").statement))
-    places = [*draw.sample(range(32), 4), *draw.sample(range(statement, len(good)), sample(12, in_ci=24))]
+    places = [*draw.sample(range(32), 4), *draw.sample(range(statement, len(good)), sample(12, large=24))]
     flipped = [good[:at] + bytes([good[at] ^ 1 << at % 8]) + good[at + 1 :] for at in (*places, len(good) // 2)]
     for data in (*flipped, b"", good[:-1], good + b"\0", good + bytes(PROOF_FILE_BYTES_MAX), b"PK\3\4", b"{}"):
         Path("bad.proof").write_bytes(data)

@@ -232,7 +232,7 @@ def test_the_quantum_simulator_gives_known_amplitudes() -> None:
         assert (title[0], [int(row[2]) for row in rows]) == ("simulator:", [527, 473]), "the shots of seed 0"
         return {row[0]: complex(row[1]) for row in rows}
 
-    qubits = min(20, sample(12, in_ci=20))
+    qubits = min(20, sample(12, large=20))
     assert amplitudes(str(qubits)) == {"0" * qubits: 0.707107, "1" * qubits: 0.707107}
     assert amplitudes("3", "h 2; x 1; ccx 2 1 0; t 0; h 1; z 1; h 1") == {"000": 0.707107, "101": 0.5 + 0.5j}
     assert everyday("quantum_simulator.py", "21") == ["the simulator takes 1 to 20 qubits, not 21"]

@@ -234,7 +234,7 @@ async def test_a_stream_goes_on_after_the_last_event_id_and_says_what_is_lost(fr
 
 async def test_idle_and_slow_readers_lock_nobody_out(monkeypatch: pytest.MonkeyPatch) -> None:
     """QUORATE_LONG=20 makes it 10,000 readers, if the process may open enough files."""
-    readers = affordable(sample(300, in_ci=500) * 4 // 3) // 4 * 3
+    readers = affordable(sample(300, large=500) * 4 // 3) // 4 * 3
     monkeypatch.setattr(app, "CONNECTIONS", readers * 4 // 3)
     taken = []
 

@@ -98,7 +98,7 @@ def test_no_changed_byte_of_evidence_passes() -> None:
     data = binding_of(ZERO, ZERO, body, b"key", CORE.program.digest).report_data()
     good = MemberEvidence(ZERO, ZERO, b"", body, b"key", SimulatedChip(b"", NOW_MS).attest(own_code(), data))
     assert verified(CORE, ZERO, ZERO, good).simulated
-    for _ in range(sample(100, in_ci=600)):
+    for _ in range(sample(100, large=600)):
         changed = bytearray(encode(good))
         changed[dice.randrange(len(changed))] ^= 1 << dice.randrange(8)
         with pytest.raises((MalformedBytes, EvidenceRefused)):

@@ -128,7 +128,7 @@ def test_a_bomb_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
 
 def test_damage_anywhere_is_an_error_of_ours() -> None:
     chance, inner = random.Random(1), layer(entry("é" * 80, b"x"), link("b", "c"))
-    for _ in range(sample(100, in_ci=1000)):
+    for _ in range(sample(100, large=1000)):
         whole = chance.choice([inner, oci(inner)])
         damaged = bytearray(whole)
         damaged[chance.choice([at for at, byte in enumerate(whole) if byte])] = chance.randrange(256)

@@ -23,7 +23,7 @@ pytestmark = pytest.mark.skipif(
     bool(jail.missing(jail.layers())) or not jail.machine_name(), reason="this machine cannot jail workers"
 )
 
-PROGRAMS = sample(100, in_ci=1_000)
+PROGRAMS = sample(100, large=1_000)
 LIMITS = Limits(memory_bytes=2**20, fuel=300_000, run_ms=20_000, output_bytes=4096, log_bytes=512)
 
 UNARY = {

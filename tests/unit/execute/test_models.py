@@ -184,11 +184,11 @@ def changed(data: bytes, dice: random.Random) -> bytes:
 
 def test_changed_bytes_give_a_typed_error_or_a_result() -> None:
     dice, tensors = random.Random(FRESH), packed_arrays({"x": ROW[:, :1], "none": ROW[:0]})
-    for _ in range(sample(100, in_ci=2000)):
+    for _ in range(sample(100, large=2000)):
         with contextlib.suppress(MalformedBytes):
             unpacked_arrays(changed(tensors, dice))
     dice = random.Random(1)  # a crash of onnxruntime would end this process, which no jail guards
-    for _ in range(sample(100, in_ci=2000)):
+    for _ in range(sample(100, large=2000)):
         with contextlib.suppress(UserError, MemoryError):
             ModelSession(changed(CLASSIFIER, dice)).run({"x": ROW})
 

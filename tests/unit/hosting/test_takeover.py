@@ -173,7 +173,7 @@ class Play:
 
 
 def test_no_agreed_slot_is_lost_and_no_number_gets_two_answers() -> None:
-    plays = [Play(FRESH + seed).run() for seed in range(sample(150, in_ci=400))]
+    plays = [Play(FRESH + seed).run() for seed in range(sample(150, large=400))]
     assert sum(len(play.agreed) - 1 for play in plays) > len(plays)
     assert sum(play.record.term - 1 for play in plays) > 2 * len(plays)
     assert any(play.caught for play in plays)

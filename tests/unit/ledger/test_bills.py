@@ -69,7 +69,7 @@ def test_no_bills_take_more_than_the_limit_of_a_day_or_the_balance() -> None:
     chance = random.Random(FRESH)
     book = Hosted(hosts(), amount_micro=5_000, terms=replace(TERMS, spend_day_micro=1_000, copies_max=2))
     paid: dict[int, int] = {}
-    for _ in range(sample(60, in_ci=100)):
+    for _ in range(sample(60, large=100)):
         book.world.wait(chance.randrange(6 * HOUR_MS))
         before, day = book.record, book.world.now // DAY_MS
         fuel = chance.choice([before.meter.fuel] * 9 + [AMOUNT_MAX])

@@ -15,7 +15,7 @@ from tests.support.ledger_calls import CallDeal, Calls
 from tests.support.ledger_channels import Bursts
 from tests.support.ledger_juries import CAPABLE, accusation, case_of, votes
 from tests.support.ledger_world import BOND, Claim, Deal, Notes, World
-from tests.support.long_mode import FULL
+from tests.support.long_mode import LARGE
 from tests.support.values import TRUST
 
 from quorate.crypto.digests import digest, value_digest
@@ -44,12 +44,12 @@ from quorate.model.transaction import (
 from quorate.model.units import DAY_MS, HOUR_MS, Digest
 from quorate.verify.methods import method_of
 
-OPERATIONS = 100_000 if FULL else 10_000
+OPERATIONS = 100_000 if LARGE else 10_000
 ALONE = 1_000
 """So many of them have a block and an audit each. The others share theirs with dozens."""
 CRASHES_MAX, CALM = 6, 300
 """Each crash replays all blocks, so they come in the first operations, which are alone. The last one is at the end."""
-JOBS = 10_000 if FULL else 1_000
+JOBS = 10_000 if LARGE else 1_000
 MONTH_MS = 25 * DAY_MS
 Operation = tuple[Identity, Value, str]
 """Who posts what, and the status that the auditor expects."""

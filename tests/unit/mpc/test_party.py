@@ -106,7 +106,7 @@ def test_a_checked_product_costs_little_more_than_one_element() -> None:
     [(("multiply", (0, 1)), 500), (("dot", (0, 1)), 500), (("less", (0, 1)), 5), (("shift", (0,), 9), 50)],
 )
 def test_a_party_replays_alone_within_the_stated_memory(step: tuple, rows: int) -> None:
-    plan, listener = plan_of([signed(40, rows, sample(100, in_ci=200))] * 2, step), Listener()
+    plan, listener = plan_of([signed(40, rows, sample(100, large=200))] * 2, step), Listener()
     end, part = ends_of(plan, inputs_for(plan), {1: listener})[1], deal(plan, inputs_for(plan), SEED)[0]
     heard = iter(listener.heard)
     tracemalloc.start()

@@ -67,6 +67,13 @@ def test_what_failed_at_first_is_said_again_at_the_end(tmp_path: Path) -> None:
     assert (failed, closing) == (LATE, "===== 1 passed in 0.30s =====")
 
 
+@pytest.mark.parametrize("status", [124, 137])
+def test_a_run_that_was_stopped_gets_no_second_chance(tmp_path: Path, status: int) -> None:
+    done = ci(tmp_path, (status, LATE), (0, "===== 1 passed in 0.30s ====="))
+    assert done.returncode != 0
+    assert "the tests were stopped" in done.stderr
+
+
 def test_what_fails_twice_fails(tmp_path: Path) -> None:
     failing = (1, f"{LATE}\n===== 1 failed in 2.10s =====")
     assert ci(tmp_path, failing, failing).returncode != 0

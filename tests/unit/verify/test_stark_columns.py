@@ -121,7 +121,7 @@ def with_real_proofs(count: int | None) -> None:
 
 
 def test_the_verifier_refuses_a_changed_cell_that_a_rule_sees() -> None:
-    with_real_proofs(long_mode.sample(4, in_ci=10))
+    with_real_proofs(long_mode.sample(4, large=10))
 
 
 @long_mode.long_mode_only

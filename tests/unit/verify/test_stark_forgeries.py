@@ -96,7 +96,7 @@ ALONE = [rules[0] for rules in SINGLE if len(rules) == 1]
 
 
 def test_the_verifier_takes_a_false_run_without_its_rule_and_refuses_it_with() -> None:
-    for rule in random.Random(long_mode.FRESH).sample(ALONE, min(len(ALONE), long_mode.sample(3, in_ci=8))):
+    for rule in random.Random(long_mode.FRESH).sample(ALONE, min(len(ALONE), long_mode.sample(3, large=8))):
         with_real_proofs(rule)
 
 

@@ -142,7 +142,7 @@ def test_a_proof_with_other_bytes_is_refused(hidden: bool) -> None:
     proof, random = good(hidden), Random(FRESH)
     data = proof.proof
     damaged = [b"", data[:1], data[:-1], data[:-32], data[1:], data + b"\0", data + data[-4:], bytes(len(data))]
-    for at in (0, len(data) - 1, *random.sample(range(len(data)), sample(15, in_ci=60))):
+    for at in (0, len(data) - 1, *random.sample(range(len(data)), sample(15, large=60))):
         damaged.append(data[:at] + bytes([data[at] ^ 1 << random.randrange(8)]) + data[at + 1 :])
     assert {refusal(replace(proof, proof=one)).field for one in damaged} == {"proof"}
 

@@ -63,7 +63,7 @@ def keep(a: bytes, b: bytes, out: buffer) -> nat:
 """
 GCOUNTER, GSET, REGISTER, ORSET, RGA = range(5)
 KINDS = {"GCounter": GCOUNTER, "GSet": GSET, "LWWRegister": REGISTER, "ORSet": ORSET, "RGA": RGA}
-HISTORIES = sample(1_000, in_ci=10_000)
+HISTORIES = sample(1_000, large=10_000)
 """For each kind, in about two seconds of processor time."""
 SAMPLE = 40
 """The reference takes a hundred times as long."""

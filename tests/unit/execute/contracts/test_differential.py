@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 from tests.support.checked_python import Aborted, Cell, Left, load
 from tests.support.contracts import Contracted
-from tests.support.long_mode import FULL
+from tests.support.long_mode import LARGE
 
 from quorate.language.compiler.scope import ASSERTION, BYTE_RANGE, INDEX_RANGE
 from quorate.language.host import CallStatus
@@ -152,7 +152,7 @@ def judged(function: object, arguments: tuple[object, ...]) -> tuple[Trap, int]:
         return Trap.ABORTED, aborted.args[0]
 
 
-@pytest.mark.parametrize("part", range(8 if FULL else 2))
+@pytest.mark.parametrize("part", range(8 if LARGE else 2))
 def test_compiled_programs_do_what_python_does(part: int) -> None:
     """In the full run 1,152 programs, 4,608 runs: each program is called with four sets of arguments."""
     seen = dict.fromkeys(Trap, 0)
