@@ -46,6 +46,8 @@ FRESH_SEED = os.environ.setdefault("QUORATE_SEED", str(random.SystemRandom().ran
 os.environ.setdefault("QUORATE_TEST_RUNTIMES", str(RuntimeShelf().folder))
 os.environ["QUORATE_RUNTIMES"] = os.devnull
 """A test sees the runtimes of this machine only if it asks for them: see `tests/support/runtimes.py`."""
+os.environ["QUORATE_GATEWAY_PORT"] = "0"
+"""Tests run beside each other, and beside the user's own node. Only one of them could have the usual port."""
 MAKES_OWN = ("MAKEFLAGS", "MAKELEVEL", "MFLAGS", "MAKEOVERRIDES")
 
 

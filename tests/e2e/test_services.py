@@ -15,22 +15,18 @@ from urllib.parse import urlsplit
 
 import pytest
 from tests.support.apps import COUNTER
+from tests.support.capture import captured, packets
+from tests.support.commands import quorate
 from tests.support.network import Network, until
 
 from quorate.cli.services.here import name_for
 from quorate.cli.tree import app
 from quorate.client.services.here_store import HereStore
+from quorate.client.services.packing import packed
 from quorate.errors import JobFailed, WorldError
 
 NO_START = '(module (memory (export "memory") 1000) (func (export "_start")))'
 """It has more memory than `--memory-mib 1` allows."""
-
-
-@pytest.fixture(scope="module", autouse=True)
-def any_port() -> Iterator[None]:
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("QUORATE_GATEWAY_PORT", "0")
-        yield
 
 
 @contextlib.contextmanager
@@ -46,6 +42,26 @@ def asked(url: str, body: bytes | None = None, path: str = "/", **headers: str) 
 def visit(url: str, body: bytes | None = None, **headers: str) -> tuple[bytes, str | None]:
     with asked(url, body, **headers) as reply:
         return reply.read(), reply.getheader("Quorate-Message")
+
+
+def test_captured_traffic_holds_no_message_and_no_program(network: Network, tmp_path: Path) -> None:
+    secrets, capture = (b"the-word-of-a-visitor", b"text/plaid"), tmp_path / "capture.pcap"
+    (source := tmp_path / "count.wat").write_text(COUNTER)
+    url = json.loads(quorate(network.home, "serve", str(source), "--name", "quiet", "--json").stdout)["url"]
+    services = network.client().services
+    with captured(network, capture):
+        source.write_text(COUNTER.replace("text/plain", secrets[1].decode()))
+        services.serve(packed(source), "quiet")
+        assert visit(url, secrets[0])[0] == visit(url)[0] == b"00000001"
+        services.replay("quiet")
+    gateway = f"port {urlsplit(url).port}"
+    # From the visitor to their own gateway it is plain HTTP. So the capture does see such words.
+    assert all(secret in packets(capture, gateway) for secret in secrets)
+    between_nodes = packets(capture, f"not {gateway}")
+    assert len(between_nodes) > 50_000
+    assert [secret for secret in secrets if secret in between_nodes] == []
+    assert [path for path in network.home.rglob("*") if path.is_file() and secrets[0] in path.read_bytes()] == []
+    services.stop("quiet", remove=True)
 
 
 def test_a_service_from_its_first_version_to_its_end(
