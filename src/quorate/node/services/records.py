@@ -15,6 +15,7 @@ from quorate.model.evidence import Proven
 from quorate.model.service import AskServices, ServiceChanged, ServiceNews, ServiceRecord
 from quorate.model.service_receipt import RecordProof
 from quorate.model.units import DIGEST_BYTES, Digest, NodeId
+from quorate.node.asking import OpenQuestions
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 
@@ -32,7 +33,7 @@ class ServiceRecords:
         self._node = node
         self._known: OrderedDict[Digest, ServiceRecord] = OrderedDict()
         self._proofs: dict[Digest, tuple[int, RecordProof]] = {}
-        self._waiting: dict[bytes, asyncio.Future[ServiceNews]] = {}
+        self._open = OpenQuestions[ServiceNews](node, ASK_AGAIN_S)
         self._refreshing: set[bytes] = set()
         node.read(Proven, self._proven)
         node.read(ServiceNews, self._told)
@@ -55,15 +56,8 @@ class ServiceRecords:
         """Raises NoNetwork if the ledger does not answer."""
         node = self._node
         ask = AskServices(node.network, service, name, account, node.ports.entropy.draw(DIGEST_BYTES))
-        waiting = self._waiting[ask.nonce] = asyncio.get_running_loop().create_future()
-        try:
-            for _ in range(TRIES):
-                node.put(lambda turn: turn.send(node.ports.chain.address, ask, after_save=False))
-                await asyncio.wait([waiting], timeout=ASK_AGAIN_S)
-                if waiting.done():
-                    return tuple(self._known.get(record.service, record) for record in waiting.result().records)
-        finally:
-            del self._waiting[ask.nonce]
+        if news := await self._open.ask(node.ports.chain.address, ask, ask.nonce, TRIES * ASK_AGAIN_S):
+            return tuple(self._known.get(record.service, record) for record in news.records)
         raise NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status")
 
     def refresh(self, service: Digest, source: bytes = b"") -> None:
@@ -84,10 +78,9 @@ class ServiceRecords:
         if not self._node.ports.chain.speaks(letter.sender):
             return
         news = decode(letter.body, ServiceNews)
-        if (waiting := self._waiting.get(news.nonce)) and not waiting.done():
+        if self._open.answered(news.nonce, news):  # whoever asked goes on only after this reader
             for record in news.records:
                 self._learn(record, turn)
-            waiting.set_result(news)
 
     def _proven(self, letter: Letter, turn: Turn) -> None:
         # Most events are of jobs. Their proofs need no second check here.

@@ -57,7 +57,10 @@ class Inquiry:
 
 
 class Inquiries:
-    """Brings each answer to those who wait for it. Get it with `node.part`."""
+    """Brings each answer to those who wait for it. Get it with `node.part`.
+
+    A gateway asks several members and weighs their answers. For one answer of one node, see `OpenQuestions`.
+    """
 
     def __init__(self, node: Shell) -> None:
         self._open: dict[bytes, list[Inquiry]] = {}
