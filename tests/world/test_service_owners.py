@@ -29,7 +29,15 @@ from quorate.execute.apps.runner import AppEnd
 from quorate.model.codec import decode, encode
 from quorate.model.release import FolderItem, ReleaseOrder
 from quorate.model.service import ServiceChanged
-from quorate.model.service_calls import AskHead, AskHistory, HeadShown, HistoryPart, PiecesGiven, PiecesLacking
+from quorate.model.service_calls import (
+    AskHead,
+    AskHistory,
+    AskPrepared,
+    HeadShown,
+    HistoryPart,
+    PiecesGiven,
+    PiecesLacking,
+)
 from quorate.model.service_receipt import AnswerAttested, AskAttested, MemberWord, ServiceReceipt
 from quorate.model.slot import MessageAnswered, SlotEntry
 from quorate.model.web import header_of, sentence
@@ -150,6 +158,21 @@ def test_a_first_version_that_does_not_start_leaves_no_service_and_no_cost() -> 
         assert (await services.serve(ONE, "book", DAY)).head.version == 1
 
     owned(story)
+
+
+def test_the_kind_of_a_refusal_blames_the_app_and_its_words_do_not() -> None:
+    async def declined(kept: Any, ask: AskPrepared) -> PiecesLacking:
+        raise errors.NotServing("it does not start: the disk of this member is full")
+
+    async def story(world: World) -> None:
+        await (services := services_of(world)).serve(ONE, "book", HostingWish(members=1))
+        with pytest.raises(errors.BadScript, match="it does not start: it is broken; fix"):
+            await services.serve(BROKEN, "book")
+        (await seated(world))[0].role.keeper.questions.add(AskPrepared, declined)
+        with pytest.raises(errors.NotServing, match="the disk of this member is full"):
+            await services.serve(TWO, "book")
+
+    owned(story, providers=1)
 
 
 def test_three_operators_can_only_give_one_member_whose_receipt_proves_nothing() -> None:

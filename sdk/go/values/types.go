@@ -412,7 +412,7 @@ type AskPieces struct {
 func (AskPieces) ValueNoun() string { return "ask_pieces" }
 
 // The member starts this release on trial. It answers with the `PiecesLacking` that it knows of, which are none if the
-// release has started. Otherwise it declines, with the app's error.
+// release has started. If the app does not start, the answer is a `WebReply` with its error.
 type AskPrepared struct {
 	Release Digest `json:"release"`
 }

@@ -13,7 +13,6 @@ from quorate.model.service_calls import AskHistory, CallDeclined, HistoryPart, S
 from quorate.model.slot import SlotEntry
 from quorate.model.units import Digest, NodeId
 
-NO_KEY = "the member does not have the key of the service yet"
 AskMember: TypeAlias = Callable[[AskHistory], Awaitable[HistoryPart]]
 
 
@@ -32,14 +31,14 @@ def sealed_reply(key: ServiceKey, call: SealedCall, answer: Value) -> SealedRepl
     return SealedReply(call.service, call.nonce, key.seal(b"reply" + call.member + call.nonce, encode(answer)))
 
 
-def answer_in(key: ServiceKey, call: SealedCall, reply: SealedReply, kind: type[V]) -> V:
-    """Raises NotServing with the member's reason if it declines, or a PeerError."""
+def answer_in(key: ServiceKey, call: SealedCall, reply: SealedReply, kind: type[V], *others: type[V]) -> V:
+    """An answer of one of these kinds. Raises NotServing with the member's reason if it declines, or a PeerError."""
     if not reply.sealed:
-        raise NotServing(NO_KEY, field="member")
+        raise NotServing("the member does not have the key of the service yet", field="member")
     body = key.open(b"reply" + call.member + call.nonce, reply.sealed)
     if noun_in(body) == noun(CallDeclined):
         raise NotServing(decode(body, CallDeclined).reason, field="member")
-    return decode(body, kind)
+    return decode(body, next((other for other in others if noun(other) == noun_in(body)), kind))
 
 
 async def entries_from(ask: AskMember, number: int, *, backwards: bool = False) -> AsyncIterator[SlotEntry]:

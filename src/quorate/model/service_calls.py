@@ -73,7 +73,7 @@ class PiecesGiven(Value, frozen=True, tag="pieces_given"):
 
 class AskPrepared(Value, frozen=True, tag="ask_prepared"):
     """The member starts this release on trial. It answers with the `PiecesLacking` that it knows of, which are none
-    if the release has started. Otherwise it declines, with the app's error."""
+    if the release has started. If the app does not start, the answer is a `WebReply` with its error."""
 
     release: Hash
 

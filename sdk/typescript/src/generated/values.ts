@@ -446,7 +446,7 @@ export interface AskPieces {
 
 /**
  * The member starts this release on trial. It answers with the `PiecesLacking` that it knows of, which are none if the
- * release has started. Otherwise it declines, with the app's error.
+ * release has started. If the app does not start, the answer is a `WebReply` with its error.
  */
 export interface AskPrepared {
   readonly type: "ask_prepared";

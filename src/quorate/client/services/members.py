@@ -16,8 +16,7 @@ from quorate.crypto.digests import blob_digest, value_digest
 from quorate.doors import verbs
 from quorate.errors import BadSignature, NotServing, QuorateError, UnknownBlob, WrongResult
 from quorate.execute.apps.pieces import RELEASE, Branch, Pieces, lacking
-from quorate.hosting.applying import NO_START
-from quorate.hosting.calling import NO_KEY, answer_in, entries_from, sealed_call
+from quorate.hosting.calling import answer_in, entries_from, sealed_call
 from quorate.hosting.chain import first_head, is_entry_of, message_id
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.owner import is_owners_order
@@ -25,7 +24,16 @@ from quorate.model.codec import V, Value
 from quorate.model.network import Genesis
 from quorate.model.release import OwnerPermit
 from quorate.model.service import ServiceRecord, ServiceSeat
-from quorate.model.service_calls import CALL_PIECES_MAX, AskHead, AskPieces, HeadShown, HistoryPart, PiecesGiven
+from quorate.model.service_calls import (
+    CALL_PIECES_MAX,
+    AskHead,
+    AskPieces,
+    HeadShown,
+    HistoryPart,
+    PiecesGiven,
+    SealedCall,
+    SealedReply,
+)
 from quorate.model.service_door import KeyForMember
 from quorate.model.service_receipt import AnswerAttested, AskAttested, MemberWord
 from quorate.model.slot import MessageAnswered, ServiceHead, ServiceMessage, SlotEntry
@@ -61,7 +69,22 @@ class ServiceMembers:
         self.record, self.key, self._tools = record, key, tools
 
     async def ask(self, seat: ServiceSeat, question: Value, kind: type[V]) -> V:
-        """A member that lacks the key gets it. Raises NoNetwork, NotServing if it declines, or a PeerError."""
+        """Raises NoNetwork, NotServing if the member declines, or a PeerError."""
+        return answer_in(self.key, *await self._called(seat, question), kind)
+
+    async def insist(self, seat: ServiceSeat, question: Value, kind: type[V], *others: type[V]) -> V:
+        """Asks again for a while if the member declines. The answer may also be of the `others` kinds."""
+        for _ in range(TRIES):
+            call, reply = await self._called(seat, question)
+            if not reply.sealed:  # `_called` has waited for the key long enough
+                break
+            with contextlib.suppress(NotServing):
+                return answer_in(self.key, call, reply, kind, *others)
+            await asyncio.sleep(AGAIN_S)
+        return answer_in(self.key, call, reply, kind, *others)
+
+    async def _called(self, seat: ServiceSeat, question: Value) -> tuple[SealedCall, SealedReply]:
+        """A member that lacks the key gets it."""
         tools, service = self._tools, self.record.service
         for _ in range(TRIES):
             call = sealed_call(self.key, service, seat.member, tools.draw(DIGEST_BYTES), question, tools.permit())
@@ -70,18 +93,7 @@ class ServiceMembers:
                 break
             await self.give_key(seat)
             await asyncio.sleep(AGAIN_S)
-        return answer_in(self.key, call, reply, kind)
-
-    async def insist(self, seat: ServiceSeat, question: Value, kind: type[V]) -> V:
-        """Asks again for a while if the member declines, unless it blames the app."""
-        for _ in range(TRIES):
-            try:
-                return await self.ask(seat, question, kind)
-            except NotServing as refusal:
-                if refusal.message.startswith((NO_START, NO_KEY)):
-                    raise
-            await asyncio.sleep(AGAIN_S)
-        return await self.ask(seat, question, kind)
+        return call, reply
 
     async def give_key(self, seat: ServiceSeat) -> None:
         given = self.key.given_to(self.record.service, seat)

@@ -6,12 +6,12 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
+from typing import cast
 
 from quorate.client.services.members import ServiceMembers, outcomes
 from quorate.client.wording.units import file_size
 from quorate.errors import BadScript, NoNetwork, QuorateError, StateConflict, WrongResult
 from quorate.execute.apps.pieces import HeldPieces, release_of
-from quorate.hosting.applying import NO_START
 from quorate.hosting.chain import message_id
 from quorate.model.release import Release
 from quorate.model.service import ServiceSeat
@@ -29,6 +29,7 @@ from quorate.model.service_calls import (
 )
 from quorate.model.slot import ServiceHead, ServiceMessage
 from quorate.model.units import Digest
+from quorate.model.web import LINE_CHARACTERS_MAX, WebReply
 
 START_TRIES = 60
 """A call waits ten seconds. A member that has never compiled the runtime needs many of them."""
@@ -48,7 +49,7 @@ async def prepare(
             if (ready := ready + 1) >= record.needed:
                 await asyncio.wait(tasks, timeout=LAST_MEMBER_S)
                 return
-    said = [fault.message for fault in faults if fault.message.startswith(NO_START)]
+    said = [fault.message for fault in faults if isinstance(fault, BadScript)]
     if believed := next((one for one in said if said.count(one) > record.liars_max), ""):
         raise BadScript(believed, field="target", fix="mend it; quorate serve --here tries each saved change")
     raise members.too_few("have started this version", ready, record.needed, faults)
@@ -102,11 +103,16 @@ async def _prepared(
 
 
 async def _lacking(members: ServiceMembers, seat: ServiceSeat, release: Digest) -> tuple[Digest, ...]:
+    """Raises BadScript if this one member says that the app does not start."""
     for _ in range(START_TRIES):
         try:
-            return (await members.insist(seat, AskPrepared(release), PiecesLacking)).digests
+            answer = await members.insist(seat, AskPrepared(release), PiecesLacking, WebReply)
         except NoNetwork:
             await members.ask(seat, AskHead(), HeadShown)  # a member that is only busy answers this
+            continue
+        if isinstance(answer, WebReply):
+            raise BadScript(answer.body.decode(errors="replace").strip()[:LINE_CHARACTERS_MAX], field="target")
+        return cast(PiecesLacking, answer).digests
     raise NoNetwork(f"{seat.operator} is still starting it", field="member")
 
 

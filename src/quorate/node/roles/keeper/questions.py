@@ -33,7 +33,7 @@ from quorate.model.service_calls import (
 )
 from quorate.model.service_receipt import AskAttested
 from quorate.model.units import HOUR_MS, MIB, Digest, NodeId
-from quorate.model.web import LINE_CHARACTERS_MAX
+from quorate.model.web import LINE_CHARACTERS_MAX, WebReply, sentence
 from quorate.node.roles.keeper.attesting import attested
 from quorate.node.roles.keeper.catching_up import save_rows
 from quorate.node.roles.keeper.kept import KeptService
@@ -112,7 +112,7 @@ class SealedQuestions:
         await in_turn(node.put, save_rows)
         return PiecesLacking(())
 
-    async def _prepared(self, kept: KeptService, ask: AskPrepared) -> PiecesLacking:
+    async def _prepared(self, kept: KeptService, ask: AskPrepared) -> PiecesLacking | WebReply:
         _require_running(kept)
         shelf, runner = kept.replica.shelf, kept.program.runner
         wanted = lacking(shelf, [Branch(ask.release, RELEASE)], RELEASE_BRANCHES_MAX)
@@ -120,7 +120,7 @@ class SealedQuestions:
             return PiecesLacking(missing)
         release, kept.used_ms = release_of(shelf, ask.release), self._node.now()
         if release.kind != "site" and (fault := runner.lacks(release) or await runner.trial(release, shelf)):
-            raise NotServing(NO_START + fault, field="release")
+            return sentence(422, NO_START + fault)
         return PiecesLacking(())
 
     async def _ordered(self, kept: KeptService, ask: AskOrdered) -> MessageDone:
