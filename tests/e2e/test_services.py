@@ -70,7 +70,7 @@ def test_a_service_from_its_first_version_to_its_end(
         said("service", "send", "book", "trap")
 
     Path("count.wat").write_text(COUNTER.replace("text/plain", "text/plaid"))
-    assert said("serve", "count.wat", "--name", "book").startswith("version 2, program ")
+    assert said("serve", "count.wat", "--name", "book", "--label", "v2").startswith("version 2 (v2), program ")
     assert json.loads(said("service", "send", "book", "more", "--json"))["headers"]["content-type"] == "text/plaid"
     assert "version 3" in said("service", "rollback", "book")
     assert "500  POST /" in said("service", "logs", "book")

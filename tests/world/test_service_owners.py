@@ -18,7 +18,7 @@ from tests.world.releases import world_app
 from tests.world.world import Story, World, play
 
 from quorate import errors
-from quorate.cli.services.lines import standing
+from quorate.cli.services.lines import standing, version
 from quorate.client.courier import Courier
 from quorate.client.services import replaying
 from quorate.client.services.owning import Services
@@ -82,7 +82,7 @@ def test_versions_take_over_and_go_back_and_the_state_stays() -> None:
         assert (await services.show("book")).head == first.head
         assert (await services.serve(TWO, "book")).head.version == 2
         back = await services.rollback("book")
-        assert (back.version, back.release) == (3, first.head.release)
+        assert (back.head.version, back.head.release) == (3, first.head.release)
         reply = await services.send("book", b"b")
         assert (reply.body, header_of(reply, "quorate-message")) == (b"2 b", "4")
         assert (await services.send("book", b"", "/_quorate/tick")).status == 404
@@ -90,6 +90,18 @@ def test_versions_take_over_and_go_back_and_the_state_stays() -> None:
             await services.serve(ONE, "book", HostingWish(members=1))
 
     owned(story)
+
+
+def test_a_label_stays_with_its_program() -> None:
+    async def story(world: World) -> None:
+        services = services_of(world)
+        assert (await services.serve(world_app(label="v1"), "book", HostingWish(members=1))).label == "v1"
+        await services.serve(world_app(label="v2"), "book")
+        assert version(await services.show("book")).startswith("version 2 (v2), program ")
+        assert version(await services.rollback("book")).startswith("version 3 (v1), program ")
+        assert (await services.logs("book"))[-1].log == "version 3 (v1) runs\n"
+
+    owned(story, providers=1)
 
 
 def test_serve_names_a_limit_that_is_too_low_and_the_options_that_a_version_drops() -> None:

@@ -42,6 +42,10 @@ NO_RELEASE = sentence(503, "this service has no program yet")
 NO_WRITES = sentence(405, "this service is a folder of files; it answers only GET and HEAD")
 
 
+def version_name(number: int, label: str) -> str:
+    return f"version {number} ({label})" if label else f"version {number}"
+
+
 def tick_after(head: Digest) -> ServiceMessage:
     return ServiceMessage(digest("tick", head), "timer", TICK, b"")
 
@@ -121,7 +125,7 @@ class ServiceProgram:
         if release.kind != "site" and (fault := await self.runner.trial(release, self.pieces)):
             return head, [AppEnd(sentence(422, NO_START + fault), state)]
         switched = replace(head, version=order.version, release=order.release, former=head.release, tick_ms=now)
-        return switched, [AppEnd(sentence(200, f"version {order.version} runs"), state)]
+        return switched, [AppEnd(sentence(200, f"{version_name(order.version, release.label)} runs"), state)]
 
     async def _bytes_under(self, release: Digest) -> int:
         """It reads the pieces, because the sizes in a listing are only the owner's word."""

@@ -101,6 +101,8 @@ def test_a_go_server_hears_of_cgi_before_it_is_built(imported: str, monkeypatch:
         ("pure.wat", PackOptions(), "_start"),
         ("app.wat", PackOptions(every_ms=1), "at least 20 ms"),
         ("app.wat", PackOptions(fuel=1), "fuel"),
+        ("app.wat", PackOptions(label="two\nlines"), "limit: one line of 64"),
+        ("app.wat", PackOptions(label="v" * 65), "limit: one line of 64"),
         ("app.wat", PackOptions(environment=("A",)), "NAME=value"),
         ("app.wat", PackOptions(environment=("A=" + "b" * 5000,)), "4 KiB"),
         ("app.wat", PackOptions(files=("app.wasm=plain.py",)), "already has"),

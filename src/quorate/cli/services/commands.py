@@ -295,9 +295,9 @@ def start(name: OfService, /, *, output: OutputOptions = PLAIN) -> int:
 @app.command(help_epilogue=epilogue("quorate service rollback book", errors.InvalidField, *CALLED))
 def rollback(name: OfService, /, *, output: OutputOptions = PLAIN) -> int:
     """Bring the former program back, as the next version. The state stays as it is. A second rollback undoes it."""
-    head = _change(name, lambda services: services.rollback(name))
+    back = _change(name, lambda services: services.rollback(name))
     if output.json:
-        render.say_json({"name": name, "version": head.version, "program": head.release})
+        render.say_json({"name": name, "version": back.head.version, "label": back.label, "program": back.head.release})
     else:
-        render.say(f"{name} runs its former program again: {lines.version(head)}")
+        render.say(f"{name} runs its former program again: {lines.version(back)}")
     return 0

@@ -21,6 +21,7 @@ from quorate.client.services.wishes import require_service_name
 from quorate.doors.gateway.app import serve_gateway
 from quorate.errors import PortTaken, UserError
 from quorate.execute.apps.workers import local_runner
+from quorate.hosting.applying import version_name
 from quorate.node.config import GATEWAY_PORT, home_folder
 from quorate.node.site.tcp_door import listen_tcp
 
@@ -86,7 +87,7 @@ async def _watch(service: HereService, target: str, options: PackOptions, seen: 
         try:
             new = await asyncio.to_thread(packed, target, quiet)
             if await service.release(new.release, new.pieces) or said:
-                render.note(f"version {service.version} runs")
+                render.note(f"{version_name(service.version, options.label)} runs")
             said = ""
         except UserError as fault:
             if said != str(fault):

@@ -17,7 +17,6 @@ if TYPE_CHECKING:
     from quorate.client.services.log_lines import MessageLine
     from quorate.client.services.wishes import Serving
     from quorate.model.service import ServiceRecord
-    from quorate.model.slot import ServiceHead
 
 REQUEST_CHARACTERS = 120
 SpendDay = Annotated[
@@ -51,8 +50,12 @@ def funds(record: ServiceRecord) -> str:
     return f"{render.money(record.balance_micro)}: at least {days}, at most {day:,} a day"
 
 
-def version(head: ServiceHead) -> str:
-    return f"version {head.version}, program {render.short(head.release.hex())}" if head.release else "no program yet"
+def version(serving: Serving) -> str:
+    from quorate.hosting.applying import version_name
+
+    if (head := serving.head).release is None:
+        return "no program yet"
+    return f"{version_name(head.version, serving.label)}, program {render.short(head.release.hex())}"
 
 
 def address(name: str) -> str:
@@ -95,7 +98,7 @@ def plain_record(record: ServiceRecord) -> dict[str, Any]:
 def plain_serving(serving: Serving) -> dict[str, Any]:
     head = serving.head
     sizes = {"messages": head.count, "state_bytes": head.state_bytes, "history_bytes": head.history_bytes}
-    program = {"version": head.version, "program": head.release, "halted": serving.halted}
+    program = {"version": head.version, "label": serving.label, "program": head.release, "halted": serving.halted}
     return {**plain_record(serving.record), "url": address(serving.record.name), **program, **sizes}
 
 
@@ -104,7 +107,7 @@ def say_serving(serving: Serving) -> None:
     render.say_field("service", f"{record.name}, {standing(record)}; {place(address(record.name))}")
     if serving.halted:
         render.say_field("refuses", serving.halted)
-    render.say_field("runs", version(head))
+    render.say_field("runs", version(serving))
     render.say_field("members", f"{operators(record)}; {record.needed} must agree; {plain['leader']} leads")
     if record.terms.copies_max:
         wanted = f"{record.terms.copies_min}..{record.terms.copies_max}"

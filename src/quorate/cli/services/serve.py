@@ -51,6 +51,8 @@ app = App(
 class VersionOptions:
     """What becomes part of the release."""
 
+    label: str = ""
+    """Your name for this version, such as v1.2 or a commit. It is shown beside the number of the version."""
     every: str = ""
     """Send the app a tick so often, such as 50ms or 5m. It is a POST to /_quorate/tick."""
     env: tuple[str, ...] = ()
@@ -71,7 +73,8 @@ class VersionOptions:
             if getattr(self, name) < 0:
                 raise errors.InvalidField("negative", field=name.replace("_", "-"), fix="leave it out")
         sizes = self.memory_mib * MIB, self.fuel, self.state_mib * MIB
-        return PackOptions(tuple(map(_variable, self.env)), *sizes, _every_ms(self.every), "", self.file, render.note)
+        environment = tuple(map(_variable, self.env))
+        return PackOptions(environment, *sizes, _every_ms(self.every), self.label, self.file, render.note)
 
 
 @Parameter(name="*", group=OF_SERVICE)
@@ -187,9 +190,9 @@ def _serve_here(
 def _say_served(serving: Serving) -> None:
     record, head = serving.record, serving.head
     if not serving.is_new_version:
-        render.say(f"{record.name} runs this program already: {lines.version(head)}")
+        render.say(f"{record.name} runs this program already: {lines.version(serving)}")
     elif head.version > 1:
-        render.say(f"{lines.version(head)} has taken over; quorate service rollback {record.name} undoes it")
+        render.say(f"{lines.version(serving)} has taken over; quorate service rollback {record.name} undoes it")
     elif record.needed > 1:
         render.say(f"runs on {lines.operators(record)}: each can read it, {record.needed} must agree on every answer")
     else:

@@ -45,7 +45,7 @@ from quorate.execute.apps.runner import AppRunner
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.money import why_halted
 from quorate.hosting.owner import order_message, permit_for
-from quorate.model.release import OwnerPermit, ReleaseOrder
+from quorate.model.release import OwnerPermit, Release, ReleaseOrder
 from quorate.model.service import ChangeService, OpenService, ServiceRecord, ServiceSeat, ServiceStatus, ServiceTerms
 from quorate.model.service_door import ServiceVisit
 from quorate.model.service_receipt import RecordProof, ServiceReceipt
@@ -112,7 +112,8 @@ class Services:
             record = await self._funded(record, replace(wish, days=1) if is_new else wish, is_new=is_new)
             if before.release != release:
                 self._require_open(record, before)
-                if before.release and (lost := await releasing.dropped_options(members, before.release, app.release)):
+                old = await releasing.described(members, before.release)
+                if old and (lost := releasing.dropped_options(old, app.release)):
                     progress(f"version {before.version} has {', '.join(lost)}, and the new one has not")
                 progress(f"starting it on {', '.join(sorted(seat.operator for seat in record.seats))}")
                 await releasing.prepare(members, release, app.pieces, releasing.upload_counter(progress))
@@ -122,7 +123,11 @@ class Services:
                 await self._changed(record, status="ended")
             raise
         head = before if before.release == release else await self._ordered(members, before, release)
-        return Serving(record, head, head.version > before.version, why_halted(record, head, self._now_ms()))
+        return self._serving(record, head, app.release)._replace(is_new_version=head.version > before.version)
+
+    def _serving(self, record: ServiceRecord, head: ServiceHead, release: Release | None) -> Serving:
+        halted = why_halted(record, head, self._now_ms())
+        return Serving(record, head, halted=halted, label=release.label if release else "")
 
     async def _funded(self, record: ServiceRecord, wish: HostingWish, *, is_new: bool) -> ServiceRecord:
         terms, amount = wish.change_of(record, is_new=is_new)
@@ -155,14 +160,15 @@ class Services:
         message = order_message(self._notary.identity, self._notary.network, order, self._draw(DIGEST_BYTES))
         return await releasing.ordered(members, message, release)
 
-    async def rollback(self, name: str) -> ServiceHead:
+    async def rollback(self, name: str) -> Serving:
         """Orders the former program as the next version. The state stays as it is."""
         members = self._members(await self.record(name))
         if (former := (head := await members.head()).former) is None:
             raise InvalidField(f"{name} has no former version", field="service", fix="quorate serve gives it a new one")
         self._require_open(members.record, head)
         await releasing.prepare(members, former, {}, _silent)
-        return await self._ordered(members, head, former)
+        head = await self._ordered(members, head, former)
+        return self._serving(members.record, head, await releasing.described(members, former))
 
     async def list(self) -> tuple[ServiceRecord, ...]:
         """Your services by name, as your node tells them. One that has ended is there until its money is back."""
@@ -190,8 +196,8 @@ class Services:
 
     async def show(self, name: str) -> Serving:
         """Your service, with the head that its members confirm. Raises NotServing if too few of them answer."""
-        head = await self._members(record := await self.record(name)).head()
-        return Serving(record, head, halted=why_halted(record, head, self._now_ms()))
+        head = await (members := self._members(await self.record(name))).head()
+        return self._serving(members.record, head, await releasing.described(members, head.release))
 
     async def pay(self, name: str, days: int = 0, spend_day_micro: int | None = None) -> ServiceRecord:
         """Pays in what so many more days may cost at most, and may set another limit for a day."""

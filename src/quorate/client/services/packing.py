@@ -29,6 +29,7 @@ MODULE_NAME = "app.wasm"
 MEMORY_BYTES = {"python": 128 * MIB, "wasi": 64 * MIB, "site": 0}
 FUEL, STATE_BYTES = 5 * 10**9, 64 * MIB
 RELEASE_BYTES_MAX = 256 * MIB
+LABEL_CHARACTERS_MAX = 64
 ASSETS = ("static", "templates")
 """Folders beside a source that travel with it."""
 _UNASKED = re.compile(
@@ -107,10 +108,13 @@ def _check(release: Release, options: PackOptions) -> None:
         raise InvalidField(fault, field="release")
     if release.every_ms and release.every_ms < TICK_MS_MIN:
         raise InvalidField(f"{release.every_ms} ms", field="every", limit=f"at least {TICK_MS_MIN} ms")
+    if len(release.label) > LABEL_CHARACTERS_MAX or not release.label.isprintable():
+        limit = f"one line of {LABEL_CHARACTERS_MAX} characters"
+        raise InvalidField(ascii(release.label[:70]), field="label", limit=limit, fix="such as v1.2")
     try:
         decode(encode(release), Release)
     except (MalformedBytes, TooLarge) as fault:
-        limit = "64 variables of 4 KiB, 32 KiB in all, and a label of 64 letters"
+        limit = "64 variables of 4 KiB, and 32 KiB in all"
         raise InvalidField(fault.message, field="release", limit=limit, fix="put long values into files") from None
 
 

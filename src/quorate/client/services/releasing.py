@@ -55,22 +55,29 @@ async def prepare(
     raise members.too_few("have started this version", ready, record.needed, faults)
 
 
-async def dropped_options(members: ServiceMembers, running: Digest, new: Release) -> list[str]:
-    """What the running version was given and the new one is not. A forgotten secret key would else go unnoticed."""
+async def described(members: ServiceMembers, release: Digest | None) -> Release | None:
+    """A release without its files. It is only for telling the user, so it is None if no member gives it soon."""
+    if release is None:
+        return None
 
     async def shown_by(seat: ServiceSeat) -> Release:
         pieces = HeldPieces()
-        for piece in (await members.ask(seat, AskPieces((running,)), PiecesGiven)).pieces:
+        for piece in (await members.ask(seat, AskPieces((release,)), PiecesGiven)).pieces:
             pieces.put(piece)
-        return release_of(pieces, running)
+        return release_of(pieces, release)
 
-    with contextlib.suppress(QuorateError, TimeoutError):  # only a hint, which must not hold the version up
+    with contextlib.suppress(TimeoutError):
         async with members.at_once(shown_by) as tasks, asyncio.timeout(LAST_MEMBER_S):
-            async for old in outcomes(tasks, []):
-                before, now = ({entry.partition("=")[0] for entry in one.environment} for one in (old, new))
-                ticks = ["--every"] if old.every_ms and not new.every_ms else []
-                return [f"--env {name}" for name in sorted(before - now)] + ticks
-    return []
+            async for shown in outcomes(tasks, []):
+                return shown
+    return None
+
+
+def dropped_options(old: Release, new: Release) -> list[str]:
+    """What the running version was given and the new one is not. A forgotten secret key would else go unnoticed."""
+    before, now = ({entry.partition("=")[0] for entry in one.environment} for one in (old, new))
+    ticks = ["--every"] if old.every_ms and not new.every_ms else []
+    return [f"--env {name}" for name in sorted(before - now)] + ticks
 
 
 def upload_counter(progress: Callable[[str], None]) -> Callable[[int], None]:

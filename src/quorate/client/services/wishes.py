@@ -93,9 +93,10 @@ USUAL = HostingWish()
 
 class Serving(NamedTuple):
     """A service as the ledger and its members show it. `halted` says why it refuses visitors, if it does. After
-    `serve`, it `is_new_version` unless that program ran already."""
+    `serve`, it `is_new_version` unless that program ran already. `label` is the owner's name for the version."""
 
     record: ServiceRecord
     head: ServiceHead
     is_new_version: bool = False
     halted: str = ""
+    label: str = ""

@@ -90,6 +90,7 @@ async def show(asking: Asking) -> Page:
     serving, lines, lack = await _from_members(services, name)
     log = [(line, end_of(line.log.encode()).text) for line in reversed(lines) if not line.is_quiet_tick]
     facts = {"row": row, "is_own": is_own, "head": serving and serving.head, "log": log, "lack": lack}
+    facts["label"] = serving.label if serving else ""
     return Page("service", _headline(row, serving, lack if is_own else ""), facts, subject=name, again_s=AGAIN_S)
 
 
@@ -141,5 +142,5 @@ async def start(asking: Asking) -> Page:
 
 
 async def roll_back(asking: Asking) -> Page:
-    head = await asking.client.services.rollback(name := asking.text("service"))
+    head = (await asking.client.services.rollback(name := asking.text("service"))).head
     return done(f"{name} runs its former program again", f"That is version {head.version:,}. The state is as it was.")
