@@ -79,7 +79,8 @@ def test_a_service_from_its_first_version_to_its_end(
 
     assert "at most 100,000 a day" in said("service", "pay", "book", "--days", "30")
     assert "version 3" in said("service", "show", "book")
-    assert [one["name"] for one in json.loads(said("service", "list", "--json"))["services"]] == ["book"]
+    listed = json.loads(said("service", "list", "--json"))["services"]
+    assert [(one["name"], one["state"]) for one in listed] == [("book", "running")]
 
     services = network.client().services
     network.kill(network.name_of(services.record("book").leader))

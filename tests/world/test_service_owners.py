@@ -26,6 +26,7 @@ from quorate.client.services.wishes import HostingWish
 from quorate.crypto.digests import value_digest
 from quorate.execute.apps.pieces import HeldPieces, put_folder, put_listing, put_release
 from quorate.execute.apps.runner import AppEnd
+from quorate.hosting.money import can_work
 from quorate.model.codec import decode, encode
 from quorate.model.release import FolderItem, ReleaseOrder
 from quorate.model.service import ServiceChanged
@@ -63,6 +64,10 @@ async def book(world: World, *bodies: bytes) -> Services:
     for body in bodies:
         await services.send("book", body)
     return services
+
+
+async def listed(services: Services) -> list[str]:
+    return [standing(one) for one in await services.standings()]
 
 
 async def seated(world: World) -> list[Any]:
@@ -113,8 +118,30 @@ def test_serve_names_a_limit_that_is_too_low_and_the_options_that_a_version_drop
         await services.serve(world_app(environment=("A=2",), every_ms=0), "book", DAY, said.append)
         told = [line for line in said if not line.startswith("starting it")]
         assert told == ["version 1 has --env KEY, --every, and the new one has not"]
-        assert standing(await services.record("book")) == "running"
-        assert standing(await services.pay("book", spend_day_micro=1)) == "at its limit for today"
+        assert await listed(services) == ["running"]
+        await services.pay("book", spend_day_micro=1)
+        assert await listed(services) == ["at its limit for today"]
+
+    owned(story)
+
+
+def test_the_list_says_running_only_of_a_service_that_takes_messages() -> None:
+    async def story(world: World) -> None:
+        services, computers = await book(world, b"a"), await seated(world)
+        minute_micro = sum(seat.hosting.minute_micro for seat in (await services.record("book")).seats)
+        record = await services.pay("book", spend_day_micro=minute_micro)  # the ledger has no bill for the first minute
+        await asyncio.sleep(1)
+        assert can_work(record, world.nodes[0].node.ports.clock.now_ms())
+        assert (await services.send("book", b"b")).status == 503
+        assert await listed(services) == ["at its limit for today"]
+        await services.pay("book", spend_day_micro=DAY.spend_day_micro)
+        await computers[0].kill()
+        assert await listed(services) == ["running"]
+        await computers[1].kill()
+        async with asyncio.timeout(5):
+            assert await listed(services) == ["not answering: 2 of 4 members reached"]
+        for computer in computers[:2]:
+            await computer.start()
 
     owned(story)
 
@@ -231,6 +258,7 @@ def test_the_key_outlives_a_rotation_and_needs_only_its_vault() -> None:
         first.unlink()
         with pytest.raises(errors.MissingKey, match="no vault here gives the key of book"):
             await services.logs("book")
+        assert await listed(services) == ["not known to run"]
 
     owned(story)
 

@@ -7,7 +7,7 @@ storage. Reads are not paid, because only one member sees each.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import NamedTuple
+from typing import Literal, NamedTuple, TypeAlias
 
 from msgspec.structs import replace
 
@@ -24,6 +24,14 @@ USUAL_DAY_FUEL, USUAL_STORED_BYTES = 2_000 * GIGA, 256 * MIB
 """The default limit of a day pays for this, and for a message in every minute."""
 NO_MONEY = "the money of this service is used up"
 DAY_USED = "this service has reached its limit of spending for today; it goes on at 00:00 UTC"
+Halt: TypeAlias = Literal["stopped", "ended", "no_money", "day_used"]
+_SENTENCES: dict[Halt | None, str] = {
+    "stopped": "the owner has stopped this service",
+    "ended": "this service has ended",
+    "no_money": NO_MONEY,
+    "day_used": DAY_USED,
+    None: "",
+}
 
 
 class ServiceUse(NamedTuple):
@@ -67,17 +75,22 @@ def left_today(record: ServiceRecord, now_ms: int) -> int:
 
 
 def why_halted(record: ServiceRecord, head: ServiceHead, now_ms: int) -> str:
-    """The sentence with which the service refuses visitors, or an empty text. It halts unless the ledger would pay for
-    all that is not billed yet, and for one more minute and a usual message. That holds without the ledger too."""
+    """The sentence with which the service refuses visitors, or an empty text."""
+    return _SENTENCES[halt_of(record, head, now_ms)]
+
+
+def halt_of(record: ServiceRecord, head: ServiceHead, now_ms: int) -> Halt | None:
+    """A service halts unless the ledger would pay for all that is not billed yet, and for one more minute and a usual
+    message. That holds without the ledger too."""
     if record.status != "running":
-        return "the owner has stopped this service" if record.status == "stopped" else "this service has ended"
+        return record.status
     stored = max(record.meter.stored_bytes, head.state_bytes + head.history_bytes)
     fuel = head.fuel + head.fuel // max(1, head.count)
     use = ServiceUse(now_ms + MINUTE_MS, fuel, max(head.minutes, record.meter.minutes) + 1, stored)
     due = record.meter.owed_micro + sum(costs_of(record, use).values())
     if due > record.balance_micro or not record.balance_micro:
-        return NO_MONEY
-    return DAY_USED if due > left_today(record, now_ms) else ""
+        return "no_money"
+    return "day_used" if due > left_today(record, now_ms) else None
 
 
 def can_work(record: ServiceRecord, now_ms: int) -> bool:

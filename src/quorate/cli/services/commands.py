@@ -21,6 +21,8 @@ from quorate.model.web import REQUEST_BYTES_MAX, header_of
 
 if TYPE_CHECKING:
     from quorate.client.services.owning import Services
+    from quorate.client.services.standing import ServiceStanding
+    from quorate.client.services.wishes import Serving
     from quorate.model.service import ServiceRecord
 
 T = TypeVar("T")
@@ -52,6 +54,13 @@ def _change(name: str, work: Callable[[Services], Awaitable[T]]) -> T:
     return _ask(work)
 
 
+def _switch(name: str, work: Callable[[Services], Awaitable[ServiceRecord]]) -> ServiceStanding:
+    async def switched(services: Services) -> ServiceStanding:
+        return await services.standing(await work(services))
+
+    return _change(name, switched)
+
+
 def _done(record: ServiceRecord, sentence: str, output: OutputOptions) -> int:
     if output.json:
         render.say_json(lines.plain_record(record))
@@ -62,12 +71,15 @@ def _done(record: ServiceRecord, sentence: str, output: OutputOptions) -> int:
 
 @app.command(name="list", help_epilogue=epilogue("quorate service list", *WORLD))
 def list_(*, output: OutputOptions = PLAIN) -> int:
-    """Show your services."""
-    records = _ask(lambda services: services.list())
+    """Show your services. One is running only if enough of its members answer now, and its money lets them work."""
+    found = _ask(lambda services: services.standings())
     if output.json:
-        render.say_json({"services": [lines.plain_record(record) for record in records]})
-    elif records:
-        rows = [(one.name, lines.standing(one), lines.operators(one), f"{one.balance_micro:,}") for one in records]
+        render.say_json({"services": [lines.plain_standing(one) for one in found]})
+    elif found:
+        rows = [
+            (one.record.name, lines.standing(one), lines.operators(one.record), f"{one.record.balance_micro:,}")
+            for one in found
+        ]
         render.say_table(("service", "state", "runs on", "micro-credits"), rows)
     else:
         render.say("no services; quorate serve app.py --name NAME puts one up")
@@ -77,11 +89,15 @@ def list_(*, output: OutputOptions = PLAIN) -> int:
 @app.command(help_epilogue=epilogue("quorate service show book", *CALLED))
 def show(name: OfService, /, *, output: OutputOptions = PLAIN) -> int:
     """Show members, version, size and money of a service."""
-    serving = _ask(lambda services: services.show(name))
+
+    async def shown(services: Services) -> tuple[Serving, ServiceStanding]:
+        return (serving := await services.show(name)), await services.standing(serving.record)
+
+    serving, found = _ask(shown)
     if output.json:
-        render.say_json(lines.plain_serving(serving))
+        render.say_json({**lines.plain_serving(serving), "state": found.state})
     else:
-        lines.say_serving(serving)
+        lines.say_serving(serving, found)
     return 0
 
 
@@ -279,17 +295,17 @@ def stop(name: OfService, /, *, remove: bool = False, output: OutputOptions = PL
     remove
         End it for good: its state and its history are deleted, and the rest of its money comes back.
     """
-    record = _change(name, lambda services: services.stop(name, remove=remove))
+    found = _switch(name, lambda services: services.stop(name, remove=remove))
     if remove:
-        return _done(record, f"{name} has ended; the rest of its money comes back with the last bill", output)
-    return _done(record, f"{name} is {lines.standing(record)}; quorate service start {name} runs it again", output)
+        return _done(found.record, f"{name} has ended; the rest of its money comes back with the last bill", output)
+    return _done(found.record, f"{name} is {lines.standing(found)}; quorate service start {name} runs it again", output)
 
 
 @app.command(help_epilogue=epilogue("quorate service start book", *FOUND))
 def start(name: OfService, /, *, output: OutputOptions = PLAIN) -> int:
     """Run a stopped service again."""
-    record = _change(name, lambda services: services.start(name))
-    return _done(record, f"{name} is {lines.standing(record)}; {lines.place(lines.address(name))}", output)
+    found = _switch(name, lambda services: services.start(name))
+    return _done(found.record, f"{name} is {lines.standing(found)}; {lines.place(lines.address(name))}", output)
 
 
 @app.command(help_epilogue=epilogue("quorate service rollback book", errors.InvalidField, *CALLED))

@@ -15,10 +15,20 @@ from quorate.errors import NotAllowed, PortTaken
 
 if TYPE_CHECKING:
     from quorate.client.services.log_lines import MessageLine
+    from quorate.client.services.standing import ServiceStanding, StandingCode
     from quorate.client.services.wishes import Serving
     from quorate.model.service import ServiceRecord
 
 REQUEST_CHARACTERS = 120
+STATES: dict[StandingCode, str] = {
+    "running": "running",
+    "stopped": "stopped",
+    "ended": "ended, its money is on the way back",
+    "no_money": "without money",
+    "day_used": "at its limit for today",
+    "no_program": "without a program",
+    "unknown": "not known to run",
+}
 SpendDay = Annotated[
     int | None,
     Parameter(
@@ -33,15 +43,16 @@ def operators(record: ServiceRecord) -> str:
     return ", ".join(sorted(seat.operator for seat in record.seats))
 
 
-def standing(record: ServiceRecord) -> str:
-    from quorate.hosting.money import can_work, ends_ms
+def standing(found: ServiceStanding) -> str:
+    from quorate.hosting.money import ends_ms
 
-    if record.status == "ended":
-        return "ended, its money is on the way back"
-    if (until_ms := ends_ms(record)) is None:
-        return "running" if can_work(record, time.time_ns() // 1_000_000) else "at its limit for today"
+    record = found.record
+    if found.state == "too_few_members":
+        return f"not answering: {found.answering} of {render.plural(len(record.seats), 'member')} reached"
+    if found.state == "ended" or (until_ms := ends_ms(record)) is None:
+        return STATES[found.state]
     day = datetime.fromtimestamp(until_ms / 1000, UTC).astimezone()
-    return f"{'stopped' if record.status == 'stopped' else 'without money'}, kept until {day.day} {day:%B}"
+    return f"{STATES[found.state]}, kept until {day.day} {day:%B}"
 
 
 def funds(record: ServiceRecord) -> str:
@@ -95,6 +106,11 @@ def plain_record(record: ServiceRecord) -> dict[str, Any]:
     }
 
 
+def plain_standing(found: ServiceStanding) -> dict[str, Any]:
+    """`status` is only what the owner has asked for."""
+    return {**plain_record(found.record), "state": found.state}
+
+
 def plain_serving(serving: Serving) -> dict[str, Any]:
     head = serving.head
     sizes = {"messages": head.count, "state_bytes": head.state_bytes, "history_bytes": head.history_bytes}
@@ -102,9 +118,9 @@ def plain_serving(serving: Serving) -> dict[str, Any]:
     return {**plain_record(serving.record), "url": address(serving.record.name), **program, **sizes}
 
 
-def say_serving(serving: Serving) -> None:
+def say_serving(serving: Serving, found: ServiceStanding) -> None:
     record, head, plain = serving.record, serving.head, plain_record(serving.record)
-    render.say_field("service", f"{record.name}, {standing(record)}; {place(address(record.name))}")
+    render.say_field("service", f"{record.name}, {standing(found)}; {place(address(record.name))}")
     if serving.halted:
         render.say_field("refuses", serving.halted)
     render.say_field("runs", version(serving))

@@ -17,13 +17,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from quorate.client.access import Blocking
-from quorate.client.courier import Courier
+from quorate.client.courier import CONNECTIONS_MAX, Courier
 from quorate.client.draws import Notary
 from quorate.client.keyring import Keyring
 from quorate.client.money import VALID_MS, checked_amount, order_of
 from quorate.client.services import releasing, replaying
 from quorate.client.services.log_lines import MessageLine, lines_of, lines_of_reads
 from quorate.client.services.members import CallingTools, ServiceMembers
+from quorate.client.services.standing import ServiceStanding, halt_on_ledger, standing_at
 from quorate.client.services.wishes import USUAL, HostingWish, Serving, checked_request, require_service_name
 from quorate.doors import verbs
 from quorate.doors.verbs.gateway import GatewayAddress, open_gateway
@@ -39,6 +40,7 @@ from quorate.errors import (
     TooFewCredits,
     UnknownContract,
     UserError,
+    WorldError,
 )
 from quorate.execute.apps.pieces import put_release
 from quorate.execute.apps.runner import AppRunner
@@ -49,7 +51,7 @@ from quorate.model.release import OwnerPermit, Release, ReleaseOrder
 from quorate.model.service import ChangeService, OpenService, ServiceRecord, ServiceSeat, ServiceStatus, ServiceTerms
 from quorate.model.service_door import ServiceVisit
 from quorate.model.service_receipt import RecordProof, ServiceReceipt
-from quorate.model.slot import ServiceHead
+from quorate.model.slot import SEATS_MAX, ServiceHead
 from quorate.model.units import DIGEST_BYTES, Digest, MicroCredits, Millis, NodeId
 from quorate.model.visiting import AskReadNotes, ReadNote, ReadNotes
 from quorate.model.web import WebHeader, WebReply, WebRequest
@@ -175,6 +177,27 @@ class Services:
         account = verbs.services.ServiceAccount(self._notary.identity.node_id.hex())
         records = (await self._courier.ask(verbs.services.services_of, account)).records
         return tuple(record for record in records if record.status != "ended" or record.balance_micro)
+
+    async def standings(self) -> tuple[ServiceStanding, ...]:
+        """The `standing` of each of your services."""
+        places = asyncio.Semaphore(CONNECTIONS_MAX // SEATS_MAX)  # a call that waits for a connection looks unanswered
+
+        async def of(record: ServiceRecord) -> ServiceStanding:
+            async with places:
+                return await self.standing(record)
+
+        return tuple(await asyncio.gather(*map(of, await self.list())))
+
+    async def standing(self, record: ServiceRecord) -> ServiceStanding:
+        """Whether it runs now. This asks its members, and waits a few seconds at most for them."""
+        if halt := halt_on_ledger(record, self._now_ms()):
+            return ServiceStanding(record, halt)
+        try:
+            # A call may give the key to a seat, so the seats must be those that the ledger proves.
+            members = self._members(await self.record(record.name))
+        except (UserError, WorldError):
+            return ServiceStanding(record, "unknown")
+        return await standing_at(members, self._now_ms())
 
     async def gateway(self) -> GatewayAddress | None:
         """Opens the gateway of your node. None for a tenant, whose node is on another machine."""
@@ -363,6 +386,7 @@ class BlockingServices:
         self.list, self.record, self.show = blocking(inner.list), blocking(inner.record), blocking(inner.show)
         self.pay, self.stop, self.start = blocking(inner.pay), blocking(inner.stop), blocking(inner.start)
         self.send, self.logs, self.gateway = blocking(inner.send), blocking(inner.logs), blocking(inner.gateway)
+        self.standings, self.standing = blocking(inner.standings), blocking(inner.standing)
         self.receipt, self.replay = blocking(inner.receipt), blocking(inner.replay)
 
     def follow(self, name: str, last: int = 20) -> Iterator[MessageLine]:
