@@ -20,7 +20,7 @@ from tests.world.world import Story, World, play
 from quorate import errors
 from quorate.cli.services.lines import standing, version
 from quorate.client.courier import Courier
-from quorate.client.services import replaying
+from quorate.client.services import owning, replaying
 from quorate.client.services.owning import Services
 from quorate.client.services.wishes import HostingWish
 from quorate.crypto.digests import value_digest
@@ -224,6 +224,28 @@ def test_three_operators_can_only_give_one_member_whose_receipt_proves_nothing()
         assert "the word of one member proves nothing" in check.line
 
     owned(story, providers=3)
+
+
+def test_serve_draws_again_for_a_dead_provider_and_never_gives_up_a_service_that_was_there() -> None:
+    async def story(world: World) -> None:
+        services, alone, said = services_of(world), HostingWish(members=1), list[str]()
+        await services.serve(ONE, "book", alone)
+        await (dead := (await seated(world))[0]).kill()
+        with pytest.raises(errors.NotServing, match=r"0 of the 1 members .*: quorate service stop book --remove"):
+            await services.serve(TWO, "book")
+        while not any("drawing again" in line for line in said):  # each time, half of the draws take the dead one
+            await services.stop("book", remove=True)
+            await services.serve(ONE, "book", alone, said.append)
+            assert (await services.send("book", b"a")).body == b"1 a"
+        await (other := (await seated(world))[0]).kill()
+        with patch.object(owning, "DRAWS_MAX", 3), pytest.raises(errors.NotServing, match="3 draws found too few"):
+            await services.serve(ONE, "shop", alone)
+        assert "shop" not in [record.name for record in await services.list()]
+        for computer in (dead, other):
+            await computer.start()
+        assert (await services.serve(ONE, "shop", alone)).head.version == 1
+
+    owned(story, providers=2)
 
 
 def test_only_the_owner_pays_stops_starts_and_reads() -> None:

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from quorate.client.courier import Courier
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.doors import verbs
-from quorate.errors import BadSignature, NotServing, QuorateError, UnknownBlob, WrongResult
+from quorate.errors import BadSignature, NoNetwork, NotServing, QuorateError, UnknownBlob, UserError, WrongResult
 from quorate.execute.apps.pieces import RELEASE, Branch, Pieces, lacking
 from quorate.hosting.calling import answer_in, entries_from, sealed_call
 from quorate.hosting.chain import first_head, is_entry_of, message_id
@@ -120,6 +120,25 @@ class ServiceMembers:
                 faults.append(fault)
         raise faults[0]
 
+    async def missing(self) -> list[ServiceSeat]:
+        """Nobody if enough seats answer. Otherwise those that do not."""
+        left = list(self.record.seats)
+
+        async def answered(seat: ServiceSeat) -> ServiceSeat:
+            await self.give_key(seat)
+            await self.ask(seat, AskHead(), HeadShown)
+            return seat
+
+        faults = list[QuorateError]()
+        async with self.at_once(answered) as tasks:
+            async for seat in outcomes(tasks, faults):
+                left.remove(seat)
+                if len(left) <= self.record.liars_max:
+                    return []
+        if refusal := next((fault for fault in faults if isinstance(fault, UserError)), None):
+            raise refusal  # of the door, which would refuse the calls to other members too
+        return left
+
     async def count(self) -> int:
         """How many messages there are. An honest member has at least so many."""
         record, counts, faults = self.record, list[int](), list[QuorateError]()
@@ -162,7 +181,11 @@ class ServiceMembers:
     def too_few(self, deed: str, count: int, enough: int, faults: list[QuorateError]) -> NotServing:
         why = f": {faults[0].message}" if faults else ""
         said = f"{count} of the {len(self.record.seats)} members of {self.record.name} {deed}{why}"
-        return NotServing(said, field="members", limit=f"at least {enough}", fix="try again; quorate network members")
+        fix = "try again; quorate network members"
+        if any(isinstance(fault, NoNetwork) for fault in faults):
+            remove = f"quorate service stop {self.record.name} --remove"
+            fix = f"try again when quorate network members shows them; or give up the service and its state: {remove}"
+        return NotServing(said, field="members", limit=f"at least {enough}", fix=fix)
 
     def history(self, seat: ServiceSeat, number: int) -> AsyncIterator[SlotEntry]:
         """The entries from message `number` on, as this member tells them. Nothing is checked."""

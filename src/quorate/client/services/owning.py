@@ -61,6 +61,9 @@ if TYPE_CHECKING:
     from quorate.client.services.packing import PackedRelease
 
 PERMIT_MS = 3_600_000
+OPENING_MICRO = MicroCredits(1)
+DRAWS_MAX = 16
+"""If one of four providers lives, 99 of 100 tries find it."""
 FOLLOW_S = 0.5
 NOTES_S, NOTES_EVERY = 1, 8
 LINES_AT_ONCE = 1_000
@@ -102,7 +105,7 @@ class Services:
         try:
             record = await self.record(name)
         except UnknownContract:
-            record = await self._opened(name, app, wish)
+            record = await self._drawn(name, app, wish, progress)
         if record.owner != self._notary.identity.node_id:
             raise NameTaken(f"{name} is the service of another account", field="name", fix="choose another")
         wish.require_fit(record, app.needs)
@@ -147,12 +150,31 @@ class Services:
             fix = "give quorate serve or quorate service pay more --days, or a higher --spend-day"
             raise TooFewCredits(reason, field="service", fix=fix)
 
-    async def _opened(self, name: str, app: PackedRelease, wish: HostingWish) -> ServiceRecord:
+    async def _drawn(
+        self, name: str, app: PackedRelease, wish: HostingWish, progress: Callable[[str], None]
+    ) -> ServiceRecord:
+        """A new service whose members answer. The ledger draws from offers, which outlive a dead provider for hours,
+        and it replaces no member before the others have begun. So a draw with too many silent ones is given up."""
+        silent: dict[NodeId, str] = {}
+        for _ in range(DRAWS_MAX):
+            record = await self._opened(name, app, wish, nonce := self._draw(DIGEST_BYTES))
+            if record.nonce != nonce:  # only of one that was opened just now is it sure that it has no state
+                return record
+            if sum(seat.member in silent for seat in record.seats) <= record.liars_max:
+                if not (lacking := await self._members(record).missing()):
+                    return record
+                silent |= {seat.member: seat.operator for seat in lacking}
+                progress(f"no answer from {', '.join(sorted(seat.operator for seat in lacking))}; drawing again")
+            await self._changed(record, status="ended")
+        said = f"no answer from {', '.join(sorted(set(silent.values())))}, and {DRAWS_MAX} draws found too few others"
+        raise NotServing(said, field="members", fix="repeat this when quorate network members shows more of them")
+
+    async def _opened(self, name: str, app: PackedRelease, wish: HostingWish, nonce: bytes) -> ServiceRecord:
         """With one micro-credit: the prices are known only when the ledger has drawn the members."""
-        nonce, network = self._draw(DIGEST_BYTES), self._notary.network
+        network = self._notary.network
         key = ServiceKey(self._keyring.vault(self._draw).service_secret(network, nonce))
         terms, until = wish.first_terms(), Millis(self._now_ms() + VALID_MS)
-        opening = OpenService(network, name, wish.seats, app.needs, terms, key.check, MicroCredits(1), until, nonce)
+        opening = OpenService(network, name, wish.seats, app.needs, terms, key.check, OPENING_MICRO, until, nonce)
         with contextlib.suppress(NameTaken):  # perhaps by an earlier try of this user, which was interrupted
             await self._courier.ask(verbs.services.post_service, order_of(self._notary, opening))
         return await self.record(name)
@@ -173,10 +195,11 @@ class Services:
         return self._serving(members.record, head, await releasing.described(members, former))
 
     async def list(self) -> tuple[ServiceRecord, ...]:
-        """Your services by name, as your node tells them. One that has ended is there until its money is back."""
+        """Your services by name, as your node tells them. One that has ended is there until its money is back,
+        unless that is only the micro-credit of a draw."""
         account = verbs.services.ServiceAccount(self._notary.identity.node_id.hex())
         records = (await self._courier.ask(verbs.services.services_of, account)).records
-        return tuple(record for record in records if record.status != "ended" or record.balance_micro)
+        return tuple(record for record in records if record.status != "ended" or record.balance_micro > OPENING_MICRO)
 
     async def standings(self) -> tuple[ServiceStanding, ...]:
         """The `standing` of each of your services."""
