@@ -86,7 +86,7 @@ def test_a_service_from_its_first_version_to_its_end(
         said("service", "send", "book", "trap")
 
     Path("count.wat").write_text(COUNTER.replace("text/plain", "text/plaid"))
-    assert said("serve", "count.wat", "--name", "book").startswith("version 2, program ")
+    assert said("serve", "count.wat", "--name", "book", "--label", "v2").startswith("version 2 (v2), program ")
     assert json.loads(said("service", "send", "book", "more", "--json"))["headers"]["content-type"] == "text/plaid"
     assert "version 3" in said("service", "rollback", "book")
     assert "500  POST /" in said("service", "logs", "book")
@@ -95,7 +95,8 @@ def test_a_service_from_its_first_version_to_its_end(
 
     assert "at most 100,000 a day" in said("service", "pay", "book", "--days", "30")
     assert "version 3" in said("service", "show", "book")
-    assert [one["name"] for one in json.loads(said("service", "list", "--json"))["services"]] == ["book"]
+    listed = json.loads(said("service", "list", "--json"))["services"]
+    assert [(one["name"], one["state"]) for one in listed] == [("book", "running")]
 
     services = network.client().services
     network.kill(network.name_of(services.record("book").leader))

@@ -18,18 +18,27 @@ from tests.world.releases import world_app
 from tests.world.world import Story, World, play
 
 from quorate import errors
-from quorate.cli.services.lines import standing
+from quorate.cli.services.lines import standing, version
 from quorate.client.courier import Courier
-from quorate.client.services import replaying
+from quorate.client.services import owning, replaying
 from quorate.client.services.owning import Services
 from quorate.client.services.wishes import HostingWish
 from quorate.crypto.digests import value_digest
 from quorate.execute.apps.pieces import HeldPieces, put_folder, put_listing, put_release
 from quorate.execute.apps.runner import AppEnd
+from quorate.hosting.money import can_work
 from quorate.model.codec import decode, encode
 from quorate.model.release import FolderItem, ReleaseOrder
 from quorate.model.service import ServiceChanged
-from quorate.model.service_calls import AskHead, AskHistory, HeadShown, HistoryPart, PiecesGiven, PiecesLacking
+from quorate.model.service_calls import (
+    AskHead,
+    AskHistory,
+    AskPrepared,
+    HeadShown,
+    HistoryPart,
+    PiecesGiven,
+    PiecesLacking,
+)
 from quorate.model.service_receipt import AnswerAttested, AskAttested, MemberWord, ServiceReceipt
 from quorate.model.slot import MessageAnswered, SlotEntry
 from quorate.model.web import header_of, sentence
@@ -57,6 +66,10 @@ async def book(world: World, *bodies: bytes) -> Services:
     return services
 
 
+async def listed(services: Services) -> list[str]:
+    return [standing(one) for one in await services.standings()]
+
+
 async def seated(world: World) -> list[Any]:
     members = (await services_of(world).record("book")).members
     return [next(one for one in world.computers.values() if one.node_id == member) for member in members]
@@ -74,7 +87,7 @@ def test_versions_take_over_and_go_back_and_the_state_stays() -> None:
         assert (await services.show("book")).head == first.head
         assert (await services.serve(TWO, "book")).head.version == 2
         back = await services.rollback("book")
-        assert (back.version, back.release) == (3, first.head.release)
+        assert (back.head.version, back.head.release) == (3, first.head.release)
         reply = await services.send("book", b"b")
         assert (reply.body, header_of(reply, "quorate-message")) == (b"2 b", "4")
         assert (await services.send("book", b"", "/_quorate/tick")).status == 404
@@ -82,6 +95,18 @@ def test_versions_take_over_and_go_back_and_the_state_stays() -> None:
             await services.serve(ONE, "book", HostingWish(members=1))
 
     owned(story)
+
+
+def test_a_label_stays_with_its_program() -> None:
+    async def story(world: World) -> None:
+        services = services_of(world)
+        assert (await services.serve(world_app(label="v1"), "book", HostingWish(members=1))).label == "v1"
+        await services.serve(world_app(label="v2"), "book")
+        assert version(await services.show("book")).startswith("version 2 (v2), program ")
+        assert version(await services.rollback("book")).startswith("version 3 (v1), program ")
+        assert (await services.logs("book"))[-1].log == "version 3 (v1) runs\n"
+
+    owned(story, providers=1)
 
 
 def test_serve_names_a_limit_that_is_too_low_and_the_options_that_a_version_drops() -> None:
@@ -93,8 +118,30 @@ def test_serve_names_a_limit_that_is_too_low_and_the_options_that_a_version_drop
         await services.serve(world_app(environment=("A=2",), every_ms=0), "book", DAY, said.append)
         told = [line for line in said if not line.startswith("starting it")]
         assert told == ["version 1 has --env KEY, --every, and the new one has not"]
-        assert standing(await services.record("book")) == "running"
-        assert standing(await services.pay("book", spend_day_micro=1)) == "at its limit for today"
+        assert await listed(services) == ["running"]
+        await services.pay("book", spend_day_micro=1)
+        assert await listed(services) == ["at its limit for today"]
+
+    owned(story)
+
+
+def test_the_list_says_running_only_of_a_service_that_takes_messages() -> None:
+    async def story(world: World) -> None:
+        services, computers = await book(world, b"a"), await seated(world)
+        minute_micro = sum(seat.hosting.minute_micro for seat in (await services.record("book")).seats)
+        record = await services.pay("book", spend_day_micro=minute_micro)  # the ledger has no bill for the first minute
+        await asyncio.sleep(1)
+        assert can_work(record, world.nodes[0].node.ports.clock.now_ms())
+        assert (await services.send("book", b"b")).status == 503
+        assert await listed(services) == ["at its limit for today"]
+        await services.pay("book", spend_day_micro=DAY.spend_day_micro)
+        await computers[0].kill()
+        assert await listed(services) == ["running"]
+        await computers[1].kill()
+        async with asyncio.timeout(5):
+            assert await listed(services) == ["not answering: 2 of 4 members reached"]
+        for computer in computers[:2]:
+            await computer.start()
 
     owned(story)
 
@@ -152,6 +199,21 @@ def test_a_first_version_that_does_not_start_leaves_no_service_and_no_cost() -> 
     owned(story)
 
 
+def test_the_kind_of_a_refusal_blames_the_app_and_its_words_do_not() -> None:
+    async def declined(kept: Any, ask: AskPrepared) -> PiecesLacking:
+        raise errors.NotServing("it does not start: the disk of this member is full")
+
+    async def story(world: World) -> None:
+        await (services := services_of(world)).serve(ONE, "book", HostingWish(members=1))
+        with pytest.raises(errors.BadScript, match="it does not start: it is broken; fix"):
+            await services.serve(BROKEN, "book")
+        (await seated(world))[0].role.keeper.questions.add(AskPrepared, declined)
+        with pytest.raises(errors.NotServing, match="the disk of this member is full"):
+            await services.serve(TWO, "book")
+
+    owned(story, providers=1)
+
+
 def test_three_operators_can_only_give_one_member_whose_receipt_proves_nothing() -> None:
     async def story(world: World) -> None:
         with pytest.raises(errors.CohortTooLarge, match=r"only 3 .* --members 1"):
@@ -162,6 +224,28 @@ def test_three_operators_can_only_give_one_member_whose_receipt_proves_nothing()
         assert "the word of one member proves nothing" in check.line
 
     owned(story, providers=3)
+
+
+def test_serve_draws_again_for_a_dead_provider_and_never_gives_up_a_service_that_was_there() -> None:
+    async def story(world: World) -> None:
+        services, alone, said = services_of(world), HostingWish(members=1), list[str]()
+        await services.serve(ONE, "book", alone)
+        await (dead := (await seated(world))[0]).kill()
+        with pytest.raises(errors.NotServing, match=r"0 of the 1 members .*: quorate service stop book --remove"):
+            await services.serve(TWO, "book")
+        while not any("drawing again" in line for line in said):  # each time, half of the draws take the dead one
+            await services.stop("book", remove=True)
+            await services.serve(ONE, "book", alone, said.append)
+            assert (await services.send("book", b"a")).body == b"1 a"
+        await (other := (await seated(world))[0]).kill()
+        with patch.object(owning, "DRAWS_MAX", 3), pytest.raises(errors.NotServing, match="3 draws found too few"):
+            await services.serve(ONE, "shop", alone)
+        assert "shop" not in [record.name for record in await services.list()]
+        for computer in (dead, other):
+            await computer.start()
+        assert (await services.serve(ONE, "shop", alone)).head.version == 1
+
+    owned(story, providers=2)
 
 
 def test_only_the_owner_pays_stops_starts_and_reads() -> None:
@@ -196,6 +280,7 @@ def test_the_key_outlives_a_rotation_and_needs_only_its_vault() -> None:
         first.unlink()
         with pytest.raises(errors.MissingKey, match="no vault here gives the key of book"):
             await services.logs("book")
+        assert await listed(services) == ["not known to run"]
 
     owned(story)
 

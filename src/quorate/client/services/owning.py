@@ -17,13 +17,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from quorate.client.access import Blocking
-from quorate.client.courier import Courier
+from quorate.client.courier import CONNECTIONS_MAX, Courier
 from quorate.client.draws import Notary
 from quorate.client.keyring import Keyring
 from quorate.client.money import VALID_MS, checked_amount, order_of
 from quorate.client.services import releasing, replaying
 from quorate.client.services.log_lines import MessageLine, lines_of, lines_of_reads
 from quorate.client.services.members import CallingTools, ServiceMembers
+from quorate.client.services.standing import ServiceStanding, halt_on_ledger, standing_at
 from quorate.client.services.wishes import USUAL, HostingWish, Serving, checked_request, require_service_name
 from quorate.doors import verbs
 from quorate.doors.verbs.gateway import GatewayAddress, open_gateway
@@ -39,17 +40,18 @@ from quorate.errors import (
     TooFewCredits,
     UnknownContract,
     UserError,
+    WorldError,
 )
 from quorate.execute.apps.pieces import put_release
 from quorate.execute.apps.runner import AppRunner
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.money import why_halted
 from quorate.hosting.owner import order_message, permit_for
-from quorate.model.release import OwnerPermit, ReleaseOrder
+from quorate.model.release import OwnerPermit, Release, ReleaseOrder
 from quorate.model.service import ChangeService, OpenService, ServiceRecord, ServiceSeat, ServiceStatus, ServiceTerms
 from quorate.model.service_door import ServiceVisit
 from quorate.model.service_receipt import RecordProof, ServiceReceipt
-from quorate.model.slot import ServiceHead
+from quorate.model.slot import SEATS_MAX, ServiceHead
 from quorate.model.units import DIGEST_BYTES, Digest, MicroCredits, Millis, NodeId
 from quorate.model.visiting import AskReadNotes, ReadNote, ReadNotes
 from quorate.model.web import WebHeader, WebReply, WebRequest
@@ -59,6 +61,9 @@ if TYPE_CHECKING:
     from quorate.client.services.packing import PackedRelease
 
 PERMIT_MS = 3_600_000
+OPENING_MICRO = MicroCredits(1)
+DRAWS_MAX = 16
+"""If one of four providers lives, 99 of 100 tries find it."""
 FOLLOW_S = 0.5
 NOTES_S, NOTES_EVERY = 1, 8
 LINES_AT_ONCE = 1_000
@@ -100,7 +105,7 @@ class Services:
         try:
             record = await self.record(name)
         except UnknownContract:
-            record = await self._opened(name, app, wish)
+            record = await self._drawn(name, app, wish, progress)
         if record.owner != self._notary.identity.node_id:
             raise NameTaken(f"{name} is the service of another account", field="name", fix="choose another")
         wish.require_fit(record, app.needs)
@@ -112,7 +117,8 @@ class Services:
             record = await self._funded(record, replace(wish, days=1) if is_new else wish, is_new=is_new)
             if before.release != release:
                 self._require_open(record, before)
-                if before.release and (lost := await releasing.dropped_options(members, before.release, app.release)):
+                old = await releasing.described(members, before.release)
+                if old and (lost := releasing.dropped_options(old, app.release)):
                     progress(f"version {before.version} has {', '.join(lost)}, and the new one has not")
                 progress(f"starting it on {', '.join(sorted(seat.operator for seat in record.seats))}")
                 await releasing.prepare(members, release, app.pieces, releasing.upload_counter(progress))
@@ -122,7 +128,11 @@ class Services:
                 await self._changed(record, status="ended")
             raise
         head = before if before.release == release else await self._ordered(members, before, release)
-        return Serving(record, head, head.version > before.version, why_halted(record, head, self._now_ms()))
+        return self._serving(record, head, app.release)._replace(is_new_version=head.version > before.version)
+
+    def _serving(self, record: ServiceRecord, head: ServiceHead, release: Release | None) -> Serving:
+        halted = why_halted(record, head, self._now_ms())
+        return Serving(record, head, halted=halted, label=release.label if release else "")
 
     async def _funded(self, record: ServiceRecord, wish: HostingWish, *, is_new: bool) -> ServiceRecord:
         terms, amount = wish.change_of(record, is_new=is_new)
@@ -140,12 +150,31 @@ class Services:
             fix = "give quorate serve or quorate service pay more --days, or a higher --spend-day"
             raise TooFewCredits(reason, field="service", fix=fix)
 
-    async def _opened(self, name: str, app: PackedRelease, wish: HostingWish) -> ServiceRecord:
+    async def _drawn(
+        self, name: str, app: PackedRelease, wish: HostingWish, progress: Callable[[str], None]
+    ) -> ServiceRecord:
+        """A new service whose members answer. The ledger draws from offers, which outlive a dead provider for hours,
+        and it replaces no member before the others have begun. So a draw with too many silent ones is given up."""
+        silent: dict[NodeId, str] = {}
+        for _ in range(DRAWS_MAX):
+            record = await self._opened(name, app, wish, nonce := self._draw(DIGEST_BYTES))
+            if record.nonce != nonce:  # only of one that was opened just now is it sure that it has no state
+                return record
+            if sum(seat.member in silent for seat in record.seats) <= record.liars_max:
+                if not (lacking := await self._members(record).missing()):
+                    return record
+                silent |= {seat.member: seat.operator for seat in lacking}
+                progress(f"no answer from {', '.join(sorted(seat.operator for seat in lacking))}; drawing again")
+            await self._changed(record, status="ended")
+        said = f"no answer from {', '.join(sorted(set(silent.values())))}, and {DRAWS_MAX} draws found too few others"
+        raise NotServing(said, field="members", fix="repeat this when quorate network members shows more of them")
+
+    async def _opened(self, name: str, app: PackedRelease, wish: HostingWish, nonce: bytes) -> ServiceRecord:
         """With one micro-credit: the prices are known only when the ledger has drawn the members."""
-        nonce, network = self._draw(DIGEST_BYTES), self._notary.network
+        network = self._notary.network
         key = ServiceKey(self._keyring.vault(self._draw).service_secret(network, nonce))
         terms, until = wish.first_terms(), Millis(self._now_ms() + VALID_MS)
-        opening = OpenService(network, name, wish.seats, app.needs, terms, key.check, MicroCredits(1), until, nonce)
+        opening = OpenService(network, name, wish.seats, app.needs, terms, key.check, OPENING_MICRO, until, nonce)
         with contextlib.suppress(NameTaken):  # perhaps by an earlier try of this user, which was interrupted
             await self._courier.ask(verbs.services.post_service, order_of(self._notary, opening))
         return await self.record(name)
@@ -155,20 +184,43 @@ class Services:
         message = order_message(self._notary.identity, self._notary.network, order, self._draw(DIGEST_BYTES))
         return await releasing.ordered(members, message, release)
 
-    async def rollback(self, name: str) -> ServiceHead:
+    async def rollback(self, name: str) -> Serving:
         """Orders the former program as the next version. The state stays as it is."""
         members = self._members(await self.record(name))
         if (former := (head := await members.head()).former) is None:
             raise InvalidField(f"{name} has no former version", field="service", fix="quorate serve gives it a new one")
         self._require_open(members.record, head)
         await releasing.prepare(members, former, {}, _silent)
-        return await self._ordered(members, head, former)
+        head = await self._ordered(members, head, former)
+        return self._serving(members.record, head, await releasing.described(members, former))
 
     async def list(self) -> tuple[ServiceRecord, ...]:
-        """Your services by name, as your node tells them. One that has ended is there until its money is back."""
+        """Your services by name, as your node tells them. One that has ended is there until its money is back,
+        unless that is only the micro-credit of a draw."""
         account = verbs.services.ServiceAccount(self._notary.identity.node_id.hex())
         records = (await self._courier.ask(verbs.services.services_of, account)).records
-        return tuple(record for record in records if record.status != "ended" or record.balance_micro)
+        return tuple(record for record in records if record.status != "ended" or record.balance_micro > OPENING_MICRO)
+
+    async def standings(self) -> tuple[ServiceStanding, ...]:
+        """The `standing` of each of your services."""
+        places = asyncio.Semaphore(CONNECTIONS_MAX // SEATS_MAX)  # a call that waits for a connection looks unanswered
+
+        async def of(record: ServiceRecord) -> ServiceStanding:
+            async with places:
+                return await self.standing(record)
+
+        return tuple(await asyncio.gather(*map(of, await self.list())))
+
+    async def standing(self, record: ServiceRecord) -> ServiceStanding:
+        """Whether it runs now. This asks its members, and waits a few seconds at most for them."""
+        if halt := halt_on_ledger(record, self._now_ms()):
+            return ServiceStanding(record, halt)
+        try:
+            # A call may give the key to a seat, so the seats must be those that the ledger proves.
+            members = self._members(await self.record(record.name))
+        except (UserError, WorldError):
+            return ServiceStanding(record, "unknown")
+        return await standing_at(members, self._now_ms())
 
     async def gateway(self) -> GatewayAddress | None:
         """Opens the gateway of your node. None for a tenant, whose node is on another machine."""
@@ -190,8 +242,8 @@ class Services:
 
     async def show(self, name: str) -> Serving:
         """Your service, with the head that its members confirm. Raises NotServing if too few of them answer."""
-        head = await self._members(record := await self.record(name)).head()
-        return Serving(record, head, halted=why_halted(record, head, self._now_ms()))
+        head = await (members := self._members(await self.record(name))).head()
+        return self._serving(members.record, head, await releasing.described(members, head.release))
 
     async def pay(self, name: str, days: int = 0, spend_day_micro: int | None = None) -> ServiceRecord:
         """Pays in what so many more days may cost at most, and may set another limit for a day."""
@@ -357,6 +409,7 @@ class BlockingServices:
         self.list, self.record, self.show = blocking(inner.list), blocking(inner.record), blocking(inner.show)
         self.pay, self.stop, self.start = blocking(inner.pay), blocking(inner.stop), blocking(inner.start)
         self.send, self.logs, self.gateway = blocking(inner.send), blocking(inner.logs), blocking(inner.gateway)
+        self.standings, self.standing = blocking(inner.standings), blocking(inner.standing)
         self.receipt, self.replay = blocking(inner.receipt), blocking(inner.replay)
 
     def follow(self, name: str, last: int = 20) -> Iterator[MessageLine]:
