@@ -2,6 +2,7 @@
 
 A bill has sums since the first message, and the ledger pays what they have grown by. So nothing is paid twice. It never
 pays more than the balance, or than the limit of the day. It owes the rest, and pays it with later bills if it can.
+After the end there are no later days. So a limit that the owner has lowered since the work does not hold then.
 """
 
 from __future__ import annotations
@@ -22,10 +23,12 @@ from quorate.ledger.services import changed, published, with_copies
 from quorate.ledger.state import State, credited
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.model.bill import PostBill, ServiceBill
-from quorate.model.units import AMOUNT_MAX, DAY_MS, MicroCredits, Millis, NodeId
+from quorate.model.units import AMOUNT_MAX, DAY_MS, MINUTE_MS, MicroCredits, Millis, NodeId
 
 DEBTS_MAX = 32
 """The ledger remembers only so many debts of a service, the largest ones."""
+LAST_BILL_EARLY_MS = MINUTE_MS
+"""The last bill may stop so long before the end. A seat could have held back an older one, for the owner."""
 
 
 def post_bill(state: State, call: Incoming[PostBill]) -> Done:
@@ -39,7 +42,7 @@ def post_bill(state: State, call: Incoming[PostBill]) -> Done:
     is_behind = bill.count < meter.count or bill.fuel < meter.fuel or bill.minutes < meter.minutes
     refuse_if(is_behind, Status.BILL_OLD, f"{meter.count} messages are billed")
     refuse_if(not enough_signed(row.record, bill, call.value.signatures), Status.BAD_SIGNATURE, "bill")
-    if not row.is_live:
+    if not row.is_live and bill.until_ms >= row.ended_ms - LAST_BILL_EARLY_MS:
         return published(*refunded(*_paid(state, row, bill)))
     state, row = _paid(used(state, BILLS, bill.service), row, bill)
     # Copies that join now are there from the start of the next bill.
@@ -54,7 +57,8 @@ def _paid(state: State, row: ServiceRow, bill: ServiceBill) -> tuple[State, Serv
     for member, cost in costs_of(replace(record, seats=(*record.seats, *row.parted)), use).items():
         if member not in bill.missing and member not in row.joined:
             due[member] += cost
-    shares = _shares(due, min(record.balance_micro, left_today(record, now)))
+    former_micro = 0 if row.is_live else row.former_day_micro - spent_today(record, now)
+    shares = _shares(due, min(record.balance_micro, max(left_today(record, now), former_micro)))
     for member, share in sorted(shares.items()):
         moved = movement(state, share, "hosting", other=record.service)
         state = with_fee(noted(credited(state, member, share), member, moved), member, share)
@@ -72,7 +76,9 @@ def _paid(state: State, row: ServiceRow, bill: ServiceBill) -> tuple[State, Serv
         day_micro=MicroCredits(spent_today(record, now) + paid),
         owed_micro=MicroCredits(sum(left for _, left in debts)),
     )
-    return state, replace(changed(row, meter=meter, balance_micro=record.balance_micro - paid), debts=debts, parted=())
+    row = changed(row, meter=meter, balance_micro=record.balance_micro - paid)
+    is_settled = not debts and until >= row.time_ms  # it reaches past the last change of the record
+    return state, replace(row, debts=debts, parted=(), former_day_micro=0 if is_settled else row.former_day_micro)
 
 
 def _shares(due: Counter[NodeId], most_micro: int) -> Counter[NodeId]:

@@ -112,6 +112,7 @@ def change_service(state: State, call: Incoming[ChangeService]) -> Done:
     refuse_out_of_term(call)
     state = used(_paid_in(state, record, value.amount_micro), MOVES, call.signer)
     balance = record.balance_micro + value.amount_micro
+    row = msgspec.structs.replace(row, former_day_micro=max(row.former_day_micro, record.terms.spend_day_micro))
     row = changed(row, terms=value.terms or record.terms, status=value.status or record.status, balance_micro=balance)
     if not row.is_live:
         state = replace(state, service_names=state.service_names.without(record.name))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 
+import pytest
 from msgspec.structs import replace
 from tests.support.ledger_services import GIGA_FUEL, MEBIBYTE_DAY, MINUTE, TERMS, Hosted, host, hosts
 from tests.support.ledger_world import BALANCE
@@ -114,6 +115,39 @@ def test_the_last_bill_brings_the_refund() -> None:
     book.pay(minutes=2, stored_bytes=100 * MIB)
     assert book.world.balance(book.owner) == BALANCE - 8 * MINUTE
     assert book.status(book.posting(book.bill(minutes=3))) == "unknown_service"
+
+
+@pytest.mark.parametrize("bills_between", [0, 2])
+def test_an_owner_who_lowers_the_limit_and_ends_the_service_pays_for_the_work_before(bills_between: int) -> None:
+    book = Hosted(hosts())
+    book.set(spend_day_micro=5)
+    book.set(spend_day_micro=0)
+    for _ in range(bills_between):
+        book.pay(minutes=50)
+    book.set(status="ended")
+    book.pay(minutes=50)
+    assert earned(book) == [50 * MINUTE] * 4
+
+
+@pytest.mark.parametrize(("is_settled", "most_micro"), [(False, 1_000), (True, 100)])
+def test_a_false_last_bill_gets_a_former_limit_only_until_all_was_paid(is_settled: bool, most_micro: int) -> None:
+    book = Hosted(hosts(), terms=replace(TERMS, spend_day_micro=1_000))
+    book.set(spend_day_micro=100)
+    if is_settled:
+        book.pay()
+    book.set(status="ended")
+    book.pay(minutes=10_000)
+    assert sum(earned(book)) == most_micro
+
+
+def test_a_bill_that_a_seat_has_held_back_is_not_the_last_one() -> None:
+    book = Hosted(hosts())
+    held_back = book.posting(book.bill(minutes=1))
+    book.world.wait(HOUR_MS)
+    book.set(status="ended")
+    assert book.status(held_back) == "ok"
+    book.pay(minutes=59)
+    assert (earned(book), book.record.balance_micro) == ([59 * MINUTE + MEBIBYTE_DAY // 24] * 4, 0)
 
 
 def test_the_state_is_kept_thirty_days_after_the_money_has_ended() -> None:
