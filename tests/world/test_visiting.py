@@ -251,13 +251,16 @@ def test_without_two_members_and_the_ledger_reads_go_on_and_writes_say_that_they
 
 def test_unknown_names_do_not_flood_the_ledger() -> None:
     async def story(world: World) -> None:
-        await opened(world)
+        service = await opened(world)
         await get(world)
         questions = list[int]()
         world.wire.taps.append(lambda source, target, envelope: questions.append(envelope.count(b"stranger-")))
         got = await asyncio.gather(*(get(world, name=f"stranger-{at // 3}") for at in range(600)), get(world))
         assert 0 < sum(questions) <= NAMES_PER_S
         assert (got[0][0], got[-2][0], got[-1]) == (404, 503, (200, b"0"))
+        # By this a public gateway knows which names cost a look-up.
+        served = [await front_of(world).read(name, WebRequest("GET", "/", (), b""), "") for name in ("book", "other")]
+        assert [one.service for one in served] == [service.service, b""]
 
     hosted(story)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ipaddress
 import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -39,6 +40,7 @@ def gateway(
     cert: tuple[Path, ...] = (),
     key: tuple[Path, ...] = (),
     allow: tuple[str, ...] = (),
+    proxy: str = "",
     output: OutputOptions = PLAIN,
 ) -> int:
     """Show the services of the network to browsers. Without options, your node shows them to this machine.
@@ -57,12 +59,14 @@ def gateway(
         The key of that certificate.
     allow
         HOST=NAME shows the service NAME also at HOST, while its owner names that domain on the ledger.
+    proxy
+        The IP address of a proxy in front. It must append each visitor's address to X-Forwarded-For.
     """
     from quorate.doors.verbs.gateway import open_gateway
 
     if listen:
-        return _public(listen, domain.lower() or "localhost", _allowed(allow), _pairs(cert, key), output)
-    if domain or cert or key or allow:
+        return _public(listen, domain.lower() or "localhost", _allowed(allow), _pairs(cert, key), _proxy(proxy), output)
+    if domain or cert or key or allow or proxy:
         raise errors.ContradictoryOptions("these options are for a public gateway", field="listen", fix="add --listen")
     address = foreground.ask(open_gateway, None)
     if output.json:
@@ -85,6 +89,16 @@ def _allowed(allow: Sequence[str]) -> dict[str, str]:
     return allowed
 
 
+def _proxy(address: str) -> str:
+    """In the form in which a socket names it."""
+    try:
+        return address and str(ipaddress.ip_address(address))
+    except ValueError:
+        raise errors.InvalidField(
+            ascii(address[:80]), field="proxy", limit="one IP address", fix="write it like 127.0.0.1"
+        ) from None
+
+
 def _tls(address: str, domain: str, hosts: Sequence[str], pairs: Sequence[tuple[Path, Path]]) -> SSLContext | None:
     from quorate.doors.gateway.public import Certificates
     from quorate.node.addresses import is_loopback
@@ -103,7 +117,12 @@ def _tls(address: str, domain: str, hosts: Sequence[str], pairs: Sequence[tuple[
 
 
 def _public(
-    listen: str, domain: str, allowed: Mapping[str, str], pairs: Sequence[tuple[Path, Path]], output: OutputOptions
+    listen: str,
+    domain: str,
+    allowed: Mapping[str, str],
+    pairs: Sequence[tuple[Path, Path]],
+    proxy: str,
+    output: OutputOptions,
 ) -> int:
     from quorate.doors.gateway.app import serve_gateway
     from quorate.doors.gateway.public import OwnDomains
@@ -123,5 +142,5 @@ def _public(
             render.say_json_line({"url": url, "port": port})
         else:
             render.say(f"the service NAME is at {url}; this process reads what it forwards; Ctrl-C ends it")
-        foreground.run(lambda: serve_gateway(listener, front, domain, tls, OwnDomains(front, allowed)))
+        foreground.run(lambda: serve_gateway(listener, front, domain, tls, OwnDomains(front, allowed), proxy))
     return 0

@@ -40,13 +40,14 @@ _Stage = Literal["head", "body", "work", "answer", "refused body", "idle"]
 
 class Patience(NamedTuple):
     """A head must be complete after `head_looks`. A body or an answer must move by STEP_BYTES within `step_looks`.
-    `per_address` does not hold for this machine, where one address stands for all its users."""
+    `per_address` does not hold for this machine or for the `proxy`, where one address stands for many users."""
 
     look_s: float = 1
     head_looks: int = 10
     step_looks: int = 30
     connections: int = 2_048
     per_address: int = 256
+    proxy: str = ""
 
 
 USUAL = Patience()
@@ -175,7 +176,8 @@ class _Crowd:
                 # The process has no file left. The next look tries again.
                 asyncio.get_running_loop().remove_reader(listener.fileno())
                 return
-            self._admit(plain, "" if listener.family == socket.AF_UNIX else address_group(peer[0]))
+            is_for_many = listener.family == socket.AF_UNIX or peer[0] == self._patience.proxy
+            self._admit(plain, "" if is_for_many else address_group(peer[0]))
 
     def _admit(self, plain: socket.socket, address: str) -> None:
         plain.setblocking(False)
@@ -258,6 +260,7 @@ async def answer_on(
 def address_group(host: str) -> str:
     """What counts as one address: nothing for this machine, and in IPv6 the network that one subscriber gets."""
     address = ipaddress.ip_address(host)
+    address = getattr(address, "ipv4_mapped", None) or address  # a proxy may write IPv4 so
     return "" if address.is_loopback else address.packed[:8].hex()
 
 

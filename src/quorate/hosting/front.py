@@ -13,8 +13,9 @@ _MARK = re.compile(r"([0-9a-f]{16})\.([0-9]{1,15})")
 
 
 class Served(NamedTuple):
-    """An answer for a visitor. If a message has got a `number`, `service` is the id of its service. With `rest`, the
-    body comes from there. An error in `rest` breaks the connection, so nobody takes a part for the whole."""
+    """An answer for a visitor. `service` is the id of its service: the network names it whenever it knows the name,
+    and every front if a message has got a `number`. With `rest`, the body comes from there. An error in `rest` breaks
+    the connection, so nobody takes a part for the whole."""
 
     reply: WebReply
     service: bytes = b""

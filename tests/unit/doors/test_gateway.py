@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import ipaddress
 import socket
 import ssl
+import time
 from collections.abc import AsyncGenerator, AsyncIterator
 from pathlib import Path
 from types import SimpleNamespace
@@ -18,7 +20,7 @@ from tests.support.long_mode import sample
 
 from quorate.cli import gateway as command
 from quorate.doors.bodies import SharedBytes
-from quorate.doors.gateway import app
+from quorate.doors.gateway import app, portions
 from quorate.doors.gateway.public import Certificates, OwnDomains
 from quorate.doors.gateway.relay import RelayedFront, serve_front
 from quorate.doors.own_gateway import PORT_VARIABLE, OwnGateway
@@ -267,6 +269,80 @@ async def test_idle_and_slow_readers_lock_nobody_out(monkeypatch: pytest.MonkeyP
             await asyncio.sleep(0.01)
 
 
+ANN, BOB = "X-Forwarded-For: 198.51.100.9, 2001:db8::1", "X-Forwarded-For: 198.51.100.9, ::ffff:192.0.2.1"
+
+
+async def statuses(front: NotingFront, held: contextlib.ExitStack, lines: list[str], *headers: str) -> list[int]:
+    """The requests stay open."""
+    found = []
+    for line in lines:
+        reader, writer = await front.open(line, *headers)
+        held.callback(writer.close)
+        found.append(int((await reader.readline()).split()[1]))
+    return found
+
+
+async def test_one_address_gets_only_its_portion_of_the_look_ups(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(portions, "LOOK_UPS_MAX", 2)
+
+    async def status(name: str, *who: str) -> int:
+        return (await front.ask("GET /", *who, host=f"{name}.localhost"))[0]
+
+    async with gateway(NotingFront(), proxy="127.0.0.1") as front:
+        await front.ask("POST /", BOB)  # its answer names the service
+        assert [await status(name, ANN) for name in "abc"] == [200, 200, 429]
+        assert [await status("c", f"X-Forwarded-For: 2001:db8:{end}") for end in (":2", "0:1::1")] == [429, 200]
+        assert [await status("book", ANN), await status("c", BOB), len(front.asked)] == [200, 200, 6]
+        assert [await status(name) for name in "def"] == [200] * 3
+    async with gateway(NotingFront(), proxy="192.0.2.7") as front:  # so the header is the word of a visitor
+        assert [await status(name, ANN) for name in "abc"] == [200] * 3
+
+
+async def test_one_address_gets_only_its_portion_of_the_names_of_streams(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(portions, "STREAMS_MAX", 2)
+    monkeypatch.setattr(portions, "STREAM_S", 0.3)
+    a, b, c = (f"GET /_quorate/stream/{name}" for name in "abc")
+    async with gateway(NotingFront(), proxy="127.0.0.1") as front:
+        with contextlib.ExitStack() as held:
+            assert await statuses(front, held, [a, b, a, c], ANN) == [200, 200, 200, 429]
+            assert await statuses(front, held, [c], BOB) == [200]
+        closed_s = time.monotonic()
+        async with asyncio.timeout(30):
+            while True:
+                with contextlib.ExitStack() as held:
+                    if await statuses(front, held, [c], ANN) == [200]:
+                        break
+                await asyncio.sleep(0.05)
+        assert time.monotonic() - closed_s > 0.29  # the node still follows a name that has lost its readers
+
+
+async def test_one_address_gets_only_its_portion_of_the_room_for_bodies(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(portions, "BODIES_BYTES", 2 * REQUEST_BYTES_MAX)
+    monkeypatch.setattr(app, "BODIES_BYTES", 6 * REQUEST_BYTES_MAX)
+    async with gateway(NotingFront(), proxy="127.0.0.1") as front:
+        with contextlib.ExitStack() as held:
+            for body in (f"Content-Length: {REQUEST_BYTES_MAX}", "Transfer-Encoding: chunked"):
+                assert await statuses(front, held, ["PUT /"], ANN, body, "Expect: 100-continue") == [100]
+            assert await statuses(front, held, ["PUT /"], ANN, "Content-Length: 40000") == [429]
+            assert (await front.ask("PUT /", ANN, body=b"small"))[0] == 200
+            front.served = Served(WebReply(200, (), bytes(REQUEST_BYTES_MAX)))
+            assert await statuses(front, held, ["GET /", *["POST /"] * 6], ANN) == [429, *[200] * 6]
+            assert await statuses(front, held, ["GET /"], BOB) == [200]
+
+
+@pytest.mark.parametrize("proxy", ["", "127.0.0.1"])
+async def test_one_address_gets_only_its_portion_of_the_connections(
+    monkeypatch: pytest.MonkeyPatch, proxy: str
+) -> None:
+    monkeypatch.setattr(app, "CONNECTIONS", 2 * app.ADDRESSES_MIN)
+    monkeypatch.setattr(ipaddress.IPv4Address, "is_loopback", False)
+    stream = "GET /_quorate/stream/a"
+    async with gateway(NotingFront(), proxy=proxy) as front:
+        with contextlib.ExitStack() as held:
+            assert await statuses(front, held, [stream] * 3, ANN) == [200, 200, 429]
+            assert await statuses(front, held, [stream], BOB) == [200 if proxy else 429]
+
+
 async def test_a_public_gateway_relays_and_needs_owner_and_operator_for_a_domain(tmp_path: Path) -> None:
     async def broken() -> AsyncGenerator[bytes, None]:
         yield b"a part"
@@ -337,6 +413,8 @@ async def test_the_nodes_gateway_leaves_a_taken_port_and_comes_back_after_a_rest
         ({"domain": "apps.example"}, "add --listen"),
         ({"listen": ":443", "cert": (Path("chain.pem"),)}, "one --key for each"),
         ({"listen": ":443", "allow": ("shop.example",)}, "not a host and a service"),
+        ({"proxy": "127.0.0.1"}, "add --listen"),
+        ({"listen": ":443", "proxy": "proxy.example"}, "one IP address"),
     ],
 )
 def test_the_command_refuses_what_it_cannot_honour(options: dict[str, Any], said: str) -> None:

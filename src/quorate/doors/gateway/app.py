@@ -9,13 +9,15 @@ import re
 import secrets
 import socket
 from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import ExitStack
+from functools import partial
 from ssl import SSLContext
 from typing import TypeAlias
 
 from starlette.requests import ClientDisconnect, Request
 from starlette.types import Receive, Scope, Send
 
-from quorate.doors.bodies import FREE_BYTES, SENT_BYTES, SharedBytes, whole_body
+from quorate.doors.bodies import FREE_BYTES, SENT_BYTES, SharedBytes, declared_size, whole_body
 from quorate.doors.events import send_until_gone
 from quorate.doors.gateway.cleaning import (
     has_body,
@@ -25,7 +27,8 @@ from quorate.doors.gateway.cleaning import (
     refusal_of,
     request_of,
 )
-from quorate.doors.uvicorn_server import Patience, affordable, answer_on
+from quorate.doors.gateway.portions import Portions, visitor_of
+from quorate.doors.uvicorn_server import USUAL, Patience, affordable, answer_on
 from quorate.errors import QuorateError, TooFast, TooLarge
 from quorate.hosting.front import Front, Served
 from quorate.model.service import is_service_name
@@ -36,6 +39,8 @@ log = logging.getLogger("quorate.gateway")
 
 LOCAL_DOMAIN = "localhost"
 CONNECTIONS = 16_384
+ADDRESSES_MIN = 8
+"""It takes at least so many addresses to use all connections."""
 BODIES_BYTES = 256 * MIB
 NameOfHost: TypeAlias = Callable[[str], Awaitable[str | None]]
 """The service that a host name stands for."""
@@ -47,13 +52,15 @@ _NUMBER = re.compile(r"[0-9]{1,15}")
 class Gateway:
     """Serves the service NAME at NAME.`domain`, and at the hosts that `others` knows."""
 
-    def __init__(self, front: Front, domain: str, streams_max: int, others: NameOfHost | None = None) -> None:
+    def __init__(self, front: Front, domain: str, patience: Patience, others: NameOfHost | None = None) -> None:
         self._front, self._domain, self._others = front, domain, others
-        self._streams, self._streams_max = 0, streams_max
+        # Streams never give way to a newcomer, so they get only a part of the places.
+        self._streams, self._streams_max = 0, patience.connections * 3 // 4
+        self._portions, self._proxy = Portions(patience.per_address), patience.proxy
         self._room = SharedBytes(BODIES_BYTES, "bodies")
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        with contextlib.ExitStack() as held:
+        with ExitStack() as held:
             try:
                 served = await self._served(Request(scope, receive), held)
             except ClientDisconnect:
@@ -69,9 +76,10 @@ class Gateway:
             else:
                 await _send_while_read(served.rest, receive, send)
 
-    async def _served(self, asked: Request, held: contextlib.ExitStack) -> Served:
+    async def _served(self, asked: Request, held: ExitStack) -> Served:
         scope, method = asked.scope, asked.method
-        query = scope["query_string"]
+        query, visitor = scope["query_string"], visitor_of(asked, self._proxy)
+        self._portions.requests.take(visitor, held)
         target = (scope["raw_path"] + (b"?" + query if query else b"")).decode("latin-1")
         if (name := await self._name_at(asked.headers.get("host", ""))) is None:
             return Served(sentence(421, f"this gateway does not know that Host: a service is at NAME.{self._domain}"))
@@ -81,16 +89,25 @@ class Gateway:
         if refusal := refusal_of(method, target, scope["headers"]):
             return Served(refusal)
         if is_own_path(target):
-            return await self._listened(name, asked, steps_of(target)[1:], held)
+            return await self._listened(visitor, name, asked, steps_of(target)[1:], held)
+        return await self._answered(visitor, name, asked, target, held)
+
+    async def _answered(self, visitor: str, name: str, asked: Request, target: str, held: ExitStack) -> Served:
+        scope, portions, is_read = asked.scope, self._portions, asked.method in READING_METHODS
+        if (size := declared_size(asked)) is None or FREE_BYTES < size <= REQUEST_BYTES_MAX:
+            portions.bodies.take(visitor, held, size=size or REQUEST_BYTES_MAX)
         body = await whole_body(asked, REQUEST_BYTES_MAX, self._room, name.encode(), held)
-        request, mark = request_of(method, target, scope["headers"], body, scope["scheme"])
-        if method in READING_METHODS:
-            served, count = await self._front.read(name, request, mark), self._room.take
+        request, mark = request_of(asked.method, target, scope["headers"], body, scope["scheme"])
+        if is_read:
+            ask = partial(self._front.read, name, request, mark)
         else:
-            message = message_of(request, secrets.token_bytes(DIGEST_BYTES))
-            served, count = await self._front.send(name, message), self._room.note
-        if len(served.reply.body) > FREE_BYTES:
-            count(name.encode(), len(served.reply.body), held)
+            ask = partial(self._front.send, name, message_of(request, secrets.token_bytes(DIGEST_BYTES)))
+        served = await portions.visit(visitor, name, ask)
+        if (size := len(served.reply.body)) > FREE_BYTES:
+            # The reply to a message cannot be refused. Beyond the visitor's portion it takes no room from others.
+            with contextlib.suppress(*() if is_read else (TooFast,)):
+                portions.bodies.take(visitor, held, size=size)
+                (self._room.take if is_read else self._room.note)(name.encode(), size, held)
         return served
 
     async def _name_at(self, header: str) -> str | None:
@@ -100,7 +117,7 @@ class Gateway:
             return label
         return await self._others(host) if self._others else None
 
-    async def _listened(self, name: str, asked: Request, steps: list[str], held: contextlib.ExitStack) -> Served:
+    async def _listened(self, visitor: str, name: str, asked: Request, steps: list[str], held: ExitStack) -> Served:
         if asked.method != "GET" or len(steps) != 2 or steps[0] != "stream" or len(steps[1].encode()) > 64:
             return Served(sentence(404, f"{OWN_PATHS} belongs to the gateway: it has only GET {OWN_PATHS}stream/NAME"))
         after = asked.headers.get("last-event-id") or asked.query_params.get("after", "")
@@ -108,9 +125,11 @@ class Gateway:
             return Served(sentence(400, "Last-Event-ID and ?after= take the number of a message"))
         if self._streams >= self._streams_max:
             return Served(sentence(503, f"this gateway has {self._streams_max} open streams: try again later"))
+        self._portions.streams.take(visitor, held, (name, steps[1]))
         self._streams += 1
         held.callback(self._stream_ended)
-        return await self._front.listen(name, steps[1], int(after) if after else None)
+        listen = partial(self._front.listen, name, steps[1], int(after) if after else None)
+        return await self._portions.visit(visitor, name, listen)
 
     def _stream_ended(self) -> None:
         self._streams -= 1
@@ -122,11 +141,13 @@ async def serve_gateway(
     domain: str = LOCAL_DOMAIN,
     tls: SSLContext | None = None,
     others: NameOfHost | None = None,
+    proxy: str = "",
 ) -> None:
-    """Answers until it is cancelled. Streams never give way to a newcomer, so they get only a part of the places."""
+    """Answers until it is cancelled. The address `proxy` names its visitors in X-Forwarded-For."""
     connections = affordable(CONNECTIONS)
-    app = Gateway(front, domain, connections * 3 // 4, others)
-    await answer_on(listener, app, tls, Patience(connections=connections))
+    per_address = min(USUAL.per_address, connections // ADDRESSES_MIN)
+    patience = Patience(connections=connections, per_address=per_address, proxy=proxy)
+    await answer_on(listener, Gateway(front, domain, patience, others), tls, patience)
 
 
 async def _send_whole(body: bytes, send: Send) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import OrderedDict
+from collections.abc import Awaitable, Callable
 
 from quorate.errors import NoNetwork, QuorateError
 from quorate.hosting.front import Served, count_in
@@ -49,8 +50,20 @@ class NetworkFront:
         node.read(OutlookShown, self._shown)
 
     async def read(self, name: str, request: WebRequest, mark: str) -> Served:
+        return await self._at(name, lambda visited: self._read(visited, request, mark))
+
+    async def send(self, name: str, message: ServiceMessage) -> Served:
+        return await self._at(name, lambda visited: send_message(visited, message))
+
+    async def listen(self, name: str, stream: str, after: int | None) -> Served:
+        return await self._at(name, lambda visited: self._feeds.listen(visited, stream, after))
+
+    async def _at(self, name: str, visit: Callable[[VisitedService], Awaitable[Served]]) -> Served:
         if isinstance(visited := await self.visited(name), WebReply):
             return Served(visited)
+        return (await visit(visited))._replace(service=visited.record.service)
+
+    async def _read(self, visited: VisitedService, request: WebRequest, mark: str) -> Served:
         least, reasons = count_in(mark, visited.record.service), set[str]()
         if visited.halted:
             visited.doubt_version()  # the owner may just have paid
@@ -75,14 +88,6 @@ class NetworkFront:
                 break
         visited.refresh()
         return Served(BEHIND if "behind" in reasons else BUSY if "busy" in reasons else NOBODY)
-
-    async def send(self, name: str, message: ServiceMessage) -> Served:
-        visited = await self.visited(name)
-        return Served(visited) if isinstance(visited, WebReply) else await send_message(visited, message)
-
-    async def listen(self, name: str, stream: str, after: int | None) -> Served:
-        visited = await self.visited(name)
-        return Served(visited) if isinstance(visited, WebReply) else await self._feeds.listen(visited, stream, after)
 
     async def claims(self, name: str, domain: str) -> bool:
         """Whether the owner of the service has named this domain on the ledger."""
