@@ -6,6 +6,7 @@ import asyncio
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 from tests.support.values import made
 from tests.world.hosts import WorldService, opened, visit
 from tests.world.test_service_money import change
@@ -22,6 +23,7 @@ from quorate.model.service_calls import AskOrdered, AskPrepared, MessageDone, Pi
 from quorate.model.slot import MessageSlot, SeatSignature, ServiceLetter, ServiceMessage, SignedLead, SlotLead
 from quorate.model.web import WebHeader, WebRequest
 from quorate.node.roles.keeper import questions
+from quorate.node.services.records import ServiceRecords
 
 
 def lead_by_hand(service: WorldService, *messages: ServiceMessage) -> None:
@@ -126,6 +128,57 @@ def test_the_members_of_an_ended_service_write_no_more_letters_under_its_name() 
             book.tell(book.record.leader, MessageSent(book.service, letter_message(shop.record, named, [signature])))
             await asyncio.sleep(1)
         assert await book.check() == before
+
+    hosted(story, providers=1)
+
+
+async def ended_and_forgotten(service: WorldService) -> None:
+    """The ledger forgets a service a day after its end. Here it does at once."""
+    await change(service, status="ended")
+    await asyncio.sleep(1)
+    herald = service.world.computers["sequencer"].role._herald
+    state = herald._state
+    herald._state = lambda: replace(state(), services=state().services.without(service.service))
+
+
+@pytest.mark.parametrize("busy", [False, True], ids=["forgotten", "question withheld"])
+def test_the_old_member_of_an_ended_service_cannot_keep_its_name_for_letters(busy: bool) -> None:
+    async def story(world: World) -> None:
+        shop, book = await opened(world, "shop", members=1), await opened(world, "book", members=1)
+        old, records = shop.record, book.leader.node.part(ServiceRecords)
+        await (change(shop, status="ended") if busy else ended_and_forgotten(shop))
+        await asyncio.sleep(1)
+        records._known[shop.service] = old  # as at a receiver that was no member of it, and so was not told
+        for number in (7, 8):
+            before = await book.check()
+            named = named_letter(shop.key, ServiceLetter(shop.service, number, "book", b"forged"))
+            signature = SeatSignature(old.leader, shop.leader.role.keeper.slot_key.sign(named))
+            for sender in (replace(old, service=blob_digest(b"none")), old)[not busy :]:
+                book.tell(book.record.leader, MessageSent(book.service, letter_message(sender, named, [signature])))
+                await asyncio.sleep(0.1)
+            await asyncio.sleep(1)
+        assert await book.check() == before
+
+    hosted(story, providers=1)
+
+
+def test_an_old_record_does_not_make_former_members_begin_a_second_history() -> None:
+    """They would work for nothing, and sign receipts with the numbers of the first history."""
+
+    async def story(world: World) -> None:
+        service = await opened(world, members=1)
+        member, old = service.leader, service.record
+        proof = member.node.part(ServiceRecords).proof_of(old)
+        assert proof is not None
+        await ended_and_forgotten(service)
+        await member.kill()
+        await member.start()
+        await asyncio.sleep(1)
+        for value in (proof.proven, *[service.key.given_to(service.service, old.seats[0])] * 2):
+            service.tell(member.node_id, value)
+            await asyncio.sleep(0.5)
+        assert member.node.part(ServiceRecords).proof_of(old) is not None
+        assert not member.role.keeper.services
 
     hosted(story, providers=1)
 

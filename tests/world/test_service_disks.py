@@ -11,17 +11,20 @@ import pytest
 from msgspec.structs import replace
 from tests.world.computers import Computer
 from tests.world.genesis import FOUNDER
-from tests.world.hosts import WorldService, opened
+from tests.world.hosts import WorldService, opened, visit
 from tests.world.test_restore import restore
 from tests.world.test_services import hosted
 from tests.world.world import World
 
-from quorate.model.codec import noun
+from quorate.crypto.digests import value_digest
+from quorate.model.codec import encode, noun
 from quorate.model.service import ServiceNews
-from quorate.model.slot import SlotEntry, SlotResult
+from quorate.model.service_calls import AskHistory, HistoryPart
+from quorate.model.slot import MessageSlot, SlotEntry, SlotResult
 from quorate.model.units import NodeId
 from quorate.model.web import sentence
 from quorate.node.roles.keeper import catching_up, replica
+from quorate.node.roles.keeper.kept import KeptService
 from quorate.node.services.records import ServiceRecords
 
 
@@ -98,6 +101,30 @@ def test_a_restored_member_signs_only_from_the_next_term_on(leads: bool) -> None
     hosted(story)
 
 
+@pytest.mark.parametrize("disk", ["deleted", "older than its seat"])
+def test_a_leader_whose_store_knows_nothing_of_its_seat_signs_only_from_the_next_term_on(disk: str) -> None:
+    async def story(world: World) -> None:
+        await asyncio.sleep(1)
+        backups = {one: [] if disk == "deleted" else one.backup() for one in world.computers.values()}
+        service = await opened(world)
+        await service.send(b"first")
+        assert service.record.term == 1  # a first start costs no term
+        await restore(world, member := service.leader, backups[member])
+        assert (await service.send(b"second"))[1].body == b"2 second"
+        assert service.record.term == 2
+        assert not world.money.slashed
+        while member.node.service.is_recovering:
+            await asyncio.sleep(0.5)
+        await asyncio.sleep(0.1)
+        await member.kill()  # and an ordinary restart costs none either
+        await member.start()
+        await next(one for one in service.followers if one is not member).kill()
+        assert (await service.send(b"needs its signature"))[1].body == b"3 needs its signature"
+        assert service.record.term == 2
+
+    hosted(story)
+
+
 def test_a_restored_member_takes_the_present_term_only_from_the_ledgers_answer() -> None:
     async def story(world: World) -> None:
         service = await opened(world)
@@ -155,6 +182,49 @@ def test_a_member_that_catches_up_takes_no_false_history(monkeypatch: pytest.Mon
         await service.settled(but=(service.followers[2],))
         entries = map(service.kept(behind).history.entry_of, (1, 2, 3))
         assert [entry and entry.outcomes[0].reply.body for entry in entries] == [b"1 hello", b"2 hello", b"3 hello"]
+
+    hosted(story)
+
+
+@pytest.mark.parametrize("lie", ["bytes", "slots", "history", "invents"])
+def test_a_member_that_catches_up_is_neither_held_nor_filled_by_one_liar(
+    monkeypatch: pytest.MonkeyPatch, lie: str
+) -> None:
+    monkeypatch.setattr(replica, "MISSED_MESSAGES_MAX", 0 if lie == "history" else replica.MISSED_MESSAGES_MAX)
+    asked = list[int]()
+
+    async def story(world: World) -> None:
+        service = await opened(world)
+        behind, liar, other = service.followers
+        await asyncio.sleep(6)
+        head = service.kept(liar).head
+        await behind.kill()
+        for _ in range(12):
+            await service.send(b"hello")
+
+        async def history(kept: KeptService, ask: AskHistory) -> HistoryPart:
+            nonlocal head
+            asked.append(ask.number)
+            await asyncio.sleep(0.1 if lie == "invents" else 2.5)
+            if lie == "bytes":
+                return HistoryPart((b"x",), SlotEntry.size_max)
+            if lie == "invents" and ask.number == head.count:
+                messages = tuple(visit(b"", b"%d" % at) for at in range(20))
+                slot = MessageSlot(head.service, head.count, value_digest(head), head.time_ms, messages)
+                head = (entry := await kept.program.apply(head, slot)).head
+                return HistoryPart((encode(entry),), 0)
+            return HistoryPart(kept.history.part(ask).entries[:1], 0)
+
+        liar.role.keeper.questions.add(AskHistory, history, for_members=True)
+        for computer in (service.leader, other):
+            await computer.kill()
+        await behind.start()
+        while len(asked) < 2:
+            await asyncio.sleep(0.1)
+        await service.leader.start()
+        async with asyncio.timeout(15):
+            await service.settled(but=(other,))
+        assert max(asked) <= 12
 
     hosted(story)
 

@@ -9,7 +9,7 @@ from quorate.errors import MalformedBytes, NotServing
 from quorate.hosting.keys import ServiceKey
 from quorate.model.codec import V, Value, decode, encode, noun, noun_in
 from quorate.model.release import OwnerPermit
-from quorate.model.service_calls import AskHistory, CallDeclined, HistoryPart, SealedCall, SealedReply
+from quorate.model.service_calls import CALL_BYTES_MAX, AskHistory, CallDeclined, HistoryPart, SealedCall, SealedReply
 from quorate.model.slot import SlotEntry
 from quorate.model.units import Digest, NodeId
 
@@ -58,14 +58,11 @@ async def entries_from(ask: AskMember, number: int, *, backwards: bool = False) 
 
 
 async def _whole(ask: AskMember, number: int, first: HistoryPart) -> bytes:
-    body = bytearray(first.entries[0])
-    while len(body) < min(first.first_bytes, SlotEntry.size_max):
-        part = await ask(AskHistory(number, False, len(body)))
-        if (
-            not part.entries
-            or len(part.entries[0]) < min(len(first.entries[0]), first.first_bytes - len(body))
-            or not body
-        ):
-            raise MalformedBytes("a part of an entry is missing", field="entries")
+    """Each part but the last must be full, or a liar could give one byte at a time."""
+    body, part = bytearray(), first
+    while part.entries and len(part.entries[0]) >= min(CALL_BYTES_MAX, first.first_bytes - len(body)):
         body += part.entries[0]
-    return bytes(body)
+        if len(body) >= min(first.first_bytes, SlotEntry.size_max):
+            return bytes(body)
+        part = await ask(AskHistory(number, False, len(body)))
+    raise MalformedBytes("a part of an entry is missing", field="entries")

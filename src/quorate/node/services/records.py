@@ -34,12 +34,13 @@ class ServiceRecords:
         self._proofs: dict[Digest, tuple[int, RecordProof]] = {}
         self._waiting: dict[bytes, asyncio.Future[ServiceNews]] = {}
         self._refreshing: set[bytes] = set()
+        self._denied: set[Digest] = set()
         node.read(Proven, self._proven)
         node.read(ServiceNews, self._told)
 
     def known(self, service: Digest) -> ServiceRecord | None:
-        """The newest record that has come here."""
-        return self._known.get(service)
+        """The newest record that has come here, unless the ledger has forgotten the service since."""
+        return None if service in self._denied else self._known.get(service)
 
     def proof_of(self, record: ServiceRecord) -> RecordProof | None:
         """The ledger's proof of this record or of a newer one, if it has come here."""
@@ -75,7 +76,10 @@ class ServiceRecords:
     async def _refresh(self, service: Digest, source: bytes) -> None:
         try:
             with suppress(NoNetwork):
-                await self.ask(service=service)
+                if await self.ask(service=service):
+                    self._denied.discard(service)
+                elif service in self._known:
+                    self._denied.add(service)
             await asyncio.sleep(REFRESH_S)
         finally:
             self._refreshing.discard(source)
@@ -104,6 +108,7 @@ class ServiceRecords:
         before = self._known.pop(record.service, record)
         newest = self._known[record.service] = record if record.revision >= before.revision else before
         if len(self._known) > RECORDS_MAX:
-            self._proofs.pop(self._known.popitem(last=False)[0], None)
+            self._proofs.pop(oldest := self._known.popitem(last=False)[0], None)
+            self._denied.discard(oldest)
         for listener in self.listeners:
             listener(newest, turn)

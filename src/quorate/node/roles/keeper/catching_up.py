@@ -30,6 +30,7 @@ from quorate.node.turn import Turn, in_turn
 
 T = TypeVar("T")
 ASK_S = 3.0
+TURN_MS = 3_000
 PIECES_AHEAD_MAX = 16 * CALL_PIECES_MAX
 ENTRIES_A_SAVE = 64
 NOT_THERE = (NoNetwork, NotServing, PeerError)
@@ -56,12 +57,12 @@ class CatchingUp:
         self._asked = 0
 
     async def entries(self, start: Milestone, target: Milestone) -> list[SlotEntry]:
-        """The entries that lead from `start` to `target`."""
+        """The entries that lead from `start` to `target`. Only the last one proves them, so none may go beyond it."""
 
         async def entries_at(member: NodeId) -> list[SlotEntry]:
             found, head = list[SlotEntry](), start.head
             async for entry in entries_from(partial(self._ask, member, HistoryPart), start.count):
-                if entry.head.before != head or len(found) == target.count - start.count:
+                if entry.head.before != head or entry.slot.number + len(entry.slot.messages) > target.count:
                     break
                 found.append(self._checked(entry, head := milestone_of(entry.head).head))
                 if head == target.head:
@@ -102,7 +103,8 @@ class CatchingUp:
             await self._from_anyone(partial(self._fill, self._history.gaps[-1]))
 
     async def _fill(self, gap: HistoryGap, member: NodeId) -> None:
-        history, count = self._history, 0
+        """After a while it is the next member's turn."""
+        history, count, until_ms = self._history, 0, self._node.now() + TURN_MS
         async for sent in entries_from(partial(self._ask, member, HistoryPart), gap.end - 1, backwards=True):
             entry = self._checked(sent, gap.head)
             await self.pieces([Branch(one, RELEASE) for one in releases_in(entry)])
@@ -110,7 +112,7 @@ class CatchingUp:
             rest = HistoryGap(gap.start, entry.slot.number, entry.head.before, entry.slot.time_ms)
             history.set_gaps(tuple(rest if one == gap else one for one in history.gaps))
             gap, count = rest, count + 1
-            if gap.end <= gap.start:
+            if gap.end <= gap.start or self._node.now() > until_ms:
                 return await self._saved()
             if count % ENTRIES_A_SAVE == 0:
                 await self._saved()

@@ -59,8 +59,8 @@ class MessageIntake:
             return records.known(service)
 
         is_proved = is_warranted(self._place.record, node.network, message, record_of)
-        if asked:
-            records.refresh(asked[0], self._place.record.service)
+        if asked:  # false letters share one question, and must not keep the one for a proved letter from being asked
+            records.refresh(asked[0], asked[0] if is_proved else self._place.record.service)
         return is_proved
 
     def sent(self, sender: NodeId, message: ServiceMessage, turn: Turn) -> None:

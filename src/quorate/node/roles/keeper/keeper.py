@@ -28,6 +28,7 @@ from quorate.model.visiting import AskReadNotes
 from quorate.node.roles.keeper.billing import ServiceBills
 from quorate.node.roles.keeper.kept import KeeperTools, KeptService
 from quorate.node.roles.keeper.letters import ServiceLetters
+from quorate.node.roles.keeper.lost_terms import LostTerms
 from quorate.node.roles.keeper.questions import SealedQuestions
 from quorate.node.roles.keeper.reading import MemberReading
 from quorate.node.roles.keeper.rows import RECORD, SCAN_ROWS, SEALED_KINDS, keys_of
@@ -66,7 +67,9 @@ class ServiceKeeper:
         self._seal_key, self._records = seal_key, node.part(ServiceRecords)
         self._keys: dict[Digest, GiveServiceKey] = {}
         self._unkeyed: dict[Digest, ServiceRecord] = {}
+        self._joining: set[Digest] = set()
         self._leaving: set[Digest] = set()
+        self._lost = LostTerms()
         self._stirred: dict[Digest, KeptService] = {}
         self._bills = ServiceBills(node, self.slot_key, self.services, self.reading.load)
         self._records.listeners.append(self._learned)
@@ -83,12 +86,10 @@ class ServiceKeeper:
 
     def restore(self, turn: Turn) -> None:
         node = self.node
+        self._lost.restore(node, turn)
         for _, row in node.ports.store.scan(RECORD):
             seated = unpack(row, _Seated)
-            kept = self._keep(seated.record, seated.key)
-            if node.service.is_recovering:  # a backup has forgotten what this member has signed since
-                kept.order.is_forgetful = True
-                kept.order.vow(turn)
+            kept = self._keep(seated.record, seated.key, turn)
             node.attempt(seated.record.service, partial(self._changed, kept, seated.record), turn)
         node.spawn(self._watch())
         node.spawn(self._letters.watch())
@@ -147,11 +148,11 @@ class ServiceKeeper:
         while True:
             pause_s = ASK_KEY_S
             with suppress(NoNetwork):
-                listed = {record.service for record in await self._records.ask(account=self.node.node_id)}
-                for service in list(self.services.keys() - listed - self._leaving):
+                answer = await self._records.ask(account=self.node.node_id)
+                for service in list(self.services.keys() - {record.service for record in answer} - self._leaving):
                     await self._records.ask(service=service)
-                for kept in self.services.values():  # only an answer shows the present term: an event may be old
-                    kept.order.is_forgetful = False
+                if not self._lost.known.is_set():
+                    self.node.put(partial(self._lost.note, answer))
                 pause_s = ASK_LEDGER_S
             await asyncio.sleep(pause_s)
 
@@ -163,12 +164,14 @@ class ServiceKeeper:
                 self._changed(kept, record, turn)
         elif not self._is_in(record):
             self._unkeyed.pop(service, None)
-        else:
-            if service not in self._unkeyed:
-                self.node.errand(service, self._ask_for_key(service))
+        elif service in self._unkeyed:
             self._unkeyed[service] = record
+        elif service not in self._joining:
+            self._joining.add(service)
+            self.node.errand(service, self._join(service))
 
     def _changed(self, kept: KeptService, record: ServiceRecord, turn: Turn) -> None:
+        kept.order.is_forgetful = self._lost.has_term_of(record)
         kept.changed(record, turn)
         if not self._is_in(record) and record.service not in self._leaving:
             self._leaving.add(record.service)
@@ -176,6 +179,15 @@ class ServiceKeeper:
 
     def _is_in(self, record: ServiceRecord) -> bool:
         return record.status != "ended" and self.node.node_id in record.members
+
+    async def _join(self, service: Digest) -> None:
+        """Any node can bring the proof of an old record again. Former members would then begin a second history."""
+        await self._lost.known.wait()
+        with suppress(NoNetwork):
+            for record in filter(self._is_in, await self._records.ask(service=service)):
+                self._unkeyed[service] = record
+        self._joining.discard(service)
+        await self._ask_for_key(service)
 
     async def _ask_for_key(self, service: Digest) -> None:
         def ask(members: tuple[NodeId, ...], turn: Turn) -> None:
@@ -199,16 +211,18 @@ class ServiceKeeper:
     def _key_given(self, letter: Letter, turn: Turn) -> None:
         given = decode(letter.body, GiveServiceKey)
         if record := self._unkeyed.get(given.service):
-            self._keep(record, given).go_on(turn)
+            self._keep(record, given, turn).go_on(turn)
             del self._unkeyed[given.service]
             turn.save(RECORD, given.service, pack(_Seated(record, given)))
         elif given.service not in self.services:
             self._records.refresh(given.service, letter.sender)
 
-    def _keep(self, record: ServiceRecord, given: GiveServiceKey) -> KeptService:
+    def _keep(self, record: ServiceRecord, given: GiveServiceKey, turn: Turn) -> KeptService:
         kept = KeptService(self._tools, record, ServiceKey.taken(given, record, self._seal_key))
         self.services[record.service], self._keys[record.service] = kept, given
         self._bills.begin(kept)
+        if self._lost.has_term_of(record):
+            kept.order.vow(turn)
         return kept
 
     # Leaving

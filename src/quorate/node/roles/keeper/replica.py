@@ -31,6 +31,8 @@ from quorate.node.turn import Turn, Work
 
 RECENT_HEADS = 32
 MISSED_MESSAGES_MAX = 128
+MISSED_S = 10.0
+"""So long a member fetches missed slots. A liar could give them slowly for minutes."""
 BACKLOG_SLOTS, BACKLOG_BYTES = 256, 32 * MIB
 SNAPSHOT_MS, SNAPSHOT_BYTES = 5_000, 32 * MIB
 SWEEP_BYTES_MIN = 64 * MIB
@@ -185,7 +187,11 @@ class ServiceReplica:
         """A few missed slots are run like those after a restart, so that no stream loses their events."""
         if self.target.count - self.at.count > MISSED_MESSAGES_MAX or self.history.entry_from(self.at.count):
             return await self._take_snapshot()
-        for entry in await self._others.entries(self.at, self.target):
+        try:
+            entries = await asyncio.wait_for(self._others.entries(self.at, self.target), MISSED_S)
+        except TimeoutError:
+            return await self._take_snapshot()
+        for entry in entries:
             self.history.add(replace(entry, agreed=self._proofs.get(entry.head.slot)), releases_in(entry))
         return None
 
