@@ -25,7 +25,7 @@ from quorate.model.offer import RAY_WEAKENS
 from quorate.model.trap import VOTABLE
 from quorate.mpc.plans import cost, schedule
 from quorate.privacy.tiers import TIERS
-from quorate.receipt import channel, trust
+from quorate.receipt import channel, service, trust
 from quorate.receipt.settlement import PENDING
 from quorate.receipt.verify import UNPINNED
 
@@ -45,6 +45,8 @@ def words() -> Form:
     others = {"ray_weakens": RAY_WEAKENS, "ledger_says": LEDGER_SAYS, "pending": PENDING, "unpinned": UNPINNED}
     others |= _picked(channel, "CHOSE", "CHOSEN", "FINAL", "UNPAID", "VOUCHED")
     others |= _picked(cause, "STARTED", "ALLOWED")
+    of_services = _picked(service, "ALONE", "HISTORY", "PROGRAM", "VISITOR", "KEYS")
+    others |= {f"service_{name}": sentence for name, sentence in of_services.items()}
     return {
         "protocol_version": PROTOCOL_VERSION,
         "sentences": sentences | others | split.SENTENCES,

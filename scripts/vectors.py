@@ -17,6 +17,7 @@ WRITERS = (
     ("draws of cohorts", ("-m", "tests.unit.cohort.test_selection", "--rewrite")),
     ("programs of the contract machine", ("-m", "tests.support.bytecode_vectors")),
     ("good and bad receipts", ("-m", "tests.support.published_receipts")),
+    ("receipts of services", ("-m", "tests.support.published_answers")),
     ("evidence of enclaves", ("-m", "tests.support.evidence_vectors")),
     ("plans and their costs", ("-m", "tests.support.plan_vectors")),
     ("the sealed job", ("-m", "tests.support.sealed_job")),

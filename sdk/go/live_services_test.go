@@ -41,5 +41,7 @@ func TestAServiceTakesEachMessageOnce(t *testing.T) {
 	equal(t, must.Get(c.Visit(ctx, "book", ServiceRequest{Body: []byte("trap")})).Status, 500)
 	equal(t, must.Get(c.Visit(ctx, "nobody", ServiceRequest{})).Status, 404)
 	report := must.Get(receipt.VerifyJSON(given("service.json"), receipt.Pins{Network: c.Network}))
-	equal(t, report.Outcome, receipt.Unauthenticated)
+	equal(t, report.Outcome, receipt.Valid)
+	equal(t, report.Answer.Service, record.Service)
+	equal(t, string(report.Answer.Request.Body), "first")
 }

@@ -97,7 +97,7 @@ def at_the_door(network: Network, given: Given) -> Given:
     return given | {"url": door_url(network.home / "node")}
 
 
-@pytest.mark.parametrize("name", ["values", "receipts", "sealing"])
+@pytest.mark.parametrize("name", ["values", "receipts", "answers", "sealing"])
 def test_offline(name: str) -> None:
     assert run("node", "--test", "--test-reporter=dot", f"test/{name}.test.js").startswith(".....")
 
@@ -105,7 +105,8 @@ def test_offline(name: str) -> None:
 def test_a_service_takes_each_message_once(network: Network, tenant: Given, tmp_path: Path) -> None:
     given = {"owner": network.home, "home": tenant["home"]}
     given["receipt"] = serve_counter(network.home, tmp_path).read_text()
-    assert "cannot check the receipt of a service" in in_node("stories", "service", at_the_door(network, given))
+    said = in_node("stories", "service", at_the_door(network, given))
+    assert said.startswith("valid: 3 of 4 members gave this answer; message 1 of book")
 
 
 def require_the_bytes_of_python(made: Given) -> None:

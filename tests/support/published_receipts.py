@@ -39,8 +39,8 @@ def cases() -> list[Case]:
     return json.loads((FOLDER / "cases.json").read_text())
 
 
-def file_of(case: Case) -> bytes:
-    data = (FOLDER / f"{case['base']}.json").read_bytes()
+def file_of(case: Case, folder: Path = FOLDER) -> bytes:
+    data = (folder / f"{case['base']}.json").read_bytes()
     for at, remove, insert in reversed(case["edits"]):
         data = data[:at] + insert.encode() + data[at + remove :]
     return data
@@ -76,10 +76,14 @@ def write(specimens: Iterable[Specimen], folder: Path) -> None:
         found = finding(data, network)
         assert expected in (None, found["outcome"], found["step"]), (name, check_json(data, network=None).line)
         rows.append({"name": name, "base": base or name, "network": network, **found, "edits": edits(original, data)})
-    files["cases"] = ("[\n" + ",\n".join(map(json.dumps, rows)) + "\n]\n").encode()
+    write_files(files, rows, folder)
+
+
+def write_files(files: dict[str, bytes], rows: list[Case], folder: Path) -> None:
+    listed = ("[\n" + ",\n".join(map(json.dumps, rows)) + "\n]\n").encode()
     for path in folder.glob("*.json"):
         path.unlink()
-    for name, data in files.items():
+    for name, data in (files | {"cases": listed}).items():
         (folder / f"{name}.json").write_bytes(data)
 
 

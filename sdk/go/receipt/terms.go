@@ -118,11 +118,7 @@ func (e *exam) checkRoster() {
 }
 
 func (e *exam) checkpointOf(proven *values.Proven) values.Checkpoint {
-	found := e.lineage.Prove(proven, e.verifier)
-	if pinned := e.pins.Checkpoint; pinned != nil && pinned.Size == found.Size {
-		must.Hold(pinned.Root == found.Root, "the ledger has shown another log of %d events", found.Size)
-	}
-	return found
+	return e.pins.requireOneLog(e.lineage.Prove(proven, e.verifier))
 }
 
 // checkLaterKeys checks that the ledger gave the keys that signed the job to its requester, before the escrow.

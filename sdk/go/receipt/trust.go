@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"quorate/internal/crypto"
 	"quorate/internal/lists"
 	"quorate/internal/must"
 	"quorate/internal/terms"
@@ -71,15 +72,17 @@ func (e *exam) ledgerTrusted() string {
 			"transactions, influence the draw, or show two histories. Two different signed checkpoints would prove the "+
 			"latter.%s", e.agreed.LedgerTrust.Signers[0], e.Genesis.Name, own)
 	}
-	seats := e.lineage[e.escrowPoint.Era]
-	tolerance := fmt.Sprintf("With %d validator%s, no fault is tolerated: that takes four or more, each with less than "+
-		"a third of the stake.", len(seats), when(len(seats) > 1, "s"))
-	if faults := seats.FaultsTolerated(); faults > 0 {
-		tolerance = fmt.Sprintf("Any %d of the %d validators may fail or lie.", faults, len(seats))
-	}
 	return fmt.Sprintf("Validators order the ledger of network %.32s and set its time. %s Those with over a third of "+
 		"the stake could steer the draw. Such a group, of this or any earlier era, could sign a false history; the "+
-		"genesis names %d.%s", e.Genesis.Name, tolerance, len(e.Genesis.Ledger), own)
+		"genesis names %d.%s", e.Genesis.Name, tolerance(e.lineage[e.escrowPoint.Era]), len(e.Genesis.Ledger), own)
+}
+
+func tolerance(seats crypto.Seats) string {
+	if faults := seats.FaultsTolerated(); faults > 0 {
+		return fmt.Sprintf("Any %d of the %d validators may fail or lie.", faults, len(seats))
+	}
+	return fmt.Sprintf("With %d validator%s, no fault is tolerated: that takes four or more, each with less than "+
+		"a third of the stake.", len(seats), when(len(seats) > 1, "s"))
 }
 
 func (e *exam) jail() string {

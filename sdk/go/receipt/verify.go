@@ -1,4 +1,5 @@
-// Package receipt checks all 15 steps of a receipt offline. It mirrors src/quorate/receipt, file by file.
+// Package receipt checks the receipt of a job, or of an answer of a service, offline. It mirrors
+// src/quorate/receipt, file by file.
 package receipt
 
 import (
@@ -6,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
 
 	"quorate/fault"
@@ -23,7 +23,8 @@ const (
 	Valid Finding = "valid"
 	// ValidSimulated: all steps hold, but a member has used a simulated part.
 	ValidSimulated Finding = "valid_simulated"
-	// Unauthenticated: the receipt is consistent, but no network was pinned, or the job is not settled.
+	// Unauthenticated: the receipt is consistent, but no network was pinned, the job is not settled, or the service
+	// has only one member.
 	Unauthenticated Finding = "unauthenticated"
 	Invalid         Finding = "invalid"
 )
@@ -36,7 +37,7 @@ type Pins struct {
 }
 
 // Report is the result of a check. Show Line first. Step is the step that failed, or -1. Held names the steps that
-// hold. Accepted says whether the job has a result.
+// hold. Accepted says whether the job has a result. The receipt of a service has an Answer, and no Job.
 type Report struct {
 	Outcome                Finding
 	Step                   int
@@ -44,6 +45,7 @@ type Report struct {
 	Held, Simulated, Trust []string
 	Network, Job           values.Digest
 	Accepted, Settled      bool
+	Answer                 *Answer
 }
 
 var steps = []struct {
@@ -67,26 +69,33 @@ var steps = []struct {
 	{"simulated", (*exam).checkSimulated},
 }
 
-func invalid(step int, held []string, err error) Report {
-	line := fmt.Sprintf("INVALID: step %d, %s: %v", step, steps[step].name, err)
-	return Report{Outcome: Invalid, Step: step, Held: held, Line: line}
+// invalid is the report if the step after those that held fails.
+func invalid(held []string, name string, err error) Report {
+	line := fmt.Sprintf("INVALID: step %d, %s: %v", len(held), name, err)
+	return Report{Outcome: Invalid, Step: len(held), Held: held, Line: line}
+}
+
+// requireOneLog returns found, unless the checkpoint that the reader trusts contradicts it.
+func (p Pins) requireOneLog(found values.Checkpoint) values.Checkpoint {
+	if p.Checkpoint != nil && p.Checkpoint.Size == found.Size {
+		must.Hold(p.Checkpoint.Root == found.Root, "the ledger has shown another log of %d events", found.Size)
+	}
+	return found
 }
 
 const ofAJury = "unknown: this package cannot check the receipt of a jury; use quorate verify"
 const ofAProof = "unknown: " + terms.NoVerifier + "; use quorate verify"
-const noServices = "this package cannot check the receipt of a service"
+const doubted = "consistent, unauthenticated: %s; it says: %s"
 
-var ofAService = regexp.MustCompile(`^\s*\{\s*"format"\s*:\s*"quorate service receipt `)
-
-// Verify checks a receipt with nothing but the pins.
+// Verify checks all 15 steps of a job's receipt with nothing but the pins.
 func Verify(receipt *values.Receipt, pins Pins) Report {
 	if receipt.Verdict.Rule == terms.OwnRule {
 		return Report{Outcome: Unauthenticated, Step: -1, Line: terms.OwnRun}
 	}
 	e, report := &exam{Receipt: receipt, pins: pins}, Report{Outcome: Valid, Step: -1}
-	for number, step := range steps {
+	for _, step := range steps {
 		if err := must.Try(func() { step.check(e) }); err != nil {
-			return invalid(number, report.Held, err)
+			return invalid(report.Held, step.name, err)
 		}
 		report.Held = append(report.Held, step.name)
 		if step.name == "job" && e.job.Core.Disputes != nil {
@@ -100,7 +109,6 @@ func Verify(receipt *values.Receipt, pins Pins) Report {
 	report.Settled = e.settled != nil || e.vouched
 	report.Accepted = e.Verdict.Accepted || e.settled != nil && e.settled.Accepted
 	report.Line = "valid: " + e.result() + when(e.hasChannel(), "; "+sentence("chose"))
-	const doubted = "consistent, unauthenticated: %s; it says: %s"
 	switch {
 	case pins.Network != e.network:
 		report.Outcome, report.Line = Unauthenticated, fmt.Sprintf(doubted, sentence("unpinned"), e.result())
@@ -148,14 +156,28 @@ func ToJSON(receipt *values.Receipt) []byte {
 	return values.FileJSON.Marshal(file{"quorate receipt 1", receipt.Simulated, network, *receipt})
 }
 
-// FromJSON reads a receipt file. It may differ from the output of ToJSON only in white space.
+// fitting refuses a file that is too long for such a receipt. Base64 adds a third; the rest is room for names.
+func fitting(data []byte, receipt values.Value) error {
+	if most := 2 * values.SizeMax(receipt); len(data) > most {
+		return fault.MalformedBytes.In("size", "%d bytes", len(data)).WithLimit("%d bytes", most)
+	}
+	return nil
+}
+
+// isSameJSON reports whether data differs from written only in white space.
+func isSameJSON(data, written []byte) bool {
+	var plain bytes.Buffer
+	return json.Compact(&plain, data) == nil && bytes.Equal(plain.Bytes(), written)
+}
+
+// FromJSON reads the file of a job's receipt. It may differ from the output of ToJSON only in white space.
 func FromJSON(data []byte) (*values.Receipt, error) {
-	if ofAService.Match(data) {
-		return nil, fault.PolicyRefused.In("receipt", noServices).WithFix("use quorate verify")
+	if isOfAService(data) {
+		return nil, fault.MalformedBytes.In("receipt", "it is of a service, not of a job").WithFix("use ServiceFromJSON")
 	}
 	var read file
-	if most := 2 * values.SizeMax(read.Receipt); len(data) > most {
-		return nil, fault.MalformedBytes.In("size", "%d bytes", len(data)).WithLimit("%d bytes", most)
+	if err := fitting(data, read.Receipt); err != nil {
+		return nil, err
 	}
 	var ofAnyVersion struct {
 		Receipt struct{ Genesis struct{ Version *int64 } }
@@ -168,26 +190,29 @@ func FromJSON(data []byte) (*values.Receipt, error) {
 	if err := values.FileJSON.Unmarshal(data, &read); err != nil {
 		return nil, err
 	}
-	var plain bytes.Buffer
-	if json.Compact(&plain, data) != nil || !bytes.Equal(plain.Bytes(), ToJSON(&read.Receipt)) {
+	if !isSameJSON(data, ToJSON(&read.Receipt)) {
 		return nil, fault.MalformedBytes.In("receipt", "not the one form of a receipt file")
 	}
 	return &read.Receipt, values.Check(read.Receipt)
 }
 
-// VerifyJSON checks a receipt file. Bytes that are not a receipt fail step 0. The only error is fault.OtherVersion, for
-// a receipt that this SDK cannot judge.
+// VerifyJSON checks a receipt file, of a job or of a service. Bytes that are not a receipt fail step 0. The only error is
+// fault.OtherVersion, for a receipt that this SDK cannot judge.
 func VerifyJSON(data []byte, pins Pins) (Report, error) {
-	if ofAService.Match(data) {
-		return Report{Outcome: Unauthenticated, Step: -1, Line: "unknown: " + noServices + "; use quorate verify"}, nil
+	if isOfAService(data) {
+		return verifyFile(data, pins, ServiceFromJSON, VerifyService)
 	}
-	receipt, err := FromJSON(data)
+	return verifyFile(data, pins, FromJSON, Verify)
+}
+
+func verifyFile[R any](data []byte, pins Pins, read func([]byte) (R, error), verify func(R, Pins) Report) (Report, error) {
+	receipt, err := read(data)
 	if errors.Is(err, fault.OtherVersion) {
 		return Report{}, err
 	} else if err != nil {
-		return invalid(0, nil, err), nil
+		return invalid(nil, "form", err), nil
 	}
-	return Verify(receipt, pins), nil
+	return verify(receipt, pins), nil
 }
 
 func spoken(version int64) error {

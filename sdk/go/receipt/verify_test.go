@@ -51,17 +51,6 @@ func TestAProvedJobIsNotJudged(t *testing.T) {
 	}
 }
 
-func TestTheReceiptOfAServiceIsRefusedByName(t *testing.T) {
-	data := []byte("{\n \"format\": \"quorate service receipt 1\",\n \"receipt\": {}\n}")
-	report := must.Get(VerifyJSON(data, Pins{}))
-	if report.Outcome != Unauthenticated || !strings.Contains(report.Line, "receipt of a service") {
-		t.Error(report.Line)
-	}
-	if _, err := FromJSON(data); !errors.Is(err, fault.PolicyRefused) {
-		t.Error(err)
-	}
-}
-
 func TestPublishedPlans(t *testing.T) {
 	for at, each := range vectors.Read[[]struct {
 		Plan vectors.Hex

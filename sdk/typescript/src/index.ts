@@ -15,8 +15,9 @@ export { QuorateError } from "./error.js";
 export * from "./generated/errors.js";
 export type * as values from "./generated/values.js";
 export { decode, encode } from "./model/codec.js";
-export { readReceipt, receiptFile } from "./receipt/file.js";
-export { type Pins, type ReceiptCheck, type StepResult, verify } from "./receipt/verify.js";
+export { readReceipt, readServiceReceipt, receiptFile, serviceReceiptFile } from "./receipt/file.js";
+export type { ReceiptCheck, ServiceAnswer, StepResult } from "./receipt/report.js";
+export { type Pins, verify } from "./receipt/verify.js";
 
 /** A client of the door at `url`. The node must list the page's origin with `--door-origin`. */
 export async function connect(options: Options = {}): Promise<Client> {

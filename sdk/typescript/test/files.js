@@ -15,4 +15,5 @@ export function edited(data, edits, encoding) {
   }, data);
 }
 
-export const fileOf = ({ base, edits }) => edited(readFileSync(join(VECTORS, `receipts/${base}.json`)), edits, "utf8");
+export const fileOf = ({ base, edits }, folder = "receipts") =>
+  edited(readFileSync(join(VECTORS, `${folder}/${base}.json`)), edits, "utf8");

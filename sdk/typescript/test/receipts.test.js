@@ -33,15 +33,6 @@ test("what is no receipt fails step 0, and another version is not judged", () =>
   assert.throws(() => verify('{"receipt": {"genesis": {"version": 999}}}'), OtherVersion);
 });
 
-test("the receipt of a service is refused by name", () => {
-  const text = '{\n "format": "quorate service receipt 1",\n "receipt": {}\n}';
-  for (const file of [text, Buffer.from(text)]) {
-    assert.equal(verify(file).outcome, "unauthenticated");
-    assert.match(verify(file).line, /^unknown: .* receipt of a service; use quorate verify/);
-    assert.throws(() => readReceipt(file), { name: "PolicyRefused" });
-  }
-});
-
 test("a trusted checkpoint shows a second history", () => {
   const [receipt, { network }] = [readReceipt(fileOf(named("plain"))), named("plain")];
   const checkpoint = decode("checkpoint", receipt.settlement.checkpoints[0].body);

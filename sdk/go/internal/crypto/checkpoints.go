@@ -114,10 +114,12 @@ func (l Lineage) Prove(proven *values.Proven, verifier *Verifier) values.Checkpo
 	var signers []values.Digest
 	for _, signed := range proven.Checkpoints {
 		need(signed.Noun == first.Noun && bytes.Equal(signed.Body, first.Body), "not all signatures are over it")
-		verifier.Check(signed)
 		signers = append(signers, signed.Signer)
 	}
 	l[checkpoint.Era].requireEnough(signers, "checkpoint")
+	for _, signed := range proven.Checkpoints {
+		verifier.Check(signed)
+	}
 	CheckPath(checkpoint.Root, Digest("ledger event", proven.Event), proven.Index, checkpoint.Size, proven.Path)
 	return checkpoint
 }

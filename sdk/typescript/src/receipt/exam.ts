@@ -16,7 +16,7 @@ import { rootLine } from "./enclaves.js";
 
 const OWNERS_MEDIA = "application/vnd.quorate.owners";
 
-function once<T>(make: () => T): () => T {
+export function once<T>(make: () => T): () => T {
   let made: T | undefined;
   return () => (made ??= make());
 }
@@ -80,13 +80,15 @@ export class Exam {
 
   /** The checkpoint that proves that an event is in the ledger's log. */
   checkpointOf(proven: v.Proven): v.Checkpoint {
-    const found = checkProven(proven, this.eras(), this.verifier());
-    need(
-      this.pinned?.size !== found.size || same(this.pinned.root, found.root),
-      `the ledger has shown another log of ${found.size} events`,
-    );
-    return found;
+    return requireOneLog(checkProven(proven, this.eras(), this.verifier()), this.pinned);
   }
+}
+
+/** Returns `found`, unless the checkpoint that the reader trusts contradicts it. */
+export function requireOneLog(found: v.Checkpoint, pinned?: v.Checkpoint): v.Checkpoint {
+  const agrees = pinned?.size !== found.size || same(pinned.root, found.root);
+  need(agrees, `the ledger has shown another log of ${found.size} events`);
+  return found;
 }
 
 export const notAfter = (one: Pick<v.Checkpoint, "height" | "time_ms">, other: typeof one): boolean =>

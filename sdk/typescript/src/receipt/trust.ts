@@ -99,7 +99,7 @@ function ledger(exam: Exam): string {
   );
 }
 
-function tolerance(seats: Seats): string {
+export function tolerance(seats: Seats): string {
   const strongest = accountsOf(seats.toSorted((one, other) => ascending(other.power, one.power)));
   const faults = strongest.filter((_, gone) => gone && exceedThirds(strongest.slice(gone), seats, 2n)).length;
   if (faults) return `Any ${faults} of the ${seats.length} validators may fail or lie.`;

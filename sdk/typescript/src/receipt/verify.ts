@@ -1,14 +1,14 @@
 /** Checks a receipt offline, with the keys in it and a network id. The steps are those of `quorate verify`. */
-import { QuorateError } from "../error.js";
-import { OtherVersion } from "../generated/errors.js";
-import type { Checkpoint, JobCore, Receipt } from "../generated/values.js";
+import type { Checkpoint, JobCore, Receipt, ServiceReceipt } from "../generated/values.js";
 import { WORDS } from "../generated/words.js";
 import { type Bytes, hex, idOf } from "../model/bytes.js";
 import { NO_VERIFIER, OWN_RULE, OWN_RUN } from "../rules/dials.js";
 import { isPaid } from "./channel.js";
 import { Exam } from "./exam.js";
-import { NO_SERVICES, isOfAService, readReceipt, requireSpoken } from "./file.js";
+import { isOfAService, readReceipt, requireSpoken } from "./file.js";
+import { NOTHING, type ReceiptCheck, type StepResult, invalid } from "./report.js";
 import * as rounds from "./rounds.js";
+import { verifyAnswer } from "./service.js";
 import { checkSettlement } from "./settlement.js";
 import * as terms from "./terms.js";
 import { checkSimulated, checkTrust } from "./trust.js";
@@ -19,29 +19,6 @@ export interface Pins {
   readonly network?: string | null;
   /** A checkpoint that the reader trusts. It can show that a ledger has two histories. */
   readonly checkpoint?: Checkpoint;
-}
-
-export interface StepResult {
-  readonly number: number;
-  readonly name: string;
-  readonly holds: boolean;
-  readonly sentence: string;
-}
-
-export interface ReceiptCheck {
-  readonly outcome: "valid" | "valid_simulated" | "unauthenticated" | "invalid";
-  /** The step that failed, or -1. */
-  readonly step: number;
-  /** Show this first. */
-  readonly line: string;
-  readonly steps: readonly StepResult[];
-  /** The id of the job. This and the following fields are empty for an invalid receipt. */
-  readonly job: string;
-  /** Whether the job has a result. A valid receipt can also prove that it has none. */
-  readonly accepted: boolean;
-  readonly settled: boolean;
-  readonly simulated: readonly string[];
-  readonly trust: readonly string[];
 }
 
 const OF_A_JURY = "unknown: this package cannot check the receipt of a jury; use quorate verify";
@@ -69,18 +46,25 @@ const STEPS = Object.entries({
 });
 
 /**
- * The report on a receipt, or on the content of a receipt file. A bad receipt gives a report too. Throws OtherVersion
- * for one that this package cannot judge.
+ * The report on the receipt of a job or of a service, or on the content of its file. A bad receipt gives a report too.
+ * Throws OtherVersion for one that this package cannot judge.
  */
-export function verify(given: Receipt | string | Bytes, { network, checkpoint }: Pins = {}): ReceiptCheck {
+export function verify(
+  given: Receipt | ServiceReceipt | string | Bytes,
+  { network, checkpoint }: Pins = {},
+): ReceiptCheck {
   const pinned = network === undefined || network === null ? undefined : idOf(network, "network");
+  if (typeof given === "string" || given instanceof Uint8Array)
+    return (isOfAService(given) ? verifyAnswer : verifyJob)(given, pinned, checkpoint);
+  if (given?.type === "service_receipt") return verifyAnswer(given, pinned, checkpoint);
+  return verifyJob(given, pinned, checkpoint);
+}
+
+function verifyJob(given: Receipt | string | Bytes, pinned?: Bytes, checkpoint?: Checkpoint): ReceiptCheck {
   const steps: StepResult[] = [];
-  const nothing = { job: "", accepted: false, settled: false, simulated: [], trust: [] };
-  const notJudged = (line: string): ReceiptCheck => ({ outcome: "unauthenticated", step: -1, line, steps, ...nothing });
-  const isFile = typeof given === "string" || given instanceof Uint8Array;
-  if (isFile && isOfAService(given)) return notJudged(`unknown: ${NO_SERVICES}; use quorate verify`);
+  const notJudged = (line: string): ReceiptCheck => ({ outcome: "unauthenticated", step: -1, line, steps, ...NOTHING });
   try {
-    const receipt = isFile ? readReceipt(given) : given;
+    const receipt = typeof given === "string" || given instanceof Uint8Array ? readReceipt(given) : given;
     if (typeof receipt?.genesis?.version === "bigint") requireSpoken(receipt.genesis.version);
     if (receipt?.verdict?.rule === OWN_RULE) return notJudged(OWN_RUN);
     const exam = new Exam(receipt, pinned, checkpoint);
@@ -91,11 +75,7 @@ export function verify(given: Receipt | string | Bytes, { network, checkpoint }:
     }
     return consistent(exam, steps);
   } catch (fault) {
-    if (!(fault instanceof QuorateError) || fault instanceof OtherVersion) throw fault;
-    const [step, [name]] = [steps.length, STEPS[steps.length]];
-    steps.push({ number: step, name, holds: false, sentence: fault.message });
-    const line = `INVALID: step ${step}, ${name}: ${fault.message}`;
-    return { outcome: "invalid", step, line, steps, ...nothing };
+    return invalid(steps, STEPS[steps.length][0], fault);
   }
 }
 
@@ -122,5 +102,6 @@ function consistent(exam: Exam, steps: StepResult[]): ReceiptCheck {
     settled,
     simulated,
     trust,
+    answer: null,
   };
 }
