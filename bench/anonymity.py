@@ -36,9 +36,10 @@ from quorate.ledger.blocks import Block
 from quorate.ledger.call import read_transaction
 from quorate.model.codec import decode
 from quorate.model.job import Job
+from quorate.model.note import AddNote, SpendNote
 from quorate.model.ticket import AMOUNTS_MICRO, BuyTicket, RedeemTicket, SignTicket, TicketTerms
 from quorate.model.transaction import OpenEscrow, Settle
-from quorate.node import issuer
+from quorate.node.access import holders
 
 ACCOUNTS, JOBS = 20, 200
 GAP_S = 0.5
@@ -90,6 +91,8 @@ class Observer:
     def ties(self, job: str, named: dict[bytes, str]) -> list[list[float]]:
         """For each account, what ties the job to it. `named` has an earlier job of each, under its own name."""
         escrow, value, traffic = self.escrows[job], self.job(job), self.traffic(job)
+        if self.ledger[SpendNote]:
+            return self.ties_of_notes(escrow, value, list(named))
         own = [one for one in self.ledger[RedeemTicket] if one.signer == value.core.requester]
         when_ms, signature = (own[0].time_ms, own[0].value.signature) if own else (escrow.time_ms, bytes(256))
         turn = sum(one.time_ms < when_ms for one in self.ledger[RedeemTicket])
@@ -105,6 +108,21 @@ class Observer:
                 min((abs(at - turn) for at, _ in bought), default=-1),
                 min(((int.from_bytes(one) ^ int.from_bytes(signature)).bit_count() for one in numbers), default=-1),
                 abs(value.input_bytes - self.job(earlier).input_bytes),
+            ])  # fmt: skip
+        return rows
+
+    def ties_of_notes(self, escrow: Seen, job: Job, accounts: list[bytes]) -> list[list[float]]:
+        spends, added = self.ledger[SpendNote], self.ledger[AddNote]
+        turn, spend = next((at, one) for at, one in enumerate(spends) if one.value.receiver == job.core.requester)
+        nullifier, rows = int.from_bytes(spend.value.nullifier), []
+        for account in accounts:
+            own = [(at, one) for at, one in enumerate(added) if one.signer == account]
+            rows.append([
+                account in escrow.body + spend.body,
+                any(one.value.leaf[:8] in spend.body for _, one in own),
+                min(spend.time_ms - one.time_ms for _, one in own),
+                min(abs(at - turn) for at, _ in own),
+                min((int.from_bytes(one.value.leaf) ^ nullifier).bit_count() for _, one in own),
             ])  # fmt: skip
         return rows
 
@@ -151,8 +169,12 @@ def linked(paying: str, *, habits: bool = False, is_padded: bool = False) -> flo
             await owner.send(JOBS * AMOUNTS_MICRO[0], one.account)
         named = {bytes.fromhex(one.account): await job_of(one, "account") for one in people}
         senders = people * (JOBS // ACCOUNTS)
-        buyers = {"account": [], "at once": people[:2], "ahead": dice.sample(senders, JOBS)}[paying]
-        await in_turns(world, [one.client.tickets.buy for one in buyers])
+        buyers = {
+            "account": [],
+            "at once": people[:2],
+        }.get(paying, dice.sample(senders, JOBS))
+        await owner.tickets.terms(TicketTerms(takes_notes=True))
+        await in_turns(world, [one.client.notes.add if paying == "notes" else one.client.tickets.buy for one in buyers])
         dice.shuffle(senders)
         jobs = await in_turns(world, [partial(job_of, one, paying) for one in senders])
         observer.read_ledger()
@@ -161,7 +183,7 @@ def linked(paying: str, *, habits: bool = False, is_padded: bool = False) -> flo
         odds = predicted(rows, truth, [at // ACCOUNTS for at in range(len(rows))]).reshape(JOBS, ACCOUNTS)
         found.append(np.mean(odds.argmax(axis=1) == [people.index(one) for one in senders]))
 
-    play(story, providers=3)
+    play(story, providers=3, proofs=paying == "notes")
     return round(float(found[0]), 3)
 
 
@@ -190,13 +212,15 @@ def told_apart(long_s: int, *, is_padded: bool) -> float:
 
 
 def main() -> None:
-    issuer.HOLDERS_AN_HOUR = JOBS  # all come to one node within minutes
+    holders.HOLDERS_AN_HOUR = JOBS  # all come to one node within minutes
     # Guessing stays at or below these shares in 99 of 100 runs.
     by_luck, kind_by_luck = (float(binom.ppf(0.99, JOBS, chance)) / JOBS for chance in (1 / ACCOUNTS, 1 / 2))
     figures = {
         "linked_by_chance": 1 / ACCOUNTS,
         "linked_anonymous": linked("ahead"),
         "linked_anonymous_goal_max": by_luck,
+        "linked_with_notes": linked("notes"),
+        "linked_with_notes_goal_max": by_luck,
         "linked_ordinary": linked("account"),
         "linked_if_bought_at_once": linked("at once"),
         "linked_by_habits": linked("ahead", habits=True),

@@ -1,7 +1,7 @@
 """Builds the proof system from `proofs/`. It needs rustup.
 
-    make proofs                  build stark.wasm, the same bytes in every folder, and docs/spec/stark-tables.txt
-    make proofs ARGS=--check     build both and compare; write nothing
+    make proofs                  build stark.wasm, the same bytes in every folder, and the tables in docs/spec
+    make proofs ARGS=--check     build all and compare; write nothing
     make proofs ARGS=--relock    let Cargo choose crates that proofs/crates.txt lacks, and write that list anew
     make prover                  build the native prover for this machine, beside Python
 
@@ -23,11 +23,13 @@ from typing import Any
 
 from quorate.crypto.digests import digest
 from quorate.verify.stark import native
+from quorate.verify.stark.notes import note_table
 from quorate.verify.stark.system import FILE, FILE_BYTES_MAX, ProofSystem
 
 ROOT = Path(__file__).resolve().parents[1]
 CRATE = ROOT / "proofs"
 TABLES = ROOT / "docs" / "spec" / "stark-tables.txt"
+NOTE_TABLE = TABLES.with_name("note-table.txt")
 SOUNDNESS_BITS_MIN = 100
 WASM_TARGET = "wasm32-unknown-unknown"
 WASM_FLAGS = ("-Ctarget-feature=+simd128",)
@@ -139,14 +141,17 @@ def require_fit_to_ship(system: ProofSystem, bits_min: int = SOUNDNESS_BITS_MIN)
     if bits < bits_min:
         name = f"{rows} rows{' with hidden inputs' * hidden}"
         raise BuildRefused(f"proofs of {name} have {bits} proven bits; limit: {bits_min}; fix: more queries")
-    return bits
+    if (note_bits := note_table(system)[1]) < bits_min:
+        raise BuildRefused(f"proofs of notes have {note_bits} proven bits; limit: {bits_min}; fix: more queries")
+    return min(bits, note_bits)
 
 
 def _shipped_file(*, check: bool) -> str:
     folder = _build(WASM_TARGET, WASM_FLAGS, "--lib", "--crate-type=cdylib", "--", "-Cstrip=debuginfo")
     system = ProofSystem(_without_names((folder / "quorate_proofs.wasm").read_bytes()))
     bits = require_fit_to_ship(system)
-    for path, content in ((FILE, system.file), (TABLES, system.tables().encode())):
+    texts = {TABLES: system.tables().encode(), NOTE_TABLE: note_table(system)[0].encode()}
+    for path, content in {FILE: system.file, **texts}.items():
         if not check:
             path.write_bytes(content)
         elif not path.exists() or path.read_bytes() != content:

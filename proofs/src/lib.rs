@@ -1,7 +1,10 @@
-//! Proves runs of the contract machine. `machine` says what a true run is, as `rules`. `system` proves that tables
-//! keep their rules, and knows nothing of the machine.
+//! Proves runs of the contract machine, and that a note is in a tree. `machine` and `notes` say what is true, as `rules`.
+//! `system` proves that tables keep their rules, and knows nothing of either.
 
 pub mod door;
 pub mod machine;
+pub mod notes;
+pub mod poseidon;
 pub mod rules;
 pub mod system;
+mod writing;

@@ -466,7 +466,7 @@ class AlreadyRefuted(UserError):
 
 
 class TicketSpent(UserError):
-    """The ticket was redeemed before."""
+    """The ticket or note was spent before."""
 
 
 class TicketExpired(UserError):
@@ -478,7 +478,7 @@ class UnknownTicketKey(UserError):
 
 
 class NoCrowd(UserError):
-    """Nobody else has bought such tickets at this node, so they would hide nobody."""
+    """Too few others have such tickets or notes, so they would hide nobody."""
 
 
 class ReservationInPast(UserError):
@@ -538,7 +538,7 @@ class Gone(UserError):
 
 
 class NoTicket(UserError):
-    """The user has no unused ticket."""
+    """The user has no such ticket or note."""
 
 
 class UnaffordableJob(UserError):

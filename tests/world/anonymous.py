@@ -6,13 +6,14 @@ from dataclasses import replace
 
 from tests.world.world import World
 
-from quorate.client.anonymous import AnonymousClient
+from quorate.client.anonymous import AnonymousClient, paid_identity
 from quorate.client.client import Client
 from quorate.client.draft import Draft
 
 
 async def fresh(client: Client, *, buy: bool = False) -> AnonymousClient:
-    return AnonymousClient(client.tickets, client.genesis, *await client.tickets.take(buy=buy))
+    taken = await paid_identity(client.notes, client.tickets, buy=buy)
+    return AnonymousClient(client.tickets.holding, client.genesis, *taken)
 
 
 def padded(world: World, given: bytes) -> Draft:

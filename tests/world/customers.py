@@ -19,7 +19,7 @@ from starlette.types import ASGIApp, Message
 from tests.world.clock import VirtualTime
 from tests.world.computers import Computer
 
-from quorate.client import client, disputes, grants, policies, submitting
+from quorate.client import client, disputes, grants, holding, policies, submitting
 from quorate.client.client import Client
 from quorate.client.connection import Broken, HttpAnswer
 from quorate.client.courier import Courier, DoorKey
@@ -27,7 +27,6 @@ from quorate.client.draws import Notary
 from quorate.client.keyring import Keyring
 from quorate.client.recovery import steps
 from quorate.client.sealing import Parties
-from quorate.client.tickets import trading
 from quorate.crypto.signing import Identity
 from quorate.doors import routes
 from quorate.model.network import Genesis
@@ -118,6 +117,6 @@ def _with_numpy() -> list[ModuleType]:
 def virtual_time() -> Iterator[None]:
     """Clients read the time of the loop."""
     with ExitStack() as patches:
-        for module in (client, disputes, grants, policies, steps, submitting, trading, *_with_numpy()):
+        for module in (client, disputes, grants, policies, steps, submitting, holding, *_with_numpy()):
             patches.enter_context(patch.object(module, "time", VirtualTime))
         yield

@@ -128,7 +128,7 @@ def table() -> Table:
                 cells[name, way, caller] = Cell(answer, absent)
                 asked = None if outcome(answer) == "ok" else (method, path, body)  # a refusal uses nothing up
 
-    play(story, providers=4, hosts=True, roles=WITH_AUTHORITY)
+    play(story, providers=4, hosts=True, proofs=True, roles=WITH_AUTHORITY)
     return cells, scene
 
 

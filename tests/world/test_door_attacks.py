@@ -141,7 +141,7 @@ def test_no_changed_question_of_a_tenant_makes_the_door_fail() -> None:
         assert not failed
         assert (await door._answer("GET", "/v1/caller", None, 60)).status == 200
 
-    play(story, providers=4, hosts=True, roles=WITH_AUTHORITY)
+    play(story, providers=4, hosts=True, proofs=True, roles=WITH_AUTHORITY)
 
 
 def test_a_manager_cannot_revoke_a_token_with_more_rights() -> None:

@@ -34,7 +34,7 @@ from quorate.model.codec import decode, encode
 from quorate.model.ticket import AMOUNTS_MICRO, EPOCH_MS, TicketsSold, TicketTerms
 from quorate.model.units import CLOCK_SKEW_MS_MAX
 from quorate.node import issuer
-from quorate.node.access import belongings, gate
+from quorate.node.access import belongings, gate, holders
 
 AMOUNT = AMOUNTS_MICRO[0]
 CREDITS = 10 * AMOUNT
@@ -225,8 +225,8 @@ def test_no_changed_ticket_is_paid_or_harms_the_node() -> None:
 
 
 def test_one_credit_that_goes_round_cannot_use_up_the_accounts_of_the_network(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert REGISTRATIONS.most >= 2 * issuer.HOLDERS_AN_HOUR
-    monkeypatch.setattr(issuer, "HOLDERS_AN_HOUR", 2)
+    assert REGISTRATIONS.most >= 2 * holders.HOLDERS_AN_HOUR
+    monkeypatch.setattr(holders, "HOLDERS_AN_HOUR", 2)
 
     async def story(world: World) -> None:
         ann, _ = await two(world)
@@ -274,7 +274,7 @@ def test_two_holders_cannot_take_all_the_memory_of_the_door() -> None:
 
 def test_holders_cannot_buy_enough_to_keep_others_from_redeeming(monkeypatch: pytest.MonkeyPatch) -> None:
     """Who keeps tickets from being redeemed until they expire gets a share of them."""
-    assert 2 * issuer.RENEWALS_AN_HOUR <= issuer.HOLDERS_AN_HOUR
+    assert 2 * issuer.RENEWALS_AN_HOUR <= holders.HOLDERS_AN_HOUR
     monkeypatch.setattr(issuer, "RENEWALS_AN_HOUR", 1)
 
     async def story(world: World) -> None:

@@ -74,6 +74,8 @@ class Scene:
             self.holding = signed_order(tools.notary.identity, network, card, os.urandom)
             await ann.tickets.buy()
             await ann.tickets.refund()
+            await ann.notes.add()
+            await ann.notes.refund()
             await ann.add_stake(1)
             self.channel = (await ann.channels.open("p00", 1)).channel
             self.service = (
@@ -268,6 +270,9 @@ ROWS = {
     "open_ticket_sale": Row("jobs:submit"),
     "buy_ticket": Row("jobs:submit", foreign="NotAllowed"),
     "redeem_ticket": Row("public"),
+    "note_page": Row("public"),
+    "add_note": Row("jobs:submit", foreign="NotAllowed"),
+    "spend_note": Row("public"),
     "ticket_terms": plain("signed-in"),
     "set_ticket_terms": Row("owner", lambda scene: TicketTerms()),
     "reservations": plain("owner"),

@@ -8,6 +8,8 @@
 //! | `broken` statement traces                          | a line for each rule that the cells break                 |
 //! | `prove` statement context traces seed without      | the proof, whether the cells keep the rules or not        |
 //! | `verify` statement context proof without           | nothing                                                   |
+//!
+//! After `lab note`, a statement is a root and a nullifier. `trace` then takes secret, position and leaves alone.
 
 use std::collections::BTreeMap;
 
@@ -15,20 +17,24 @@ use p3_field::integers::QuotientMap;
 use p3_field::{PrimeCharacteristicRing, PrimeField32};
 
 use super::fields::{Fields, No, cells, unreadable};
-use super::{Answer, refuted, setup, statement};
-use crate::machine;
+use super::{Answer, notes, refuted};
 use crate::rules::{F, Linear, Placed, Rows, Setup, Side, Trace, Var};
 use crate::system::lab::{self, Without};
 use crate::system::print_tables;
 
+type Reader<T> = fn(&mut Fields) -> Result<T, No>;
+
 pub fn serve(fields: &mut Fields) -> Answer {
     match fields.text()? {
+        "note" => attack(fields.text()?, fields, notes::setup, notes::traces),
+        verb => attack(verb, fields, super::setup, super::traces),
+    }
+}
+
+fn attack(verb: &str, fields: &mut Fields, setup: Reader<Setup>, traces: Reader<Vec<Trace>>) -> Answer {
+    match verb {
         "setup" => Ok(setup(fields)?.tables.iter().flat_map(described).collect()),
-        "trace" => {
-            let (program, call, claim) = statement(fields)?;
-            let (_, traces) = machine::trace(&program, &call, &claim, &fields.secrets()?)?;
-            Ok(traces.iter().map(|trace| words(trace)).collect())
-        }
+        "trace" => Ok(traces(fields)?.iter().map(|trace| words(trace)).collect()),
         "broken" => Ok(vec![broken(&setup(fields)?, &fields.list(trace)?)?.join("\n").into()]),
         "prove" => {
             let (setup, context, traces) = (setup(fields)?, fields.array()?, fields.list(trace)?);

@@ -9,16 +9,18 @@
 //! | `run` program call secrets                        | trap, code, results, path, steps, least class or 0  |
 //! | `prove` program call claim context secrets seed   | the proof                                           |
 //! | `verify` program call claim context proof         | nothing                                             |
+//! | `note` ...                                        | see `notes.rs`                                      |
 
 #[cfg(target_arch = "wasm32")]
 mod exports;
 mod fields;
 mod lab;
+mod notes;
 
 use p3_field::PrimeCharacteristicRing;
 
 use crate::machine::{self, CLASSES, Call, Claim, HIDDEN_ROWS_MAX, Program};
-use crate::rules::{F, Placed, Setup, Table};
+use crate::rules::{F, Placed, Setup, Table, Trace};
 use crate::system;
 use fields::{Fields, No, cells, joined, unreadable};
 
@@ -47,6 +49,7 @@ fn serve(fields: &mut Fields) -> Answer {
         "run" => run(fields),
         "prove" => prove(fields),
         "verify" => verify(fields),
+        "note" => notes::serve(fields),
         "lab" => lab::serve(fields),
         _ => Err(unreadable("verb")),
     }
@@ -59,6 +62,11 @@ fn statement(fields: &mut Fields) -> Result<(Program, Call, Claim), No> {
 fn setup(fields: &mut Fields) -> Result<Setup, No> {
     let (program, call, claim) = statement(fields)?;
     Ok(machine::setup(&program, &call, &claim)?)
+}
+
+fn traces(fields: &mut Fields) -> Result<Vec<Trace>, No> {
+    let (program, call, claim) = statement(fields)?;
+    Ok(machine::trace(&program, &call, &claim, &fields.secrets()?)?.1)
 }
 
 fn refuted(why: String) -> No {

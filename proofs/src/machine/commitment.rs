@@ -1,27 +1,23 @@
 //! The commitment to hidden arguments: a chain of Poseidon2 permutations. Each takes the eight bytes of one cell and
 //! eight elements of the one before. Names, kinds and sizes decide the first eight. The salt is the first four cells.
 
-use p3_field::{PrimeCharacteristicRing, PrimeField32};
+use p3_field::PrimeCharacteristicRing;
 use p3_koala_bear::default_koalabear_poseidon2_16;
 use p3_symmetric::Permutation;
 
 use super::statement::{Argument, Refusal, Secrets, Value};
 use super::steps::Plan;
+use crate::poseidon::{Half, bytes_of, words_of};
 use crate::rules::F;
 
 pub const SALT_CELLS: usize = 4;
-pub type Chain = [F; 8];
 
 /// Bytes as cells. Zeros fill the last one.
 pub fn cells_of(bytes: &[u8]) -> impl Iterator<Item = i64> {
     bytes.chunks(8).map(|chunk| chunk.iter().rev().fold(0, |cell, &byte| cell << 8 | i64::from(byte)))
 }
 
-fn words_of(bytes: &[u8; 32]) -> [u32; 8] {
-    std::array::from_fn(|place| u32::from_le_bytes(bytes.as_chunks().0[place]))
-}
-
-pub fn start_of(layout: &[(String, Argument)]) -> Chain {
+pub fn start_of(layout: &[(String, Argument)]) -> Half {
     let mut hasher = blake3::Hasher::new_derive_key("quorate stark commitment 1");
     for (name, argument) in layout {
         let (kind, size) = if let Argument::HiddenBytes(size) = argument { (2, *size) } else { (1, 8) };
@@ -29,12 +25,6 @@ pub fn start_of(layout: &[(String, Argument)]) -> Chain {
         hasher.update(&[kind]).update(&(size as u64).to_le_bytes());
     }
     words_of(hasher.finalize().as_bytes()).map(F::from_u32)
-}
-
-/// The elements of a commitment. Each has one form only.
-pub fn end_of(commitment: &[u8; 32]) -> Option<Chain> {
-    let words = words_of(commitment);
-    words.iter().all(|&word| word < F::ORDER_U32).then(|| words.map(F::from_u32))
 }
 
 fn opened(secrets: &Secrets) -> (Vec<(String, Argument)>, Vec<i64>) {
@@ -70,5 +60,5 @@ pub fn commit(secrets: &Secrets) -> [u8; 32] {
         state[0] = cell.to_le_bytes().map(F::from_u8);
         permutation.permute_mut(state.as_flattened_mut().as_mut_array().expect("two halves of eight"));
     }
-    std::array::from_fn(|place| state[1][place / 4].as_canonical_u32().to_le_bytes()[place % 4])
+    bytes_of(state[1])
 }

@@ -79,6 +79,18 @@ type Ack struct {
 
 func (Ack) ValueNoun() string { return "ack" }
 
+// Adds `leaf` to the tree of `kind`. The signer pays amount and fee. For a result, `job` is the body of a job of the
+// signer that the ledger has settled. It expires like a transfer.
+type AddNote struct {
+	Network   Digest   `json:"network"`
+	Kind      NoteKind `json:"kind"`
+	Leaf      Digest   `json:"leaf"`
+	Job       []byte   `json:"job"`
+	ExpiresMs int64    `json:"expires_ms"`
+}
+
+func (AddNote) ValueNoun() string { return "add_note" }
+
 // A result that enough members have signed.
 type AgreedSlot struct {
 	Result     SlotResult      `json:"result"`
@@ -372,6 +384,19 @@ type AskMembers struct {
 }
 
 func (AskMembers) ValueNoun() string { return "ask_members" }
+
+// A node asks the ledger for the newest event of a tree, and for its leaves from `start` on. With a `nullifier`, it
+// asks for the event of that spend instead. The answer has the root that the tree had at `size`.
+type AskNotes struct {
+	Network   Digest   `json:"network"`
+	Kind      NoteKind `json:"kind"`
+	Size      int64    `json:"size"`
+	Start     int64    `json:"start"`
+	Nullifier *Digest  `json:"nullifier"`
+	Nonce     Digest   `json:"nonce"`
+}
+
+func (AskNotes) ValueNoun() string { return "ask_notes" }
 
 // A node asks the ledger what it is still bound to. The answer repeats `nonce`.
 type AskObligations struct {
@@ -2236,7 +2261,8 @@ type Milestone struct {
 	Head  Digest `json:"head"`
 }
 
-// A signed `transfer`, `deposit`, `take_stake`, `open_channel` or `buy_ticket`, with the stamp and keys of its signer.
+// A signed `transfer`, `deposit`, `take_stake`, `open_channel`, `buy_ticket` or `add_note`, with the stamp and keys of
+// its signer.
 type MoneyOrder struct {
 	Transaction Signed    `json:"transaction"`
 	Stamp       Stamp     `json:"stamp"`
@@ -2280,6 +2306,89 @@ type NamedLetter struct {
 }
 
 func (NamedLetter) ValueNoun() string { return "named_letter" }
+
+// The tree of `kind` now has this `root` over `size` notes, of so many `accounts`. Accounts that a ticket or a note
+// has opened do not count.
+type NoteAdded struct {
+	Network  Digest   `json:"network"`
+	Kind     NoteKind `json:"kind"`
+	Root     Digest   `json:"root"`
+	Size     int64    `json:"size"`
+	Accounts int64    `json:"accounts"`
+}
+
+func (NoteAdded) ValueNoun() string { return "note_added" }
+
+// What a note is worth: `amount_micro`, or else the fact of an agreed result of `program`. Each kind has a tree and a
+// crowd of its own.
+type NoteKind struct {
+	AmountMicro int64   `json:"amount_micro"`
+	Program     *Digest `json:"program"`
+}
+
+func (NoteKind) ValueNoun() string { return "note_kind" }
+
+// The bytes of the `event`, empty if there is none, and a page of `leaves`. The proof arrives as `Proven`.
+type NoteNews struct {
+	Network Digest  `json:"network"`
+	Nonce   Digest  `json:"nonce"`
+	Event   []byte  `json:"event"`
+	Root    *Digest `json:"root"`
+	Leaves  []byte  `json:"leaves"`
+}
+
+func (NoteNews) ValueNoun() string { return "note_news" }
+
+// The newest event of a tree, if it has one, and a page of its `leaves`. `node` is who answers, and `puzzle_bits` the
+// difficulty of its puzzle for a spend. It `lets_in` a fresh identity that a note pays, or not.
+type NotePage struct {
+	Node       Digest       `json:"node"`
+	PuzzleBits int64        `json:"puzzle_bits"`
+	LetsIn     bool         `json:"lets_in"`
+	Newest     *RecordProof `json:"newest"`
+	Leaves     []byte       `json:"leaves"`
+}
+
+func (NotePage) ValueNoun() string { return "note_page" }
+
+// Asks for the leaves of a tree, from `start` on.
+type NoteQuestion struct {
+	Kind  NoteKind `json:"kind"`
+	Start int64    `json:"start"`
+}
+
+func (NoteQuestion) ValueNoun() string { return "note_question" }
+
+// A `note_spent` in the log of the network with this `genesis`.
+type NoteReceipt struct {
+	Genesis Genesis     `json:"genesis"`
+	Spent   RecordProof `json:"spent"`
+}
+
+func (NoteReceipt) ValueNoun() string { return "note_receipt" }
+
+// A spend for the node to sign, with the solution of its puzzle. A fresh receiver brings its `registration`, and can
+// then sign in.
+type NoteSpending struct {
+	Spend        SpendNote   `json:"spend"`
+	Registration *MoneyOrder `json:"registration"`
+	Solution     int64       `json:"solution"`
+}
+
+func (NoteSpending) ValueNoun() string { return "note_spending" }
+
+// `receiver` has got one of the `size` notes that so many `accounts` had added.
+type NoteSpent struct {
+	Network   Digest   `json:"network"`
+	Kind      NoteKind `json:"kind"`
+	Nullifier Digest   `json:"nullifier"`
+	Receiver  Digest   `json:"receiver"`
+	Size      int64    `json:"size"`
+	Accounts  int64    `json:"accounts"`
+	TimeMs    int64    `json:"time_ms"`
+}
+
+func (NoteSpent) ValueNoun() string { return "note_spent" }
 
 type NumberedEvent struct {
 	Number int64  `json:"number"`
@@ -2872,7 +2981,7 @@ type Receipt struct {
 
 func (Receipt) ValueNoun() string { return "receipt" }
 
-// A `ServiceChanged` in the ledger's log, with all that a reader needs beside the genesis.
+// An event in the ledger's log, such as a `ServiceChanged`, with all that a reader needs beside the genesis.
 type RecordProof struct {
 	Proven    Proven     `json:"proven"`
 	Handovers []Handover `json:"handovers"`
@@ -3573,6 +3682,20 @@ type SlotResult struct {
 }
 
 func (SlotResult) ValueNoun() string { return "slot_result" }
+
+// Gives one of the first `size` notes of `kind` to `receiver`. The `proof` is its only authority. A member signs the
+// transaction, and so answers for the time that a false proof costs.
+type SpendNote struct {
+	Network   Digest   `json:"network"`
+	Kind      NoteKind `json:"kind"`
+	Size      int64    `json:"size"`
+	Root      Digest   `json:"root"`
+	Nullifier Digest   `json:"nullifier"`
+	Receiver  Digest   `json:"receiver"`
+	Proof     []byte   `json:"proof"`
+}
+
+func (SpendNote) ValueNoun() string { return "spend_note" }
 
 // What the requester says about a split. Of the model's `layers`, those up to `first` ran before the job, and those
 // after `second` run after it. An attack on `samples` inputs has recovered `recovered_percent`; 0 samples mean that it
@@ -5304,10 +5427,11 @@ type TicketAmount struct {
 }
 
 // Whether a node `sells` tickets, and the difficulty of its puzzle: one of 2^bits tries solves it. Tickets that it has
-// sold stay good.
+// sold stay good. If it `takes_notes`, it lets in everybody who pays with a note.
 type TicketTerms struct {
 	Sells      bool  `json:"sells"`
 	PuzzleBits int64 `json:"puzzle_bits"`
+	TakesNotes bool  `json:"takes_notes"`
 }
 
 // One privacy tier, with what the job would cost in it at the providers of its roster. `state` is `chosen`,
@@ -5395,6 +5519,7 @@ var Nouns = map[string]func() Value{
 	"account_keys":        func() Value { return new(AccountKeys) },
 	"account_news":        func() Value { return new(AccountNews) },
 	"ack":                 func() Value { return new(Ack) },
+	"add_note":            func() Value { return new(AddNote) },
 	"agreement":           func() Value { return new(Agreement) },
 	"anchor":              func() Value { return new(Anchor) },
 	"anchor_news":         func() Value { return new(AnchorNews) },
@@ -5423,6 +5548,7 @@ var Nouns = map[string]func() Value{
 	"ask_keys":            func() Value { return new(AskKeys) },
 	"ask_log":             func() Value { return new(AskLog) },
 	"ask_members":         func() Value { return new(AskMembers) },
+	"ask_notes":           func() Value { return new(AskNotes) },
 	"ask_obligations":     func() Value { return new(AskObligations) },
 	"ask_offer":           func() Value { return new(AskOffer) },
 	"ask_ordered":         func() Value { return new(AskOrdered) },
@@ -5555,6 +5681,14 @@ var Nouns = map[string]func() Value{
 	"name_leader":         func() Value { return new(NameLeader) },
 	"name_recovery":       func() Value { return new(NameRecovery) },
 	"named_letter":        func() Value { return new(NamedLetter) },
+	"note_added":          func() Value { return new(NoteAdded) },
+	"note_kind":           func() Value { return new(NoteKind) },
+	"note_news":           func() Value { return new(NoteNews) },
+	"note_page":           func() Value { return new(NotePage) },
+	"note_question":       func() Value { return new(NoteQuestion) },
+	"note_receipt":        func() Value { return new(NoteReceipt) },
+	"note_spending":       func() Value { return new(NoteSpending) },
+	"note_spent":          func() Value { return new(NoteSpent) },
 	"obligations":         func() Value { return new(Obligations) },
 	"offer":               func() Value { return new(Offer) },
 	"open_channel":        func() Value { return new(OpenChannel) },
@@ -5635,6 +5769,7 @@ var Nouns = map[string]func() Value{
 	"slot_opened":         func() Value { return new(SlotOpened) },
 	"slot_ran":            func() Value { return new(SlotRan) },
 	"slot_result":         func() Value { return new(SlotResult) },
+	"spend_note":          func() Value { return new(SpendNote) },
 	"stamp":               func() Value { return new(Stamp) },
 	"standing":            func() Value { return new(Standing) },
 	"stark_proof":         func() Value { return new(StarkProof) },

@@ -56,9 +56,13 @@ def add(
         What is granted. The kind job shows how the job goes, without result and log.
     """
 
+    from quorate.client.holding import folder_of_job
+    from quorate.client.keyring import keyring_of
+    from quorate.node.config import home_folder
+
     async def work(client: Client) -> int:
-        if kind in ("result", "job") and client.tickets.wallet.of_job(what):
-            said = "a ticket has paid this job, and a grant would link it to you"
+        if kind in ("result", "job") and folder_of_job(keyring_of(home_folder()).folder, what):
+            said = "a ticket or a note has paid this job, and a grant would link it to you"
             raise errors.PolicyRefused(said, field="job", fix="send the result yourself")
         view = await client.grants.add(what, to, days=days, kind=kind)
         if output.json:

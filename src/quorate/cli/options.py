@@ -122,7 +122,7 @@ class JobOptions(TableOptions):
     the input away; also shares,split and split,enclave. none: everyone."""
     operators: Annotated[str | None, Parameter(group=CHECKED, help=OPERATORS_HELP)] = None
     anonymous: Annotated[bool, Parameter(group=CHECKED)] = False
-    """Pay with a ticket, under a fresh identity. You hide among those who have bought tickets at your node."""
+    """Pay with a note or a ticket, under a fresh identity. You hide among the others who have such ones."""
     metadata: Annotated[Literal["plain", "padded"] | None, Parameter(group=CHECKED)] = None
     """padded: input, result and log have fixed sizes, the job pays for all of its fuel, and it leaves with a batch."""
     public: Annotated[bool, Parameter(group=CHECKED)] = False

@@ -41,7 +41,7 @@ def with_fresh_identity(
     require_nameless(draft, key or "")
 
     async def inside() -> int:
-        foreground.on_interruption("interrupted; no ticket is lost: quorate ticket list")
+        foreground.on_interruption("interrupted; no note or ticket is lost")
         async with await aconnect_anonymously(budget_micro=options.budget or 0, buy=key is not None) as client:
             if not output.json:
                 render.note_field("crowd", crowd_line(client))
@@ -53,7 +53,8 @@ def with_fresh_identity(
 
 def crowd_line(client: AnonymousClient) -> str:
     age_ms = _now_ms() - client.bought_ms
-    line = f"you are one of {client.buyers} accounts that bought such tickets at this node"
+    crowd = "added such notes" if client.paper == "note" else "bought such tickets at this node"
+    line = f"you are one of {client.buyers} accounts that {crowd}"
     if age_ms < RECENT_MS:
         return f"{line}; BUT yours is only {render.duration(age_ms)} old, so the time points to you: buy ahead"
     return line
@@ -150,7 +151,12 @@ def refund(*, output: OutputOptions = PLAIN) -> int:
 
 @app.command(help_epilogue=epilogue("quorate ticket terms --puzzle-bits 20", errors.NotAllowed, *WORLD))
 def terms(
-    *, puzzle_bits: int | None = None, sell: bool = False, stop: bool = False, output: OutputOptions = PLAIN
+    *,
+    puzzle_bits: int | None = None,
+    sell: bool = False,
+    stop: bool = False,
+    notes: Annotated[bool | None, Parameter(negative="--no-notes")] = None,
+    output: OutputOptions = PLAIN,
 ) -> int:
     """Show whether your node sells tickets, and its puzzle. Its owner can change both.
 
@@ -162,6 +168,8 @@ def terms(
         Sell tickets, as every node does at first.
     stop
         Sell no more. Those that were sold stay good.
+    notes
+        Let in everybody who pays with a note, also strangers. At first, only callers at the node's socket can do that.
     """
     if sell and stop:
         raise errors.ContradictoryOptions("given with --sell", field="stop", fix="give one of them")
@@ -172,13 +180,16 @@ def terms(
 
     async def work(client: Client) -> int:
         now = await client.tickets.terms()
-        new = TicketTerms(sell or (now.sells and not stop), now.puzzle_bits if puzzle_bits is None else puzzle_bits)
+        bits = now.puzzle_bits if puzzle_bits is None else puzzle_bits
+        new = TicketTerms(sell or (now.sells and not stop), bits, now.takes_notes if notes is None else notes)
         if new != now:
             await client.tickets.terms(new)
         if output.json:
             render.say_json(new)
         else:
             render.say(f"the node sells {'' if new.sells else 'no '}tickets; its puzzle has {new.puzzle_bits} bits")
+            if new.takes_notes:
+                render.say("it lets in everybody who pays with a note")
         return 0
 
     return foreground.with_client(work)

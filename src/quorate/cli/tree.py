@@ -162,6 +162,9 @@ app.command(
 app.command(
     "quorate.cli.clauses.policy:app", name="policy", help="Say by signed rules what may run where, and who reads it."
 )
+app.command(
+    "quorate.cli.notes:app", name="note", help="Put credits or a result into a pool, and spend them without your name."
+)
 app.command("quorate.cli.tickets:app", name="ticket", help="Buy tickets that pay for jobs without your name.")
 app.command(
     "quorate.cli.grants:app", name="grant", help="Let another person open a result, or use a job, a blob or a function."

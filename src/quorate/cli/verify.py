@@ -79,7 +79,8 @@ def verify(
     say that the receipt is consistent with itself. That of a job with --proof stark also needs its proof, which lies
     beside it: receipt.proof for receipt.json.
 
-    The receipt of a service shows that its members gave one answer to one request.
+    The receipt of a service shows that its members gave one answer to one request. That of a note shows who has
+    got it.
 
     A proof is checked against the program that you name. Its maker chose all that you do not demand.
 
@@ -134,6 +135,26 @@ def _is_answer(asked: VerifyQuestion) -> bool:
     from quorate.model.service_receipt import SERVICE_FORMAT
 
     return SERVICE_FORMAT.encode() in asked.data[:256]
+
+
+def _is_note(asked: VerifyQuestion) -> bool:
+    from quorate.model.note import NOTE_FORMAT
+
+    return NOTE_FORMAT.encode() in asked.data[:256]
+
+
+def _verify_note(asked: VerifyQuestion) -> int:
+    from quorate.receipt.note import check_note_receipt
+
+    _refuse(asked.demands.given(), "is for a proof, not for the receipt of a note")
+    pinned, source = pinned_network(asked.network_id)
+    report = check_note_receipt(asked.data, pinned)
+    if asked.output.json:
+        render.say_json({**msgspec.to_builtins(report), "pinned_by": source})
+    else:
+        _say_outcome(render.printable(report.line), report.outcome)
+        _say_trust(report.trust)
+    return CODES[report.outcome]
 
 
 def _verify_report(asked: VerifyQuestion) -> int:
@@ -230,6 +251,7 @@ FILE_KINDS: tuple[tuple[Callable[[VerifyQuestion], bool], Callable[[VerifyQuesti
     (lambda asked: is_proof(asked.data) or _is_proof_file(asked.file, asked.demands), _verify_proof),
     (lambda asked: is_report(asked.data, asked.evidence), _verify_report),
     (_is_answer, _verify_answer),
+    (_is_note, _verify_note),
     (lambda asked: True, _verify_job),
 )
 """How a kind of file is told, and how it is checked. The first that fits counts."""

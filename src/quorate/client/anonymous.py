@@ -1,46 +1,54 @@
-"""The client of a fresh identity that a ticket has paid (docs/anonymous.md). Nothing that it sends names the buyer."""
+"""The client of a fresh identity that a ticket or a note has paid (docs/anonymous.md). It never names the buyer."""
 
 from __future__ import annotations
 
+import contextlib
 import secrets
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from quorate.client.address import courier_for
 from quorate.client.client import Client, Home
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
 from quorate.client.draws import Notary
+from quorate.client.holding import HolderFolder, Holding, Taken, folder_of_job
 from quorate.client.keyring import USER, keyring_of
+from quorate.client.notes.files import FOLDER, NoteFolder
 from quorate.client.sealing import Parties
 from quorate.client.tickets.trading import Tickets
-from quorate.client.tickets.wallet import TicketFolder, Wallet
-from quorate.errors import ContradictoryOptions
+from quorate.client.tickets.wallet import TicketFolder
+from quorate.errors import ContradictoryOptions, NoCrowd, NoTicket, PolicyRefused
 from quorate.model.cause import UNLABELLED
 from quorate.model.network import Genesis
 from quorate.model.units import MicroCredits
 from quorate.node.config import home_folder, load_genesis
 
+if TYPE_CHECKING:
+    from quorate.client.notes.spending import Notes
+
 
 class AnonymousClient(Client):
-    """It sees only its own jobs. They are linked with each other, so take a new client for each. Its ticket is one of
-    those that `buyers` accounts have bought, and its owner did so at `bought_ms`."""
+    """It sees only its own jobs. They are linked with each other, so take a new client for each. Its `paper` is one
+    of those that `buyers` accounts have paid for, and its owner did so at `bought_ms`."""
 
     def __init__(
         self,
-        tickets: Tickets,
+        holding: Holding,
         genesis: Genesis,
-        folder: TicketFolder,
+        folder: HolderFolder,
         release: Callable[[], None] | None = None,
         home: Path | None = None,
     ) -> None:
-        ticket = folder.ticket
-        notary = Notary(ticket.identity, genesis, secrets.token_bytes)
-        parties = Parties(notary.network, notary.identity.node_id, ticket.key.issuer)
-        self.courier = tickets.courier_of(ticket)
+        holder = folder.holder
+        notary = Notary(holder.identity, genesis, secrets.token_bytes)
+        parties = Parties(notary.network, notary.identity.node_id, holder.node)
+        self.courier = holding.courier_of(holder)
         super().__init__(parties, notary, folder.keyring, self.courier, home)
-        self.buyers, self.bought_ms, self.amount_micro = folder.buyers, ticket.bought_ms, ticket.key.amount_micro
+        self.buyers, self.bought_ms, self.amount_micro = folder.buyers, holder.bought_ms, holder.amount_micro
+        self.paper = folder.paper
         self._release = release
 
     async def close(self) -> None:
@@ -79,26 +87,41 @@ def require_nameless(draft: Draft, key: str = "") -> None:
             raise ContradictoryOptions(f"given for an anonymous job; {why}", field=field, fix="leave it out")
 
 
+async def paid_identity(notes: Notes, tickets: Tickets, least_micro: int = 0, *, buy: bool = False) -> Taken:
+    """A note comes first, because it needs no issuer. Who has notes that cannot be used is sold no ticket instead."""
+    try:
+        taken = await notes.take(least_micro)
+    except (NoCrowd, PolicyRefused):
+        with contextlib.suppress(NoCrowd, NoTicket):
+            return await tickets.take(least_micro)
+        raise
+    return taken or await tickets.take(least_micro, buy=buy)
+
+
 async def aconnect_anonymously(
     home: Home = None, user: str = USER, *, budget_micro: int = 0, buy: bool = False
 ) -> AnonymousClient:
-    """Redeems one of the user's tickets, large enough for `budget_micro`. With `buy`, it buys one if there is none; the
-    time of that purchase then points to the user. Raises NoCrowd, NoTicket or TicketSpent."""
+    """Spends one of the user's notes or tickets, large enough for `budget_micro`. With `buy`, it buys a ticket if there
+    is neither; the time of that purchase then points to the user. Raises NoCrowd, NoTicket or TicketSpent."""
+    from quorate.client.notes.spending import Notes
+
     site = home_folder("" if home is None else str(home))
     genesis, keyring = load_genesis(site), keyring_of(site, user)
     async with courier_for(site, user) as named:
-        tickets = Tickets(Notary(keyring.identity(), genesis, secrets.token_bytes), keyring, named, secrets.token_bytes)
-        taken = await tickets.take(budget_micro and budget_micro + genesis.bond_micro, buy=buy)
-    return AnonymousClient(tickets, genesis, *taken, site)
+        tools = Notary(keyring.identity(), genesis, secrets.token_bytes), keyring, named, secrets.token_bytes
+        tickets, least_micro = Tickets(*tools), budget_micro and budget_micro + genesis.bond_micro
+        taken = await paid_identity(Notes(*tools), tickets, least_micro, buy=buy)
+    return AnonymousClient(tickets.holding, genesis, *taken, site)
 
 
 def client_of_job(job: str | None, home: Home = None, user: str = USER) -> AnonymousClient | None:
-    """The client that has sent this job, if a ticket paid it. None stands for the user's newest job."""
+    """The client that has sent this job, if a ticket or a note paid it. None stands for the user's newest job."""
     site = home_folder("" if home is None else str(home))
     keyring = keyring_of(site, user)
-    if (folder := Wallet(keyring).of_job(job)) is None:
+    if (path := folder_of_job(keyring.folder, job)) is None:
         return None
     genesis = load_genesis(site)
     notary = Notary(keyring.identity(), genesis, secrets.token_bytes)
-    tickets = Tickets(notary, keyring, courier_for(site, user), secrets.token_bytes)
-    return AnonymousClient(tickets, genesis, folder, home=site)
+    holding = Holding(notary, courier_for(site, user), secrets.token_bytes)
+    folder = NoteFolder(path) if path.parent.name == FOLDER else TicketFolder(path)
+    return AnonymousClient(holding, genesis, folder, home=site)

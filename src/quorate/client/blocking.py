@@ -55,6 +55,7 @@ from quorate.model.watch_views import BackupView, Counts, JobChange, Period, Pro
 from quorate.mpc.blame import Blame
 
 if TYPE_CHECKING:
+    from quorate.client.notes.spending import BlockingNotes
     from quorate.client.services.owning import BlockingServices
 
 T = TypeVar("T")
@@ -62,7 +63,7 @@ T = TypeVar("T")
 
 def connect(home: Home = None, user: str = USER, *, anonymous: bool | str = False) -> Quorate:
     """The same client for code without asyncio. With `anonymous=True`, it is that of a fresh identity, which one of the
-    user's tickets pays. With the id of an anonymous job, it is the client that has sent that job."""
+    user's notes or tickets pays. With the id of an anonymous job, it is the client that has sent that job."""
     return Quorate(Path(home) if home is not None else None, user, anonymous)
 
 
@@ -70,7 +71,7 @@ async def _connected(home: Home, user: str, anonymous: bool | str) -> Client:
     if not isinstance(anonymous, str):
         return await (aconnect_anonymously if anonymous else aconnect)(home, user)
     if (client := client_of_job(anonymous, home, user)) is None:
-        raise UnknownJob("none of your tickets has paid it", field="anonymous", fix="quorate ticket list")
+        raise UnknownJob("none of your tickets and notes has paid it", field="anonymous", fix="quorate ticket list")
     return client
 
 
@@ -142,6 +143,12 @@ class Quorate:
         from quorate.client.services.owning import BlockingServices
 
         return BlockingServices(self._client.services, self._run, self._each)
+
+    @property
+    def notes(self) -> BlockingNotes:
+        from quorate.client.notes.spending import BlockingNotes
+
+        return BlockingNotes(self._client.notes, self._run)
 
     @property
     def tickets(self) -> BlockingTickets:

@@ -93,6 +93,7 @@ from quorate.privacy.tier import JobKeys
 from quorate.verify.methods import method_of
 
 if TYPE_CHECKING:
+    from quorate.client.notes.spending import Notes
     from quorate.client.services.owning import Services
 
 WAIT_MS = 10_000
@@ -148,6 +149,13 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
         self.channels = Channels(parties, notary, courier, self._draw, lambda: time.time_ns() // 1_000_000)
         self.reservations = Reservations(courier, self.channels, lambda: time.time_ns() // 1_000_000)
         self.shares = OwnSessions(parties.network, keyring, courier, self._submitter.keys)
+
+    @cached_property
+    def notes(self) -> Notes:
+        """Money and results that you can spend without your name (docs/notes.md)."""
+        from quorate.client.notes.spending import Notes
+
+        return Notes(self._notary, self._keyring, self._courier, self._draw)
 
     @cached_property
     def services(self) -> Services:

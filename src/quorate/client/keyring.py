@@ -92,8 +92,8 @@ def pseudonym_folder(purpose: str) -> str:
 
 
 def owner_folder(folder: Path) -> Path:
-    """The folder of the user to whom a pseudonym or a ticket belongs. For a user, its own."""
-    while folder.parent.name in (PSEUDONYMS, "tickets") and (folder.parents[1] / "identity.key").exists():
+    """The folder of the user to whom a pseudonym, a ticket or a note belongs. For a user, its own."""
+    while folder.parent.name in (PSEUDONYMS, "tickets", "notes") and (folder.parents[1] / "identity.key").exists():
         folder = folder.parents[1]
     return folder
 

@@ -12,6 +12,7 @@ from quorate.doors.verbs.table import (
     ISSUER,
     KEYS,
     LEAVING,
+    NOTES,
     POLICY,
     PURSE,
     REGISTRY,
@@ -24,6 +25,7 @@ from quorate.doors.verbs.table import (
 from quorate.node.access.desk import TenantDesk
 from quorate.node.access.gate import Gatekeeper
 from quorate.node.access.grants import GrantBook
+from quorate.node.access.holders import Holders
 from quorate.node.access.registry import Registry
 from quorate.node.access.replaced import follow_replacements
 from quorate.node.anchor_desk import AnchorDesk
@@ -33,6 +35,7 @@ from quorate.node.friends import Friends
 from quorate.node.issuer import Issuer
 from quorate.node.key_desk import KeyDesk
 from quorate.node.leaving import LeavingDesk
+from quorate.node.note_desk import NoteDesk
 from quorate.node.policy_desk import PolicyDesk
 from quorate.node.purse import Purse
 from quorate.node.roles.requester.desk import JobDesk
@@ -49,6 +52,7 @@ def desks_of(node: Shell) -> Desks:
     registry = Registry(node, gate)
     friends: Friends = getattr(desks.get("provider"), "friends", None) or Friends(node)
     grants: GrantBook | None = None
+    holders: Holders | None = None
     for role in node.roles:
         if isinstance(role, Requester):
             desks[RESERVATIONS] = role.reservations
@@ -57,7 +61,8 @@ def desks_of(node: Shell) -> Desks:
             desks[role.name] = jobs = JobDesk(role, grants.sealed)
             jobs.data.granted = grants.data_spaces
             desks[TENANTS] = tenants = TenantDesk(role, registry, purse)
-            desks[ISSUER] = Issuer(node, purse, registry, tenants.belongings)
+            holders = Holders(node, purse, registry, tenants.belongings)
+            desks[ISSUER] = Issuer(node, purse, holders)
     follow_replacements(node, registry, grants)
     sides = [part for role in node.roles for part in vars(role).values() if isinstance(part, ChannelSide)]
     channels = ChannelDesk(node, purse, sides)
@@ -68,6 +73,7 @@ def desks_of(node: Shell) -> Desks:
         REGISTRY: registry,
         PURSE: purse,
         KEYS: node.part(KeyDesk),
+        NOTES: NoteDesk(node, purse, holders),
         POLICY: PolicyDesk(node, gate.log, desks.get("requester")),
         FRIENDS: friends,
         CHANNELS: channels,

@@ -28,6 +28,7 @@ from quorate.model.channel import OpenChannel
 from quorate.model.codec import decode
 from quorate.model.members import UNINVITED
 from quorate.model.money import MACHINES_MAX, Earnings, Holdings
+from quorate.model.note import AddNote
 from quorate.model.offer import Offer
 from quorate.model.recovery import HoldShares
 from quorate.model.service import ChangeService, OpenService
@@ -44,6 +45,7 @@ _Expiring = TypeVar(
     DepositStake,
     TakeStake,
     BuyTicket,
+    AddNote,
     HoldShares,
     OpenChannel,
     OpenService,

@@ -26,6 +26,7 @@ from quorate.ledger import (
     escrow,
     force,
     keys,
+    notes,
     panels,
     proofs,
     registry,
@@ -39,7 +40,7 @@ from quorate.ledger import (
 from quorate.ledger.ballots import Verify
 from quorate.ledger.call import AuthenticatedTx, BlockContext, Done, Incoming, Rule
 from quorate.ledger.expiry import advanced
-from quorate.ledger.quotas import REFUSALS, UNRUN_JOBS, given_back, used, used_up
+from quorate.ledger.quotas import FALSE_NOTES, REFUSALS, UNRUN_JOBS, given_back, used, used_up
 from quorate.ledger.rewards import shared
 from quorate.ledger.state import RETAIN_MS, Answered, State, Told, replace, with_escrow
 from quorate.ledger.status import NOT_YET, Refusal, Status
@@ -48,6 +49,7 @@ from quorate.model.anchor import Anchor
 from quorate.model.bill import PostBill
 from quorate.model.channel import DrawChannel, OpenChannel
 from quorate.model.codec import Value, encode
+from quorate.model.note import AddNote, SpendNote
 from quorate.model.recovery import HoldShares, NameRecovery, ReplaceKeys
 from quorate.model.service import ChangeService, NameLeader, OpenService
 from quorate.model.settlement import Settlement
@@ -108,6 +110,8 @@ RULES: dict[type[Value], Rule[Any]] = {
     BuyTicket: tickets.buy,
     SignTicket: tickets.sign,
     RedeemTicket: tickets.redeem,
+    AddNote: notes.add_note,
+    SpendNote: notes.spend_note,
     OpenChannel: channels.open_channel,
     DrawChannel: channels.draw_channel,
     Anchor: anchors.anchor,
@@ -124,6 +128,7 @@ CLOSED_TO_REMOVED = (
     DrawPanel,
     CallRoll,
     TicketKey,
+    SpendNote,
     OpenChannel,
     Anchor,
     OpenService,
@@ -186,9 +191,10 @@ def apply(state: State, tx: AuthenticatedTx, block: BlockContext, verify: Verify
         done = _ruled(now, tx, block, verify)
     except Refusal as refusal:
         stranger = tx.signer not in state.accounts and tx.signer not in state.sequencers
-        if refusal.status in NOT_YET or stranger or used_up(now, REFUSALS, tx.signer):
+        quota = FALSE_NOTES if refusal.status is Status.NOTE_FORGED else REFUSALS
+        if refusal.status in NOT_YET or stranger or used_up(now, quota, tx.signer):
             return _unrecorded(state, key, refusal)
-        return _recorded(used(now, REFUSALS, tx.signer), tx, refusal.status, refusal.detail, ())
+        return _recorded(used(now, quota, tx.signer), tx, refusal.status, refusal.detail, ())
     if done.state is now and not done.events:
         return Applied(state, Status.OK, (), 0, "", fresh=False)
     return _recorded(done.state, tx, Status.OK, "", done.events)

@@ -17,6 +17,7 @@ from quorate.model.channel import DrawChannel, OpenChannel
 from quorate.model.codec import Value, decode, noun
 from quorate.model.demands import Proof
 from quorate.model.evidence import Signed
+from quorate.model.note import AddNote, SpendNote
 from quorate.model.recovery import HoldShares, NameRecovery, ReplaceKeys
 from quorate.model.service import ChangeService, NameLeader, OpenService
 from quorate.model.ticket import BuyTicket, RedeemTicket, SignTicket, TicketKey
@@ -79,6 +80,8 @@ Transaction: TypeAlias = (
     | BuyTicket
     | SignTicket
     | RedeemTicket
+    | AddNote
+    | SpendNote
     | OpenChannel
     | DrawChannel
     | Anchor

@@ -15,7 +15,7 @@ from quorate.model.contract import ID_BYTES
 
 
 def held_micro(state: State) -> int:
-    """All money in balances, stakes, escrows, pledges, contracts, tickets, channels and services."""
+    """All money in balances, stakes, escrows, pledges, contracts, tickets, notes, channels and services."""
     accounts = sum(item.balance_micro + item.stake_micro + item.leaving_micro for item in state.accounts.values())
     contracts = sum(record.balance_micro + record.storage_micro for record in state.contracts.values())
     escrows = sum(escrow.balance_micro + escrow.deposit_micro for escrow in state.escrows.values())
@@ -23,6 +23,7 @@ def held_micro(state: State) -> int:
     escrows += sum(case.pledge_micro for case in state.cases.values())
     unsigned = sum(state.ticket_funds[one.key].key.amount_micro for one in state.purchases.values() if one.blinded)
     tickets = unsigned + sum(fund.left_micro for fund in state.ticket_funds.values())
+    tickets += sum(tree.held_micro for tree in state.note_trees.values())
     channels = sum(channel.held_micro for channel in state.channels.values())
     channels += sum(row.record.balance_micro for row in state.services.values())
     return accounts + contracts + escrows + undrawn + tickets + channels + state.pot_micro + state.council.burnt_micro
@@ -40,6 +41,7 @@ def faults(state: State) -> list[str]:
             found.append(f"account {key.hex()[:16]}: an offer that does not stand")
     found += (f"operator {name}: score {score}" for name, score in state.scores.items() if not 0 <= score <= SCORE_MAX)
     found += _member_faults(state) + _ticket_faults(state) + _channel_faults(state) + _service_faults(state)
+    found += _note_faults(state)
     for contract, record in state.contracts.items():
         if record.balance_micro < 0:
             found.append(f"contract {contract.hex()[:16]}: negative")
@@ -68,6 +70,16 @@ def _ticket_faults(state: State) -> list[str]:
         f"tickets of key {key.hex()[:16]}: {spent[key]} spent of {sold[key]}"
         for key, fund in state.ticket_funds.items()
         if not spent[key] == fund.redeemed <= fund.sales.sold == sold[key]
+    ]
+
+
+def _note_faults(state: State) -> list[str]:
+    added = Counter(key for (key, _), _ in state.notes.items())
+    spent = Counter(key for (key, _), _ in state.spent_notes.items())
+    return [
+        f"notes of kind {key.hex()[:16]}: {spent[key]} spent of {added[key]}"
+        for key, tree in state.note_trees.items()
+        if not spent[key] == tree.spent <= tree.newest.size == added[key]
     ]
 
 

@@ -1,10 +1,11 @@
-"""What the ledger keeps of tickets and channels."""
+"""What the ledger keeps of tickets, notes and channels."""
 
 from __future__ import annotations
 
 import msgspec
 
 from quorate.model.channel import ChannelOpened
+from quorate.model.note import NOTE_FEE_MICRO, NoteAdded
 from quorate.model.ticket import TicketKey, TicketsSold
 from quorate.model.units import Digest, NodeId
 
@@ -31,6 +32,28 @@ class Purchase(msgspec.Struct, frozen=True):
     key: Digest
     buyer: NodeId
     blinded: bytes
+
+
+class NoteTree(msgspec.Struct, frozen=True):
+    """The notes of one kind. `newest` is at `place` in the log. The next leaf needs only the `peaks` of the others."""
+
+    newest: NoteAdded
+    place: int
+    peaks: bytes
+    spent: int
+
+    @property
+    def held_micro(self) -> int:
+        """The fees stay with the tree, and nobody can spend them."""
+        return (self.newest.size - self.spent) * self.newest.kind.amount_micro + self.newest.size * NOTE_FEE_MICRO
+
+
+class NoteRow(msgspec.Struct, frozen=True):
+    """A leaf, with the root and the crowd of its tree when it was the last one."""
+
+    leaf: bytes
+    root: bytes
+    accounts: int
 
 
 class ChannelRecord(msgspec.Struct, frozen=True):

@@ -36,6 +36,8 @@ UNRUN_JOBS = Quota("unrun_jobs", 10_000, "jobs that no provider has run")
 ACCUSATIONS = Quota("accusations", 16, "reports of false proofs of one provider")
 OWN_PROOFS = Quota("own_proofs", 64, "checks of a provider's own proofs")
 """Both are counted for the provider, because only providers need an admission and a stake."""
+FALSE_NOTES = Quota("false_notes", 16, "false proofs of notes")
+"""Counted for the member that signs the spend."""
 TERMS = Quota("terms", 1_000, "new leaders of one service")
 BILLS = Quota("bills", 120, "bills of one service")
 
@@ -44,13 +46,17 @@ def used_up(state: State, quota: Quota, owner: NodeId | Digest) -> bool:
     return (state.used.get((owner, quota.key)) or 0) >= quota.most
 
 
-def used(state: State, quota: Quota, owner: NodeId | Digest) -> State:
-    """Counts one use. `owner` is an account, or the network for a common quota. Raises Refusal if the quota is used
-    up."""
+def refuse_if_used_up(state: State, quota: Quota, owner: NodeId | Digest) -> None:
     again = f"{(state.swept_hour + 1) % 24:02}:00 UTC"
     refuse_if(
         used_up(state, quota, owner), Status.QUOTA_USED, f"{quota.most} {quota.what} an hour; try again after {again}"
     )
+
+
+def used(state: State, quota: Quota, owner: NodeId | Digest) -> State:
+    """Counts one use. `owner` is an account, or the network for a common quota. Raises Refusal if the quota is used
+    up."""
+    refuse_if_used_up(state, quota, owner)
     return _changed(state, quota, owner, 1)
 
 

@@ -1,7 +1,8 @@
 """The whole state of the ledger, as one value with immutable tables: accounts, contracts, valid offers, rosters,
 escrows, answers.
 
-Only accounts, their keys, their last anchors, the changes of members and the heads of contracts are kept for ever.
+Only accounts, their keys, their last anchors, the changes of members, the heads of contracts and notes are kept for
+ever.
 Offers are removed when they expire. Rosters are removed every hour, because an agreement can bring its roster again.
 Answers and settled escrows are removed after `RETAIN_MS`: equivocation can be punished until then, and no transfer or
 deposit is valid for longer, so a copy cannot move the money again.
@@ -25,7 +26,7 @@ from quorate.crypto.signing import check_bundle, node_id
 from quorate.errors import InvalidField
 from quorate.ledger.ballots import Ballots, JudgedTerms
 from quorate.ledger.council import Council, first_council
-from quorate.ledger.money_rows import ChannelRecord, Purchase, TicketFund
+from quorate.ledger.money_rows import ChannelRecord, NoteRow, NoteTree, Purchase, TicketFund
 from quorate.ledger.service_row import ServiceRow
 from quorate.ledger.status import Status
 from quorate.ledger.table import Table
@@ -303,7 +304,8 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     roll call; an answer to it counts for all earlier ones too. `scores` has those that have changed, by operator.
     `lost_scores` has what appeals could give back, the oldest first. `active_hours` counts the hours that had a block.
     The pot has the network fees of `pot_hour`, and `earners` what each was paid in it. `service_names` has the
-    services that have not ended. `undrawn_services` are opened in the next block, by signer and id."""
+    services that have not ended. `undrawn_services` are opened in the next block, by signer and id.
+    The tables of notes begin their keys with the digest of a kind."""
 
     network: Digest
     genesis: Genesis
@@ -335,6 +337,11 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     purchases: Table[bytes, Purchase]
     ticket_buyers: Table[tuple[Digest, NodeId], bool]
     spent_tickets: Table[tuple[Digest, bytes], bool]
+    note_trees: Table[Digest, NoteTree]
+    notes: Table[tuple[Digest, int], NoteRow]
+    note_owners: Table[tuple[Digest, NodeId], bool]
+    spent_notes: Table[tuple[Digest, bytes], KeptEvent]
+    noted_jobs: Table[JobId, bool]
     scores: Table[str, int]
     lost_scores: Table[str, tuple[LostScore, ...]]
     cases: Table[JobId, CaseRecord]
@@ -446,6 +453,11 @@ def genesis_state(genesis: Genesis, past: Past | None = None) -> State:
         purchases=Table(),
         ticket_buyers=Table(),
         spent_tickets=Table(),
+        note_trees=Table(),
+        notes=Table(),
+        note_owners=Table(),
+        spent_notes=Table(),
+        noted_jobs=Table(),
         scores=Table(),
         lost_scores=Table(),
         cases=Table(),

@@ -155,6 +155,13 @@ class Status(StrEnum):
     TICKET_SPENT = "ticket_spent"
     TICKET_FUND_EMPTY = "ticket_fund_empty"
 
+    # notes
+    NO_RESULT = "no_result"
+    RESULT_NOTED = "result_noted"
+    NOTE_ROOT_UNKNOWN = "note_root_unknown"
+    NOTE_SPENT = "note_spent"
+    NOTE_FORGED = "note_forged"
+
     # money, last
     BUDGET_TOO_LOW = "budget_too_low"
     BALANCE_TOO_LOW = "balance_too_low"

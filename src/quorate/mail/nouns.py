@@ -39,6 +39,7 @@ from quorate.model.ledger_events import Deployed, PanelDrawn, Registered, Window
 from quorate.model.live import AskLog, LogPart, Pulse
 from quorate.model.members import AskMembers, Joined, MemberNews, Removed
 from quorate.model.money import AccountNews, AskAccount
+from quorate.model.note import AskNotes, NoteNews
 from quorate.model.recovery import AskChange, AskKeys, KeyNews, KeysReplaced
 from quorate.model.release import AskServiceKey, GiveServiceKey
 from quorate.model.scores import AskScores, ScoreNews
@@ -99,6 +100,8 @@ _PLAIN: tuple[type[Value], ...] = (
     EvmSignatureGiven,
     AskLog,
     AskMembers,
+    AskNotes,
+    NoteNews,
     AskObligations,
     AskOffer,
     AskStanding,
@@ -168,6 +171,7 @@ _ANSWERS: tuple[type[Value], ...] = (
     ChannelNews,
     ContractHead,
     KeyNews,
+    NoteNews,
     Obligations,
     ScoreNews,
     ServiceNews,

@@ -57,6 +57,8 @@ WHY = {
     "absent": "you missed {count} hour(s) more than you promised",
     "storage": "for the place of a contract",
     "ticket": "for a ticket",
+    "note": "for a note, with its fee",
+    "from a note": "from a note",
     "fee": "network fee",
     "pledge": "pledged for a jury; it comes back only if the result is refuted",
     "pledge back": "your pledge, because a jury refuted the result",
@@ -125,8 +127,8 @@ class AccountNews(Value, frozen=True, tag="account_news"):
 
 
 class MoneyOrder(Value, frozen=True, tag="money_order"):
-    """A signed `transfer`, `deposit`, `take_stake`, `open_channel` or `buy_ticket`, with the stamp and keys of its
-    signer."""
+    """A signed `transfer`, `deposit`, `take_stake`, `open_channel`, `buy_ticket` or `add_note`, with the stamp and keys
+    of its signer."""
 
     transaction: Signed
     stamp: Stamp

@@ -28,7 +28,7 @@ from quorate.model.units import (
 )
 from quorate.model.validators import EvmPublicKey, SeatKeys
 
-PROTOCOL_VERSION = 8
+PROTOCOL_VERSION = 9
 """The version of the protocol that this program speaks. Raise it with every change of a value or of a rule."""
 DRAW_BLOCKS_MAX = 1
 TERM_MS = 7 * DAY_MS

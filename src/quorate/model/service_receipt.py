@@ -21,7 +21,7 @@ SERVICE_FORMAT = "quorate service receipt 1"
 
 
 class RecordProof(Value, frozen=True, tag="record_proof"):
-    """A `ServiceChanged` in the ledger's log, with all that a reader needs beside the genesis."""
+    """An event in the ledger's log, such as a `ServiceChanged`, with all that a reader needs beside the genesis."""
 
     proven: Proven
     handovers: Handovers

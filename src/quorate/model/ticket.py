@@ -18,7 +18,7 @@ AMOUNTS_MICRO = (1_000_000, 10_000_000, 100_000_000)
 MODULUS_BYTES = 256
 PUZZLE_BITS_MAX = 28
 ANONYMOUS = "anonymous"
-"""The role of an account that has redeemed a ticket."""
+"""The role of an account that began with a ticket or a note."""
 
 RsaNumber = Annotated[bytes, msgspec.Meta(min_length=MODULUS_BYTES, max_length=MODULUS_BYTES)]
 PuzzleBits = Annotated[int, msgspec.Meta(ge=0, le=PUZZLE_BITS_MAX)]
@@ -132,7 +132,8 @@ class TicketAmount(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 class TicketTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Whether a node `sells` tickets, and the difficulty of its puzzle: one of 2^bits tries solves it. Tickets that it
-    has sold stay good."""
+    has sold stay good. If it `takes_notes`, it lets in everybody who pays with a note."""
 
     sells: bool = True
     puzzle_bits: PuzzleBits = 12
+    takes_notes: bool = False

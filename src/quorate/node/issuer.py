@@ -13,7 +13,6 @@ from quorate.crypto import blind_rsa
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.sealing import open_chunks, seal_chunks
 from quorate.ledger.call import read_transaction
-from quorate.ledger.quotas import REGISTRATIONS
 from quorate.ledger.status import Status
 from quorate.ledger.tickets import ticket_message
 from quorate.mail.orders import signed_order
@@ -35,75 +34,39 @@ from quorate.model.ticket import (
     TicketNews,
     TicketSales,
     TicketsSold,
-    TicketTerms,
     valid_until_ms,
 )
 from quorate.model.transaction import NOT_NOW
-from quorate.model.units import CLOCK_SKEW_MS_MAX, DIGEST_BYTES, HOUR_MS, Digest, MicroCredits
-from quorate.node.access.belongings import Belongings
-from quorate.node.access.registry import Registry
+from quorate.model.units import CLOCK_SKEW_MS_MAX, DIGEST_BYTES, Digest, MicroCredits
+from quorate.node.access.holders import HOLDERS_AN_HOUR, Holders, Hourly
 from quorate.node.admission.puzzle import solves, ticket_puzzle
 from quorate.node.purse import Purse
-from quorate.node.rows import pack, unpack
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 
 PROOF_TRIES, PROOF_WAIT_S = 40, 0.05
 LAG_MS = 60_000
 """For so long, the node believes only validators that have applied its last transaction."""
-HOLDERS_AN_HOUR = REGISTRATIONS.most // 2
-"""Each holder opens an account, and one credit can go round without end. The rest is left to the other nodes."""
 RENEWALS_AN_HOUR = HOLDERS_AN_HOUR // 2
 """Purchases of holders, whom the owner cannot remove. With more, they could take every place until the tickets of
 others expire, and would get a share of those."""
-_TERMS = ("ticket_terms", b"own")
-
-
-class _Hourly:
-    """Lets `most` different names pass in any hour. A restart forgets them."""
-
-    def __init__(self, most: int, what: str) -> None:
-        self._most, self._what = most, what
-        self._passed_ms: dict[bytes, int] = {}
-
-    def take(self, name: bytes, now_ms: int) -> None:
-        self._passed_ms = lately = {one: at_ms for one, at_ms in self._passed_ms.items() if now_ms - at_ms < HOUR_MS}
-        if name not in lately and len(lately) >= self._most:
-            wait_s = (min(lately.values()) + HOUR_MS - now_ms) // 1000 + 1
-            limit, fix = f"{self._most} an hour at this node", f"try again in {wait_s} s; nothing is lost"
-            raise errors.QuotaReached(f"too many {self._what}", field="ticket", limit=limit, fix=fix).after(wait_s)
-        lately.setdefault(name, now_ms)
 
 
 class Issuer:
-    def __init__(self, node: Shell, purse: Purse, registry: Registry, belongings: Belongings) -> None:
+    def __init__(self, node: Shell, purse: Purse, holders: Holders) -> None:
         self._node = node
         self._purse = purse
-        self._registry = registry
-        self._belongings = belongings
+        self.holders = holders
         self._draw = node.ports.entropy.draw
         self._making = asyncio.Lock()
         self._proofs: dict[TicketKey, tuple[int, Proven, tuple[Stamp, ...]]] = {}
         self._posted: tuple[Digest | None, int] = None, 0
-        self._holders = _Hourly(HOLDERS_AN_HOUR, "redemptions")
-        self._renewals = _Hourly(RENEWALS_AN_HOUR, "renewals")
+        self._renewals = Hourly(RENEWALS_AN_HOUR, "renewals")
         node.read(Proven, self._proved)
         node.read(TicketNews, self._told)
 
-    # Terms
-
-    @property
-    def terms(self) -> TicketTerms:
-        row = self._node.calendar.rows.load(*_TERMS)
-        return unpack(row, TicketTerms) if row else TicketTerms()
-
-    async def set_terms(self, terms: TicketTerms) -> TicketTerms:
-        self._node.calendar.rows.put(*_TERMS, pack(terms))
-        await self._registry.saved()
-        return terms
-
     def _require_selling(self) -> None:
-        if not self.terms.sells:
+        if not self.holders.terms.sells:
             fix = "ask its owner for: quorate ticket terms --sell"
             raise errors.PolicyRefused("this node sells no tickets", field="tickets", fix=fix)
 
@@ -118,7 +81,7 @@ class Issuer:
             if len(proofs) == len(news):
                 events, handovers = tuple(proof[1] for proof in proofs), tuple(self._node.lineage.handovers)
                 stamps = tuple(dict.fromkeys(stamp for proof in proofs for stamp in proof[2]))
-                return TicketSales(self._node.node_id, self.terms.puzzle_bits, events, handovers, stamps)
+                return TicketSales(self._node.node_id, self.holders.terms.puzzle_bits, events, handovers, stamps)
             await asyncio.sleep(PROOF_WAIT_S)
         raise _no_ledger()
 
@@ -180,7 +143,7 @@ class Issuer:
         # An older order can only finish a purchase. The ledger's clock decides that, and it may be behind.
         if tx.value.expires_ms + CLOCK_SKEW_MS_MAX > node.ports.clock.now_ms():
             self._require_selling()
-            if self._registry.is_holder(tx.signer):
+            if self.holders.has(tx.signer):
                 self._renewals.take(tx.signer + tx.id, node.now())
         key = await self._own_key(tx.value)
         await self._post(order)
@@ -191,8 +154,7 @@ class Issuer:
         return signed
 
     async def redeem(self, asked: Redemption) -> None:
-        """The holder may sign in before its money comes, so no interruption leaves it paid and locked out."""
-        node, tx, bits = self._node, read_transaction(asked.ticket), self.terms.puzzle_bits
+        node, tx, bits = self._node, read_transaction(asked.ticket), self.holders.terms.puzzle_bits
         if not solves(ticket_puzzle(node.network, node.node_id), tx.signer, asked.solution, bits):
             fix = "solve the puzzle that GET /v1/tickets names"
             raise errors.InvalidField("does not solve the puzzle", field="solution", limit=f"{bits} bits", fix=fix)
@@ -201,11 +163,7 @@ class Issuer:
         key, message = await self._own_key(tx.value), ticket_message(tx.value.key, tx.value.prefix, tx.signer)
         if not blind_rsa.verifies(key.modulus, message, tx.value.signature):
             raise _refusal(Status.TICKET_FORGED)
-        if not self._registry.is_holder(tx.signer):  # anybody can repeat a redemption that the ledger shows
-            self._holders.take(tx.signer, node.now())
-        await self._purse.register(MoneyOrder(asked.registration, asked.stamp, asked.bundle))
-        self._belongings.forget_holders()
-        await self._registry.add_holder(tx.signer)
+        await self.holders.let_in(MoneyOrder(asked.registration, asked.stamp, asked.bundle))
         await self._post(MoneyOrder(asked.ticket, asked.stamp, asked.bundle))
 
     async def _post(self, order: MoneyOrder, also_good: str = Status.OK) -> None:

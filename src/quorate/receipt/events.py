@@ -12,6 +12,8 @@ from quorate.errors import BadSignature
 from quorate.ledger.journal import event_leaf
 from quorate.model.codec import V, decode
 from quorate.model.evidence import Proven, Signed
+from quorate.model.network import Genesis
+from quorate.model.service_receipt import RecordProof
 from quorate.model.signature import Stamp
 
 
@@ -27,3 +29,8 @@ def event_in(proven: Proven, kind: type[V], lineage: Lineage, stamps: Iterable[S
     checkpoint = agreed_checkpoint(proven.checkpoints, lineage, check)
     merkle.verify(checkpoint.root, event_leaf(proven.event), proven.index, checkpoint.size, proven.path)
     return decode(proven.event, kind)
+
+
+def recorded(genesis: Genesis, proof: RecordProof, kind: type[V]) -> V:
+    """Raises PeerError unless the ledger of this genesis has recorded the event."""
+    return event_in(proof.proven, kind, Lineage(genesis, proof.handovers), proof.stamps)

@@ -28,7 +28,7 @@ from quorate.model.service import ServiceChanged, ServiceRecord
 from quorate.model.service_receipt import SERVICE_FORMAT, MemberWord, RecordProof, ServiceReceipt
 from quorate.model.slot import MessageAnswered
 from quorate.model.units import Digest
-from quorate.receipt.events import event_in
+from quorate.receipt.events import recorded
 from quorate.receipt.exam import StepFailed, require, short
 from quorate.receipt.trust import OPERATORS
 from quorate.receipt.verify import UNPINNED, Finding, StepResult
@@ -45,7 +45,7 @@ KEYS = "Nobody has stolen the keys of a member. A reader without a node cannot s
 
 def proven_record(genesis: Genesis, proof: RecordProof) -> ServiceRecord:
     """Raises PeerError unless the ledger of this genesis has recorded it."""
-    return event_in(proof.proven, ServiceChanged, Lineage(genesis, proof.handovers), proof.stamps).record
+    return recorded(genesis, proof, ServiceChanged).record
 
 
 def said_in(word: MemberWord, kind: type[V], genesis: Genesis) -> V:

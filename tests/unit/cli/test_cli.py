@@ -54,7 +54,7 @@ def test_the_commands_are_those_of_the_design() -> None:
         "audit",
         "completion", "compute", "contract", "data", "demo", "doctor", "errors", "localnet", "runtime", "verify",
         "network", "node", "ledger", "account", "stake", "shares", "tenant", "token", "key", "grant", "dashboard",
-        "ticket", "model", "friend", "reservation", "function", "channel", "dispute", "market", "gateway",
+        "note", "ticket", "model", "friend", "reservation", "function", "channel", "dispute", "market", "gateway",
         "agent", "case", "clause", "cover", "credential", "event", "policy", "witness", "proof", "serve", "service",
     }  # fmt: skip
 

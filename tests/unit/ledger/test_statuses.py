@@ -14,6 +14,7 @@ from tests.support.ledger_calls import Calls
 from tests.support.ledger_channels import Pipe, opened
 from tests.support.ledger_juries import CAPABLE, accusation, case_of, decided, jury_of, settled
 from tests.support.ledger_members import admission, removal, take
+from tests.support.ledger_notes import Pool
 from tests.support.ledger_proofs import ProvedDeal
 from tests.support.ledger_services import Hosted, hosts, opening
 from tests.support.ledger_tickets import Booth
@@ -438,6 +439,28 @@ case(Status.TICKET_KEY_UNKNOWN)(lambda: _redeemed(0, key=NONCE))
 case(Status.TICKET_FORGED)(lambda: _redeemed(0, prefix=NONCE))
 case(Status.TICKET_SPENT)(lambda: _redeemed(1, nonce=b"2" * 32))
 case(Status.TICKET_FUND_EMPTY)(lambda: _redeemed(0))
+
+
+def _result_noted(times: int, **changes: Any) -> tuple[World, Identity, Value]:
+    pool = Pool()
+    order = pool.order_for(settled(pool.world))
+    for _ in range(times):
+        pool.add(pool.world.requester, order)
+    return pool.world, pool.world.requester, pool.order(**{"job": order.job} | changes)
+
+
+def _note_spent(times: int, **changes: Any) -> tuple[World, Identity, Value]:
+    pool = Pool(1)
+    for _ in range(times):
+        pool.world.post(pool.member, pool.spend(0))
+    return pool.world, pool.member, msgspec.structs.replace(pool.spend(0), **changes)
+
+
+case(Status.NO_RESULT)(lambda: _result_noted(0, job=b"another"))
+case(Status.RESULT_NOTED)(lambda: _result_noted(1))
+case(Status.NOTE_ROOT_UNKNOWN)(lambda: _note_spent(0, root=NONCE))
+case(Status.NOTE_SPENT)(lambda: _note_spent(1, proof=b""))
+case(Status.NOTE_FORGED)(lambda: _note_spent(0, proof=b""))
 
 
 @case(Status.WRONG_NETWORK)

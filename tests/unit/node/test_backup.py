@@ -36,6 +36,8 @@ OTHERS = (
     *(f"client/plans/{'a' * 64}", f"client/places/{'a' * 64}", "client/shunned/operator-1"),
     *(f"client/{folder}/{'a' * 64}" for folder in ("models", "tails", "splits", "as/clinic/tails")),
     *(f"client/budgets/{'a' * 64}/12", f"client/proposals/{'a' * 64}.keys"),
+    *(f"client/notes/ab12/{name}" for name in ("note.key", "named", "node", "redeemed", "names/ab")),
+    "node/notes/ab12/note.key",
     *(f"client/tickets/ab12/{name}" for name in ("ticket.key", "order.key", "vault.key", "redeemed", "names/ab")),
     *(f"client/jobs/{'a' * 64}.key", f"node/blobs/ab/{'c' * 62}", f"node/data/{'d' * 64}/0"),
 )

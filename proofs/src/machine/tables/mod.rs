@@ -13,14 +13,15 @@ mod products;
 mod program;
 mod sums;
 
-use building::Row;
 use p3_field::PrimeCharacteristicRing;
 
-use super::commitment::{end_of, start_of};
+use super::commitment::start_of;
 use super::running::{Cell, Done, Record};
 use super::statement::{Claim, Refusal};
 use super::steps::{Plan, STOP, Unit};
+use crate::poseidon::half_in;
 use crate::rules::{F, HIDDEN_HEIGHT_MIN, Placed, Setup, Table, Trace};
+use crate::writing::{Row, rows_of};
 
 /// The tables in their order. Only a proof with secrets has the last.
 const NAMES: [&str; 10] = ["cpu", "sums", "orders", "products", "bits", "access", "memory", "program", "bytes", "hash"];
@@ -105,10 +106,6 @@ pub fn holds(rows: usize, plan: &Plan, record: &Record) -> bool {
     heights(rows, plan.secrets.is_some()).into_iter().zip(needed).all(|(height, needed)| needed <= height)
 }
 
-fn rows_of(cells: &mut [F], height: usize) -> impl Iterator<Item = Row<'_>> {
-    cells.chunks_mut(cells.len() / height).map(Row)
-}
-
 fn cycle_publics(plan: &Plan, claim: &Claim) -> Option<Vec<F>> {
     let rest = claim.outcome.path.map_or(Some(0), |path| plan.budget().checked_sub(path.cycles))?;
     Some([plan.budget(), claim.outcome.path.is_some().into(), rest].map(F::from_u64).to_vec())
@@ -137,7 +134,7 @@ pub fn setup(plan: &Plan, claim: &Claim) -> Result<Setup, Refusal> {
     tables[ACCESS].publics = vec![F::from_usize(plan.memory)];
     match (&plan.secrets, claim.commitment) {
         (Some(layout), Some(commitment)) => {
-            tables[HASH].publics = [start_of(layout), end_of(&commitment).ok_or(Refusal::Claim)?].concat();
+            tables[HASH].publics = [start_of(layout), half_in(&commitment).ok_or(Refusal::Claim)?].concat();
         }
         (None, None) => {}
         _ => return Err(Refusal::Claim),

@@ -78,6 +78,19 @@ export interface Ack {
 }
 
 /**
+ * Adds `leaf` to the tree of `kind`. The signer pays amount and fee. For a result, `job` is the body of a job of the
+ * signer that the ledger has settled. It expires like a transfer.
+ */
+export interface AddNote {
+  readonly type: "add_note";
+  readonly network: Uint8Array;
+  readonly kind: NoteKind;
+  readonly leaf: Uint8Array;
+  readonly job: Uint8Array;
+  readonly expires_ms: bigint;
+}
+
+/**
  * A result that enough members have signed.
  */
 export interface AgreedSlot {
@@ -399,6 +412,20 @@ export interface AskMembers {
   readonly type: "ask_members";
   readonly network: Uint8Array;
   readonly known: bigint;
+}
+
+/**
+ * A node asks the ledger for the newest event of a tree, and for its leaves from `start` on. With a `nullifier`, it
+ * asks for the event of that spend instead. The answer has the root that the tree had at `size`.
+ */
+export interface AskNotes {
+  readonly type: "ask_notes";
+  readonly network: Uint8Array;
+  readonly kind: NoteKind;
+  readonly size: bigint;
+  readonly start: bigint;
+  readonly nullifier: Uint8Array | null;
+  readonly nonce: Uint8Array;
 }
 
 /**
@@ -2491,7 +2518,8 @@ export interface Milestone {
 }
 
 /**
- * A signed `transfer`, `deposit`, `take_stake`, `open_channel` or `buy_ticket`, with the stamp and keys of its signer.
+ * A signed `transfer`, `deposit`, `take_stake`, `open_channel`, `buy_ticket` or `add_note`, with the stamp and keys of
+ * its signer.
  */
 export interface MoneyOrder {
   readonly type: "money_order";
@@ -2539,6 +2567,97 @@ export interface NamedLetter {
   readonly type: "named_letter";
   readonly letter: ServiceLetter;
   readonly name: Uint8Array;
+}
+
+/**
+ * The tree of `kind` now has this `root` over `size` notes, of so many `accounts`. Accounts that a ticket or a note
+ * has opened do not count.
+ */
+export interface NoteAdded {
+  readonly type: "note_added";
+  readonly network: Uint8Array;
+  readonly kind: NoteKind;
+  readonly root: Uint8Array;
+  readonly size: bigint;
+  readonly accounts: bigint;
+}
+
+/**
+ * What a note is worth: `amount_micro`, or else the fact of an agreed result of `program`. Each kind has a tree and a
+ * crowd of its own.
+ */
+export interface NoteKind {
+  readonly type: "note_kind";
+  readonly amount_micro: bigint;
+  readonly program: Uint8Array | null;
+}
+
+/**
+ * The bytes of the `event`, empty if there is none, and a page of `leaves`. The proof arrives as `Proven`.
+ */
+export interface NoteNews {
+  readonly type: "note_news";
+  readonly network: Uint8Array;
+  readonly nonce: Uint8Array;
+  readonly event: Uint8Array;
+  readonly root: Uint8Array | null;
+  readonly leaves: Uint8Array;
+}
+
+/**
+ * The newest event of a tree, if it has one, and a page of its `leaves`. `node` is who answers, and `puzzle_bits` the
+ * difficulty of its puzzle for a spend. It `lets_in` a fresh identity that a note pays, or not.
+ */
+export interface NotePage {
+  readonly type: "note_page";
+  readonly node: Uint8Array;
+  readonly puzzle_bits: number;
+  readonly lets_in: boolean;
+  readonly newest: RecordProof | null;
+  readonly leaves: Uint8Array;
+}
+
+/**
+ * Asks for the leaves of a tree, from `start` on.
+ */
+export interface NoteQuestion {
+  readonly type: "note_question";
+  readonly kind: NoteKind;
+  readonly start: bigint;
+}
+
+/**
+ * A `note_spent` in the log of the network with this `genesis`.
+ */
+export interface NoteReceipt {
+  readonly type: "note_receipt";
+  readonly genesis: Genesis;
+  readonly spent: RecordProof;
+}
+
+/**
+ * A spend for the node to sign, with the solution of its puzzle. A fresh receiver brings its `registration`, and can
+ * then sign in.
+ */
+export interface NoteSpending {
+  readonly type: "note_spending";
+  readonly spend: SpendNote;
+  readonly registration: MoneyOrder | null;
+  readonly solution: bigint;
+}
+
+/**
+ * `receiver` has got one of the `size` notes that so many `accounts` had added.
+ */
+export interface NoteSpent {
+  readonly type: "note_spent";
+  readonly network: Uint8Array;
+  readonly kind: NoteKind;
+  readonly nullifier: Uint8Array;
+  readonly receiver: Uint8Array;
+  readonly size: bigint;
+  readonly accounts: bigint;
+  readonly time_ms: bigint;
 }
 
 export interface NumberedEvent {
@@ -3203,7 +3322,7 @@ export interface Receipt {
 }
 
 /**
- * A `ServiceChanged` in the ledger's log, with all that a reader needs beside the genesis.
+ * An event in the ledger's log, such as a `ServiceChanged`, with all that a reader needs beside the genesis.
  */
 export interface RecordProof {
   readonly type: "record_proof";
@@ -3974,6 +4093,21 @@ export interface SlotResult {
   readonly slot: Uint8Array;
   readonly after: Milestone;
   readonly leaves: Uint8Array;
+}
+
+/**
+ * Gives one of the first `size` notes of `kind` to `receiver`. The `proof` is its only authority. A member signs the
+ * transaction, and so answers for the time that a false proof costs.
+ */
+export interface SpendNote {
+  readonly type: "spend_note";
+  readonly network: Uint8Array;
+  readonly kind: NoteKind;
+  readonly size: bigint;
+  readonly root: Uint8Array;
+  readonly nullifier: Uint8Array;
+  readonly receiver: Uint8Array;
+  readonly proof: Uint8Array;
 }
 
 /**
@@ -5996,11 +6130,12 @@ export interface TicketAmount {
 
 /**
  * Whether a node `sells` tickets, and the difficulty of its puzzle: one of 2^bits tries solves it. Tickets that it has
- * sold stay good.
+ * sold stay good. If it `takes_notes`, it lets in everybody who pays with a note.
  */
 export interface TicketTerms {
   readonly sells: boolean;
   readonly puzzle_bits: number;
+  readonly takes_notes: boolean;
 }
 
 /**
@@ -6100,6 +6235,7 @@ export interface Nouns {
   account_keys: AccountKeys;
   account_news: AccountNews;
   ack: Ack;
+  add_note: AddNote;
   agreement: Agreement;
   anchor: Anchor;
   anchor_news: AnchorNews;
@@ -6128,6 +6264,7 @@ export interface Nouns {
   ask_keys: AskKeys;
   ask_log: AskLog;
   ask_members: AskMembers;
+  ask_notes: AskNotes;
   ask_obligations: AskObligations;
   ask_offer: AskOffer;
   ask_ordered: AskOrdered;
@@ -6260,6 +6397,14 @@ export interface Nouns {
   name_leader: NameLeader;
   name_recovery: NameRecovery;
   named_letter: NamedLetter;
+  note_added: NoteAdded;
+  note_kind: NoteKind;
+  note_news: NoteNews;
+  note_page: NotePage;
+  note_question: NoteQuestion;
+  note_receipt: NoteReceipt;
+  note_spending: NoteSpending;
+  note_spent: NoteSpent;
   obligations: Obligations;
   offer: Offer;
   open_channel: OpenChannel;
@@ -6340,6 +6485,7 @@ export interface Nouns {
   slot_opened: SlotOpened;
   slot_ran: SlotRan;
   slot_result: SlotResult;
+  spend_note: SpendNote;
   stamp: Stamp;
   standing: Standing;
   stark_proof: StarkProof;
@@ -6789,6 +6935,19 @@ export interface Verbs {
    */
   resume: { takes: {  }; gives: ServiceView };
   /**
+   * The root and the crowd of one kind of notes, and a page of its leaves. Check the proof first.
+   */
+  note_page: { takes: { body: NoteQuestion }; gives: NotePage };
+  /**
+   * Gives a note to the receiver that its proof names. The answer proves the ledger's `note_spent`. Check its receiver:
+   * a note that was spent before has the event of that spend.
+   */
+  spend_note: { takes: { body: NoteSpending }; gives: RecordProof };
+  /**
+   * Brings an `add_note` to the ledger. The same order again adds nothing.
+   */
+  add_note: { takes: { body: MoneyOrder }; gives: void };
+  /**
    * Takes a witness's objection to a step. When too few witnesses are left to approve, the job is cancelled.
    */
   object_to_step: { takes: { body: Uint8Array }; gives: Heard };
@@ -6960,11 +7119,11 @@ export interface Verbs {
    */
   open_ticket_sale: { takes: { body: TicketAmount }; gives: TicketSales };
   /**
-   * Whether the node sells tickets, and how hard its puzzle is.
+   * Whether the node sells tickets and takes notes, and how hard its puzzle is.
    */
   ticket_terms: { takes: {  }; gives: TicketTerms };
   /**
-   * Changes whether the node sells tickets, and how hard its puzzle is.
+   * Changes whether the node sells tickets and takes notes, and how hard its puzzle is.
    */
   set_ticket_terms: { takes: { body: TicketTerms }; gives: TicketTerms };
   /**

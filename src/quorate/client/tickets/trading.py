@@ -1,23 +1,22 @@
 """Buys tickets, redeems them, and gives them back (docs/anonymous.md).
 
-Each step is on disk before it is sent, and can be repeated. A fresh identity never uses a connection or a session of
-its buyer.
+Each step is on disk before it is sent, and can be repeated.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
-from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
-from typing import Any, NamedTuple
+from collections.abc import Callable, Coroutine, Sequence
+from typing import Any
 
 import msgspec
 
 from quorate import errors
 from quorate.client.access import Blocking
-from quorate.client.courier import Courier, DoorKey
+from quorate.client.courier import Courier
 from quorate.client.draws import Notary
+from quorate.client.holding import Holding, Taken, now_ms
 from quorate.client.keyring import Keyring
 from quorate.client.money import VALID_MS
 from quorate.client.tickets.wallet import Ticket, TicketFolder, TicketOrder, TicketState, Wallet
@@ -28,7 +27,6 @@ from quorate.crypto.signing import Identity, RandomBytes
 from quorate.doors import verbs
 from quorate.mail.orders import nameless_account, signed_order
 from quorate.model.codec import encode, noun
-from quorate.model.identity import DEFAULT_SUITE, Suite
 from quorate.model.ticket import (
     AMOUNTS_MICRO,
     BuyTicket,
@@ -41,13 +39,11 @@ from quorate.model.ticket import (
     TicketTerms,
     valid_until_ms,
 )
-from quorate.model.transaction import TransferCredits
-from quorate.model.units import AMOUNT_MAX, MicroCredits, Millis, NodeId
+from quorate.model.units import AMOUNT_MAX, Millis
 from quorate.node.admission.puzzle import search, ticket_puzzle
 
 BUYERS_MIN = 2
 BOUGHT_MAX = 100
-_LOCK = "ticket"
 _NOT_PAID = (errors.TooFewCredits, errors.ClockSkew, errors.TicketExpired)
 
 
@@ -63,18 +59,12 @@ class TicketView(msgspec.Struct, frozen=True):
     jobs: tuple[str, ...]
 
 
-class TakenTicket(NamedTuple):
-    """A redeemed ticket without a job. No other process takes it until `release` is called."""
-
-    folder: TicketFolder
-    release: Callable[[], None]
-
-
 class Tickets:
     """The tickets of one identity at one node."""
 
     def __init__(self, notary: Notary, keyring: Keyring, courier: Courier, draw: RandomBytes) -> None:
         self.wallet = Wallet(keyring)
+        self.holding = Holding(notary, courier, draw)
         self._notary = notary
         self._courier = courier
         self._draw = draw
@@ -119,11 +109,10 @@ class Tickets:
         return [await self._finish(self._ordered(key, payer)) for _ in range(count)]
 
     def _ordered(self, key: TicketKey, payer: str) -> TicketFolder:
-        suites, now_ms = self._notary.genesis.suites, _now_ms()
-        suite = DEFAULT_SUITE if DEFAULT_SUITE in suites else Suite(suites[0])  # the buyer's own could link the two
-        ticket = Ticket(key, suite, self._draw(KEY_BYTES), self._draw(blind_rsa.PREFIX_BYTES), now_ms)
+        ticket = Ticket(key, self.holding.suite, self._draw(KEY_BYTES), self._draw(blind_rsa.PREFIX_BYTES), now_ms())
         blinded = blind_rsa.blinded(key.modulus, ticket.message, self._draw)
-        purchase = BuyTicket(key.network, value_digest(key), key.epoch, blinded.message, Millis(now_ms + VALID_MS))
+        until_ms = Millis(ticket.bought_ms + VALID_MS)
+        purchase = BuyTicket(key.network, value_digest(key), key.epoch, blinded.message, until_ms)
         folder = self.wallet.folder(self._draw(6).hex())
         folder.save_order(TicketOrder(ticket, purchase, blinded.inverse, payer))
         return folder
@@ -150,25 +139,15 @@ class Tickets:
         return finished
 
     def _in(self, *states: TicketState) -> Sequence[TicketFolder]:
-        return [folder for folder in self.wallet.all() if folder.state(_now_ms()) in states]
+        return [folder for folder in self.wallet.all() if folder.state(now_ms()) in states]
 
-    @contextlib.asynccontextmanager
-    async def _as(self, name: str) -> AsyncIterator[tuple[Identity, Courier]]:
+    def _as(self, name: str) -> contextlib.AbstractAsyncContextManager[tuple[Identity, Courier]]:
         """The keys and the courier of the ticket with this name, or the user's own."""
-        if not name:
-            yield self._notary.identity, self._courier
-            return
-        ticket = self.wallet.folder(name).ticket
-        async with self.courier_of(ticket) as own:
-            yield ticket.identity, own
-
-    def courier_of(self, ticket: Ticket) -> Courier:
-        key = DoorKey(ticket.identity, self._notary.network, ticket.key.issuer.hex(), self._courier.url)
-        return self._courier.apart(key)
+        return self.holding.acting(self.wallet.folder(name) if name else None)
 
     # Redeeming
 
-    async def take(self, least_micro: int = 0, *, buy: bool = False) -> TakenTicket:
+    async def take(self, least_micro: int = 0, *, buy: bool = False) -> Taken:
         """Redeems the oldest of the smallest tickets that have `least_micro` and a crowd. With `buy`, it buys one if
         there is none. Raises NoCrowd or NoTicket, and has then paid nothing."""
         amount = next((amount for amount in AMOUNTS_MICRO if amount >= least_micro), None)
@@ -194,16 +173,16 @@ class Tickets:
             "you have no ticket for this", field="anonymous", fix=f"quorate ticket buy --amount {amount}"
         )
 
-    async def _take(self, amount: int, answer: TicketSales, sales: dict[TicketKey, TicketsSold]) -> TakenTicket | None:
+    async def _take(self, amount: int, answer: TicketSales, sales: dict[TicketKey, TicketsSold]) -> Taken | None:
         usable = (folder for folder in self._in("redeemed", "ready") if folder.ticket.key.amount_micro >= amount)
         for folder in sorted(usable, key=lambda one: (not one.has("redeemed"), one.ticket.key.amount_micro)):
-            if (buyers := _view(folder, sales).buyers) >= BUYERS_MIN and (release := _locked(folder)):
+            if (buyers := _view(folder, sales).buyers) >= BUYERS_MIN and (release := folder.locked()):
                 try:
                     await self._redeem(folder, answer, buyers)
                 except BaseException:
                     release()
                     raise
-                return TakenTicket(folder, release)
+                return Taken(folder, release)
         return None
 
     async def _redeem(self, folder: TicketFolder, answer: TicketSales, buyers: int) -> None:
@@ -228,7 +207,7 @@ class Tickets:
         await self._finish_all()
         (answer, _), total = await self._sales(), 0
         for folder in self._in("ready", "redeemed", "expired"):
-            if release := _locked(folder):
+            if release := folder.locked():
                 gone = errors.TicketSpent, errors.NotSignedIn
                 with contextlib.suppress(*gone), contextlib.ExitStack() as held:
                     held.callback(release)
@@ -236,44 +215,17 @@ class Tickets:
         return total
 
     async def _give_back(self, folder: TicketFolder, answer: TicketSales) -> int:
-        if folder.state(_now_ms()) != "expired":
+        if folder.state(now_ms()) != "expired":
             await self._redeem(folder, answer, buyers=0)  # no job may use it from now on
-        return await self._empty(folder, self._notary.identity.node_id) if folder.has("shown") else 0
+        return await self.holding.emptied(folder, self._notary.identity.node_id) if folder.has("shown") else 0
 
     async def renew(self) -> tuple[TicketView, ...]:
         """Buys new tickets with the change of settled jobs. That links these jobs with each other, but not with you.
         What is less than a ticket waits for the next time."""
         finished = await self._finish_all()
-        settled = [folder for folder in self._in("used") if await self._is_settled(folder)]
-        if not settled:
-            return await self._views(finished)
-        *others, newest = settled
-        for folder in others:
-            await self._empty(folder, newest.ticket.identity.node_id)
-        async with self._as(newest.name) as (identity, courier):
-            count = await _balance_micro(identity, courier) // AMOUNTS_MICRO[0]
-        return await self._views([*finished, *await self._buy(min(count, BOUGHT_MAX), AMOUNTS_MICRO[0], newest.name)])
-
-    async def _is_settled(self, folder: TicketFolder) -> bool:
-        try:
-            folder.keyring.claim(_LOCK).release()
-        except errors.WorldError:  # another process is still sending its job
-            return False
-        try:
-            async with self._as(folder.name) as (_, courier):
-                views = (await courier.ask(verbs.listing, verbs.Newest())).jobs
-        except errors.NotSignedIn:  # the node has forgotten this identity
-            return False
-        return all(view.settled for view in views)
-
-    async def _empty(self, folder: TicketFolder, to: NodeId) -> int:
-        async with self._as(folder.name) as (identity, courier):
-            if left := await _balance_micro(identity, courier):
-                network, until = self._notary.network, Millis(_now_ms() + VALID_MS)
-                move = TransferCredits(network, to, MicroCredits(left), until, self._draw(KEY_BYTES))
-                await courier.ask(verbs.move, signed_order(identity, network, move, self._draw))
-        folder.mark("closed")
-        return left
+        payer, free = await self.holding.gathered(self.wallet.all())
+        count = min(free // AMOUNTS_MICRO[0], BOUGHT_MAX)
+        return await self._views([*finished, *await self._buy(count, AMOUNTS_MICRO[0], payer.name if payer else "")])
 
 
 class BlockingTickets:
@@ -301,24 +253,4 @@ def _view(folder: TicketFolder, sales: dict[TicketKey, TicketsSold]) -> TicketVi
     ticket, key = folder.ticket, folder.ticket.key
     buyers = folder.buyers if folder.has("redeemed") else sales[key].buyers if key in sales else 0
     jobs, until_ms = tuple(path.name for path in folder.jobs), valid_until_ms(key.epoch)
-    return TicketView(folder.name, folder.state(_now_ms()), key.amount_micro, ticket.bought_ms, until_ms, buyers, jobs)
-
-
-def _locked(folder: TicketFolder) -> Callable[[], None] | None:
-    """What ends the lock. None if another process has this ticket, or has used it meanwhile."""
-    try:
-        lock = folder.keyring.claim(_LOCK)
-    except errors.WorldError:
-        return None
-    if folder.jobs or folder.has("closed"):
-        lock.release()
-        return None
-    return lock.release
-
-
-async def _balance_micro(identity: Identity, courier: Courier) -> int:
-    return (await courier.ask(verbs.account, verbs.AccountName(identity.node_id.hex()))).balance_micro
-
-
-def _now_ms() -> int:
-    return time.time_ns() // 1_000_000
+    return TicketView(folder.name, folder.state(now_ms()), key.amount_micro, ticket.bought_ms, until_ms, buyers, jobs)

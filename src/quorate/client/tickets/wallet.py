@@ -1,33 +1,28 @@
-"""The files of tickets. Each ticket has a folder, which is also the keyring of its fresh identity.
+"""The files of tickets. `holding.py` has those that they share with notes.
 
 client/tickets/<name>/order.key     a purchase; on disk before it is sent, and deleted once the ticket is signed
                       ticket.key    the signed ticket, with the seed of the only identity that can redeem it
-                      shown         its redemption has begun
-                      redeemed      it has ended; the file has the size of the crowd
-                      closed        nothing is left in it
-                      names/<job>   the jobs that it has paid
 """
 
 from __future__ import annotations
 
 import contextlib
-from pathlib import Path
-from typing import Literal, TypeVar
+from typing import Literal
 
 import msgspec
 
-from quorate.adapters.keys import read_secret, write_secret
+from quorate.adapters.keys import write_secret
+from quorate.client.holding import Holder, HolderFolder
 from quorate.client.keyring import Keyring
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity
-from quorate.errors import MissingKey, PolicyRefused, WrongKey
+from quorate.errors import MissingKey
 from quorate.ledger.tickets import ticket_message
 from quorate.model.identity import Suite
 from quorate.model.ticket import BuyTicket, TicketKey, valid_until_ms
 
 FOLDER = "tickets"
 TicketState = Literal["unsigned", "ready", "redeemed", "used", "expired", "closed"]
-Mark = Literal["shown", "redeemed", "closed"]
 
 
 class Ticket(msgspec.Struct, frozen=True):
@@ -61,14 +56,8 @@ class TicketOrder(msgspec.Struct, frozen=True):
     payer: str
 
 
-_Saved = TypeVar("_Saved", Ticket, TicketOrder)
-
-
-class TicketFolder:
-    def __init__(self, path: Path) -> None:
-        self.name = path.name
-        self.keyring = Keyring(path)
-        self._path = path
+class TicketFolder(HolderFolder):
+    paper = "ticket"
 
     @property
     def ticket(self) -> Ticket:
@@ -81,12 +70,10 @@ class TicketFolder:
     def order(self) -> TicketOrder:
         return self._read("order.key", TicketOrder)
 
-    def _read(self, name: str, kind: type[_Saved]) -> _Saved:
-        try:
-            return msgspec.msgpack.decode(read_secret(self._path / name), type=kind)
-        except (msgspec.MsgspecError, UnicodeDecodeError):
-            fix = "restore it from a copy, or move its folder away"
-            raise WrongKey(f"{self._path / name} is damaged", field="ticket", fix=fix) from None
+    @property
+    def holder(self) -> Holder:
+        ticket = self.ticket
+        return Holder(ticket.identity, ticket.key.issuer, ticket.key.amount_micro, ticket.bought_ms)
 
     def save_order(self, order: TicketOrder) -> None:
         write_secret(self._path / "order.key", msgspec.msgpack.encode(order))
@@ -99,25 +86,6 @@ class TicketFolder:
         (self._path / "order.key").unlink(missing_ok=True)
         with contextlib.suppress(OSError):
             self._path.rmdir()
-
-    def mark(self, mark: Mark, number: int = 0) -> None:
-        self._write_once(mark, b"%d\n" % number)
-
-    def _write_once(self, name: str, content: bytes) -> None:
-        with contextlib.suppress(PolicyRefused):  # another process was faster
-            write_secret(self._path / name, content)
-
-    def has(self, name: str) -> bool:
-        return (self._path / name).exists()
-
-    @property
-    def buyers(self) -> int:
-        """The crowd at the time of the redemption."""
-        return int(text) if (text := read_secret(self._path / "redeemed").strip()).isdigit() else 0
-
-    @property
-    def jobs(self) -> list[Path]:
-        return sorted((self._path / "names").glob("[0-9a-f]" * 64))
 
     def state(self, now_ms: int) -> TicketState:
         if self.has("closed"):
@@ -143,15 +111,3 @@ class Wallet:
         found = map(TicketFolder, sorted((self._user / FOLDER).glob("*")))
         whole = (one for one in found if one.has("ticket.key") or one.has("order.key"))
         return sorted(whole, key=lambda one: one.ticket.bought_ms)
-
-    def of_job(self, beginning: str | None) -> TicketFolder | None:
-        """The ticket that has paid this job. For None: that of the newest job from this machine, if a ticket paid it.
-        Only files are read, because a question to the node would link job and name."""
-        jobs = list((self._user / FOLDER).glob("*/names/[0-9a-f]*"))
-        if beginning is None:
-            named = self._user / "names"
-            jobs = [job for job in jobs if not named.exists() or job.stat().st_mtime_ns > named.stat().st_mtime_ns]
-        else:
-            jobs = [job for job in jobs if beginning.strip() and job.name.startswith(beginning.strip().lower())]
-        newest = max(jobs, key=lambda job: job.stat().st_mtime_ns, default=None)
-        return TicketFolder(newest.parent.parent) if newest else None

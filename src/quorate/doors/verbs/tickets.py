@@ -40,11 +40,11 @@ async def redeem_ticket(desk: Issuer, caller: Caller, ask: Redemption) -> None:
 
 @verb("GET", "/v1/ticket-terms", Scope.SIGNED_IN, role=ISSUER)
 async def ticket_terms(desk: Issuer, caller: Caller, ask: None) -> TicketTerms:
-    """Whether the node sells tickets, and how hard its puzzle is."""
-    return desk.terms
+    """Whether the node sells tickets and takes notes, and how hard its puzzle is."""
+    return desk.holders.terms
 
 
 @verb("POST", "/v1/ticket-terms", Scope.OWNER, role=ISSUER)
 async def set_ticket_terms(desk: Issuer, caller: Caller, ask: TicketTerms) -> TicketTerms:
-    """Changes whether the node sells tickets, and how hard its puzzle is."""
-    return await desk.set_terms(ask)
+    """Changes whether the node sells tickets and takes notes, and how hard its puzzle is."""
+    return await desk.holders.set_terms(ask)

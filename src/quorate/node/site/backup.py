@@ -42,12 +42,14 @@ from quorate.node.wiring import backup_tools
 
 STORE, CONFIG, GENESIS = "node/store.db", "node/config.json", "network.cbor"
 _NAME = r"\w[\w.-]{0,79}"
-_USER = rf"client/(as/{_NAME}/)?(tickets/{_NAME}/)?"
+_USER = rf"client/(as/{_NAME}/)?((tickets|notes)/{_NAME}/)?"
 KEPT = re.compile(
     r"network\.cbor|authority\.pem|artefact\.key|enclaves\.toml|node/store\.db|functions/[a-z][a-z0-9_-]{0,39}"
     r"|(node|validator)/((config|addresses)\.json|tls\.pem|(identity|seal|tls|bucket|consensus|draw)\.key)"
     r"|node/blobs/[0-9a-f]{2}/[0-9a-f]{62,64}|node/data/[0-9a-f]{64}/[0-9]{1,12}"
-    rf"|{_USER}((identity|vault|vault-[0-9]+|ticket|order)\.key|door\.json|shown|redeemed|closed)"
+    rf"|{_USER}((identity|vault|vault-[0-9]+|ticket|order|note)\.key|door\.json)"
+    rf"|{_USER}(shown|redeemed|closed|named|refused|node)"
+    r"|node/notes/[0-9a-f]+/(note\.key|closed|named|refused)"
     rf"|{_USER}(jobs|names|data|submitted|plans|places|shunned|models|tails|splits|budgets/{_NAME})/{_NAME}"
     rf"|{_USER}proposals/[0-9a-f]{{64}}\.{_NAME}"
 )

@@ -110,7 +110,7 @@ class ProofSystem:
     @cached_property
     def sources(self) -> bytes:
         """The digest of the sources that the file was built from."""
-        return self._ask("about")[0]
+        return self.ask("about")[0]
 
     @cached_property
     def has_native_prover(self) -> bool:
@@ -119,12 +119,12 @@ class ProofSystem:
         return native.is_built_from(self.sources)
 
     def soundness(self) -> list[ClassSoundness]:
-        found = wire.cells_in(self._ask("soundness")[0])
+        found = wire.cells_in(self.ask("soundness")[0])
         return [ClassSoundness(found[at], bool(found[at + 1]), found[at + 2]) for at in range(0, len(found), 3)]
 
     def tables(self) -> str:
         """All tables with their rules, as in `docs/spec/stark-tables.txt`."""
-        return self._ask("tables")[0].decode()
+        return self.ask("tables")[0].decode()
 
     def commit(self, values: Mapping[str, Argument], salt: bytes) -> bytes:
         """The commitment to hidden arguments, each under the name of its parameter. It depends on no program."""
@@ -133,7 +133,7 @@ class ProofSystem:
         for name in values:
             if not binary.NAME.fullmatch(name.encode(errors="replace")):
                 raise errors.WrongArguments(f"{name!r} cannot name a parameter", field="hidden", limit="32 letters")
-        return self._ask("commit", *wire.secret_fields(values, _of_32_bytes("salt", salt)))[0]
+        return self.ask("commit", *wire.secret_fields(values, _of_32_bytes("salt", salt)))[0]
 
     def run(self, program: bytes, call: Call, hidden: Hidden | None = None, *, fuel: int = _RUN_FUEL) -> TracedRun:
         """Runs the tracer, and proves nothing. Raises BadContract, UnknownFunction, WrongArguments or NotProvable, and
@@ -150,11 +150,7 @@ class ProofSystem:
         arguments, secrets = _split(program, call, terms.hidden)
         statement = self._statement(program, call, terms, arguments, secrets)
         fields = ["prove", *wire.statement_fields(program, statement), value_digest(statement), *secrets.fields()]
-        try:
-            answer = self.prover_answer(wire.request_of([*fields, os.urandom(32)]), limits)
-            return StarkProof(statement, wire.fields_in(answer)[0])
-        except WireRefusal as refusal:
-            raise _failure(refusal, limits.memory_bytes) from None
+        return StarkProof(statement, self.proved(*fields, os.urandom(32), limits=limits))
 
     def prover_answer(self, request: bytes, limits: ProverLimits = _WIDEST_LIMITS) -> bytes:
         """The raw answer of the fastest prover at hand. Raises WireRefusal, RunTimeout or Interrupted."""
@@ -179,12 +175,24 @@ class ProofSystem:
         require_declared(statement, program)
         fields = ["verify", *wire.statement_fields(program, statement), value_digest(statement), proof.proof]
         try:
-            wire.fields_in(self.sandbox.metered(wire.request_of(fields), fuel, VERIFY_MEMORY_BYTES)[0])
+            self.checked(*fields, fuel=fuel)
         except WireRefusal as refusal:
             field, said = _REFUTATIONS.get(refusal.name, ("proof", _plainly(refusal.detail)))
             raise errors.BadProof(said, field=field) from None
 
-    def _ask(self, *fields: WireField, fuel: int = _RUN_FUEL) -> list[bytes]:
+    def checked(self, *fields: WireField, fuel: int) -> None:
+        """A request that verifies, within the limits of the protocol. Raises WireRefusal."""
+        wire.fields_in(self.sandbox.metered(wire.request_of(fields), fuel, VERIFY_MEMORY_BYTES)[0])
+
+    def proved(self, *fields: WireField, limits: ProverLimits = _WIDEST_LIMITS) -> bytes:
+        """The proof that a request makes."""
+        try:
+            return wire.fields_in(self.prover_answer(wire.request_of(fields), limits))[0]
+        except WireRefusal as refusal:
+            raise _failure(refusal, limits.memory_bytes) from None
+
+    def ask(self, *fields: WireField, fuel: int = _RUN_FUEL) -> list[bytes]:
+        """The answer to any other request."""
         try:
             return wire.fields_in(self.sandbox.metered(wire.request_of(fields), fuel, _RUN_MEMORY_BYTES)[0])
         except WireRefusal as refusal:
@@ -194,7 +202,7 @@ class ProofSystem:
         self, program: bytes, call: Call, arguments: tuple[StarkArgument, ...], secrets: _Secrets, fuel: int = _RUN_FUEL
     ) -> TracedRun:
         asked = wire.call_fields(program, call.function, arguments, call.cycles_max)
-        return traced_run_in(self._ask("run", *asked, *secrets.fields(), fuel=fuel))
+        return traced_run_in(self.ask("run", *asked, *secrets.fields(), fuel=fuel))
 
     def _statement(
         self, program: bytes, call: Call, terms: ProofTerms, arguments: tuple[StarkArgument, ...], secrets: _Secrets

@@ -9,8 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
+from quorate.crypto.digests import value_digest
 from quorate.ledger.accounts import holdings_of
 from quorate.ledger.anchors import last_anchor
+from quorate.ledger.notes import leaves_from, newest_event, root_at
 from quorate.ledger.services import event_of, rows_for
 from quorate.ledger.state import State
 from quorate.ledger.tickets import funds_of
@@ -21,6 +23,7 @@ from quorate.model.codec import Value, decode, encode
 from quorate.model.evidence import Hello, Proven
 from quorate.model.members import NEWS_MAX, AskMembers, MemberNews, Removed
 from quorate.model.money import AccountNews, AskAccount
+from quorate.model.note import AskNotes, NoteNews
 from quorate.model.recovery import NO_KEY_RECORD, AskChange, AskKeys, KeyNews
 from quorate.model.service import AskServices, ServiceNews
 from quorate.model.ticket import AskTickets, TicketNews
@@ -55,6 +58,7 @@ class Herald:
             AskKeys: self._asked_keys,
             AskAccount: self._asked_account,
             AskTickets: self._asked_tickets,
+            AskNotes: self._asked_notes,
             AskChannel: self._asked_channel,
             AskAnchor: self._asked_anchor,
             AskServices: self._asked_services,
@@ -163,4 +167,16 @@ class Herald:
         for proven in filter(None, (self._prove(encode(fund.sales), fund.place) for fund in funds)):
             turn.send(letter.sender, proven, after_save=True)
         news = TicketNews(self._node.network, ask.nonce, tuple(fund.sales for fund in funds))
+        turn.send(letter.sender, news, after_save=True)
+
+    def _asked_notes(self, letter: Letter, turn: Turn) -> None:
+        ask, state = decode(letter.body, AskNotes), self._state()
+        tree = value_digest(ask.kind)
+        kept = state.spent_notes.get((tree, ask.nullifier)) if ask.nullifier else newest_event(state, ask.kind)
+        if kept and (proven := self._prove(kept.event, kept.place)):
+            turn.send(letter.sender, proven, after_save=True)
+        leaves = b"" if ask.nullifier else leaves_from(state, ask.kind, ask.start)
+        news = NoteNews(
+            self._node.network, ask.nonce, kept.event if kept else b"", root_at(state, tree, ask.size), leaves
+        )
         turn.send(letter.sender, news, after_save=True)

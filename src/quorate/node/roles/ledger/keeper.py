@@ -46,6 +46,7 @@ from quorate.model.dispute import Refuted
 from quorate.model.evidence import Proven, Signed
 from quorate.model.leaving import AskObligations
 from quorate.model.ledger_events import Registered, WindowsOpened
+from quorate.model.note import AddNote
 from quorate.model.recovery import HoldShares, NameRecovery
 from quorate.model.service import OpenService, ServiceChanged
 from quorate.model.settlement import Settlement
@@ -95,6 +96,7 @@ NEW_WORK = (
     OpenEscrow,
     TicketKey,
     BuyTicket,
+    AddNote,
     OpenChannel,
     Anchor,
     OpenService,

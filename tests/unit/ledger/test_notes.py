@@ -1,0 +1,124 @@
+"""The ledger's rules of notes, with real proofs."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+from tests.support.ledger_juries import settled
+from tests.support.ledger_notes import AMOUNT, MONEY, Pool, secret_of
+from tests.support.ledger_world import World, seeded
+from tests.support.proof_lab import P
+
+from quorate.crypto.digests import value_digest
+from quorate.ledger import invariants
+from quorate.ledger.quotas import FALSE_NOTES
+from quorate.ledger.status import Status
+from quorate.mail.orders import nameless_account
+from quorate.model.codec import decode
+from quorate.model.note import NOTE_FEE_MICRO, NoteAdded, NoteKind, NoteSpent
+from quorate.model.units import DAY_MS, HOUR_MS
+
+
+def test_a_note_moves_the_root_and_is_spent_once() -> None:
+    pool = Pool(2)
+    world, receiver = pool.world, pool.world.node
+    before, had = world.balance(world.requester), world.balance(receiver)
+    early, order = pool.spend(1), pool.order()
+    added = decode(world.post(world.requester, order).events[0].event, NoteAdded)
+    pool.add(world.requester, order)  # the same order again
+    assert (added.size, added.accounts, before - world.balance(world.requester)) == (3, 1, AMOUNT + NOTE_FEE_MICRO)
+    late = pool.spend(1)
+    assert early.root != added.root == late.root
+    spent = decode(world.post(pool.member, early).events[0].event, NoteSpent)
+    assert (spent.receiver, spent.size, spent.accounts) == (receiver.node_id, 2, 1)
+    assert world.status(pool.member, early) == "ok"
+    world.wait(3 * DAY_MS)
+    world.crash()
+    assert world.status(pool.member, early) == world.status(pool.member, late) == Status.NOTE_SPENT
+    assert world.balance(receiver) == had + AMOUNT
+    invariants.check(world.state)
+
+
+def test_a_proof_holds_for_no_other_root_receiver_nullifier_or_kind() -> None:
+    pool = Pool(1)
+    world, first = pool.world, pool.spend(0)
+    pool.add(world.requester, pool.order())
+    assert world.status(world.requester, replace(pool.order_for(settled(world)), leaf=pool.leaves[0])) == "ok"
+    pool.kind, other_kind = MONEY, pool.kind  # its tree has the root of the first note too
+    second_form = (int.from_bytes(first.nullifier[:4], "little") + P).to_bytes(4, "little") + first.nullifier[4:]
+    changes: list[dict[str, Any]] = [
+        {"receiver": pool.member.node_id},
+        {"size": 2, "root": world.state.note_trees[value_digest(MONEY)].newest.root},
+        {"nullifier": bytes(32)},
+        {"nullifier": second_form},
+        {"kind": other_kind},
+        {"proof": first.proof[:-1]},
+        {"proof": b""},
+    ]
+    assert {world.status(pool.member, replace(first, **one)) for one in changes} == {Status.NOTE_FORGED}
+    assert world.status(pool.member, pool.spend(0, secret=secret_of(9))) == Status.NOTE_ROOT_UNKNOWN
+    assert world.status(pool.member, replace(first, size=0)) == Status.NOTE_ROOT_UNKNOWN
+    assert world.status(pool.member, replace(first, receiver=world.stranger.node_id)) == Status.ACCOUNT_UNKNOWN
+    assert world.status(pool.member, first) == "ok"
+
+
+def test_false_proofs_cost_the_ledger_only_so_many_checks() -> None:
+    pool = Pool(1)
+    world, good, stranger = pool.world, pool.spend(0), seeded("nameless")
+    world.post(stranger, nameless_account(stranger, world.network))
+    assert world.status(stranger, good) == Status.NOT_AUTHORISED
+    for number in range(FALSE_NOTES.most):
+        assert world.status(pool.member, replace(good, proof=bytes(number))) == Status.NOTE_FORGED
+    assert world.status(pool.member, good) == Status.QUOTA_USED
+    world.wait(HOUR_MS)
+    assert world.status(pool.member, good) == "ok"
+
+
+def test_a_leaf_that_is_paid_twice_is_spent_twice_and_a_fresh_receiver_is_no_crowd() -> None:
+    pool = Pool(1)
+    world, fresh = pool.world, seeded("fresh")
+    pool.add(world.node, pool.order(leaf=pool.leaves[0]))
+    world.post(fresh, nameless_account(fresh, world.network))
+    for position in (0, 1):
+        assert world.status(pool.member, pool.spend(position, fresh.node_id, secret_of(0))) == "ok"
+    pool.add(fresh, pool.order())
+    assert world.state.note_trees[value_digest(MONEY)].newest.accounts == 2
+    assert world.status(fresh, pool.order()) == Status.BALANCE_TOO_LOW
+    invariants.check(world.state)
+
+
+def test_a_settled_job_gives_its_requester_one_note_of_its_program() -> None:
+    pool = Pool()
+    world, unsettled = pool.world, pool.world.open("trust", k=1)
+    assert world.status(world.requester, pool.order_for(unsettled)) == Status.NO_RESULT
+    order = pool.order_for(settled(world))
+    assert world.status(world.node, order) == Status.NO_RESULT
+    assert world.status(world.requester, replace(order, kind=NoteKind(0, bytes(32)))) == Status.NO_RESULT
+    pool.add(world.requester, order)
+    assert world.status(world.requester, pool.order(job=order.job)) == Status.RESULT_NOTED
+    accounts = world.state.accounts
+    assert world.status(pool.member, pool.spend(0, world.stranger.node_id)) == "ok"
+    assert world.state.accounts is accounts
+    invariants.check(world.state)
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"kind": NoteKind(AMOUNT + 1, None)},
+        {"kind": NoteKind(0, None)},
+        {"kind": NoteKind(AMOUNT, bytes(32))},
+        {"job": b"job"},
+        {"leaf": bytes(28) + P.to_bytes(4, "little")},
+    ],
+)
+def test_what_is_no_note_is_refused(changes: dict[str, Any]) -> None:
+    pool = Pool()
+    assert pool.world.status(pool.world.requester, pool.order(**changes)) == Status.MALFORMED
+
+
+def test_a_network_without_a_proof_system_has_no_notes() -> None:
+    world = World()
+    assert world.status(world.requester, Pool().order(network=world.network)) == Status.MALFORMED
