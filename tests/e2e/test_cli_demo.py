@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.support.long_mode import FULL, full_run_only
+from tests.support.long_mode import FRESH, LARGE, full_run_only
 from tests.support.network import until
 from tests.support.runtimes import runtimes_visible
 
@@ -110,7 +110,9 @@ INTERRUPTIONS = [
 ]
 
 
-@pytest.mark.parametrize(("words", "number"), INTERRUPTIONS if FULL else [INTERRUPTIONS[0], INTERRUPTIONS[3]])
+@pytest.mark.parametrize(
+    ("words", "number"), INTERRUPTIONS if LARGE else [INTERRUPTIONS[FRESH % 2], INTERRUPTIONS[2 + (FRESH + 1) % 6]]
+)
 @full_run_only
 def test_an_interrupted_demo_leaves_nothing(folder: Path, words: str, number: signal.Signals) -> None:
     with subprocess.Popen(

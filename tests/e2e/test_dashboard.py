@@ -23,7 +23,7 @@ from tests.support.apps import COUNTER
 from tests.support.commands import is_refused, quorate
 from tests.support.dashboards import PATIENCE_S, Dashboard, dashboard, words
 from tests.support.desks import ECHO
-from tests.support.long_mode import full_run_only
+from tests.support.long_mode import FRESH, LARGE, full_run_only
 from tests.support.network import QUICK_REFUNDS, Network, submitted_without_wraps, until
 from tests.support.repository import ROOT
 from tests.support.served_counter import serve_counter
@@ -464,11 +464,14 @@ async def tab(board: Dashboard) -> AsyncIterator[Any]:
 
 
 async def examine(tab: Any, name: str) -> None:
-    """Axe finds nothing, and nothing scrolls sideways, at both widths and in both colours."""
+    """Axe finds nothing, and nothing scrolls sideways, at both widths and in both colours. A small sample has each
+    width in one colour, which the seed chooses."""
     from axe_playwright_python.base import AXE_SCRIPT
 
     await tab.evaluate(f"() => {{ {AXE_SCRIPT} }}")
-    for width, colours, only in ((1280, "light", 0), (1280, "dark", 1), (390, "dark", 0), (390, "light", 1)):
+    one, other = ("light", "dark") if FRESH % 2 else ("dark", "light")
+    views = (1280, one, False), (390, other, False), (1280, other, True), (390, one, True)
+    for width, colours, only in views if LARGE or "QUORATE_SHOTS" in os.environ else views[:2]:
         await tab.set_viewport_size({"width": width, "height": 800})
         await tab.emulate_media(color_scheme=colours)
         await tab.evaluate("scrollTo(0, 0)")
@@ -477,7 +480,7 @@ async def examine(tab: Any, name: str) -> None:
         options = {"resultTypes": ["violations"], "preload": False} | ({"runOnly": ["cat.color"]} if only else {})
         options["rules"] = {"color-contrast-enhanced": {"enabled": False}}  # as by default
         found = await tab.evaluate("async (options) => (await axe.run(options)).violations", options)
-        assert [(one["id"], one["nodes"][0]["html"]) for one in found] == [], (name, width, colours)
+        assert [(fault["id"], fault["nodes"][0]["html"]) for fault in found] == [], (name, width, colours)
         assert await tab.evaluate("document.documentElement.scrollWidth") <= width, name
         assert await tab.evaluate("document.querySelector('nav').offsetHeight") < 60, "the menu has one line"
 

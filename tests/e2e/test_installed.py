@@ -54,6 +54,7 @@ def installed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Installed]:
     python = environment(folder / "environment", wheel=wheel)
     (folder / "work").mkdir()
     home = {"QUORATE_HOME": str(folder / "q"), "COLUMNS": "120", "QUORATE_RUNTIMES": str(SHELF.folder)}
+    home["QUORATE_GATEWAY_PORT"] = "0"
     yield Installed(python, variables(python, folder / "home") | home, folder / "work")
     with suppress(NoNetwork):
         control.down(folder / "q", purge=True)

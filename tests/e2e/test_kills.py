@@ -2,7 +2,8 @@
 billed once, nothing acknowledged is lost, nobody honest is slashed.
 
 Several networks run at the same time, because each often waits. More of them would starve the tests beside them.
-Only the full run has all cases and moments. A plain one kills each role after the first two calls of each kind.
+A plain run has three cases, and kills after the first two calls of each kind. The full run has all cases, and adds a
+fifth of the other moments, which its seed chooses. The large sample has them all.
 """
 
 from __future__ import annotations
@@ -14,12 +15,14 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
+from random import Random
 from typing import NamedTuple
 
 import pytest
 from tests.support import crashing_client, guests
 from tests.support.crashes import Calling, Cancelling, Killer, Story, Submitting, Survived, accounted
-from tests.support.long_mode import FULL
+from tests.support.long_mode import FRESH, FULL
+from tests.support.long_mode import LARGE as ALL_MOMENTS
 from tests.support.network import Network, running
 
 import quorate
@@ -52,7 +55,8 @@ class Case(NamedTuple):
     calls: frozenset[str]
 
     def wants(self, moment: str) -> bool:
-        return call_of(moment) in self.calls and (FULL or moment.startswith(("1@after", "2@after")))
+        is_drawn = ALL_MOMENTS or (FULL and not Random(f"{FRESH} {moment}").randrange(5))
+        return call_of(moment) in self.calls and (is_drawn or moment.startswith(("1@after", "2@after")))
 
 
 def call_of(moment: str) -> str:
@@ -93,6 +97,8 @@ CASES = {
     "provider, called": Case("provider-1", 4, calling, ("completed", COUNTED), 3, WRITING),
     "provider, cancelling": Case("provider-1", 3, cancelling, CANCELLED, 2, frozenset({"cancel"})),
 }
+if not ALL_MOMENTS:
+    CASES = {name: case._replace(least=len(case.calls)) for name, case in CASES.items()}
 if not FULL:
     CASES = {name: CASES[name]._replace(least=2) for name in ("node", "provider", "sequencer")}
 
@@ -198,7 +204,8 @@ class TestEveryMoment:
 def test_a_client_killed_at_every_moment_finds_its_job_again(network: Network) -> None:
     script = str(Path(crashing_client.__file__))
     environment = {**os.environ, "PYTHONPATH": str(guests.ROOT)}
-    number, killed, step = 0, 0, 1 if FULL else 3
+    step = 1 if ALL_MOMENTS else 3
+    number, killed = -(FRESH % step), 0
     while True:
         number += step
         command = [sys.executable, script, str(network.home), str(number)]

@@ -33,11 +33,13 @@ from quorate.doors.forms import BODY, CBOR, JSON, PRIVATE, JobChanges, Parameter
 from quorate.doors.parameters import read_parameters
 from quorate.doors.refusals import refusal
 from quorate.doors.verbs import VERBS, Caller, Verb, put_blob
+from quorate.doors.verbs.notes import spend_note
 from quorate.doors.verbs.table import ACCESS, EVERY_NODE, Desks
 from quorate.doors.verbs.witnesses import hand_in_approval
 from quorate.errors import InvalidField, MissingExtra, NotSignedIn, QuorateError, TooFast, UserError
 from quorate.model.codec import Value
 from quorate.model.dataset import SEALED_CHUNK_BYTES
+from quorate.model.note import NoteSpending
 from quorate.model.units import MIB
 
 log = logging.getLogger("quorate.node")
@@ -243,6 +245,8 @@ def _parameters(verb: Verb[Any, Any], request: Request) -> dict[str, Any]:
 
 def _body_max(verb: Verb[Any, Any], as_json: bool) -> int:
     """A value that asks for more than the usual room gets it. In JSON, its bytes take twice as much."""
+    if verb is spend_note:
+        return NoteSpending.size_max * (2 if as_json else 1)
     if verb.scope is access.Scope.PUBLIC and verb is not hand_in_approval:
         return bodies.FREE_BYTES
     if is_value(verb.takes) and verb.takes.size_max > Value.size_max:

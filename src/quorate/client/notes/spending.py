@@ -46,6 +46,7 @@ from quorate.receipt.events import recorded
 from quorate.verify.stark import notes
 
 ADDED_MAX = 100
+LAG_TRIES, LAG_WAIT_S = 10, 0.2
 NoteState = Literal["waiting", "unpaid", "ready", "redeemed", "used", "spent"]
 
 
@@ -84,6 +85,15 @@ class Notes:
     async def _views(self, folders: Sequence[NoteFolder]) -> tuple[OwnNoteView, ...]:
         return tuple([_view(folder, tree) async for folder, tree in self._with_trees(folders)])
 
+    async def _new_views(self, folders: Sequence[NoteFolder]) -> tuple[OwnNoteView, ...]:
+        """Some validators may be behind those that have acknowledged a note."""
+        for _ in range(LAG_TRIES):
+            views = await self._views(folders)
+            if all(view.state != "waiting" for view in views):
+                break
+            await asyncio.sleep(LAG_WAIT_S)
+        return views
+
     async def _with_trees(self, folders: Iterable[NoteFolder]) -> AsyncIterator[tuple[NoteFolder, LoadedTree]]:
         trees: dict[NoteKind, LoadedTree] = {}
         for folder in folders:
@@ -110,7 +120,7 @@ class Notes:
         if free < count * price:
             said, limit = f"{count * price:,} with the fees is more than is free", f"{free:,} micro-credits"
             raise errors.TooFewCredits(said, field="count", limit=limit, fix=f"add at most {free // price}")
-        return await self._views([await self._added(_money(amount_micro)) for _ in range(count)])
+        return await self._new_views([await self._added(_money(amount_micro)) for _ in range(count)])
 
     @property
     def _own_name(self) -> verbs.AccountName:
@@ -120,14 +130,14 @@ class Notes:
         """Adds the fact that a job of yours had a good result. Do it within a day after the job was settled."""
         body = (await self._courier.ask(verbs.receipt, verbs.JobName(job))).job.body
         kind = NoteKind(MicroCredits(0), decode(body, Job).core.program.digest)
-        return (await self._views([await self._added(kind, job=body)]))[0]
+        return (await self._new_views([await self._added(kind, job=body)]))[0]
 
     async def renew(self) -> tuple[OwnNoteView, ...]:
         """Turns the refunds of your anonymous jobs into notes. That links these jobs with each other, but not with you.
         What is less than a note waits for the next time."""
         payer, free = await self._holding.gathered([*Wallet(self._keyring).all(), *note_folders(self._keyring)])
         count = min(ADDED_MAX, free // (AMOUNTS_MICRO[0] + NOTE_FEE_MICRO))
-        return await self._views([await self._added(_money(AMOUNTS_MICRO[0]), payer) for _ in range(count)])
+        return await self._new_views([await self._added(_money(AMOUNTS_MICRO[0]), payer) for _ in range(count)])
 
     async def _added(self, kind: NoteKind, payer: HolderFolder | None = None, job: bytes = b"") -> NoteFolder:
         secret, network = self._draw(KEY_BYTES), self._notary.network
