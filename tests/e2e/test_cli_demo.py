@@ -108,6 +108,7 @@ INTERRUPTIONS = [
     for words in ("starting", "quorate run", "price ", "done ")
     for name, number in (("ctrl-c", signal.SIGINT), ("terminate", signal.SIGTERM))
 ]
+DRAWN_INTERRUPTIONS = [INTERRUPTIONS[FRESH % 2], INTERRUPTIONS[2 + (FRESH + 1) % 6]]
 
 
 @pytest.mark.parametrize(
