@@ -4,6 +4,7 @@ client/tickets/<name>/, client/notes/<name>/
     shown         its redemption has begun
     redeemed      it has ended; the file has the size of the crowd
     closed        nothing is left in it
+    used          a copy of this folder has paid a job
     names/<job>   the jobs that it has paid
 
 A fresh identity never uses a connection or a session of its owner.
@@ -34,7 +35,7 @@ from quorate.model.identity import DEFAULT_SUITE, Suite
 from quorate.model.transaction import TransferCredits
 from quorate.model.units import MicroCredits, Millis, NodeId
 
-Mark = Literal["shown", "redeemed", "closed", "named", "refused", "node"]
+Mark = Literal["shown", "redeemed", "closed", "named", "refused", "node", "seen", "used"]
 _LOCK = "ticket"
 _Saved = TypeVar("_Saved")
 
@@ -89,6 +90,10 @@ class HolderFolder(ABC):
     def jobs(self) -> list[Path]:
         return sorted((self._path / "names").glob("[0-9a-f]" * 64))
 
+    @property
+    def is_used(self) -> bool:
+        return bool(self.jobs) or self.has("used")
+
     def locked(self) -> Callable[[], None] | None:
         """What ends the lock. None if another process has this folder, or has used it meanwhile."""
         try:
@@ -135,7 +140,7 @@ class Holding:
 
     async def gathered(self, folders: Sequence[HolderFolder]) -> tuple[HolderFolder | None, int]:
         """Sends the change of settled jobs to the last of their holders. Returns that one and its money."""
-        used = (folder for folder in folders if folder.jobs and not folder.has("closed"))
+        used = (folder for folder in folders if folder.is_used and not folder.has("closed"))
         settled = [folder for folder in used if await self._is_settled(folder)]
         if not settled:
             return None, 0
@@ -157,13 +162,36 @@ class Holding:
             return False
         return all(view.settled for view in views)
 
+    async def given_back(self, folder: HolderFolder) -> int:
+        """Sends the money of a holder to the user, unless it has paid a job: a folder from a backup does not know of
+        it, and the transfer would show everybody whose job it was. If its node does not let the holder in, the user
+        brings the order. A tenant may not, and gets nothing for now."""
+        try:
+            async with self.acting(folder) as (_, courier):
+                has_jobs = bool((await courier.ask(verbs.listing, verbs.Newest())).jobs)
+                return await self._unless_used(folder, courier, has_jobs)
+        except errors.NotSignedIn:
+            with contextlib.suppress(errors.NotAllowed):
+                return await self._unless_used(folder, self._courier, has_jobs=False)
+        return 0
+
+    async def _unless_used(self, folder: HolderFolder, courier: Courier, has_jobs: bool) -> int:
+        if has_jobs or 0 < await _balance_micro(folder.holder.identity, courier) < folder.holder.amount_micro:
+            folder.mark("used")
+            return 0
+        return await self._sent_all(folder, courier, self._notary.identity.node_id)
+
     async def emptied(self, folder: HolderFolder, to: NodeId) -> int:
         """Sends all that a holder has, and returns the amount."""
-        async with self.acting(folder) as (identity, courier):
-            if left := await _balance_micro(identity, courier):
-                network, until = self._notary.network, Millis(now_ms() + VALID_MS)
-                move = TransferCredits(network, to, MicroCredits(left), until, self._draw(KEY_BYTES))
-                await courier.ask(verbs.move, signed_order(identity, network, move, self._draw))
+        async with self.acting(folder) as (_, courier):
+            return await self._sent_all(folder, courier, to)
+
+    async def _sent_all(self, folder: HolderFolder, courier: Courier, to: NodeId) -> int:
+        identity = folder.holder.identity
+        if left := await _balance_micro(identity, courier):
+            network, until = self._notary.network, Millis(now_ms() + VALID_MS)
+            move = TransferCredits(network, to, MicroCredits(left), until, self._draw(KEY_BYTES))
+            await courier.ask(verbs.move, signed_order(identity, network, move, self._draw))
         folder.mark("closed")
         return left
 

@@ -47,7 +47,9 @@ log = logging.getLogger("quorate.node")
 SMALL_BODY_MAX = MIB
 BODIES_BYTES_MAX = 256 * MIB
 APPROVALS_BYTES_MAX = 16 * MIB
-"""A receipt is the only large body that a stranger may send. It has room of its own, so it locks nobody else out."""
+SPENDS_BYTES_MAX = 16 * MIB
+"""Receipts and spends of notes are the only large bodies that a stranger may send. Each sort has room of its own, so it
+locks nobody else out."""
 STRANGERS_BYTES_MAX = 128 * MIB
 """For the large answers that strangers are still reading, such as the files of a log. One address gets half."""
 UPLOADS_BYTES_MAX = 4_096 * MIB
@@ -67,7 +69,10 @@ class Door:
         self._desks = desks
         self._blob_bytes_max: int = desks[EVERY_NODE].genesis.caps.blob_bytes
         self._questions = bodies.SharedBytes(BODIES_BYTES_MAX, "body")
-        self._approvals = bodies.SharedBytes(APPROVALS_BYTES_MAX, "approvals")
+        self._own_rooms: dict[Verb[Any, Any], bodies.SharedBytes] = {
+            hand_in_approval: bodies.SharedBytes(APPROVALS_BYTES_MAX, "approvals"),
+            spend_note: bodies.SharedBytes(SPENDS_BYTES_MAX, "spends"),
+        }
         self._answers = bodies.SharedBytes(max(BODIES_BYTES_MAX, 2 * self._blob_bytes_max), "answers")
         self._public = bodies.SharedBytes(STRANGERS_BYTES_MAX, "answers")
         self._uploads = bodies.SharedBytes(UPLOADS_BYTES_MAX, "uploads")
@@ -158,7 +163,7 @@ class Door:
         body: Any = b""
         if not issubclass(verb.takes, Parameters):
             if (form := form_of(verb.takes, sends_json)).media:
-                room = self._approvals if verb is hand_in_approval else self._questions
+                room = self._own_rooms.get(verb, self._questions)
                 body = await bodies.whole_body(request, _body_max(verb, sends_json), room, _party(caller), held)
             ask = self._read(verb, caller, form.read, body)
         elif BODY in verb.takes.__struct_fields__:

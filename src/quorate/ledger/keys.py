@@ -32,6 +32,7 @@ from quorate.model.recovery import (
     RecoveryPlan,
     ReplaceKeys,
 )
+from quorate.model.ticket import ANONYMOUS
 from quorate.model.units import Millis, NodeId
 
 
@@ -46,7 +47,8 @@ def name_recovery(state: State, call: Incoming[NameRecovery]) -> Done:
     account, rule = state.accounts[call.signer], state.genesis.joining
     _check_plan(call.value.plan)
     refuse_if(account.key_record.plan is not None, Status.ALREADY_REGISTERED, "it has a recovery key")
-    is_machine = account.role != "requester" or call.signer in (rule.authority, rule.treasury, *state.sequencers)
+    is_person = account.role in ("requester", ANONYMOUS)  # anybody can make an empty account anonymous, with a note
+    is_machine = not is_person or call.signer in (rule.authority, rule.treasury, *state.sequencers)
     refuse_if(is_machine, Status.NOT_AUTHORISED, "only a person has a recovery key")
     record = msgspec.structs.replace(account.key_record, plan=call.value.plan)
     return Done(with_account(state, call.signer, key_record=record))

@@ -90,9 +90,10 @@ def spend_note(state: State, call: Incoming[SpendNote]) -> Done:
 
 
 def _paid(state: State, receiver: NodeId, amount_micro: int) -> State:
-    """An account that begins with a note may be anybody's, so it does not count in a crowd."""
+    """An account that begins with a note may be anybody's, so it does not count in a crowd. The receiver was not
+    asked, so it must lose no right."""
     account = state.accounts[receiver]
-    if not (account.name or account.movements or account.balance_micro):
+    if account.role == "requester" and not (account.name or account.movements or account.balance_micro):
         state = with_account(state, receiver, role=ANONYMOUS)
     return noted(credited(state, receiver, amount_micro), receiver, movement(state, amount_micro, "from a note"))
 

@@ -6,12 +6,14 @@ from __future__ import annotations
 
 import asyncio
 from collections import OrderedDict
+from weakref import WeakValueDictionary
 
 from msgspec.structs import replace
 
 from quorate import errors
 from quorate.access.caller import OWNER, Caller
 from quorate.crypto.checkpoints import last_era
+from quorate.crypto.digests import body_digest, value_digest
 from quorate.ledger.call import read_transaction
 from quorate.ledger.status import Status
 from quorate.mail.orders import signed_order
@@ -42,7 +44,7 @@ from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 from quorate.verify.stark import notes
 
-PROOFS_MAX = 256
+PROOFS_MAX, FALSE_SPENDS_MAX = 256, 16_384
 PROOF_TRIES, PROOF_WAIT_S = 40, 0.05
 _EVENTS = (noun(NoteAdded), noun(NoteSpent))
 
@@ -54,6 +56,8 @@ class NoteDesk:
         self._node, self._purse, self._holders = node, purse, holders
         self._proofs: OrderedDict[bytes, RecordProof] = OrderedDict()
         self._checking = asyncio.Lock()
+        self._spending = WeakValueDictionary[bytes, asyncio.Lock]()
+        self._false: OrderedDict[bytes, None] = OrderedDict()
         node.read(Proven, self._proved)
         node.read(NoteNews, self._told)
 
@@ -65,14 +69,25 @@ class NoteDesk:
         tx = read_transaction(order.transaction)
         if not isinstance(tx.value, AddNote):
             raise errors.InvalidField(tx.signed.noun, field="transaction", limit=noun(AddNote))
+        # The validators stop hearing a node that brings them many bytes in vain.
+        job, holders = tx.value.job, self._holders
+        if job and not (holders and holders.signer_of(body_digest("job", job)) == tx.signer):
+            said, fix = "this node knows no such job of yours", "add its note at the node that has run it"
+            raise errors.UnknownJob(said, field="job", fix=fix)
         await self._post(order)
 
     async def spend(self, asked: NoteSpending, caller: Caller) -> RecordProof:
         """The proof of the ledger's event. For a note that was spent before, it is the event of that spend."""
-        node, spend, bits = self._node, asked.spend, self._terms.puzzle_bits
-        if not solves(ticket_puzzle(node.network, node.node_id), NodeId(spend.nullifier), asked.solution, bits):
+        node, name, bits = self._node, value_digest(asked.spend), self._terms.puzzle_bits
+        if not solves(ticket_puzzle(node.network, node.node_id), NodeId(name), asked.solution, bits):
             fix = "solve the puzzle that POST /v1/note-pages names"
             raise errors.InvalidField("does not solve the puzzle", field="solution", limit=f"{bits} bits", fix=fix)
+        # One note has many true spends. Side by side, each would be let in and signed, and only one would pay.
+        async with self._spending.setdefault(asked.spend.nullifier, asyncio.Lock()):
+            return await self._spend_alone(asked, caller)
+
+    async def _spend_alone(self, asked: NoteSpending, caller: Caller) -> RecordProof:
+        node, spend = self._node, asked.spend
         question = self._question(spend.kind, size=spend.size, nullifier=spend.nullifier)
         if not (news := await self._news(question)).event:
             await self._require_true(spend, news)
@@ -83,11 +98,16 @@ class NoteDesk:
         return proof
 
     async def _require_true(self, spend: SpendNote, news: NoteNews) -> None:
-        """The ledger would count a false proof against this node. One check at a time leaves the other cores free."""
+        """The ledger would count a false proof against this node. One check at a time leaves the other cores free.
+        False spends are remembered, so that each check costs a new solution of the puzzle."""
         if spend.network != self._node.network or news.root != spend.root:
             raise _refusal(Status.NOTE_ROOT_UNKNOWN)
+        name, genesis = value_digest(spend), self._node.genesis
         async with self._checking:
-            if not await asyncio.to_thread(lambda: notes.holds(notes.system_of(self._node.genesis), spend)):
+            if name in self._false or not await asyncio.to_thread(lambda: notes.holds(notes.system_of(genesis), spend)):
+                self._false[name] = None
+                if len(self._false) > FALSE_SPENDS_MAX:
+                    self._false.popitem(last=False)
                 raise _refusal(Status.NOTE_FORGED)
 
     async def _welcome(self, asked: NoteSpending, caller: Caller) -> None:

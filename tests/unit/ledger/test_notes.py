@@ -10,14 +10,17 @@ from tests.support.ledger_juries import settled
 from tests.support.ledger_notes import AMOUNT, MONEY, Pool, secret_of
 from tests.support.ledger_world import World, seeded
 from tests.support.proof_lab import P
+from tests.unit.ledger.test_keys import plan
 
 from quorate.crypto.digests import value_digest
 from quorate.ledger import invariants
 from quorate.ledger.quotas import FALSE_NOTES
+from quorate.ledger.state import with_account
 from quorate.ledger.status import Status
 from quorate.mail.orders import nameless_account
 from quorate.model.codec import decode
 from quorate.model.note import NOTE_FEE_MICRO, NoteAdded, NoteKind, NoteSpent
+from quorate.model.recovery import NameRecovery
 from quorate.model.units import DAY_MS, HOUR_MS
 
 
@@ -87,6 +90,16 @@ def test_a_leaf_that_is_paid_twice_is_spent_twice_and_a_fresh_receiver_is_no_cro
     assert world.state.note_trees[value_digest(MONEY)].newest.accounts == 2
     assert world.status(fresh, pool.order()) == Status.BALANCE_TOO_LOW
     invariants.check(world.state)
+
+
+def test_a_note_that_nobody_asked_for_takes_no_right_from_an_empty_account() -> None:
+    pool = Pool(2)
+    world, fresh, machine = pool.world, seeded("fresh"), pool.world.node.node_id
+    world.post(fresh, nameless_account(fresh, world.network))
+    world.state = with_account(world.state, machine, role="validator", name="", balance_micro=0)
+    assert world.status(pool.member, pool.spend(0, fresh.node_id)) == world.status(pool.member, pool.spend(1)) == "ok"
+    assert world.state.accounts[machine].role == "validator"
+    assert world.status(fresh, NameRecovery(world.network, plan(seeded("recovery")))) == "ok"
 
 
 def test_a_settled_job_gives_its_requester_one_note_of_its_program() -> None:

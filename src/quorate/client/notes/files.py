@@ -2,6 +2,7 @@
 
 client/notes/<name>/note.key   the secret. It is on disk before the note is sent, and no answer of a node deletes it
                     refused    the node has said that the ledger refused the note
+                    seen       a proven root has had the note, so every later tree must have it
                     named      a spend to somebody with a name has begun, so the note can hide no job any more
                     node       the node that has let its fresh identity in
 """

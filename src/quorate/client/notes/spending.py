@@ -17,9 +17,9 @@ from quorate.client.holding import HolderFolder, Holding, Taken, now_ms
 from quorate.client.keyring import Keyring
 from quorate.client.money import VALID_MS, account_named
 from quorate.client.notes.files import FOLDER, NoteFolder, OwnNote, note_folders
-from quorate.client.notes.trees import LoadedTree, false_tree, loaded_tree
+from quorate.client.notes.trees import LAG_TRIES, LAG_WAIT_S, LoadedTree, false_tree, proven_nullifier, tree_with
 from quorate.client.tickets.wallet import Wallet
-from quorate.crypto.digests import KEY_BYTES
+from quorate.crypto.digests import KEY_BYTES, value_digest
 from quorate.crypto.signing import RandomBytes
 from quorate.doors import verbs
 from quorate.mail.orders import own_registration, signed_order
@@ -46,7 +46,6 @@ from quorate.receipt.events import recorded
 from quorate.verify.stark import notes
 
 ADDED_MAX = 100
-LAG_TRIES, LAG_WAIT_S = 10, 0.2
 NoteState = Literal["waiting", "unpaid", "ready", "redeemed", "used", "spent"]
 
 
@@ -102,7 +101,8 @@ class Notes:
             yield folder, trees[kind]
 
     async def _tree(self, kind: NoteKind) -> LoadedTree:
-        return await loaded_tree(self._courier, self._notary.genesis, kind)
+        own = [folder for folder in note_folders(self._keyring) if folder.note.kind == kind]
+        return await tree_with(self._courier, self._notary.genesis, kind, own)
 
     # Adding
 
@@ -159,14 +159,28 @@ class Notes:
         """Gives the note `name` to an account, and returns the ledger's word for it. Nobody learns that it was yours.
         Raises NoCrowd if too few notes of its kind would hide it."""
         folder = self._named(name)
-        receiver = await account_named(self._courier, to)
         tree = await self._tree(folder.note.kind)
+        receiver = await self._receiver(to, tree)
         if receiver != self._notary.identity.node_id:
             require_crowd(tree)
-        if folder.has("redeemed"):
-            fix = "quorate note refund" if not folder.jobs else "quorate note renew"
-            raise errors.TicketSpent("has paid a fresh identity of yours", field="note", fix=fix)
-        return NoteReceipt(self._notary.genesis, await self._given(folder, tree, receiver))
+        with contextlib.ExitStack() as held:
+            # Without the lock, a job could take the note meanwhile, and the nullifier would link it to the receiver.
+            if release := folder.locked():
+                held.callback(release)
+            if folder.has("redeemed") or not (release or folder.has("closed")):
+                fix = "quorate note refund" if not folder.is_used else "quorate note renew"
+                raise errors.TicketSpent("has paid a fresh identity of yours", field="note", fix=fix)
+            return NoteReceipt(self._notary.genesis, await self._given(folder, tree, receiver))
+
+    async def _receiver(self, to: str, tree: LoadedTree) -> NodeId:
+        """A question in the owner's session would tell the node who is about to pay this receiver."""
+        try:
+            async with self._courier.apart() as nameless:
+                return await account_named(nameless, to)
+        except errors.NotSignedIn:
+            require_crowd(tree)
+            said, fix = "is a name, and asking for it would show the node who pays", "give the receiver's whole id"
+            raise errors.InvalidField(said, field="to", limit="64 hex digits", fix=fix) from None
 
     def _named(self, name: str) -> NoteFolder:
         found = [folder for folder in note_folders(self._keyring) if name and folder.name.startswith(name)]
@@ -190,6 +204,8 @@ class Notes:
             if release := folder.locked():
                 with contextlib.ExitStack() as unless_taken:
                     unless_taken.callback(release)
+                    if folder.has("named"):  # by another process, while the tree was loaded
+                        continue
                     try:
                         if folder.has("redeemed") or await self._redeemed(folder, tree):
                             unless_taken.pop_all()
@@ -201,7 +217,7 @@ class Notes:
         return None
 
     def _money(self, least_micro: int = 0) -> Iterable[NoteFolder]:
-        unused = (one for one in note_folders(self._keyring) if not one.has("closed") and not one.jobs)
+        unused = (one for one in note_folders(self._keyring) if not one.has("closed") and not one.is_used)
         return [folder for folder in unused if _amount(folder) >= max(1, least_micro)]
 
     async def _redeemed(self, folder: NoteFolder, tree: LoadedTree) -> bool:
@@ -226,7 +242,7 @@ class Notes:
         place = notes.NotePlace(note.secret, tree.leaves.index(note.leaf), tree.leaves)
         spend = await asyncio.to_thread(spend_of, self._notary.genesis, tree, place, receiver, self._draw(KEY_BYTES))
         puzzle, bits = ticket_puzzle(spend.network, tree.page.node), tree.page.puzzle_bits
-        solution = await asyncio.to_thread(search, puzzle, NodeId(spend.nullifier), range(AMOUNT_MAX), bits)
+        solution = await asyncio.to_thread(search, puzzle, NodeId(value_digest(spend)), range(AMOUNT_MAX), bits)
         return NoteSpending(spend, registration, solution or 0)
 
     async def _sent(self, folder: NoteFolder, tree: LoadedTree, asked: NoteSpending) -> RecordProof:
@@ -261,7 +277,7 @@ class Notes:
             with contextlib.suppress(errors.TicketSpent, errors.NoTicket):
                 await self._given(folder, tree, own)
                 return _amount(folder)
-        return await self._holding.emptied(folder, own) if folder.has("redeemed") else 0
+        return await self._holding.given_back(folder) if folder.has("redeemed") else 0
 
 
 class BlockingNotes:
@@ -280,13 +296,9 @@ class BlockingNotes:
 def spend_of(genesis: Genesis, tree: LoadedTree, place: notes.NotePlace, receiver: NodeId, seed: bytes) -> SpendNote:
     """Raises BadCommitment if the leaves are not those of the proven root."""
     system, newest = notes.system_of(genesis), tree.newest
-    if not all(map(notes.is_note_digest, place.leaves)):
-        raise false_tree()
-    root, nullifier = notes.root_and_nullifier(system, place)
-    if root != newest.root:
-        raise false_tree()
+    nullifier = proven_nullifier(genesis, tree, place)
     proof = notes.spend_proof(system, place, notes.spend_context(newest.network, newest.kind, receiver), seed)
-    return SpendNote(newest.network, newest.kind, newest.size, root, nullifier, receiver, proof)
+    return SpendNote(newest.network, newest.kind, newest.size, newest.root, nullifier, receiver, proof)
 
 
 def require_crowd(tree: LoadedTree) -> None:
@@ -311,7 +323,7 @@ def _view(folder: NoteFolder, tree: LoadedTree) -> OwnNoteView:
 
 
 def _state(folder: NoteFolder, tree: LoadedTree) -> NoteState:
-    if folder.jobs:
+    if folder.is_used:
         return "used"
     if folder.has("closed") or folder.has("redeemed"):
         return "spent" if folder.has("closed") else "redeemed"

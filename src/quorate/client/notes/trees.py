@@ -3,9 +3,12 @@ which one matters."""
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from quorate.client.courier import Courier
+from quorate.client.notes.files import NoteFolder
 from quorate.crypto.digests import value_digest
 from quorate.doors import verbs
 from quorate.errors import BadCommitment
@@ -13,6 +16,9 @@ from quorate.model.network import Genesis
 from quorate.model.note import CROWD_ACCOUNTS_MIN, CROWD_NOTES_MIN, NoteAdded, NoteKind, NotePage, NoteQuestion
 from quorate.model.units import DIGEST_BYTES
 from quorate.receipt.events import recorded
+from quorate.verify.stark import notes
+
+LAG_TRIES, LAG_WAIT_S = 10, 0.2
 
 
 class LoadedTree(NamedTuple):
@@ -25,6 +31,36 @@ class LoadedTree(NamedTuple):
     @property
     def hides(self) -> bool:
         return self.newest.size >= CROWD_NOTES_MIN and self.newest.accounts >= CROWD_ACCOUNTS_MIN
+
+
+async def tree_with(named: Courier, genesis: Genesis, kind: NoteKind, own: Sequence[NoteFolder]) -> LoadedTree:
+    """The tree with all `own` notes that it has ever had. A node that could hide those of one owner would know whose
+    job comes with a ticket instead. An honest node lacks some only while a validator is behind."""
+    for _ in range(LAG_TRIES):
+        tree = await loaded_tree(named, genesis, kind)
+        leaves = set(tree.leaves)
+        if all(folder.note.leaf in leaves for folder in own if folder.has("seen")):
+            break
+        await asyncio.sleep(LAG_WAIT_S)
+    else:
+        raise false_tree()
+    if new := [folder for folder in own if not folder.has("seen") and folder.note.leaf in leaves]:
+        note = new[0].note  # one path checks all leaves; without it, a lie would shut out every honest node
+        place = notes.NotePlace(note.secret, tree.leaves.index(note.leaf), tree.leaves)
+        await asyncio.to_thread(proven_nullifier, genesis, tree, place)
+        for folder in new:
+            folder.mark("seen")
+    return tree
+
+
+def proven_nullifier(genesis: Genesis, tree: LoadedTree, place: notes.NotePlace) -> bytes:
+    """Raises BadCommitment if the leaves are not those of the proven root."""
+    if not all(map(notes.is_note_digest, place.leaves)):
+        raise false_tree()
+    root, nullifier = notes.root_and_nullifier(notes.system_of(genesis), place)
+    if root != tree.newest.root:
+        raise false_tree()
+    return nullifier
 
 
 async def loaded_tree(named: Courier, genesis: Genesis, kind: NoteKind) -> LoadedTree:

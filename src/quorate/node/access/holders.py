@@ -33,12 +33,15 @@ class Hourly:
             raise errors.QuotaReached(f"too many {self._what}", field="ticket", limit=limit, fix=fix).after(wait_s)
         lately.setdefault(name, now_ms)
 
+    def give_back(self, name: bytes) -> None:
+        self._passed_ms.pop(name, None)
+
 
 class Holders:
     def __init__(self, node: Shell, purse: Purse, registry: Registry, belongings: Belongings) -> None:
         self._node, self._purse, self._registry, self._belongings = node, purse, registry, belongings
         self._lately = Hourly(HOLDERS_AN_HOUR, "redemptions")
-        self.has = registry.is_holder
+        self.has, self.signer_of = registry.is_holder, belongings.signer_of
 
     @property
     def terms(self) -> TicketTerms:
@@ -55,6 +58,11 @@ class Holders:
         account = NodeId(registration.transaction.signer)
         if not self.has(account):  # anybody can repeat a redemption that the ledger shows
             self._lately.take(account, self._node.now())
-        await self._purse.register(registration)
+        try:
+            await self._purse.register(registration)
+        except errors.QuorateError:
+            if not self.has(account):  # nothing was spent, so one note could take all places, again and again
+                self._lately.give_back(account)
+            raise
         self._belongings.forget_holders()
         await self._registry.add_holder(account)

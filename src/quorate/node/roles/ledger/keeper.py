@@ -46,7 +46,7 @@ from quorate.model.dispute import Refuted
 from quorate.model.evidence import Proven, Signed
 from quorate.model.leaving import AskObligations
 from quorate.model.ledger_events import Registered, WindowsOpened
-from quorate.model.note import AddNote
+from quorate.model.note import AddNote, SpendNote
 from quorate.model.recovery import HoldShares, NameRecovery
 from quorate.model.service import OpenService, ServiceChanged
 from quorate.model.settlement import Settlement
@@ -97,6 +97,7 @@ NEW_WORK = (
     TicketKey,
     BuyTicket,
     AddNote,
+    SpendNote,
     OpenChannel,
     Anchor,
     OpenService,
