@@ -56,7 +56,8 @@ def test_one_note_takes_one_place_of_a_holder(monkeypatch: pytest.MonkeyPatch) -
 
     async def story(world: World) -> None:
         door, (unsigned, *both) = InnerDoor(world.nodes[0], tcp=True), await spends_of_one_note(world, 3)
-        assert (other := both[0].registration)
+        other = both[0].registration
+        assert other
         forged = replace(other, transaction=replace(other.transaction, signer=unsigned.spend.receiver))
         with pytest.raises(errors.InvalidField, match="register"):
             await door.ask(verbs.spend_note, replace(unsigned, registration=forged))

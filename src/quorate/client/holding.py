@@ -145,10 +145,9 @@ class Holding:
         if not settled:
             return None, 0
         *others, newest = settled
-        for folder in others:
-            await self.emptied(folder, newest.holder.identity.node_id)
         async with self.acting(newest) as (identity, courier):
-            return newest, await _balance_micro(identity, courier)
+            had = await _balance_micro(identity, courier)  # afterwards, a validator that is behind could answer
+        return newest, had + sum([await self.emptied(folder, identity.node_id) for folder in others])
 
     async def _is_settled(self, folder: HolderFolder) -> bool:
         try:

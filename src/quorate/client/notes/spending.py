@@ -201,19 +201,23 @@ class Notes:
         usable = (folder for folder in self._money(least_micro) if not folder.has("named"))
         in_order = sorted(usable, key=lambda one: (not one.has("redeemed"), _amount(one)))
         async for folder, tree in self._with_trees(in_order):
-            if release := folder.locked():
-                with contextlib.ExitStack() as unless_taken:
-                    unless_taken.callback(release)
-                    if folder.has("named"):  # by another process, while the tree was loaded
-                        continue
-                    try:
-                        if folder.has("redeemed") or await self._redeemed(folder, tree):
-                            unless_taken.pop_all()
-                            return Taken(folder, release)
-                    except (errors.NoCrowd, errors.PolicyRefused) as fault:
-                        refusal = refusal or fault
+            try:
+                if taken := await self._taken(folder, tree):
+                    return taken
+            except (errors.NoCrowd, errors.PolicyRefused) as fault:
+                refusal = refusal or fault
         if refusal:
             raise refusal
+        return None
+
+    async def _taken(self, folder: NoteFolder, tree: LoadedTree) -> Taken | None:
+        """Another process may have named a receiver while the tree was loaded."""
+        if release := folder.locked():
+            with contextlib.ExitStack() as unless_taken:
+                unless_taken.callback(release)
+                if not folder.has("named") and (folder.has("redeemed") or await self._redeemed(folder, tree)):
+                    unless_taken.pop_all()
+                    return Taken(folder, release)
         return None
 
     def _money(self, least_micro: int = 0) -> Iterable[NoteFolder]:
