@@ -101,7 +101,8 @@ def write_backup(home: Path, target: Path) -> Backup:
 
 
 def _files(home: Path, store: Path) -> Iterator[tuple[str, Path]]:
-    for pattern in ("*", "functions/*", "node/*", "node/blobs/*/*", "node/data/*/*", "client/**/*", "validator/*"):
+    of_node = ("node/*", "node/blobs/*/*", "node/data/*/*", "node/notes/*/*")
+    for pattern in ("*", "functions/*", *of_node, "client/**/*", "validator/*"):
         for path in home.glob(pattern):
             if KEPT.fullmatch(name := path.relative_to(home).as_posix()) and (name != STORE or store.exists()):
                 yield name, store if name == STORE else path
