@@ -56,6 +56,8 @@ def test_a_note_pays_a_job_without_an_issuer_and_nothing_names_its_owner(validat
             async with await fresh(ann.client, buy=True) as nobody:
                 job = await nobody.submit(world.draft(b"secret", private=True))
                 assert ((await nobody.wait(job)).decrypt(), nobody.buyers, nobody.paper) == (b"terces", 2, "note")
+            with pytest.raises(errors.PolicyRefused, match="would link it to you"):
+                await ann.client.notes.add_result(job[:8])
         (renewed,) = await ann.client.notes.renew()
         assert (renewed.notes, renewed.accounts, await states(ann)) == (21, 2, ["ready", "used", "used"])
         lines = (await owner.access.log(1_000)).lines[: -before or None]
@@ -106,8 +108,11 @@ def test_a_note_goes_to_one_receiver_and_its_receipt_verifies(monkeypatch: pytes
         (view,), folder = await ann.client.notes.list(), world._folder / "ann" / "notes"
         shutil.copytree(folder / view.name, folder / "copy")
         receiver, had = owner.parties.requester.hex(), (await owner.account()).balance_micro
+        with pytest.raises(errors.UnknownAccount):
+            await ann.client.notes.spend(view.name, "ab" * 32)
+        assert await states(ann) == ["named", "ready"]
         await ann.client.notes.spend(view.name[:6], receiver)
-        file = note_receipt_file(await ann.client.notes.spend(view.name, receiver))
+        file = note_receipt_file(await ann.client.notes.spend(view.name, f"did:quorate:{receiver}"))
         with pytest.raises(errors.TicketSpent, match=receiver[:16]):
             await ann.client.notes.spend("copy", ann.account)
         assert (await owner.account()).balance_micro == had + AMOUNT

@@ -23,6 +23,12 @@ if TYPE_CHECKING:
     from quorate.client.notes.spending import Notes, OwnNoteView
 
 EXAMPLE = "quorate note add 10\nquorate run sales.py --file sales.csv --anonymous"
+STATES = {
+    "waiting": "it was sent, and the ledger does not show it yet. If it never does, it has cost nothing",
+    "named": "a spend has begun and not ended, so it can pay no anonymous job. Spend it again, or take it back",
+    "redeemed": "its money waits for your next anonymous job",
+}
+"""Those that need a word."""
 
 app = App(
     name="note",
@@ -31,12 +37,12 @@ app = App(
 )
 
 
-def _with_notes(of: str, work: Callable[[Notes], Awaitable[int]]) -> int:
+def _with_notes(of: str, work: Callable[[Notes], Awaitable[int]], after_interruption: str = "run it again") -> int:
     from quorate.client.client import aconnect
 
     async def inside() -> int:
         async with await aconnect(user=folder_of(of)) as client:
-            foreground.on_interruption("interrupted; no money is lost: quorate note list")
+            foreground.on_interruption(f"interrupted; no money is lost: {after_interruption}")
             return await work(client.notes)
 
     return foreground.run(inside)
@@ -58,7 +64,7 @@ def add(
     /,
     *,
     amount: Annotated[int | None, Parameter(converter=whole_number)] = None,
-    result: str = "",
+    result: str | None = None,
     of: Owner = "",
     output: OutputOptions = PLAIN,
 ) -> int:
@@ -71,25 +77,27 @@ def add(
     amount
         The micro-credits of each: 1e6 (default), 1e7 or 1e8.
     result
-        A job of yours that was settled in the last day. Its note says that its program gave a good result.
+        A job under your name, settled in the last day. Its note says that its program gave a good result.
     """
-    if result and (count, amount) != (None, None):
+    if result is not None and (count, amount) != (None, None):
         raise errors.ContradictoryOptions("a job has one note, without an amount", field="result", fix="give it alone")
+    if result is not None and not result.strip():  # such as "$JOB" after a submit that has failed
+        raise errors.InvalidField("is empty", field="result", fix="name a job from: quorate list")
 
     async def work(notes: Notes) -> int:
-        if result:
+        if result is not None:
             return _say_added([await notes.add_result(result)], output)
         added = await notes.add(1 if count is None else count, AMOUNTS_MICRO[0] if amount is None else amount)
         return _say_added(added, output)
 
-    return _with_notes(of, work)
+    return _with_notes(of, work, "quorate note list shows what was added")
 
 
 def _say_added(views: Sequence[OwnNoteView], output: OutputOptions) -> int:
     if output.json:
         render.say_json({"notes": views})
     elif not views:
-        render.say("the refunds of settled jobs are less than one note")
+        render.say("the change of settled jobs is less than one note with its fee")
     else:
         last, fees = views[-1], len(views) * NOTE_FEE_MICRO
         added = f"note {last.name}" if len(views) == 1 else f"{len(views)} notes"
@@ -109,7 +117,7 @@ def _crowd(view: OwnNoteView) -> str:
 
 @app.command(name="list", help_epilogue=epilogue("quorate note list", *WORLD))
 def listing(*, of: Owner = "", output: OutputOptions = PLAIN) -> int:
-    """Show your notes, their crowds, and the jobs that they have paid. Of equal notes it names the oldest."""
+    """Show your notes, their crowds, and the jobs that they have paid. Equal notes share the line of the oldest."""
 
     async def work(notes: Notes) -> int:
         views = await notes.list()
@@ -119,6 +127,8 @@ def listing(*, of: Owner = "", output: OutputOptions = PLAIN) -> int:
             counts, oldest = Counter(map(_row, shown)), {_row(view): view.name for view in reversed(shown)}
             rows = ((oldest[row], count, *row) for row, count in counts.items())
             render.say_table(("note", "count", "state", "worth", "crowd", "job"), rows)
+            for state in sorted(STATES.keys() & {view.state for view in shown}):
+                render.note(f"{state}: {STATES[state]}")
         else:
             render.say("you have no notes: quorate note add")
         return 0
@@ -151,7 +161,8 @@ def spend(note: str, /, *, to: str, out: Path | None = None, of: Owner = "", out
     note
         The beginning of its name, from `quorate note list`.
     to
-        The whole id of the receiver. A member's name works too, but your node then sees that you ask for it.
+        The whole id of the receiver, or the name of one of your pseudonyms. A member's name works too, but your node
+        then sees that you ask for it.
     out
         Write a receipt to this file. Anybody can check it with `quorate verify`.
     """
@@ -162,7 +173,7 @@ def spend(note: str, /, *, to: str, out: Path | None = None, of: Owner = "", out
         require_place(out)
 
     async def work(notes: Notes) -> int:
-        data = note_receipt_file(receipt := await notes.spend(note, to))
+        data = note_receipt_file(receipt := await notes.spend(note, receiver_named(to)))
         if out:
             write_whole(out, data, secret=False)
         report = check_note_receipt(data, value_digest(receipt.genesis))
@@ -177,9 +188,20 @@ def spend(note: str, /, *, to: str, out: Path | None = None, of: Owner = "", out
     return _with_notes(of, work)
 
 
+def receiver_named(to: str) -> str:
+    """A pseudonym is looked up on this machine. Asking the node for its name would link it to you."""
+    from quorate.client.keyring import pseudonym_keyring
+    from quorate.node.config import home_folder
+
+    try:
+        return pseudonym_keyring(home_folder(), to).identity().node_id.hex()
+    except (errors.MissingKey, errors.InvalidField):
+        return to
+
+
 @app.command(help_epilogue=epilogue("quorate note renew", errors.PolicyRefused, *WORLD))
 def renew(*, output: OutputOptions = PLAIN) -> int:
-    """Turn the refunds of your anonymous jobs into notes. That links these jobs with each other, not with you."""
+    """Turn the change of your anonymous jobs into notes. That links these jobs with each other, not with you."""
 
     async def work(notes: Notes) -> int:
         return _say_added(await notes.renew(), output)
@@ -189,7 +211,10 @@ def renew(*, output: OutputOptions = PLAIN) -> int:
 
 @app.command(help_epilogue=epilogue("quorate note refund", *WORLD))
 def refund(*, of: Owner = "", output: OutputOptions = PLAIN) -> int:
-    """Take back all notes of money that have paid no job. Everybody can then count how many you have spent."""
+    """Take back all notes of money that you have not spent. Everybody can then count how many you have spent.
+
+    Each note needs a proof of its own, so many notes take a while.
+    """
 
     async def work(notes: Notes) -> int:
         total = await notes.refund()

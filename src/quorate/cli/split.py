@@ -68,7 +68,9 @@ class SplitCall:
 
     def _both(self) -> tuple[Draft, Draft]:
         if self._options.anonymous:
-            raise ContradictoryOptions("a ticket pays one job, and this is two", field="anonymous", fix="leave it out")
+            raise ContradictoryOptions(
+                "a note or a ticket pays one job, and this is two", field="anonymous", fix="leave it out"
+            )
         first = self._split.on_shares(self._request.inputs[0], **drafting.terms_on_shares(self._options))
         second = self._with_options(self._split.second_job())
         return replace(first, name=second.name), second

@@ -53,10 +53,12 @@ def with_fresh_identity(
 
 def crowd_line(client: AnonymousClient) -> str:
     age_ms = _now_ms() - client.bought_ms
-    crowd = "added such notes" if client.paper == "note" else "bought such tickets at this node"
+    is_note = client.paper == "note"
+    crowd = "added such notes" if is_note else "bought such tickets at this node"
     line = f"you are one of {client.buyers} accounts that {crowd}"
     if age_ms < RECENT_MS:
-        return f"{line}; BUT yours is only {render.duration(age_ms)} old, so the time points to you: buy ahead"
+        fix = "add notes ahead" if is_note else "buy ahead"
+        return f"{line}; BUT yours is only {render.duration(age_ms)} old, so the time points to you: {fix}"
     return line
 
 

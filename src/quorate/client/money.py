@@ -9,6 +9,7 @@ from quorate.doors import verbs
 from quorate.errors import InvalidField
 from quorate.model.channel import OpenChannel
 from quorate.model.codec import encode, noun
+from quorate.model.grant import DID
 from quorate.model.members import is_name
 from quorate.model.money import MoneyOrder, Move
 from quorate.model.service import ChangeService, OpenService
@@ -29,7 +30,7 @@ async def account_named(courier: Courier, text: str) -> NodeId:
     """The id of an account. Only for a name does the client believe its node."""
     if is_name(text):
         text = (await courier.ask(verbs.account, verbs.AccountName(text))).account
-    return NodeId(verbs.digest_named(text.lower(), "account"))
+    return NodeId(verbs.digest_named(text.removeprefix(DID).lower(), "account"))
 
 
 def order_of(notary: Notary, move: Move | OpenChannel | OpenService | ChangeService) -> MoneyOrder:

@@ -13,7 +13,7 @@ from quorate import errors
 from quorate.client.access import Blocking
 from quorate.client.courier import Courier
 from quorate.client.draws import Notary
-from quorate.client.holding import HolderFolder, Holding, Taken, now_ms
+from quorate.client.holding import HolderFolder, Holding, Taken, folder_of_job, now_ms
 from quorate.client.keyring import Keyring
 from quorate.client.money import VALID_MS, account_named
 from quorate.client.notes.files import FOLDER, NoteFolder, OwnNote, note_folders
@@ -47,7 +47,7 @@ from quorate.verify.stark import notes
 
 ADDED_MAX = 100
 LAG_TRIES, LAG_WAIT_S = 10, 0.2
-NoteState = Literal["waiting", "unpaid", "ready", "redeemed", "used", "spent"]
+NoteState = Literal["waiting", "unpaid", "ready", "named", "redeemed", "used", "spent"]
 
 
 class OwnNoteView(msgspec.Struct, frozen=True):
@@ -119,7 +119,8 @@ class Notes:
         )
         if free < count * price:
             said, limit = f"{count * price:,} with the fees is more than is free", f"{free:,} micro-credits"
-            raise errors.TooFewCredits(said, field="count", limit=limit, fix=f"add at most {free // price}")
+            fix = f"add at most {free // price}" if free >= price else "get more credits first"
+            raise errors.TooFewCredits(said, field="count", limit=limit, fix=fix)
         return await self._new_views([await self._added(_money(amount_micro)) for _ in range(count)])
 
     @property
@@ -128,12 +129,15 @@ class Notes:
 
     async def add_result(self, job: str) -> OwnNoteView:
         """Adds the fact that a job of yours had a good result. Do it within a day after the job was settled."""
+        if folder_of_job(self._keyring.folder, job):  # before the node hears your name together with this job
+            said = "a ticket or a note has paid this job, and asking for its note would link it to you"
+            raise errors.PolicyRefused(said, field="result", fix="run the job under your name")
         body = (await self._courier.ask(verbs.receipt, verbs.JobName(job))).job.body
         kind = NoteKind(MicroCredits(0), decode(body, Job).core.program.digest)
         return (await self._new_views([await self._added(kind, job=body)]))[0]
 
     async def renew(self) -> tuple[OwnNoteView, ...]:
-        """Turns the refunds of your anonymous jobs into notes. That links these jobs with each other, but not with you.
+        """Turns the change of your anonymous jobs into notes. That links these jobs with each other, but not with you.
         What is less than a note waits for the next time."""
         payer, free = await self._holding.gathered([*Wallet(self._keyring).all(), *note_folders(self._keyring)])
         count = min(ADDED_MAX, free // (AMOUNTS_MICRO[0] + NOTE_FEE_MICRO))
@@ -164,8 +168,8 @@ class Notes:
         if receiver != self._notary.identity.node_id:
             require_crowd(tree)
         if folder.has("redeemed"):
-            fix = "quorate note refund" if not folder.jobs else "quorate note renew"
-            raise errors.TicketSpent("has paid a fresh identity of yours", field="note", fix=fix)
+            said = "has paid an anonymous job" if folder.jobs else "is kept for your next anonymous job"
+            raise errors.TicketSpent(said, field="note", fix="take one that is ready: quorate note list")
         return NoteReceipt(self._notary.genesis, await self._given(folder, tree, receiver))
 
     def _named(self, name: str) -> NoteFolder:
@@ -291,9 +295,11 @@ def spend_of(genesis: Genesis, tree: LoadedTree, place: notes.NotePlace, receive
 
 def require_crowd(tree: LoadedTree) -> None:
     if not tree.hides:
-        said = f"its kind has {tree.newest.size} notes of {tree.newest.accounts} accounts, so you would hide among few"
+        size, accounts = tree.newest.size, tree.newest.accounts
+        crowd = f"{size} note{'s' * (size != 1)} of {accounts} account{'s' * (accounts != 1)}"
+        said = f"its crowd has {crowd}, so you would hide among few"
         limit = f"{CROWD_NOTES_MIN} notes of {CROWD_ACCOUNTS_MIN} accounts"
-        raise errors.NoCrowd(said, field="note", limit=limit, fix="wait until others have run: quorate note add")
+        raise errors.NoCrowd(said, field="note", limit=limit, fix="wait until others have added such notes")
 
 
 def _money(amount_micro: int) -> NoteKind:
@@ -316,6 +322,6 @@ def _state(folder: NoteFolder, tree: LoadedTree) -> NoteState:
     if folder.has("closed") or folder.has("redeemed"):
         return "spent" if folder.has("closed") else "redeemed"
     if folder.note.leaf in tree.leaves:
-        return "ready"
+        return "named" if folder.has("named") else "ready"
     is_over = folder.has("refused") or folder.note.added_ms + VALID_MS + CLOCK_SKEW_MS_MAX < now_ms()
     return "unpaid" if is_over else "waiting"
