@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+from collections import OrderedDict
 from collections.abc import Callable
 from pathlib import Path
 from random import Random
@@ -12,9 +13,11 @@ from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
+from starlette.datastructures import ImmutableMultiDict
 from tests.world.apps import WorldApp
 from tests.world.recoveries import device, recovered, shared
 from tests.world.releases import world_app
+from tests.world.tenants import person
 from tests.world.world import Story, World, play
 
 from quorate import errors
@@ -24,6 +27,8 @@ from quorate.client.services import owning, replaying
 from quorate.client.services.owning import Services
 from quorate.client.services.wishes import HostingWish
 from quorate.crypto.digests import value_digest
+from quorate.dashboard.page import Asking
+from quorate.dashboard.pages import services as pages
 from quorate.execute.apps.pieces import HeldPieces, put_folder, put_listing, put_release
 from quorate.execute.apps.runner import AppEnd
 from quorate.hosting.money import can_work
@@ -144,6 +149,26 @@ def test_the_list_says_running_only_of_a_service_that_takes_messages() -> None:
             await computer.start()
 
     owned(story)
+
+
+def test_the_dashboard_says_running_only_while_members_answer() -> None:
+    async def story(world: World) -> None:
+        ann = (await person(world, "ann", "north")).client  # a tenant, because no node of a world has a gateway
+        asking = Asking(ann, ImmutableMultiDict({"service": "book"}), OrderedDict())
+
+        async def shown() -> list[str]:
+            listing, page = await pages.listing(asking), await pages.show(asking)
+            return [listing.headline.sentence, *(care.action for care in listing.care), page.headline.sentence]
+
+        await ann.services.serve(ONE, "book", HostingWish(members=1, days=1, spend_day_micro=100_000))
+        assert await shown() == ["1 service running", "book is running"]
+        await ann.services.pay("book", spend_day_micro=1)
+        assert await shown() == ["No service is running, 1 needs you", "Pay", "book is at its limit"]
+        await ann.services.pay("book", spend_day_micro=100_000)
+        await (await seated(world))[0].kill()
+        assert await shown() == ["No service is running, 1 needs you", "Details", "book is not answering"]
+
+    owned(story, providers=1)
 
 
 def test_a_member_gets_only_the_pieces_that_it_lacks() -> None:

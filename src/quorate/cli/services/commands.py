@@ -54,13 +54,6 @@ def _change(name: str, work: Callable[[Services], Awaitable[T]]) -> T:
     return _ask(work)
 
 
-def _switch(name: str, work: Callable[[Services], Awaitable[ServiceRecord]]) -> ServiceStanding:
-    async def switched(services: Services) -> ServiceStanding:
-        return await services.standing(await work(services))
-
-    return _change(name, switched)
-
-
 def _done(record: ServiceRecord, sentence: str, output: OutputOptions) -> int:
     if output.json:
         render.say_json(lines.plain_record(record))
@@ -90,14 +83,15 @@ def list_(*, output: OutputOptions = PLAIN) -> int:
 def show(name: OfService, /, *, output: OutputOptions = PLAIN) -> int:
     """Show members, version, size and money of a service."""
 
-    async def shown(services: Services) -> tuple[Serving, ServiceStanding]:
-        return (serving := await services.show(name)), await services.standing(serving.record)
+    async def shown(services: Services) -> tuple[Serving, ServiceStanding, str]:
+        serving = await services.show(name)
+        return serving, await services.standing(serving.record), await lines.address(services, name)
 
-    serving, found = _ask(shown)
+    serving, found, url = _ask(shown)
     if output.json:
-        render.say_json({**lines.plain_serving(serving), "state": found.state})
+        render.say_json({**lines.plain_serving(serving, url), "state": found.state})
     else:
-        lines.say_serving(serving, found)
+        lines.say_serving(serving, found, url)
     return 0
 
 
@@ -295,7 +289,11 @@ def stop(name: OfService, /, *, remove: bool = False, output: OutputOptions = PL
     remove
         End it for good: its state and its history are deleted, and the rest of its money comes back.
     """
-    found = _switch(name, lambda services: services.stop(name, remove=remove))
+
+    async def stopped(services: Services) -> ServiceStanding:
+        return await services.standing(await services.stop(name, remove=remove))
+
+    found = _change(name, stopped)
     if remove:
         return _done(found.record, f"{name} has ended; the rest of its money comes back with the last bill", output)
     return _done(found.record, f"{name} is {lines.standing(found)}; quorate service start {name} runs it again", output)
@@ -304,8 +302,12 @@ def stop(name: OfService, /, *, remove: bool = False, output: OutputOptions = PL
 @app.command(help_epilogue=epilogue("quorate service start book", *FOUND))
 def start(name: OfService, /, *, output: OutputOptions = PLAIN) -> int:
     """Run a stopped service again."""
-    found = _switch(name, lambda services: services.start(name))
-    return _done(found.record, f"{name} is {lines.standing(found)}; {lines.place(lines.address(name))}", output)
+
+    async def started(services: Services) -> tuple[ServiceStanding, str]:
+        return await services.standing(await services.start(name)), await lines.address(services, name)
+
+    found, url = _change(name, started)
+    return _done(found.record, f"{name} is {lines.standing(found)}; {lines.place(url)}", output)
 
 
 @app.command(help_epilogue=epilogue("quorate service rollback book", errors.InvalidField, *CALLED))

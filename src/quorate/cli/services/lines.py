@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 from cyclopts import Parameter
 
-from quorate.cli import foreground, render
+from quorate.cli import render
 from quorate.cli.everywhere import OutputOptions
 from quorate.cli.options import whole_number
-from quorate.errors import NotAllowed, PortTaken
 
 if TYPE_CHECKING:
     from quorate.client.services.log_lines import MessageLine
+    from quorate.client.services.owning import Services
     from quorate.client.services.standing import ServiceStanding, StandingCode
     from quorate.client.services.wishes import Serving
     from quorate.model.service import ServiceRecord
@@ -69,13 +69,9 @@ def version(serving: Serving) -> str:
     return f"{version_name(head.version, serving.label)}, program {render.short(head.release.hex())}"
 
 
-def address(name: str) -> str:
-    """Opens the gateway of the node. Empty for a tenant, whose node is on another machine."""
-    from quorate.doors.verbs.gateway import open_gateway
-
-    try:
-        gateway = foreground.ask(open_gateway, None)
-    except (NotAllowed, PortTaken):
+async def address(services: Services, name: str) -> str:
+    """Empty if the node opens no gateway for this user."""
+    if (gateway := await services.gateway()) is None:
         return ""
     if gateway.note:
         render.note(gateway.note)
@@ -111,16 +107,16 @@ def plain_standing(found: ServiceStanding) -> dict[str, Any]:
     return {**plain_record(found.record), "state": found.state}
 
 
-def plain_serving(serving: Serving) -> dict[str, Any]:
+def plain_serving(serving: Serving, url: str) -> dict[str, Any]:
     head = serving.head
     sizes = {"messages": head.count, "state_bytes": head.state_bytes, "history_bytes": head.history_bytes}
     program = {"version": head.version, "label": serving.label, "program": head.release, "halted": serving.halted}
-    return {**plain_record(serving.record), "url": address(serving.record.name), **program, **sizes}
+    return {**plain_record(serving.record), "url": url, **program, **sizes}
 
 
-def say_serving(serving: Serving, found: ServiceStanding) -> None:
+def say_serving(serving: Serving, found: ServiceStanding, url: str) -> None:
     record, head, plain = serving.record, serving.head, plain_record(serving.record)
-    render.say_field("service", f"{record.name}, {standing(found)}; {place(address(record.name))}")
+    render.say_field("service", f"{record.name}, {standing(found)}; {place(url)}")
     if serving.halted:
         render.say_field("refuses", serving.halted)
     render.say_field("runs", version(serving))

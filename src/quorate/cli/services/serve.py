@@ -158,17 +158,18 @@ def serve(
     require_service_name(name)
     wish, options = hosting.wish(), version.packing()
 
-    async def served() -> Serving:
+    async def served() -> tuple[Serving, str]:
         async with await aconnect() as client:
             release = packed(target, options)
             foreground.on_interruption("interrupted; the same command goes on from here, and pays nothing twice")
-            return await client.services.serve(release, name, wish, render.note)
+            serving = await client.services.serve(release, name, wish, render.note)
+            return serving, await lines.address(client.services, name)
 
-    serving = foreground.run(served)
+    serving, url = foreground.run(served)
     if output.json:
-        render.say_json({**lines.plain_serving(serving), "is_new_version": serving.is_new_version})
+        render.say_json({**lines.plain_serving(serving, url), "is_new_version": serving.is_new_version})
     else:
-        _say_served(serving)
+        _say_served(serving, url)
     return 0
 
 
@@ -187,7 +188,7 @@ def _serve_here(
     return foreground.run(lambda: serve_here(target, name, options, port, output))
 
 
-def _say_served(serving: Serving) -> None:
+def _say_served(serving: Serving, url: str) -> None:
     record, head = serving.record, serving.head
     if not serving.is_new_version:
         render.say(f"{record.name} runs this program already: {lines.version(serving)}")
@@ -198,7 +199,7 @@ def _say_served(serving: Serving) -> None:
     else:
         render.say(f"runs on {lines.operators(record)} alone: it can read it, and its answers prove nothing")
     limits = f"at most {render.money(record.balance_micro)}, {record.terms.spend_day_micro:,} a day"
-    render.say(f"{limits}; stays up when you close your laptop; {lines.place(lines.address(record.name))}")
+    render.say(f"{limits}; stays up when you close your laptop; {lines.place(url)}")
     if serving.halted:
         render.note(f"it refuses visitors: {serving.halted}")
 

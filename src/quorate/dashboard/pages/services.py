@@ -8,25 +8,36 @@ from typing import NamedTuple
 
 from quorate.client.services.log_lines import MessageLine
 from quorate.client.services.owning import Services
+from quorate.client.services.standing import ServiceStanding, StandingCode
 from quorate.client.services.wishes import Serving
 from quorate.client.wording.units import money, plural
 from quorate.dashboard.opening import end_of
 from quorate.dashboard.page import Asking, Care, Headline, Page, Tone, done, if_allowed, sentence
 from quorate.doors.verbs.gateway import GatewayAddress
 from quorate.errors import InvalidField, MissingKey, NotAllowed, NotServing, PeerError
-from quorate.hosting.money import DAY_USED, KEPT_DAYS, NO_MONEY, can_work, ends_ms, spent_today
+from quorate.hosting.money import DAY_USED, KEPT_DAYS, NO_MONEY, ends_ms, spent_today
 from quorate.model.service import ServiceRecord
 
 MESSAGES = 20
 AGAIN_S = 5
 MEMBERS_S = 6
 """The page waits so long for members. Its buttons must also work when they are gone."""
+STATES: dict[StandingCode, tuple[Tone, str, str]] = {
+    "running": ("good", "running", ""),
+    "stopped": ("plain", "stopped", "it keeps its state, and costs only its storage"),
+    "ended": ("plain", "removed", "the rest of its money comes back with the last bill"),
+    "no_money": ("warn", "without money", NO_MONEY),
+    "day_used": ("warn", "at its limit", DAY_USED),
+    "no_program": ("plain", "without a program", "give it one with quorate serve"),
+    "unknown": ("warn", "not known to run", "its members cannot be asked, or they differ"),
+}
 
 
 class ListedService(NamedTuple):
-    """What both pages say of a record. `why` is empty for a service that works."""
+    """What both pages say of a service. `why` is empty for one that works."""
 
     record: ServiceRecord
+    code: StandingCode
     tone: Tone
     state: str
     why: str
@@ -36,39 +47,34 @@ class ListedService(NamedTuple):
     ends_ms: int | None
 
 
-def row_of(record: ServiceRecord, gateway: GatewayAddress | None, now_ms: int) -> ListedService:
+def row_of(found: ServiceStanding, gateway: GatewayAddress | None) -> ListedService:
+    record = found.record
     leader, url = record.seat_of(record.leader), gateway.url_of(record.name) if gateway else ""
-    spent = spent_today(record, now_ms)
+    spent = spent_today(record, time.time_ns() // 1_000_000)
     return ListedService(
-        record, *_standing(record, now_ms), url, leader.operator if leader else "", spent, ends_ms(record)
+        record, found.state, *_words(found), url, leader.operator if leader else "", spent, ends_ms(record)
     )
 
 
-def _standing(record: ServiceRecord, now_ms: int) -> tuple[Tone, str, str]:
-    if record.status == "ended":
-        return "plain", "removed", "the rest of its money comes back with the last bill"
-    if record.status == "stopped":
-        return "plain", "stopped", "it keeps its state, and costs only its storage"
-    if can_work(record, now_ms):
-        return "good", "running", ""
-    return ("warn", "without money", NO_MONEY) if ends_ms(record) else ("warn", "at its limit", DAY_USED)
-
-
-def _now_ms() -> int:
-    return time.time_ns() // 1_000_000
+def _words(found: ServiceStanding) -> tuple[Tone, str, str]:
+    if found.state != "too_few_members":
+        return STATES[found.state]
+    reached = f"{found.answering} of {plural(len(found.record.seats), 'member')} reached"
+    return "warn", "not answering", f"{reached}; it needs {found.record.needed}"
 
 
 async def listing(asking: Asking) -> Page:
     services = asking.client.services
-    records = await if_allowed(services.list()) or ()
-    gateway = await services.gateway() if records else None
-    rows = [row_of(record, gateway, _now_ms()) for record in records]
-    care = [
-        Care("warn", row.record.name, sentence(row.why), f"/services/{row.record.name}", "Pay")
-        for row in rows
-        if row.tone == "warn"
-    ]
+    standings = await if_allowed(services.standings()) or ()
+    gateway = await services.gateway() if standings else None
+    rows = [row_of(found, gateway) for found in standings]
+    care = [_care(row) for row in rows if row.tone == "warn"]
     return Page("services", _overview(rows, len(care)), {"rows": rows}, care, again_s=AGAIN_S)
+
+
+def _care(row: ListedService) -> Care:
+    care = Care("warn", row.record.name, sentence(row.why), f"/services/{row.record.name}")
+    return care._replace(action="Pay") if row.code in ("no_money", "day_used") else care
 
 
 def _overview(rows: list[ListedService], needy: int) -> Headline:
@@ -76,7 +82,7 @@ def _overview(rows: list[ListedService], needy: int) -> Headline:
         return Headline("plain", "You have no service yet", "quorate serve app.py --name NAME puts one up.")
     running = sum(row.tone == "good" for row in rows)
     said = f"{plural(running, 'service')} running" if running else "No service is running"
-    more = f"As the ledger tells it. Paid today: {money(sum(row.spent_micro for row in rows))}."
+    more = f"Paid today: {money(sum(row.spent_micro for row in rows))}."
     if needy:
         return Headline("warn", f"{said}, {needy:,} {'needs' if needy == 1 else 'need'} you", more)
     return Headline("good" if running else "plain", said, more)
@@ -86,8 +92,8 @@ async def show(asking: Asking) -> Page:
     services, name = asking.client.services, asking.text("service")
     record = await services.record(name)
     is_own = record.owner == asking.client.parties.requester
-    row = row_of(record, await services.gateway() if is_own else None, _now_ms())
-    serving, lines, lack = await _from_members(services, name)
+    found, (serving, lines, lack) = await asyncio.gather(services.standing(record), _from_members(services, name))
+    row = row_of(found, await services.gateway() if is_own else None)
     log = [(line, end_of(line.log.encode()).text) for line in reversed(lines) if not line.is_quiet_tick]
     facts = {"row": row, "is_own": is_own, "head": serving and serving.head, "log": log, "lack": lack}
     facts["label"] = serving.label if serving else ""
@@ -109,14 +115,10 @@ async def _from_members(services: Services, name: str) -> tuple[Serving | None, 
 
 def _headline(row: ListedService, serving: Serving | None, lack: str) -> Headline:
     record = row.record
+    if serving is None and lack and row.code in ("running", "unknown"):
+        return Headline("warn", f"It is not known whether {record.name} runs", sentence(lack))
     if row.why:
         return Headline(row.tone, f"{record.name} is {row.state}", sentence(row.why))
-    if serving is None and lack:
-        return Headline("warn", f"It is not known whether {record.name} runs", sentence(lack))
-    if serving and serving.halted:
-        return Headline("warn", f"{record.name} refuses visitors", sentence(serving.halted))
-    if serving and not serving.head.release:
-        return Headline("plain", f"{record.name} has no program yet", "quorate serve gives it one.")
     seats = len(record.seats)
     more = f"{record.needed} of its {seats} members must agree on the answer to each message."
     return Headline("good", f"{record.name} is running", more if seats > 1 else "Nobody checks its only member.")
@@ -137,7 +139,8 @@ async def stop(asking: Asking) -> Page:
 
 
 async def start(asking: Asking) -> Page:
-    row = row_of(await asking.client.services.start(asking.text("service")), None, _now_ms())
+    services = asking.client.services
+    row = row_of(await services.standing(await services.start(asking.text("service"))), None)
     return done(f"{row.record.name} is {row.state}", sentence(row.why))
 
 
