@@ -5,28 +5,43 @@ from __future__ import annotations
 import asyncio
 import shutil
 import stat
+from collections.abc import Callable
+from typing import Any
 
 import pytest
 from msgspec.structs import replace
 from tests.world.anonymous import fresh
-from tests.world.customers import InnerDoor
+from tests.world.customers import InnerDoor, customer
 from tests.world.tenants import Person, person, restart
 from tests.world.weather import Weather
 from tests.world.world import World, play
 
 from quorate import errors
+from quorate.client.courier import DoorKey
 from quorate.client.notes import trees
 from quorate.client.notes.files import note_folders
 from quorate.client.notes.spending import spend_of
+from quorate.doors.verbs import Verb
 from quorate.doors.verbs import notes as verbs
 from quorate.ledger import notes as rules
 from quorate.mail.orders import own_registration
-from quorate.model.note import CROWD_NOTES_MIN, NOTE_FEE_MICRO, NoteSpending
+from quorate.model.codec import Value, decode, encode
+from quorate.model.note import (
+    CROWD_NOTES_MIN,
+    NOTE_FEE_MICRO,
+    NoteAdded,
+    NoteKind,
+    NoteQuestion,
+    NoteSpending,
+    NoteSpent,
+)
+from quorate.model.service_receipt import RecordProof
 from quorate.model.ticket import AMOUNTS_MICRO, TicketTerms
-from quorate.receipt.note import check_note_receipt, note_receipt_file
+from quorate.receipt.note import RESULT, check_note_receipt, note_receipt_file
 from quorate.verify.stark.notes import NotePlace
 
 AMOUNT = AMOUNTS_MICRO[0]
+MONEY = NoteKind(AMOUNT, None)
 ONLY_NOTES = TicketTerms(sells=False, puzzle_bits=0, takes_notes=True)
 
 
@@ -37,6 +52,30 @@ async def ann_with(world: World, count: int, others: int) -> Person:
     if others:
         await owner.notes.add(others)
     return ann
+
+
+def with_event(proof: RecordProof, kind: type[Value], **changes: Any) -> RecordProof:
+    """A well-formed event that the ledger never had."""
+    event = encode(replace(decode(proof.proven.event, kind), **changes))
+    return replace(proof, proven=replace(proof.proven, event=event))
+
+
+class Meddler(InnerDoor):
+    """Stands between a client and its node. It keeps the spends that pass, and `changes` the answers of a verb."""
+
+    spends: list[NoteSpending]
+    changes: dict[Verb[Any, Any], Callable[[Any], Any]]
+
+    def apart(self, key: DoorKey | None = None) -> Meddler:
+        other = Meddler(self._computer, key)
+        other.spends, other.changes = self.spends, self.changes
+        return other
+
+    async def ask(self, verb: Verb[Any, Any], question: Any, wait_ms: int = 0) -> Any:
+        if verb is verbs.spend_note:
+            self.spends.append(question)
+        answer = await super().ask(verb, question, wait_ms)
+        return self.changes[verb](answer) if verb in self.changes else answer
 
 
 async def states(one: Person) -> list[str]:
@@ -78,13 +117,20 @@ def test_a_note_without_a_crowd_or_a_welcome_is_refused_and_comes_back() -> None
         await owner.notes.add()
         with pytest.raises(errors.PolicyRefused, match="--notes"):
             await fresh(ann.client)
+        assert "spend_note" not in [line.verb for line in (await owner.access.log(1_000)).lines]
+        await (await fresh(owner)).close()  # the socket needs no terms
         await owner.tickets.terms(ONLY_NOTES)
         await (await fresh(ann.client)).close()
         assert await states(ann) == ["ready", "redeemed"]
+        with pytest.raises(errors.TicketSpent, match="has paid a fresh identity"):
+            await ann.client.notes.spend(name, "p00")
         assert await ann.client.notes.refund() == (await ann.client.account()).balance_micro - had == 2 * AMOUNT
         assert (await ann.client.notes.refund(), await states(ann)) == (0, ["spent", "spent"])
         with pytest.raises(errors.TooFewCredits, match="add at most"):
             await ann.client.notes.add(100)
+        for count, amount, field in ((0, AMOUNT, "count"), (101, AMOUNT, "count"), (1, AMOUNT + 1, "amount")):
+            with pytest.raises(errors.InvalidField, match=field):
+                await ann.client.notes.add(count, amount)
 
     play(story, providers=1, proofs=True)
 
@@ -94,6 +140,7 @@ def test_twenty_notes_of_one_account_hide_nobody() -> None:
         await world.customers[0].notes.add(CROWD_NOTES_MIN)
         with pytest.raises(errors.NoCrowd, match="20 notes of 1 account"):
             await fresh(world.customers[0])
+        assert await world.customers[0].notes.take(AMOUNT + 1) is None
 
     play(story, providers=1, proofs=True)
 
@@ -106,13 +153,18 @@ def test_a_note_goes_to_one_receiver_and_its_receipt_verifies(monkeypatch: pytes
         (view,), folder = await ann.client.notes.list(), world._folder / "ann" / "notes"
         shutil.copytree(folder / view.name, folder / "copy")
         receiver, had = owner.parties.requester.hex(), (await owner.account()).balance_micro
+        shutil.copytree(folder / view.name, folder / "copy too")
+        with pytest.raises(errors.NoTicket, match="2 of your notes"):
+            await ann.client.notes.spend("copy", receiver)
+        shutil.rmtree(folder / "copy too")
         await ann.client.notes.spend(view.name[:6], receiver)
-        file = note_receipt_file(await ann.client.notes.spend(view.name, receiver))
+        file = note_receipt_file(receipt := await ann.client.notes.spend(view.name, receiver))
         with pytest.raises(errors.TicketSpent, match=receiver[:16]):
             await ann.client.notes.spend("copy", ann.account)
         assert (await owner.account()).balance_micro == had + AMOUNT
         report = check_note_receipt(file, world.town.network)
         assert (report.outcome, report.receiver, report.amount_micro, report.notes) == ("valid", receiver, AMOUNT, 21)
+        assert (report.accounts, RESULT in report.trust) == (2, False)
         assert [check_note_receipt(file, pinned).outcome for pinned in (None, bytes(32))] == [
             "unauthenticated",
             "invalid",
@@ -120,6 +172,10 @@ def test_a_note_goes_to_one_receiver_and_its_receipt_verifies(monkeypatch: pytes
         at = file.index(b'"event": "') + 100
         altered = file[:at] + (b"A" if file[at] != ord("A") else b"B") + file[at + 1 :]
         assert check_note_receipt(altered, world.town.network).outcome == "invalid"
+        forged = note_receipt_file(replace(receipt, spent=with_event(receipt.spent, NoteSpent, receiver=bytes(32))))
+        assert check_note_receipt(forged, world.town.network).outcome == "invalid"
+        page = await ann.door.ask(verbs.note_page, NoteQuestion(MONEY, 0))
+        assert len(page.leaves) == 8 * 32
 
     play(story, providers=1, proofs=True)
 
@@ -134,7 +190,8 @@ def test_a_result_becomes_one_note() -> None:
             await owner.notes.add_result(job)
         assert [one.state for one in await owner.notes.list()] == ["ready", "unpaid"]
         receipt = await owner.notes.spend(view.name, owner.parties.requester.hex())
-        assert view.program in check_note_receipt(note_receipt_file(receipt), world.town.network).line
+        report = check_note_receipt(note_receipt_file(receipt), world.town.network)
+        assert (view.program in report.line, RESULT in report.trust) == (True, True)
 
     play(story, providers=3, proofs=True)
 
@@ -164,5 +221,53 @@ def test_a_false_spend_opens_no_account_and_false_leaves_are_noticed() -> None:
         other = own_registration(ann.key.identity, spend.network, world.nodes[0].entropy.draw)
         await refused(errors.InvalidField, "registration", NoteSpending(spend, other, 0))
         await refused(errors.UnknownAccount, "no account", NoteSpending(spend, None, 0))
+        with pytest.raises(errors.InvalidField, match="add_note"):
+            await ann.door.ask(verbs.add_note, other)
+
+    play(story, providers=1, proofs=True)
+
+
+def test_a_client_believes_only_the_ledger_and_a_note_that_had_a_name_hides_no_job() -> None:
+    async def story(world: World) -> None:
+        ann, owner, town = await ann_with(world, 2, CROWD_NOTES_MIN), world.customers[0], world.town
+        door = Meddler(world.nodes[0], ann.key)
+        door.spends, door.changes = [], {}
+        folder = world._folder / "ann"
+        own = customer(world.nodes[0], ann.key.identity, town.genesis, folder, town.dice("again"), door).notes
+        first, second = await own.list()
+        await owner.notes.add(1, AMOUNTS_MICRO[1])
+        other_kind = await door.ask(verbs.note_page, NoteQuestion(NoteKind(AMOUNTS_MICRO[1], None), 0))
+        door.changes[verbs.note_page] = lambda page: other_kind
+        with pytest.raises(errors.BadCommitment):
+            await own.list()
+        door.changes[verbs.note_page] = lambda one: replace(one, newest=with_event(one.newest, NoteAdded, accounts=9))
+        with pytest.raises(errors.PeerError):
+            await own.list()
+        door.changes.clear()
+        receipt = await own.spend(first.name, ann.account)
+        for lie in (lambda proof: receipt.spent, lambda proof: with_event(proof, NoteSpent, accounts=9)):
+            door.changes[verbs.spend_note] = lie
+            with pytest.raises(errors.PeerError):
+                await own.spend(second.name, ann.account)
+        once, again = (asked.spend for asked in door.spends[1:])
+        assert once.nullifier == again.nullifier
+        assert once.proof != again.proof, "a proof is only as secret as its seed is fresh"
+        assert (await states(ann), await own.take()) == (["ready", "spent"], None)
+
+    play(story, providers=1, proofs=True)
+
+
+def test_a_ticket_pays_while_notes_cannot_and_two_jobs_take_two_notes() -> None:
+    async def story(world: World) -> None:
+        ann, owner = await ann_with(world, 2, 0), world.customers[0]
+        for buyer in (ann.client, owner):
+            await buyer.tickets.buy()
+        async with await fresh(ann.client) as nobody:
+            assert nobody.paper == "ticket"
+        await owner.notes.add(CROWD_NOTES_MIN)
+        await owner.tickets.terms(ONLY_NOTES)
+        async with await fresh(ann.client) as one, await fresh(ann.client) as other:
+            assert (one.paper, other.paper) == ("note", "note")
+            assert one.parties.requester != other.parties.requester
 
     play(story, providers=1, proofs=True)

@@ -6,15 +6,18 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from tests.support.ledger_juries import settled
+from tests.support.ledger_juries import CAPABLE, decided, jury_of, settled
+from tests.support.ledger_members import removal
 from tests.support.ledger_notes import AMOUNT, MONEY, Pool, secret_of
 from tests.support.ledger_world import World, seeded
 from tests.support.proof_lab import P
 
 from quorate.crypto.digests import value_digest
 from quorate.ledger import invariants
-from quorate.ledger.quotas import FALSE_NOTES
+from quorate.ledger.quotas import FALSE_NOTES, MOVES
+from quorate.ledger.state import RETAIN_MS, credited
 from quorate.ledger.status import Status
+from quorate.ledger.table import Table
 from quorate.mail.orders import nameless_account
 from quorate.model.codec import decode
 from quorate.model.note import NOTE_FEE_MICRO, NoteAdded, NoteKind, NoteSpent
@@ -32,7 +35,9 @@ def test_a_note_moves_the_root_and_is_spent_once() -> None:
     late = pool.spend(1)
     assert early.root != added.root == late.root
     spent = decode(world.post(pool.member, early).events[0].event, NoteSpent)
-    assert (spent.receiver, spent.size, spent.accounts) == (receiver.node_id, 2, 1)
+    assert (spent.receiver, spent.size, spent.accounts, spent.time_ms) == (receiver.node_id, 2, 1, world.now)
+    moved = [world.state.accounts[who.node_id].movements[0] for who in (world.requester, receiver)]
+    assert [(one.why, one.amount_micro > 0) for one in moved] == [("note", False), ("from a note", True)]
     assert world.status(pool.member, early) == "ok"
     world.wait(3 * DAY_MS)
     world.crash()
@@ -87,6 +92,55 @@ def test_a_leaf_that_is_paid_twice_is_spent_twice_and_a_fresh_receiver_is_no_cro
     assert world.state.note_trees[value_digest(MONEY)].newest.accounts == 2
     assert world.status(fresh, pool.order()) == Status.BALANCE_TOO_LOW
     invariants.check(world.state)
+
+
+def test_a_spend_has_the_crowd_of_its_root_and_its_receiver_still_counts() -> None:
+    pool = Pool(1)
+    world, early = pool.world, pool.spend(0)
+    world.state = credited(world.state, pool.member.node_id, AMOUNT + NOTE_FEE_MICRO)
+    pool.add(pool.member, pool.order())
+    assert decode(world.post(pool.member, early).events[0].event, NoteSpent).accounts == 1
+    pool.add(world.node, pool.order())
+    assert world.state.note_trees[value_digest(MONEY)].newest.accounts == 3
+
+
+def test_a_tree_pays_out_no_more_notes_than_it_has() -> None:
+    pool = Pool(1)
+    world, spend = pool.world, pool.spend(0)
+    assert world.status(pool.member, spend) == "ok"
+    # So it would look if a broken proof system gave the note a second nullifier.
+    world.state = replace(world.state, spent_notes=Table())
+    assert world.status(world.node, spend) == Status.NOTE_SPENT
+
+
+def test_a_removed_member_signs_no_spend() -> None:
+    pool = Pool(1)
+    assert pool.world.status(pool.world.node, removal(pool.world, pool.member)) == "ok"
+    assert pool.world.status(pool.member, pool.spend(0)) == Status.REMOVED
+
+
+def test_a_note_needs_a_term_its_fee_and_a_place_in_the_quota() -> None:
+    pool = Pool(1)
+    world, poor = pool.world, pool.world.providers[0]
+    assert world.state.used[world.requester.node_id, MOVES.key] == 1
+    assert world.status(world.requester, pool.order(expires_ms=world.now)) == Status.TOO_LATE
+    assert world.status(world.requester, pool.order(expires_ms=world.now + RETAIN_MS + 1)) == Status.TERM_TOO_LONG
+    world.state = credited(world.state, poor.node_id, AMOUNT + NOTE_FEE_MICRO - 1 - world.balance(poor))
+    assert world.status(poor, pool.order()) == Status.BALANCE_TOO_LOW
+
+
+def test_a_job_that_failed_is_refuted_or_is_old_gives_no_note() -> None:
+    pool = Pool()
+    world = pool.world
+    for who in world.providers:
+        world.stand(who, capabilities=CAPABLE)
+    failed = world.open("trust", k=1)
+    assert world.status(world.node, failed.settle([failed.claim(failed.cohort()[0], status="nonzero_exit")])) == "ok"
+    old, refuted = pool.order_for(settled(world)), settled(world)
+    decided(jury_of(refuted), "right")
+    assert {world.status(world.requester, pool.order_for(deal)) for deal in (failed, refuted)} == {Status.NO_RESULT}
+    world.wait(RETAIN_MS + 2 * HOUR_MS)
+    assert world.status(world.requester, pool.order(job=old.job)) == Status.NO_RESULT
 
 
 def test_a_settled_job_gives_its_requester_one_note_of_its_program() -> None:
