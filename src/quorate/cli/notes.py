@@ -20,7 +20,8 @@ from quorate.model.note import CROWD_ACCOUNTS_MIN, CROWD_NOTES_MIN, NOTE_FEE_MIC
 from quorate.model.ticket import AMOUNTS_MICRO
 
 if TYPE_CHECKING:
-    from quorate.client.notes.spending import Notes, OwnNoteView
+    from quorate.client.notes.spending import Notes
+    from quorate.client.notes.views import OwnNoteView
 
 EXAMPLE = "quorate note add 10\nquorate run sales.py --file sales.csv --anonymous"
 STATES = {

@@ -35,7 +35,7 @@ from quorate.model.identity import DEFAULT_SUITE, Suite
 from quorate.model.transaction import TransferCredits
 from quorate.model.units import MicroCredits, Millis, NodeId
 
-Mark = Literal["shown", "redeemed", "closed", "named", "refused", "node", "seen", "used"]
+Mark = Literal["shown", "redeemed", "closed", "named", "refused", "seen", "used"]
 _LOCK = "ticket"
 _Saved = TypeVar("_Saved")
 

@@ -16,7 +16,7 @@ from quorate.model.trap import RunStatus
 from quorate.model.units import Digest
 from quorate.receipt.proofs import SEAL, proof_digest
 from quorate.receipt.verify import ProofAtHand, check, check_result
-from quorate.verify.proved import system_named
+from quorate.verify.stark.named import system_named
 
 CHECK_LINE = "its proof was checked here"
 

@@ -196,7 +196,7 @@ class Submitter:
         core = quoted_core(self._wary(draft), self._parties, Millis(time.time_ns() // 1_000_000))
         draft.tier.public.require_options(core)
         if method_of(draft.proof).is_proved and (verifier := self._notary.genesis.verifier):
-            from quorate.verify.proved import system_named
+            from quorate.verify.stark.named import system_named
 
             system_named(verifier)  # nobody should pay for a proof that this client cannot check
         if draft.split and draft.split.terms.epsilon_milli:

@@ -27,7 +27,8 @@ from quorate.verify.claims import commit_digest, needs_check
 
 def check_proof(state: State, call: Incoming[CheckProof]) -> Done:
     """Notes that a claim holds, or takes the bond of its member. An accusation may come after the settlement."""
-    from quorate.verify.proved import are_files_of, checked, system_named  # most ledgers never need the verifier
+    from quorate.verify.proved import are_files_of, checked  # most ledgers never need the verifier
+    from quorate.verify.stark.named import system_named
 
     value, opening = call.value, call.value.opening
     escrow = state.escrows.get(value.agreement)

@@ -396,10 +396,8 @@ def key_parts(bundle: KeyBundle) -> tuple[bytes, ...]:
     return tuple(part for part in (bundle.ed25519, bundle.ml_dsa) if part)
 
 
-def genesis_state(genesis: Genesis, past: Past | None = None) -> State:
-    """The state before the first block. Raises InvalidField or BadSignature for an invalid genesis."""
-    network = value_digest(genesis)
-    require_spoken(genesis.version)
+def _founders(genesis: Genesis) -> tuple[Table[NodeId, Account], Table[bytes, NodeId], Table[bytes, bytes]]:
+    """The first `accounts`, `components` and `ids`."""
     accounts: Table[NodeId, Account] = Table()
     components: Table[bytes, NodeId] = Table()
     ids: Table[bytes, bytes] = Table()
@@ -417,6 +415,14 @@ def genesis_state(genesis: Genesis, past: Past | None = None) -> State:
         ids = ids.put(key[:ID_BYTES], key)
         account = Account(item.bundle, item.role, item.operator, item.balance_micro, item.stake_micro)
         accounts = accounts.put(key, msgspec.structs.replace(account, name=item.name, neighbourhood=item.neighbourhood))
+    return accounts, components, ids
+
+
+def genesis_state(genesis: Genesis, past: Past | None = None) -> State:
+    """The state before the first block. Raises InvalidField or BadSignature for an invalid genesis."""
+    network = value_digest(genesis)
+    require_spoken(genesis.version)
+    accounts, components, ids = _founders(genesis)
     if genesis.joining.authority in accounts and genesis.joining.treasury not in accounts:
         raise InvalidField("no account of the genesis", field="treasury", fix="name one, such as the authority's")
     supply = sum(item.balance_micro + item.stake_micro for item in genesis.accounts)

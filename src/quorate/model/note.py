@@ -1,6 +1,6 @@
 """Notes: money, or the fact of a result, that its owner can spend without showing which note it is (docs/adr/0146)."""
 
-from typing import Annotated
+from typing import Annotated, Final
 
 import msgspec
 
@@ -16,7 +16,7 @@ NOTE_FEE_MICRO = 1_000
 """For the place of a note, which the ledger keeps for ever."""
 CROWD_NOTES_MIN, CROWD_ACCOUNTS_MIN = 20, 2
 PAGE_LEAVES = 8_192
-NOTE_FORMAT = "quorate note receipt 1"
+NOTE_FORMAT: Final = "quorate note receipt 1"
 """The first field of a receipt's file."""
 
 LeafPage = Annotated[bytes, msgspec.Meta(max_length=PAGE_LEAVES * DIGEST_BYTES)]

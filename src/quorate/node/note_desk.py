@@ -159,7 +159,7 @@ class NoteDesk:
     def _proved(self, letter: Letter, turn: Turn) -> None:
         node = self._node
         # Most events are of jobs. Their proofs need no second check here.
-        proven = node.transactions.proven(letter) if b"note_" in letter.body else None
+        proven = node.transactions.proven(letter) if any(name.encode() in letter.body for name in _EVENTS) else None
         if proven and noun_in(proven.event) in _EVENTS:
             handovers = tuple(node.lineage.handovers[: last_era([proven])])
             self._proofs[proven.event] = RecordProof(proven, handovers, node.stamps.of(proven.checkpoints))

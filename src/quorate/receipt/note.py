@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Literal
+
 import msgspec
 
 from quorate.crypto.digests import value_digest
@@ -37,7 +39,7 @@ class NoteCheck(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class _NoteFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    format: str
+    format: Literal["quorate note receipt 1"]
     receipt: NoteReceipt
 
 

@@ -77,7 +77,7 @@ def _without_proof(exam: Exam, accepted: Opening | None, file: bytes | None) -> 
 
 def _system(named: Digest, given: bytes | None) -> ProofSystem | None:
     """A file is used only if it is the one that the genesis names."""
-    from quorate.verify.proved import system_named
+    from quorate.verify.stark.named import system_named
     from quorate.verify.stark.system import ProofSystem
 
     try:

@@ -16,7 +16,6 @@ from quorate.crypto.digests import blob_digest, body_digest, digest
 from quorate.errors import (
     BadProof,
     MalformedBytes,
-    OtherVersion,
     PeerError,
     ProofTooLong,
     UnsupportedMachine,
@@ -60,19 +59,6 @@ class ProvedClaim(msgspec.Struct, frozen=True):
     body: ClaimBody
     proof: bytes
     result: bytes
-
-
-def system_named(verifier: Digest | None) -> ProofSystem:
-    """The proof system that a genesis names. Raises OtherVersion if this program ships another one."""
-    from quorate.verify.stark.system import shipped  # most processes never need it
-
-    if verifier != shipped().digest:
-        raise OtherVersion(
-            f"this network checks proofs with {(verifier or b'').hex()}, this program with {shipped().digest.hex()}",
-            field="verifier",
-            fix="install the Quorate that founded the network",
-        )
-    return shipped()
 
 
 def nonce_of(member: NodeId) -> Digest:

@@ -28,7 +28,8 @@ from quorate.model.offer import prices_of
 from quorate.model.stark import CLASSES, CYCLES_MAX
 from quorate.model.transaction import PROVED_INPUT_BYTES_MAX, ProofFiles
 from quorate.verify.methods import OWN
-from quorate.verify.proved import ProvedClaim, RunResult, checked, nonce_of, proof_in, system_named
+from quorate.verify.proved import ProvedClaim, RunResult, checked, nonce_of, proof_in
+from quorate.verify.stark.named import system_named
 from quorate.verify.stark.provable import WITHOUT_PROOF
 from quorate.verify.stark.system import ProofSystem, ProofTerms, shipped
 

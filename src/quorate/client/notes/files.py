@@ -17,7 +17,7 @@ from quorate.crypto.digests import digest
 from quorate.crypto.signing import Identity
 from quorate.model.identity import Suite
 from quorate.model.note import NoteKind
-from quorate.model.units import DIGEST_BYTES, NodeId
+from quorate.model.units import NodeId
 
 FOLDER = "notes"
 
@@ -46,8 +46,12 @@ class NoteFolder(HolderFolder):
 
     @property
     def holder(self) -> Holder:
-        note, node = self.note, NodeId(self.marked("node").to_bytes(DIGEST_BYTES))
+        note, node = self.note, self._read("node", NodeId)
         return Holder(note.identity, node, note.kind.amount_micro, note.added_ms)
+
+    def mark_redeemed(self, node: NodeId, accounts: int) -> None:
+        self._write_once("node", msgspec.msgpack.encode(node))
+        self.mark("redeemed", accounts)
 
     def save(self, note: OwnNote) -> None:
         self._write_once("note.key", msgspec.msgpack.encode(note))

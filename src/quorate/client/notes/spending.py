@@ -5,9 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
-from typing import Any, Literal
-
-import msgspec
+from typing import Any
 
 from quorate import errors
 from quorate.client.access import Blocking
@@ -18,6 +16,7 @@ from quorate.client.keyring import Keyring
 from quorate.client.money import VALID_MS, account_named
 from quorate.client.notes.files import FOLDER, NoteFolder, OwnNote, note_folders
 from quorate.client.notes.trees import LAG_TRIES, LAG_WAIT_S, LoadedTree, false_tree, proven_nullifier, tree_with
+from quorate.client.notes.views import OwnNoteView, view_of
 from quorate.client.tickets.wallet import Wallet
 from quorate.crypto.digests import KEY_BYTES, value_digest
 from quorate.crypto.signing import RandomBytes
@@ -40,28 +39,12 @@ from quorate.model.note import (
 )
 from quorate.model.service_receipt import RecordProof
 from quorate.model.ticket import AMOUNTS_MICRO
-from quorate.model.units import AMOUNT_MAX, CLOCK_SKEW_MS_MAX, MicroCredits, Millis, NodeId
+from quorate.model.units import AMOUNT_MAX, MicroCredits, Millis, NodeId
 from quorate.node.admission.puzzle import search, ticket_puzzle
 from quorate.receipt.events import recorded
 from quorate.verify.stark import notes
 
 ADDED_MAX = 100
-NoteState = Literal["waiting", "unpaid", "ready", "named", "redeemed", "used", "spent"]
-
-
-class OwnNoteView(msgspec.Struct, frozen=True):
-    """A note of money, or of a result of `program`. It hides among so many `notes` of so many `accounts`, and `hides`
-    says whether these are enough."""
-
-    name: str
-    state: NoteState
-    amount_micro: int
-    program: str
-    added_ms: int
-    notes: int
-    accounts: int
-    hides: bool
-    jobs: tuple[str, ...]
 
 
 class Notes:
@@ -82,7 +65,7 @@ class Notes:
         return await self._views(note_folders(self._keyring))
 
     async def _views(self, folders: Sequence[NoteFolder]) -> tuple[OwnNoteView, ...]:
-        return tuple([_view(folder, tree) async for folder, tree in self._with_trees(folders)])
+        return tuple([view_of(folder, tree) async for folder, tree in self._with_trees(folders)])
 
     async def _new_views(self, folders: Sequence[NoteFolder]) -> tuple[OwnNoteView, ...]:
         """Some validators may be behind those that have acknowledged a note."""
@@ -261,8 +244,7 @@ class Notes:
         if (spent.kind, spent.nullifier) != (asked.spend.kind, asked.spend.nullifier):
             raise false_tree()
         if spent.receiver == folder.note.identity.node_id:
-            folder.mark("node", int.from_bytes(tree.page.node))
-            folder.mark("redeemed", spent.accounts)
+            folder.mark_redeemed(tree.page.node, spent.accounts)
         else:
             folder.mark("closed")
         if spent.receiver == asked.spend.receiver:
@@ -324,20 +306,3 @@ def _money(amount_micro: int) -> NoteKind:
 
 def _amount(folder: NoteFolder) -> int:
     return folder.note.kind.amount_micro
-
-
-def _view(folder: NoteFolder, tree: LoadedTree) -> OwnNoteView:
-    note, newest, jobs = folder.note, tree.newest, tuple(path.name for path in folder.jobs)
-    facts = note.kind.amount_micro, (note.kind.program or b"").hex(), note.added_ms, newest.size, newest.accounts
-    return OwnNoteView(folder.name, _state(folder, tree), *facts, tree.hides, jobs)
-
-
-def _state(folder: NoteFolder, tree: LoadedTree) -> NoteState:
-    if folder.is_used:
-        return "used"
-    if folder.has("closed") or folder.has("redeemed"):
-        return "spent" if folder.has("closed") else "redeemed"
-    if folder.note.leaf in tree.leaves:
-        return "named" if folder.has("named") else "ready"
-    is_over = folder.has("refused") or folder.note.added_ms + VALID_MS + CLOCK_SKEW_MS_MAX < now_ms()
-    return "unpaid" if is_over else "waiting"

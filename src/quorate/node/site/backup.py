@@ -48,8 +48,8 @@ KEPT = re.compile(
     r"|(node|validator)/((config|addresses)\.json|tls\.pem|(identity|seal|tls|bucket|consensus|draw)\.key)"
     r"|node/blobs/[0-9a-f]{2}/[0-9a-f]{62,64}|node/data/[0-9a-f]{64}/[0-9]{1,12}"
     rf"|{_USER}((identity|vault|vault-[0-9]+|ticket|order|note)\.key|door\.json)"
-    rf"|{_USER}(shown|redeemed|closed|named|refused|node)"
-    r"|node/notes/[0-9a-f]+/(note\.key|closed|named|refused)"
+    rf"|{_USER}(shown|redeemed|closed|named|refused|node|seen|used)"
+    r"|node/notes/[0-9a-f]+/(note\.key|closed|named|refused|seen)"
     rf"|{_USER}(jobs|names|data|submitted|plans|places|shunned|models|tails|splits|budgets/{_NAME})/{_NAME}"
     rf"|{_USER}proposals/[0-9a-f]{{64}}\.{_NAME}"
 )

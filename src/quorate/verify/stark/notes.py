@@ -11,6 +11,7 @@ from quorate.model.network import Genesis
 from quorate.model.note import NoteKind, SpendNote
 from quorate.model.units import Digest, NodeId
 from quorate.verify.stark import wire
+from quorate.verify.stark.named import system_named
 
 if TYPE_CHECKING:
     from quorate.verify.stark.system import ProofSystem
@@ -43,8 +44,6 @@ class NotePlace(NamedTuple):
 
 def system_of(genesis: Genesis) -> ProofSystem:
     """Raises OtherVersion if this program ships another proof system than the network has."""
-    from quorate.verify.proved import system_named  # most nodes never need it
-
     return system_named(genesis.verifier)
 
 

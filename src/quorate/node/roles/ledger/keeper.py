@@ -123,7 +123,7 @@ class LedgerKeeper(Role, ABC):
     def __init__(self, node: Shell, pace: HistoryPace) -> None:
         self.node = node
         if node.genesis.verifier is not None:  # with another file, this ledger could judge a proof otherwise
-            from quorate.verify.proved import system_named
+            from quorate.verify.stark.named import system_named
 
             system_named(node.genesis.verifier)
         self._unsaved: dict[int, tuple[Final, ...]] = {}

@@ -49,7 +49,8 @@ class Verifying:
             self._node.put(lambda turn: self._step(state.job_id, event, turn))
 
     async def _judged(self, state: JobState, wish: VerifyProof) -> ProofHeld | ProofRefuted | None:
-        from quorate.verify.proved import checked, proof_in, system_named  # most nodes never need the verifier
+        from quorate.verify.proved import checked, proof_in  # most nodes never need the verifier
+        from quorate.verify.stark.named import system_named
 
         opening, job, blobs = wish.opening, state.value, self._node.ports.blobs
         was_here = await self._is_known(Digest(opening.body.evidence)) if opening.body.evidence else False

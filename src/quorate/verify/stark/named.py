@@ -1,0 +1,24 @@
+"""Finds the proof system of a network, and loads it only then."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from quorate.errors import OtherVersion
+from quorate.model.units import Digest
+
+if TYPE_CHECKING:
+    from quorate.verify.stark.system import ProofSystem
+
+
+def system_named(verifier: Digest | None) -> ProofSystem:
+    """The proof system that a genesis names. Raises OtherVersion if this program ships another one."""
+    from quorate.verify.stark.system import shipped  # most processes never need it
+
+    if verifier != shipped().digest:
+        raise OtherVersion(
+            f"this network checks proofs with {(verifier or b'').hex()}, this program with {shipped().digest.hex()}",
+            field="verifier",
+            fix="install the Quorate that founded the network",
+        )
+    return shipped()
