@@ -124,8 +124,8 @@ def test_a_note_without_a_crowd_or_a_welcome_is_refused_and_comes_back() -> None
         await owner.tickets.terms(ONLY_NOTES)
         await (await fresh(ann.client)).close()
         assert await states(ann) == ["ready", "redeemed"]
-        with pytest.raises(errors.TicketSpent, match="has paid a fresh identity"):
-            await ann.client.notes.spend(name, "p00")
+        with pytest.raises(errors.TicketSpent, match="kept for your next anonymous job"):
+            await ann.client.notes.spend(name, ann.account)
         assert await ann.client.notes.refund() == (await ann.client.account()).balance_micro - had == 2 * AMOUNT
         assert (await ann.client.notes.refund(), await states(ann)) == (0, ["spent", "spent"])
         with pytest.raises(errors.TooFewCredits, match="add at most"):
@@ -257,7 +257,7 @@ def test_a_client_believes_only_the_ledger_and_a_note_that_had_a_name_hides_no_j
         once, again = (asked.spend for asked in door.spends[1:])
         assert once.nullifier == again.nullifier
         assert once.proof != again.proof, "a proof is only as secret as its seed is fresh"
-        assert (await states(ann), await own.take()) == (["ready", "spent"], None)
+        assert (await states(ann), await own.take()) == (["named", "spent"], None)
 
     play(story, providers=1, proofs=True)
 
