@@ -15,9 +15,9 @@ from urllib.parse import urlsplit
 
 import pytest
 from tests.support.apps import COUNTER
-from tests.support.capture import captured, packets
 from tests.support.commands import quorate
 from tests.support.network import Network, until
+from tests.support.packets import captured, packets
 
 from quorate.cli.services.here import name_for
 from quorate.cli.tree import app

@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Awaitable, Callable
 
 import pytest
-from tests.support.long_mode import FULL
+from tests.support.long_mode import LARGE
 from tests.world.genesis import LIMITS
 from tests.world.guests import PROGRAM, output
 from tests.world.world import CLOCKS_MS, World, play
@@ -92,7 +92,7 @@ def test_members_of_the_next_round_are_paid_although_the_requester_died() -> Non
 @pytest.mark.parametrize("members", [{}, {"hasty_winner": 1}], ids=["honest", "a liar forces"])
 def test_a_re_execution_has_as_much_time_as_the_first_run(members: dict[str, int]) -> None:
     """Among three providers there is only one round. Both members run for almost as long as they may."""
-    run_s, jobs = 1_000 if FULL else 200, list[str]()
+    run_s, jobs = 1_000 if LARGE else 200, list[str]()
     clocks = CLOCKS_MS | {"run_ms": (run_s + 10) * 1_000}
 
     async def story(world: World) -> None:

@@ -237,7 +237,7 @@ def test_one_credit_that_goes_round_cannot_use_up_the_accounts_of_the_network(mo
         await own.buy()
         with pytest.raises(errors.QuotaReached, match="2 an hour"):
             await own.refund()
-        await asyncio.sleep(3_600)
+        asyncio.get_running_loop().leap(3_600)
         for folder in [one for one in own.wallet.all() if one.has("closed")]:  # anybody can repeat what the ledger has
             with pytest.raises(errors.TicketSpent):
                 await door.ask(tickets.redeem_ticket, redemption_of(folder.ticket, 12, Random(1).randbytes))

@@ -14,7 +14,7 @@ from quorate.client.client import Client, Home
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
 from quorate.client.draws import Notary
-from quorate.client.holding import HolderFolder, Holding, Taken, folder_of_job
+from quorate.client.holding import HolderFolder, Holding, TakenHolder, folder_of_job
 from quorate.client.keyring import USER, keyring_of
 from quorate.client.notes.files import FOLDER, NoteFolder
 from quorate.client.sealing import Parties
@@ -87,7 +87,7 @@ def require_nameless(draft: Draft, key: str = "") -> None:
             raise ContradictoryOptions(f"given for an anonymous job; {why}", field=field, fix="leave it out")
 
 
-async def paid_identity(notes: Notes, tickets: Tickets, least_micro: int = 0, *, buy: bool = False) -> Taken:
+async def paid_identity(notes: Notes, tickets: Tickets, least_micro: int = 0, *, buy: bool = False) -> TakenHolder:
     """A note comes first, because it needs no issuer. Who has notes that cannot be used is sold no ticket instead."""
     try:
         taken = await notes.take(least_micro)

@@ -106,7 +106,7 @@ class HolderFolder(ABC):
         return lock.release
 
 
-class Taken(NamedTuple):
+class TakenHolder(NamedTuple):
     """A paid identity without a job. No other process takes it until `release` is called."""
 
     folder: HolderFolder

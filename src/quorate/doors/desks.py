@@ -25,7 +25,7 @@ from quorate.doors.verbs.table import (
 from quorate.node.access.desk import TenantDesk
 from quorate.node.access.gate import Gatekeeper
 from quorate.node.access.grants import GrantBook
-from quorate.node.access.holders import Holders
+from quorate.node.access.holders import HolderGate
 from quorate.node.access.registry import Registry
 from quorate.node.access.replaced import follow_replacements
 from quorate.node.anchor_desk import AnchorDesk
@@ -52,7 +52,7 @@ def desks_of(node: Shell) -> Desks:
     registry = Registry(node, gate)
     friends: Friends = getattr(desks.get("provider"), "friends", None) or Friends(node)
     grants: GrantBook | None = None
-    holders: Holders | None = None
+    holders: HolderGate | None = None
     for role in node.roles:
         if isinstance(role, Requester):
             desks[RESERVATIONS] = role.reservations
@@ -61,7 +61,7 @@ def desks_of(node: Shell) -> Desks:
             desks[role.name] = jobs = JobDesk(role, grants.sealed)
             jobs.data.granted = grants.data_spaces
             desks[TENANTS] = tenants = TenantDesk(role, registry, purse)
-            holders = Holders(node, purse, registry, tenants.belongings)
+            holders = HolderGate(node, purse, registry, tenants.belongings)
             desks[ISSUER] = Issuer(node, purse, holders)
     follow_replacements(node, registry, grants)
     sides = [part for role in node.roles for part in vars(role).values() if isinstance(part, ChannelSide)]

@@ -38,7 +38,7 @@ from quorate.model.ticket import (
 )
 from quorate.model.transaction import NOT_NOW
 from quorate.model.units import CLOCK_SKEW_MS_MAX, DIGEST_BYTES, Digest, MicroCredits
-from quorate.node.access.holders import HOLDERS_AN_HOUR, Holders, Hourly
+from quorate.node.access.holders import HOLDERS_AN_HOUR, HolderGate, Hourly
 from quorate.node.admission.puzzle import solves, ticket_puzzle
 from quorate.node.purse import Purse
 from quorate.node.shell import Shell
@@ -53,7 +53,7 @@ others expire, and would get a share of those."""
 
 
 class Issuer:
-    def __init__(self, node: Shell, purse: Purse, holders: Holders) -> None:
+    def __init__(self, node: Shell, purse: Purse, holders: HolderGate) -> None:
         self._node = node
         self._purse = purse
         self.holders = holders

@@ -37,7 +37,7 @@ from quorate.model.service_receipt import RecordProof
 from quorate.model.ticket import TicketTerms
 from quorate.model.transaction import NOT_NOW
 from quorate.model.units import DIGEST_BYTES, NodeId
-from quorate.node.access.holders import Holders
+from quorate.node.access.holders import HolderGate
 from quorate.node.admission.puzzle import solves, ticket_puzzle
 from quorate.node.purse import Purse
 from quorate.node.shell import Shell
@@ -52,7 +52,7 @@ _EVENTS = (noun(NoteAdded), noun(NoteSpent))
 class NoteDesk:
     """Only a requester's node has `holders`."""
 
-    def __init__(self, node: Shell, purse: Purse, holders: Holders | None) -> None:
+    def __init__(self, node: Shell, purse: Purse, holders: HolderGate | None) -> None:
         self._node, self._purse, self._holders = node, purse, holders
         self._proofs: OrderedDict[bytes, RecordProof] = OrderedDict()
         self._checking = asyncio.Lock()

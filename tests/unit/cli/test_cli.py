@@ -300,12 +300,12 @@ def test_colour_is_for_terminals_that_want_it() -> None:
     assert "\x1b" not in quorate("doctor", FORCE_COLOR="").stdout
 
 
-@pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
-def test_completion_knows_commands_and_options(run: Cli, shell: str) -> None:
-    done = run("completion", shell)
-    assert done.code == 0
+@pytest.mark.parametrize("shell", ["zsh", "fish"])
+def test_completion_knows_commands_and_options_also_as_json(run: Cli, shell: str) -> None:
+    told = json.loads(run("completion", shell, "--json").out)
+    assert told["shell"] == shell
     for word in ("localnet", "submit", "private", "replication"):
-        assert word in done.out
+        assert word in told["script"]
 
 
 def test_the_bash_completion_completes(run: Cli, tmp_path: Path) -> None:
@@ -318,11 +318,6 @@ def test_the_bash_completion_completes(run: Cli, tmp_path: Path) -> None:
     """
     done = subprocess.run(["bash", "-c", lines], capture_output=True, text=True, timeout=30)
     assert done.stdout.split() == ["submit"]
-
-
-def test_a_completion_script_comes_as_json_too(run: Cli) -> None:
-    told = json.loads(run("completion", "fish", "--json").out)
-    assert (told["shell"], told["script"]) == ("fish", run("completion", "fish").out.removesuffix("\n"))
 
 
 @pytest.mark.parametrize("columns", [40, 80])

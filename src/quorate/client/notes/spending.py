@@ -11,7 +11,7 @@ from quorate import errors
 from quorate.client.access import Blocking
 from quorate.client.courier import Courier
 from quorate.client.draws import Notary
-from quorate.client.holding import HolderFolder, Holding, Taken, folder_of_job, now_ms
+from quorate.client.holding import HolderFolder, Holding, TakenHolder, folder_of_job, now_ms
 from quorate.client.keyring import Keyring
 from quorate.client.money import VALID_MS, account_named
 from quorate.client.notes.files import FOLDER, NoteFolder, OwnNote, note_folders
@@ -181,7 +181,7 @@ class Notes:
         folder.mark("named")
         return await self._sent(folder, tree, asked)
 
-    async def take(self, least_micro: int = 0) -> Taken | None:
+    async def take(self, least_micro: int = 0) -> TakenHolder | None:
         """Pays a fresh identity with the oldest of the smallest notes that have `least_micro`. None if you have none.
         Raises NoCrowd if none of them can hide, and PolicyRefused if the node lets no such identity in."""
         refusal: errors.UserError | None = None
@@ -197,14 +197,14 @@ class Notes:
             raise refusal
         return None
 
-    async def _taken(self, folder: NoteFolder, tree: LoadedTree) -> Taken | None:
+    async def _taken(self, folder: NoteFolder, tree: LoadedTree) -> TakenHolder | None:
         """Another process may have named a receiver while the tree was loaded."""
         if release := folder.locked():
             with contextlib.ExitStack() as unless_taken:
                 unless_taken.callback(release)
                 if not folder.has("named") and (folder.has("redeemed") or await self._redeemed(folder, tree)):
                     unless_taken.pop_all()
-                    return Taken(folder, release)
+                    return TakenHolder(folder, release)
         return None
 
     def _money(self, least_micro: int = 0) -> Iterable[NoteFolder]:

@@ -16,7 +16,7 @@ from quorate import errors
 from quorate.client.access import Blocking
 from quorate.client.courier import Courier
 from quorate.client.draws import Notary
-from quorate.client.holding import Holding, Taken, now_ms
+from quorate.client.holding import Holding, TakenHolder, now_ms
 from quorate.client.keyring import Keyring
 from quorate.client.money import VALID_MS
 from quorate.client.tickets.wallet import Ticket, TicketFolder, TicketOrder, TicketState, Wallet
@@ -147,7 +147,7 @@ class Tickets:
 
     # Redeeming
 
-    async def take(self, least_micro: int = 0, *, buy: bool = False) -> Taken:
+    async def take(self, least_micro: int = 0, *, buy: bool = False) -> TakenHolder:
         """Redeems the oldest of the smallest tickets that have `least_micro` and a crowd. With `buy`, it buys one if
         there is none. Raises NoCrowd or NoTicket, and has then paid nothing."""
         amount = next((amount for amount in AMOUNTS_MICRO if amount >= least_micro), None)
@@ -173,7 +173,7 @@ class Tickets:
             "you have no ticket for this", field="anonymous", fix=f"quorate ticket buy --amount {amount}"
         )
 
-    async def _take(self, amount: int, answer: TicketSales, sales: dict[TicketKey, TicketsSold]) -> Taken | None:
+    async def _take(self, amount: int, answer: TicketSales, sales: dict[TicketKey, TicketsSold]) -> TakenHolder | None:
         usable = (folder for folder in self._in("redeemed", "ready") if folder.ticket.key.amount_micro >= amount)
         for folder in sorted(usable, key=lambda one: (not one.has("redeemed"), one.ticket.key.amount_micro)):
             if (buyers := _view(folder, sales).buyers) >= BUYERS_MIN and (release := folder.locked()):
@@ -182,7 +182,7 @@ class Tickets:
                 except BaseException:
                     release()
                     raise
-                return Taken(folder, release)
+                return TakenHolder(folder, release)
         return None
 
     async def _redeem(self, folder: TicketFolder, answer: TicketSales, buyers: int) -> None:

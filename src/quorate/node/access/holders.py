@@ -37,7 +37,7 @@ class Hourly:
         self._passed_ms.pop(name, None)
 
 
-class Holders:
+class HolderGate:
     def __init__(self, node: Shell, purse: Purse, registry: Registry, belongings: Belongings) -> None:
         self._node, self._purse, self._registry, self._belongings = node, purse, registry, belongings
         self._lately = Hourly(HOLDERS_AN_HOUR, "redemptions")
