@@ -6,6 +6,8 @@
 3. ALONE: tests that hold the machine to a clock, one after another.
 4. PATIENT: some worlds on virtual time. They run beside the third run, and only on a core that it leaves idle.
 
+Without CI=true or QUORATE_LONG, the files of `tests/heavy.txt` are left out.
+
 The last line counts the third run; the sum of all stands a few lines above it.
 
 `--second-chance` runs tests of the second and third run again that failed last. Only they can fail because a machine is
@@ -78,15 +80,22 @@ FAILED = 1
 """What pytest returns when it ran and a test failed; anything higher means that it could not run."""
 
 
+def left_out() -> tuple[str, ...]:
+    listed = ROOT / "tests" / "heavy.txt"
+    if "QUORATE_LONG" in os.environ or os.environ.get("CI", "").lower() == "true" or not listed.exists():
+        return ()
+    return tuple(line for line in listed.read_text().splitlines() if not line.startswith("#"))
+
+
 def computing() -> list[str]:
     """The arguments of the first run. Worksteal keeps the order of a file, so its fixtures are rarely made twice."""
-    others = [f"--ignore={path}" for path in PROCESSES + ALONE + PATIENT]
+    others = [f"--ignore={path}" for path in PROCESSES + ALONE + PATIENT + left_out()]
     return [f"--numprocesses={CORES}", "--dist=worksteal", "-o", f"cache_dir={CACHES[1]}", *others]
 
 
 def processes() -> list[str]:
     """The arguments of the second run. The tests of a file share a network, so each file stays in one process."""
-    files = dict.fromkeys(file for path in PROCESSES for file in files_of(path) if file not in ALONE)
+    files = dict.fromkeys(file for path in PROCESSES for file in files_of(path) if file not in ALONE + left_out())
     return [f"--numprocesses={CORES + 1}", "--dist=loadfile", "--no-loadscope-reorder", *files]
 
 
@@ -187,6 +196,8 @@ def main(arguments: list[str]) -> int:
         return second_chance()
     if arguments:
         return subprocess.run([*PYTEST, *arguments], cwd=ROOT).returncode
+    if heavy := left_out():
+        print(f"left out: the {len(heavy)} files of tests/heavy.txt; QUORATE_LONG=1 runs them too", flush=True)
     forget_failures()  # what failed in runs before this one is history
     # Documents start networks by the command, and ask for a proof at once.
     testing = "from tests.support.network import pass_self_test_of_proofs as test; test()"

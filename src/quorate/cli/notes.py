@@ -162,7 +162,8 @@ def spend(note: str, /, *, to: str, out: Path | None = None, of: Owner = "", out
     note
         The beginning of its name, from `quorate note list`.
     to
-        The whole id of the receiver, or the name of one of your pseudonyms. At your own node, a member's name works too.
+        The whole id of the receiver, or the name of one of your pseudonyms. At your own node, a member's name
+        works too.
     out
         Write a receipt to this file. Anybody can check it with `quorate verify`.
     """

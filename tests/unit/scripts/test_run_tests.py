@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import os
 import re
+import runpy
 import shutil
 import subprocess
 import sys
 from pathlib import Path
 
+import pytest
 from tests.support.repository import ROOT
 
 SCRIPT = "scripts/run_tests.py"
@@ -116,3 +118,17 @@ def test_arguments_make_one_plain_run(tmp_path: Path) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
     assert re.fullmatch(r"=+ 2 passed, 1 deselected in [\d.]+s =+", done.stdout.splitlines()[-1])
     assert "runs together" not in done.stdout
+
+
+def test_only_a_plain_run_leaves_heavy_files_out(monkeypatch: pytest.MonkeyPatch) -> None:
+    script = runpy.run_path(str(ROOT / SCRIPT))
+    for name in ("CI", "QUORATE_LONG"):
+        monkeypatch.delenv(name, raising=False)
+    heavy = script["left_out"]()
+    assert [path for path in heavy if not (ROOT / path).is_file()] == []
+    assert "tests/e2e/test_kills.py" not in script["processes"]()
+    assert "--ignore=tests/world/test_scenarios.py" in script["computing"]()
+    for name, value in (("CI", "true"), ("QUORATE_LONG", "1")):
+        with monkeypatch.context() as patch:
+            patch.setenv(name, value)
+            assert script["left_out"]() == ()
