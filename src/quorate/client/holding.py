@@ -75,16 +75,13 @@ class HolderFolder(ABC):
     def mark(self, mark: Mark, number: int = 0) -> None:
         self._write_once(mark, b"%d\n" % number)
 
-    def marked(self, mark: Mark) -> int:
-        return int(text) if (text := read_secret(self._path / mark).strip()).isdigit() else 0
-
     def has(self, name: str) -> bool:
         return (self._path / name).exists()
 
     @property
     def buyers(self) -> int:
         """The accounts in the crowd at the time of the redemption."""
-        return self.marked("redeemed")
+        return int(text) if (text := read_secret(self._path / "redeemed").strip()).isdigit() else 0
 
     @property
     def jobs(self) -> list[Path]:
