@@ -218,6 +218,8 @@ class BoxedDesk:
     cancelled: list[JobId] = field(default_factory=list)
     submissions: list[Submission] = field(default_factory=list)
     results: dict[JobId, Outcome] = field(default_factory=dict)
+    told: int = 0
+    """How many changes its watchers have been sent."""
 
     def __post_init__(self) -> None:
         self.genesis, self.network, self.node_id = self.box.genesis, self.box.network, self.box.node.node_id
@@ -477,6 +479,7 @@ class BoxedDesk:
             view = self.view(self.state(job))
             if version_of(view) != seen:
                 yield JobChange(seen := version_of(view), view)
+                self.told += 1
             if view.settled:
                 return
             await asyncio.sleep(0.01)

@@ -25,6 +25,7 @@ from tests.support import patched_process
 from tests.support.book import Book, read_book
 from tests.support.forks import can_fork, forked
 from tests.support.long_mode import LONG
+from tests.support.ports import held
 
 import quorate
 from quorate import Draft, Quorate
@@ -33,11 +34,12 @@ from quorate.client.job_keys import KeyFinder
 from quorate.client.keyring import Keyring
 from quorate.crypto.signing import Identity
 from quorate.doors import verbs
+from quorate.model.endpoints import parse_endpoint
 from quorate.model.network import SCORE_AT_START, Windows
 from quorate.model.outcome import Outcome
 from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.views import JobView
-from quorate.node.config import load_genesis
+from quorate.node.config import load_config, load_genesis
 from quorate.node.roles.provider.prover import ProverProcesses
 from quorate.node.site import control, localnet
 from quorate.node.site.configs import AS_BEFORE, Switches
@@ -241,11 +243,14 @@ def running(
     network = None
     switches = switches._replace(sim_enclave=bool(switches.sim_enclave))  # its self-test starts two more processes
     pass_self_test_of_proofs()
+    ports = contextlib.ExitStack()
     try:
         founding = Founding(windows, epoch_ms, users)
         if forks and not supervised:  # `up` then finds the processes running, and waits until they are ready
             create_whole(home, ["sequencer", "node", *(f"provider-{number + 1}" for number in range(nodes))], founding)
             control.prepare(home, switches)
+            desk = parse_endpoint(load_config(home / "node" / "config.json").desk, "desk")
+            ports.enter_context(held([desk.port, *(process.port for process in recorded(home))]))
             record(home, [forked(home, process) for process in recorded(home)])
         localnet.up(home, nodes, switches=switches, founding=founding)
         if not supervised:
@@ -259,6 +264,7 @@ def running(
             with contextlib.suppress(ProcessLookupError):
                 os.kill(process.pid, signal.SIGCONT)
         control.down(home, purge=True)
+        ports.close()
         shutil.rmtree(home, ignore_errors=True)
 
 

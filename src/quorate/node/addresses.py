@@ -13,6 +13,7 @@ from quorate.errors import InvalidField, PortTaken
 from quorate.model.endpoints import PORT_MAX, Endpoint, parse_endpoint
 
 LOOPBACK = "127.0.0.1"
+SET_ASIDE_S_MAX = 0.2
 
 
 def in_a_row(first: str, count: int) -> list[Endpoint]:
@@ -36,22 +37,37 @@ def require_free(address: str, fix: str) -> None:
 
 
 def kept_or_free(host: str, before: Sequence[str]) -> list[str]:
-    """An address on `host` for each of `before`: with the same port if that is free, else with another one."""
+    """An address on `host` for each of `before`: with the same port if that is free, else with another one. The ports
+    are set aside until their processes have started."""
     with contextlib.ExitStack() as held:
-        ports: dict[int, int] = {}
+        listeners: dict[int, socket.socket] = {}
         for place, address in enumerate(before):
             with contextlib.suppress(OSError, InvalidField):
                 port = parse_endpoint(address, "listen").port
-                held.enter_context(bound(Endpoint(host, port)))
-                ports[place] = port
+                listeners[place] = held.enter_context(bound(Endpoint(host, port)))
         try:
-            for place in set(range(len(before))) - ports.keys():
-                ports[place] = held.enter_context(bound(Endpoint(host, 0))).getsockname()[1]
+            for place in set(range(len(before))) - listeners.keys():
+                listeners[place] = held.enter_context(bound(Endpoint(host, 0)))
         except OSError as fault:
             raise PortTaken(
                 f"no free port on {host}: {fault.strerror}", field="port", fix="close some programs"
             ) from None
-    return [str(Endpoint(host, ports[place])) for place in range(len(before))]
+        return [str(Endpoint(host, _set_aside(listeners[place]))) for place in range(len(before))]
+
+
+def _set_aside(listener: socket.socket) -> int:
+    """The port of `listener`. For a minute the kernel gives it to nobody who asks for any free port.
+
+    Seconds pass between the choice of a port and the start of its process. A connection that the listener closes first
+    stays in TIME_WAIT for that minute, and a server that names the port can still have it (ip(7), SO_REUSEADDR).
+    """
+    place = listener.getsockname()
+    with contextlib.suppress(OSError), socket.socket(listener.family) as caller:  # a firewall may forbid it
+        for end in (listener, caller):
+            end.settimeout(SET_ASIDE_S_MAX)
+        caller.connect(place)
+        listener.accept()[0].close()
+    return int(place[1])
 
 
 def host_towards(address: str) -> str:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import threading
-import time
 from collections.abc import Sequence
 
 import pytest
@@ -14,18 +13,21 @@ from quorate.errors import DiskFull, QuorateError, WorldError
 
 
 class Disk:
-    """Answers each number with its double, refuses 13, fails on 666; remembers its groups."""
+    """Answers each number with its double, refuses 13, fails on 666; remembers its groups. A commit lasts until
+    `may_end` is set."""
 
-    def __init__(self, seconds: float = 0.0) -> None:
+    def __init__(self) -> None:
         self.groups: list[list[int]] = []
         self.threads: set[int] = set()
         self.rests = 0
-        self._seconds = seconds
+        self.began, self.may_end = threading.Event(), threading.Event()
+        self.may_end.set()
 
     def commit(self, numbers: list[int]) -> Sequence[int | QuorateError]:
         self.groups.append(numbers)
         self.threads.add(threading.get_ident())
-        time.sleep(self._seconds)
+        self.began.set()
+        self.may_end.wait()
         if 666 in numbers:
             raise ZeroDivisionError("a fault of the code")
         return [DiskFull("full") if number == 13 else number * 2 for number in numbers]
@@ -35,13 +37,26 @@ class Disk:
         raise OSError("housekeeping failed")
 
 
+async def first_is_written(disk: Disk, writer: GroupWriter[int, int], number: int) -> asyncio.Future[int]:
+    """Returns in the middle of the commit of `number`."""
+    disk.may_end.clear()
+    first = asyncio.ensure_future(writer.submit(number, 1))
+    await asyncio.to_thread(disk.began.wait)
+    return first
+
+
+async def queued(writer: GroupWriter[int, int], numbers: range) -> list[asyncio.Future[int]]:
+    waiting = [asyncio.ensure_future(writer.submit(number, 1)) for number in numbers]
+    await asyncio.sleep(0)
+    return waiting
+
+
 async def test_what_arrives_during_a_commit_shares_the_next() -> None:
-    disk = Disk(seconds=0.02)
+    disk = Disk()
     writer = GroupWriter("disk", disk.commit)
-    first = asyncio.ensure_future(writer.submit(0, 1))
-    await asyncio.sleep(0.01)
-    answers = await asyncio.gather(first, *(writer.submit(number, 1) for number in range(100, 150)))
-    assert answers == [0, *range(200, 300, 2)]
+    waiting = [await first_is_written(disk, writer, 0), *await queued(writer, range(100, 150))]
+    disk.may_end.set()
+    assert await asyncio.gather(*waiting) == [0, *range(200, 300, 2)]
     assert disk.groups == [[0], list(range(100, 150))]
     assert len(disk.threads) == 1
     assert threading.get_ident() not in disk.threads
@@ -49,13 +64,16 @@ async def test_what_arrives_during_a_commit_shares_the_next() -> None:
 
 
 async def test_one_wake_up_for_a_group(monkeypatch: pytest.MonkeyPatch) -> None:
-    writer = GroupWriter("disk", Disk(seconds=0.01).commit)
+    disk = Disk()
+    writer = GroupWriter("disk", disk.commit)
+    waiting = [await first_is_written(disk, writer, 1), *await queued(writer, range(2, 12))]
     loop = asyncio.get_running_loop()
     wake_ups = []
     plain = loop.call_soon_threadsafe
     monkeypatch.setattr(loop, "call_soon_threadsafe", lambda *call: wake_ups.append(call) or plain(*call))
-    await asyncio.gather(*(writer.submit(number, 1) for number in range(2, 12)))
-    assert len(wake_ups) <= 2
+    disk.may_end.set()
+    await asyncio.gather(*waiting)
+    assert len(wake_ups) == 2
     monkeypatch.undo()
     await writer.close()
 
@@ -97,23 +115,24 @@ async def test_groups_are_bounded(size: int, largest: int) -> None:
 
 
 async def test_close_answers_what_is_queued_and_refuses_the_rest() -> None:
-    writer = GroupWriter("disk", Disk(seconds=0.01).commit)
-    waiting = [asyncio.ensure_future(writer.submit(number, 1)) for number in range(20, 40)]
+    disk = Disk()
+    writer = GroupWriter("disk", disk.commit)
+    waiting = [await first_is_written(disk, writer, 20), *await queued(writer, range(21, 40))]
+    closing = asyncio.gather(writer.close(), writer.close())
     await asyncio.sleep(0)
-    await asyncio.gather(writer.close(), writer.close())
+    disk.may_end.set()
+    await closing
     assert [task.result() for task in waiting] == list(range(40, 80, 2))
     with pytest.raises(WorldError, match="the disk is closed"):
         await writer.submit(1, 1)
 
 
 def test_a_loop_that_is_gone_hurts_nobody() -> None:
-    disk = Disk(seconds=0.05)
+    disk = Disk()
     writer = GroupWriter("disk", disk.commit)
 
     async def leave() -> None:
-        task = asyncio.ensure_future(writer.submit(7, 1))
-        await asyncio.sleep(0.01)
-        task.cancel()
+        (await first_is_written(disk, writer, 7)).cancel()
 
     async def stay() -> int:
         answer = await writer.submit(8, 1)
@@ -121,5 +140,6 @@ def test_a_loop_that_is_gone_hurts_nobody() -> None:
         return answer
 
     asyncio.run(leave())
+    disk.may_end.set()
     assert asyncio.run(stay()) == 16
     assert disk.groups == [[7], [8]], "what was submitted is written although its caller went away"

@@ -13,6 +13,7 @@ from pathlib import Path
 import msgspec
 import pytest
 from tests.support.desks import ECHO, NOW, BoxedDesk, open_door
+from tests.support.meshes import until
 from tests.support.terminal import Done, beside, cli_for
 
 from quorate.cli import foreground
@@ -110,9 +111,9 @@ async def test_watch_tells_each_change_until_the_end(ask: Asked, desk: BoxedDesk
     await ask("submit", *private)
     job = JobId(bytes.fromhex(only_job(desk)))
     watching = asyncio.create_task(ask("status", job.hex(), "--watch"))
-    await asyncio.sleep(0.6)
+    await until(lambda: desk.told == 1)
     desk.commit(job, 2)
-    await asyncio.sleep(0.3)
+    await until(lambda: desk.told == 2)
     desk.end(job, "timed_out", "RunTimeout", "no member finished in 30 s")
     done = await watching
     lines = [line.partition("  elapsed: ")[0] for line in done.out.splitlines()]

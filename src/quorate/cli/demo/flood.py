@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import contextlib
 import shlex
-import socket
 import subprocess
 import time
 from collections.abc import Iterator
@@ -22,7 +21,7 @@ from quorate.cli.demo.stage import Telling
 from quorate.cli.files_out import write_whole
 from quorate.client.blocking import connect
 from quorate.client.keyring import pseudonym_keyring
-from quorate.node.addresses import LOOPBACK
+from quorate.node.addresses import LOOPBACK, kept_or_free
 from quorate.node.config import TcpDoor
 from quorate.node.site import control, localnet
 from quorate.node.site.configs import Switches
@@ -85,8 +84,7 @@ def play(home: Path, tell: Telling, out: Path) -> FloodPlayed:
 
 def _free_address() -> str:
     """The witnesses come through a door on TCP, as strangers without a token."""
-    with socket.create_server((LOOPBACK, 0)) as probe:
-        return f"{LOOPBACK}:{probe.getsockname()[1]}"
+    return kept_or_free(LOOPBACK, [""])[0]
 
 
 def _credentials(prompt: Prompt) -> None:

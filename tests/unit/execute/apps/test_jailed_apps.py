@@ -159,8 +159,9 @@ async def test_a_large_module_is_compiled_once_and_an_idle_worker_ends(
         shelf = AppShelf(PoolSettings(idle_s=0.01), RuntimeShelf(), ArtefactStore(tmp_path / "code", bytes(32)))
         runner = JailedApps(shelf, is_alone=True)
         assert (await runner.run(release, NO_STATE, [web_call(body=b"a")], pieces))[0].reply.body == b"00000001"
-        await asyncio.sleep(0.05)
-        assert not runner.workers
+        async with asyncio.timeout(20):
+            while runner.workers:
+                await asyncio.sleep(0.01)
         await runner.close()
     assert caplog.text.count("compiling program") == 1
 
