@@ -126,7 +126,7 @@ def stop(*, purge: bool = False, yes: bool = False, output: OutputOptions = PLAI
     Parameters
     ----------
     purge
-        Also remove keys, stores and results. Their credits and stake are lost. On the founder, this ends the network.
+        Also remove keys, stores and results. Credits, notes and stake are lost. On the founder, this ends the network.
     yes
         Do not ask before a purge ends the network.
     """
