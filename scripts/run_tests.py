@@ -10,8 +10,8 @@ Without CI=true or QUORATE_LONG, the files of `tests/heavy.txt` are left out.
 
 The last line counts the third run; the sum of all stands a few lines above it.
 
-`--second-chance` runs the tests again that failed last, if they have a real clock: those of the second and third run, and
-CLOCKED. Only they can fail because a machine is busy: it refuses when another test failed too.
+`--second-chance` runs the tests again that failed last, if they have a real clock: those of the second and third run,
+and CLOCKED. Only they can fail because a machine is busy: it refuses when another test failed too.
 """
 
 from __future__ import annotations

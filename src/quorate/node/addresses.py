@@ -38,7 +38,7 @@ def require_free(address: str, fix: str) -> None:
 
 def kept_or_free(host: str, before: Sequence[str]) -> list[str]:
     """An address on `host` for each of `before`: with the same port if that is free, else with another one. The ports
-    are set aside until their processes have started."""
+    are set aside for a minute, so that their processes find them free."""
     with contextlib.ExitStack() as held:
         listeners: dict[int, socket.socket] = {}
         for place, address in enumerate(before):
