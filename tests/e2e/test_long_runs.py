@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 import pytest
 from tests.support import guests
@@ -49,12 +49,19 @@ def busy_machine() -> Iterator[None]:
             loop.wait()
 
 
-def completed(client: Quorate, job: str, turns: int) -> None:
-    """Completed by those who were drawn first, after a run longer than any silence is borne."""
-    assert client.wait(job, 300).decrypt() == guests.turns(turns)[:4]
-    view = client.status(job)
-    assert view.elapsed_ms > SILENCE_MS, "the guest was too quick to show anything"
-    assert not [note.text for note in view.notes if "lost its place" in note.text]
+def completes_a_long_run(client: Quorate, turns: int, start: Callable[[int], str]) -> None:
+    """Completed by those who were drawn first, after a run longer than any silence is borne.
+
+    The machine may have been busier at the trials than it is now. A run that was too short is repeated with more turns.
+    """
+    for more in (turns, 3 * turns, 9 * turns):
+        job = start(more)
+        assert client.wait(job, 300).decrypt() == guests.turns(more)[:4]
+        view = client.status(job)
+        assert not [note.text for note in view.notes if "lost its place" in note.text]
+        if view.elapsed_ms > SILENCE_MS:
+            return
+    pytest.fail("the guest was too quick to show anything")
 
 
 def test_a_run_of_a_day_can_be_declared_signed_and_paid_for(network: Network, client: Quorate) -> None:
@@ -70,13 +77,15 @@ def test_a_run_of_a_day_can_be_declared_signed_and_paid_for(network: Network, cl
 
 @full_run_only
 def test_a_run_of_many_seconds_completes_and_a_short_job_beside_it(client: Quorate, turns_per_s: int) -> None:
-    turns = LONG_S * turns_per_s
-    job = client.submit(spin(turns).build())
-    until(lambda: client.status(job).state == "running", 20)
-    short = client.submit(guests.public(guests.REVERSE, b"stressed"))
-    assert client.wait(short, 30).decrypt() == b"desserts"
-    assert not client.status(job).ended, "the short one did not wait for it"
-    completed(client, job, turns)
+    def start(turns: int) -> str:
+        job = client.submit(spin(turns).build())
+        until(lambda: client.status(job).state == "running", 20)
+        short = client.submit(guests.public(guests.REVERSE, b"stressed"))
+        assert client.wait(short, 30).decrypt() == b"desserts"
+        assert not client.status(job).ended, "the short one did not wait for it"
+        return job
+
+    completes_a_long_run(client, LONG_S * turns_per_s, start)
 
 
 @full_run_only
@@ -84,5 +93,4 @@ def test_three_providers_finish_a_long_run_on_a_busy_machine(client: Quorate, tu
     """Two cores for three guests and two busy loops: each run takes many times as long as alone."""
     turns = LONG_S * turns_per_s // 2
     with busy_machine():
-        job = client.submit(spin(turns).replication(3).build())
-        completed(client, job, turns)
+        completes_a_long_run(client, turns, lambda turns: client.submit(spin(turns).replication(3).build()))
