@@ -10,8 +10,8 @@ Without CI=true or QUORATE_LONG, the files of `tests/heavy.txt` are left out.
 
 The last line counts the third run; the sum of all stands a few lines above it.
 
-`--second-chance` runs the tests again that failed last, if they have a real clock: those of the second and third run,
-and CLOCKED. Only they can fail because a machine is busy: it refuses when another test failed too.
+`--second-chance` runs tests of the second and third run again that failed last. Only they can fail because a machine is
+busy: it refuses when another test failed too.
 """
 
 from __future__ import annotations
@@ -68,29 +68,6 @@ PATIENT = (  # no real clock, so no wait can fail them; together about as much w
     "tests/world/test_planted_bugs.py",
     "tests/world/test_adversaries.py",
     "tests/world/test_witnesses.py",
-)
-CLOCKED = (  # files of the first run in which a test sleeps, or has a limit on real time
-    "tests/unit/adapters/test_sqlite_store.py",
-    "tests/unit/adapters/transport/test_capture.py",
-    "tests/unit/adapters/transport/test_threads.py",
-    "tests/unit/bench/test_benchmarks.py",
-    "tests/unit/cli/test_cli.py",
-    "tests/unit/cli/test_compute.py",
-    "tests/unit/cli/test_proof.py",
-    "tests/unit/client/test_client.py",
-    "tests/unit/client/test_courier.py",
-    "tests/unit/doors/test_gateway.py",
-    "tests/unit/doors/test_rest.py",
-    "tests/unit/execute/apps/test_jailed_apps.py",
-    "tests/unit/execute/test_guard.py",
-    "tests/unit/execute/test_saves.py",
-    "tests/unit/model/test_codec.py",
-    "tests/unit/node/test_disk.py",
-    "tests/unit/node/test_signs_of_life.py",
-    "tests/unit/node/test_waiting.py",
-    "tests/unit/scripts/test_run_tests.py",
-    "tests/unit/scripts/test_setup.py",
-    "tests/unit/verify/test_stark_system.py",
 )
 CORES = min(4, len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1)
 NICE = ("nice", "-n", "5")
@@ -201,7 +178,7 @@ def forget_failures() -> None:
 def second_chance() -> int:
     """Status of another run of the tests that failed, or 1 when one of them has no clock to blame."""
     failed = sorted(test for path in LAST_FAILED if path.exists() for test in json.loads(path.read_text()))
-    without = [test for test in failed if not test.startswith(PROCESSES + ALONE + CLOCKED)]
+    without = [test for test in failed if not test.startswith(PROCESSES + ALONE)]
     if without or not failed:
         print(f"no second chance: no load explains {', '.join(without) or 'a run without a failed test'}", flush=True)
         return FAILED

@@ -40,7 +40,7 @@ def test_clock():
 
 
 def apart() -> list[str]:
-    """The paths of PROCESSES, ALONE, PATIENT and CLOCKED, read from the script."""
+    """The paths of PROCESSES, ALONE and PATIENT, read from the script."""
     text = (ROOT / SCRIPT).read_text()
     return re.findall(r'^    "(tests/.+)",$', text, re.MULTILINE)
 
@@ -103,11 +103,10 @@ def test_a_run_that_is_killed_fails_the_whole_without_a_second_chance(tmp_path: 
     assert run(tmp_path, "--second-chance").returncode == 1
 
 
-@pytest.mark.parametrize("file", ["tests/e2e/test_busy.py", "tests/unit/doors/test_rest.py"])
-def test_what_waits_on_a_clock_gets_a_second_chance(tmp_path: Path, file: str) -> None:
+def test_what_waits_on_a_clock_gets_a_second_chance(tmp_path: Path) -> None:
     checkout(tmp_path)
-    (tmp_path / file).write_text(TOO_BUSY_ONCE)
-    assert run(tmp_path, file).returncode == 1
+    (tmp_path / "tests" / "e2e" / "test_busy.py").write_text(TOO_BUSY_ONCE)
+    assert run(tmp_path, "tests/e2e").returncode == 1
     again = run(tmp_path, "--second-chance")
     assert again.returncode == 0, again.stdout + again.stderr
     assert re.fullmatch(r"=+ 1 passed in [\d.]+s =+", again.stdout.splitlines()[-1])
