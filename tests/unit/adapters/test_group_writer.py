@@ -37,7 +37,7 @@ class Disk:
         raise OSError("housekeeping failed")
 
 
-async def first_is_written(disk: Disk, writer: GroupWriter[int, int], number: int) -> asyncio.Future[int]:
+async def in_commit(disk: Disk, writer: GroupWriter[int, int], number: int) -> asyncio.Future[int]:
     """Returns in the middle of the commit of `number`."""
     disk.may_end.clear()
     first = asyncio.ensure_future(writer.submit(number, 1))
@@ -54,7 +54,7 @@ async def queued(writer: GroupWriter[int, int], numbers: range) -> list[asyncio.
 async def test_what_arrives_during_a_commit_shares_the_next() -> None:
     disk = Disk()
     writer = GroupWriter("disk", disk.commit)
-    waiting = [await first_is_written(disk, writer, 0), *await queued(writer, range(100, 150))]
+    waiting = [await in_commit(disk, writer, 0), *await queued(writer, range(100, 150))]
     disk.may_end.set()
     assert await asyncio.gather(*waiting) == [0, *range(200, 300, 2)]
     assert disk.groups == [[0], list(range(100, 150))]
@@ -66,7 +66,7 @@ async def test_what_arrives_during_a_commit_shares_the_next() -> None:
 async def test_one_wake_up_for_a_group(monkeypatch: pytest.MonkeyPatch) -> None:
     disk = Disk()
     writer = GroupWriter("disk", disk.commit)
-    waiting = [await first_is_written(disk, writer, 1), *await queued(writer, range(2, 12))]
+    waiting = [await in_commit(disk, writer, 1), *await queued(writer, range(2, 12))]
     loop = asyncio.get_running_loop()
     wake_ups = []
     plain = loop.call_soon_threadsafe
@@ -117,7 +117,7 @@ async def test_groups_are_bounded(size: int, largest: int) -> None:
 async def test_close_answers_what_is_queued_and_refuses_the_rest() -> None:
     disk = Disk()
     writer = GroupWriter("disk", disk.commit)
-    waiting = [await first_is_written(disk, writer, 20), *await queued(writer, range(21, 40))]
+    waiting = [await in_commit(disk, writer, 20), *await queued(writer, range(21, 40))]
     closing = asyncio.gather(writer.close(), writer.close())
     await asyncio.sleep(0)
     disk.may_end.set()
@@ -132,7 +132,7 @@ def test_a_loop_that_is_gone_hurts_nobody() -> None:
     writer = GroupWriter("disk", disk.commit)
 
     async def leave() -> None:
-        (await first_is_written(disk, writer, 7)).cancel()
+        (await in_commit(disk, writer, 7)).cancel()
 
     async def stay() -> int:
         answer = await writer.submit(8, 1)

@@ -35,7 +35,6 @@ def test_a_chosen_port_stays_unless_another_program_has_taken_it() -> None:
 
 
 def test_a_chosen_port_is_given_to_nobody_else_before_its_process_starts() -> None:
-    """Without that, about 140 of the 5,000 would get one of the 200."""
     chosen = [parse_endpoint(address, "listen") for address in kept_or_free(LOOPBACK, [""] * 200)]
     for _ in range(5_000):
         with socket.create_server((LOOPBACK, 0)) as other:

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from tests.support.apps import COUNTER, NO_STATE, UnjailedApps, wasi_release, web_call
 from tests.support.compilers import need_go
 from tests.support.long_mode import long_mode_only
+from tests.support.meshes import until
 
 from quorate.client.services.packing import packed
 from quorate.errors import WorldError
@@ -159,9 +160,7 @@ async def test_a_large_module_is_compiled_once_and_an_idle_worker_ends(
         shelf = AppShelf(PoolSettings(idle_s=0.01), RuntimeShelf(), ArtefactStore(tmp_path / "code", bytes(32)))
         runner = JailedApps(shelf, is_alone=True)
         assert (await runner.run(release, NO_STATE, [web_call(body=b"a")], pieces))[0].reply.body == b"00000001"
-        async with asyncio.timeout(20):
-            while runner.workers:
-                await asyncio.sleep(0.01)
+        await until(lambda runner=runner: not runner.workers, 5)
         await runner.close()
     assert caplog.text.count("compiling program") == 1
 
