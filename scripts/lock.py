@@ -1,9 +1,10 @@
-"""Write the four lock files: every package of every install, with the hashes of its files.
+"""Write the five lock files: every package of every install, with the hashes of its files.
 
     requirements.lock          what a user needs: the base install, the extra `credentials` and the build backend
     requirements-dev.lock      the above and what the tests and checks need
     requirements-shares.lock   the extra `shares`, which a checkout always installs
     requirements-guests.lock   large, so apart: compilers, libraries to compare with, schemas, Ray, an S3 server
+    .ci/uv.lock                the installer with which `.ci/run` saves time
 
 The lock files name no package index, so they work behind any mirror. They are universal: one file serves
 every operating system and Python version that `pyproject.toml` allows. Versions that are already locked stay;
@@ -47,6 +48,7 @@ def requirements_by_lock(project: dict[str, object]) -> dict[str, list[str]]:
         "requirements-dev.lock": [*base, *extras["dev"]],
         "requirements-shares.lock": list(extras["shares"]),
         "requirements-guests.lock": list(extras["guests"]),
+        ".ci/uv.lock": ["uv"],
     }
 
 

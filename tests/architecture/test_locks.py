@@ -20,6 +20,7 @@ WANTED = {
     "requirements-dev.lock": [*BASE, *EXTRAS["dev"]],
     "requirements-shares.lock": EXTRAS["shares"],
     "requirements-guests.lock": EXTRAS["guests"],
+    ".ci/uv.lock": ["uv"],
 }
 HEAVY = {"ziglang", "numpy", "onnxruntime"}
 

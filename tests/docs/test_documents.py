@@ -38,8 +38,8 @@ from quorate.execute.wasm.artefacts import cache_folder
 from quorate.node.site import control
 
 RUN_BY_CI = frozenset({"make test", "make check", ".ci/run"})
-SHARED_CACHES = ("proofs", "proofs-tested", "models-tested")
-"""Compiling the proof system and testing prover and models again would cost each guide 7 s."""
+SHARED_CACHES = ("proofs", "proofs-tested", "models-tested", "enclave-tested")
+"""Compiling the proof system and testing prover, models and enclave again would cost each guide 7 s."""
 RUN_HERE = {"console", "python"}
 NEVER = {"sh", "bash", "shell", "zsh", "pycon", "doctest"}  # kinds that would slip past the test
 DOCUMENTS = [path for path in repository_files() if path.suffix == ".md" and "vectors" not in path.parts]

@@ -111,9 +111,7 @@ INTERRUPTIONS = [
 DRAWN_INTERRUPTIONS = [INTERRUPTIONS[FRESH % 2], INTERRUPTIONS[2 + (FRESH + 1) % 6]]
 
 
-@pytest.mark.parametrize(
-    ("words", "number"), INTERRUPTIONS if LARGE else [INTERRUPTIONS[FRESH % 2], INTERRUPTIONS[2 + (FRESH + 1) % 6]]
-)
+@pytest.mark.parametrize(("words", "number"), INTERRUPTIONS if LARGE else DRAWN_INTERRUPTIONS)
 @full_run_only
 def test_an_interrupted_demo_leaves_nothing(folder: Path, words: str, number: signal.Signals) -> None:
     with subprocess.Popen(
@@ -133,7 +131,6 @@ def test_a_demo_that_fails_says_why_and_leaves_nothing(folder: Path) -> None:
     with subprocess.Popen(
         DEMO, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=environment(folder)
     ) as process:
-        until(lambda: any("sequencer" in line for line in processes_of(folder)), 30)
         os.kill(until(lambda: first_pid(folder), 30), signal.SIGKILL)
         _, err = process.communicate(timeout=90)
     assert process.returncode != 0

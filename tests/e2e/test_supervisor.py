@@ -43,6 +43,16 @@ def supervisor(home: Path) -> int:
     return int(json.loads((home / control.SUPERVISOR).read_bytes())["pid"])
 
 
+def test_each_process_has_its_own_name_folder_session_and_log(network: Network) -> None:
+    for one in recorded(network.home):
+        place, folder = Path(f"/proc/{one.pid}"), network.home / one.name
+        assert (place / "comm").read_text().strip() == one.name
+        assert ((place / "cwd").resolve(), (place / "fd" / "2").resolve()) == (folder, folder / "log.txt")
+        assert os.getsid(one.pid) == one.pid
+        assert "SigBlk:\t0000000000000000" in (place / "status").read_text()
+    assert b"site.supervisor" in Path(f"/proc/{supervisor(network.home)}/cmdline").read_bytes()
+
+
 @full_run_only
 def test_every_process_that_is_killed_comes_back_and_status_says_why(network: Network) -> None:
     before = {process.name: process.pid for process in recorded(network.home)}

@@ -117,6 +117,11 @@ def test_words_and_exit_code_are_those_of_a_cold_command(network: Network, warm:
     assert first == second
 
 
+@pytest.mark.parametrize("words", [("account",), ("ticket", "list"), ("case", "show", "none"), ("tenant", "--help")])
+def test_other_groups_say_the_same_as_cold(network: Network, warm: int, words: tuple[str, ...]) -> None:
+    test_words_and_exit_code_are_those_of_a_cold_command(network, warm, words)
+
+
 def test_a_terminal_keeps_its_width_and_is_read_only_by_the_front(network: Network, warm: int) -> None:
     outer, inner = pty.openpty()
     termios.tcsetwinsize(inner, (24, 57))

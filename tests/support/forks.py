@@ -22,7 +22,7 @@ from pathlib import Path
 
 import msgspec
 
-from quorate.node.site.processes import ENTRY, Process, start_time
+from quorate.node.site.processes import ENTRY, Process, move_in, start_time
 
 LAST_PAGE_OF_256_MIB, LAST_PAGE_OF_1_MIB = bytes.fromhex("41ffff03"), bytes.fromhex("41ff8100")
 """The `i32.const` up to which the self-test writes to every page. That takes half a second for 256 MiB."""
@@ -54,13 +54,9 @@ def can_fork(entry: Sequence[str]) -> bool:
 
 def _move_in(folder: str, environment: dict[str, str]) -> None:
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-    os.setsid()
-    os.chdir(folder)
+    move_in(Path(folder))
     os.environ.clear()
     os.environ.update(environment)
-    with Path(os.devnull).open("rb") as nothing, Path("log.txt").open("ab") as log:
-        for number, file in enumerate((nothing, log, log)):
-            os.dup2(file.fileno(), number)
 
 
 def _prepare() -> None:

@@ -20,6 +20,7 @@ from quorate.crypto.wrapping import wrap
 from quorate.enclave import child, orders
 from quorate.enclave.code import PACKAGE, measure
 from quorate.errors import QuorateError, WorldError
+from quorate.execute import passes
 from quorate.model.attestation import Attestation
 from quorate.model.claim import ClaimBody
 from quorate.model.enclave import EnclaveChallenge, MemberEvidence
@@ -32,47 +33,72 @@ ANSWER_S = 60.0
 """An enclave that takes longer to show a key is ended."""
 MEASURED_S = 1.0
 """Challenges within this time share one measurement. Final evidence always gets its own."""
+PACKAGES = ("cryptography", "msgspec", "nacl", "wasmtime")
 BACKDATED_DAYS = 30
 """Evidence is judged at the start of its job, which may be older than this process."""
 
 
-def launcher_of(setup: orders.EnclaveSetup, now_ms: Callable[[], int], package: Path = PACKAGE) -> Launcher:
-    return Launcher(partial(child.launch, package, setup), package, now_ms)
+def launcher_of(
+    setup: orders.EnclaveSetup, now_ms: Callable[[], int], package: Path = PACKAGE, note: Path | None = None
+) -> Launcher:
+    return Launcher(partial(child.launch, package, setup), package, now_ms, note)
 
 
 class Launcher:
-    """`offer` is None until the self-test has passed, and again once the code has changed. `changed` is then called."""
+    """`offer` is None until the self-test has passed, and again once the code has changed. `changed` is then called.
+    Launchers with the same `note` share one trial of the enclave."""
 
     def __init__(
-        self, launch: Callable[[], Awaitable[orders.Enclave]], package: Path, now_ms: Callable[[], int]
+        self,
+        launch: Callable[[], Awaitable[orders.Enclave]],
+        package: Path,
+        now_ms: Callable[[], int],
+        note: Path | None = None,
     ) -> None:
         self.offer: EnclaveOffer | None = None
         self.enclave: orders.Enclave | None = None
         self.changed: Callable[[], None] = lambda: None
-        self._launch, self._package, self._now_ms = launch, package, now_ms
+        self._launch, self._package, self._now_ms, self._note = launch, package, now_ms, note
         self._code, self._measured_s = b"", 0.0
         self._needed_until_ms = 0
         self._has_changed = False
         self._chip = lru_cache(maxsize=1)(partial(SimulatedChip, os.urandom(32)))
 
     async def self_test(self) -> str:
-        """Starts the enclave, verifies its evidence, has it open a secret and run a program. Returns what failed."""
-        secret = os.urandom(32)
+        """Tries the enclave out, and verifies evidence of this chip. Returns what failed."""
         try:
             self._code = await asyncio.to_thread(measure, self._package)
-            binding = ReportBinding(os.urandom(32), await self._key(orders.TRIAL), orders.TRIAL.program)
+            key = await (self._try_out_once(self._note) if self._note else self._try_out())
+            binding = ReportBinding(os.urandom(32), key, orders.TRIAL.program)
             policy = EvidencePolicy(allow=frozenset({SIM_ENCLAVE}), binding=binding)
             found = verify(self._report(binding), policy, self._now_ms())
-            async with asyncio.timeout(ANSWER_S):
-                answer = await self.ask(orders.TryOut(wrap(binding.key, secret, orders.TRIAL_INFO)))
         except (QuorateError, OSError) as fault:
             return str(fault) or type(fault).__name__
+        self.offer = EnclaveOffer(SIM_ENCLAVE, Digest(bytes.fromhex(found.root_key)), found.measurement)
+        return ""
+
+    async def _try_out_once(self, note: Path) -> bytes:
+        """Without a trial there is no key, and a report binds none."""
+        tested = passes.circumstances(PACKAGES, (), self._code)
+        async with passes.turn_at(note):
+            if passes.has_passed(note, tested):
+                return b""
+            key = await self._try_out()
+            passes.note_pass(note, tested)
+            return key
+
+    async def _try_out(self) -> bytes:
+        """Starts the enclave, and has it open a secret and run a program. Returns the key that it has shown."""
+        secret = os.urandom(32)
+        try:
+            key = await self._key(orders.TRIAL)
+            async with asyncio.timeout(ANSWER_S):
+                answer = await self.ask(orders.TryOut(wrap(key, secret, orders.TRIAL_INFO)))
         finally:
             await self.close()
         if answer != orders.TriedOut(secret):
-            return "it did not open a secret and run a program"
-        self.offer = EnclaveOffer(SIM_ENCLAVE, Digest(bytes.fromhex(found.root_key)), found.measurement)
-        return ""
+            raise WorldError("it did not open a secret and run a program")
+        return key
 
     async def answer(self, member: NodeId, asked: EnclaveChallenge) -> MemberEvidence:
         """Call it for one challenge at a time. Raises WorldError or OSError."""

@@ -24,7 +24,7 @@ from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
 if __name__ == "__main__":
-    gc.disable()  # while it loads; one search afterwards is enough
+    gc.disable()  # while it loads, which makes almost no garbage
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadContract, InvalidField, QuorateError, UserError
@@ -333,6 +333,7 @@ def warm_up(engine: WasmtimeEngine) -> None:
 
 def main() -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # The pool handles an interrupt at the terminal.
+    gc.freeze()  # so that the search below looks only at what the warm-up leaves
     try:
         ensure_stack()
         engine = WasmtimeEngine()

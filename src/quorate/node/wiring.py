@@ -35,11 +35,12 @@ from quorate.execute.containers.engine import Containers, WithContainers
 from quorate.execute.cpu_share import WHOLE_CORE, Governor
 from quorate.execute.engine import FULL, Engine
 from quorate.execute.functions.worker import FunctionWorker
-from quorate.execute.models.probe import lack_in_turn, note_of_self_test
+from quorate.execute.models.probe import lack_in_turn
 from quorate.execute.models.task import RUNS_MODELS
 from quorate.execute.models.workers import ModelWorker
 from quorate.execute.parties.task import RUNS_PLANS
 from quorate.execute.parties.workers import JailedParties
+from quorate.execute.passes import pass_note
 from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.residents.engine import WithResidents
@@ -54,6 +55,7 @@ from quorate.node.addresses import host_towards
 from quorate.node.admission.renewal import Papers
 from quorate.node.bandwidth import bandwidth_of
 from quorate.node.config import BUCKET_KEY, NodeConfig, load_genesis
+from quorate.node.home import is_local
 from quorate.node.own_ports import Ports
 from quorate.node.role import Role
 from quorate.node.roles.authority.role import AuthorityRole, Office
@@ -159,7 +161,7 @@ def _duty(config: NodeConfig, node: Shell) -> Duty:
     async def measure(started: Engine) -> Offer:
         now_ms = node.ports.clock.now_ms()
         offer = await measured_offer(config, node.network, node.node_id, started, seal_key.public, now_ms)
-        if lack := await lack_in_turn(settings, note_of_self_test()):
+        if lack := await lack_in_turn(settings, pass_note("models")):
             logging.getLogger("quorate.node").info("models are not offered: %s", lack)
         if governor is not None:
             governor.begin()
@@ -194,7 +196,7 @@ def _enclave(config: NodeConfig, node: Shell, settings: PoolSettings, runtimes: 
         return None
     artefacts = str(Path(config.home, "artefacts").absolute()), read_secret(Path(config.home) / "artefact.key")
     setup = EnclaveSetup(config.slots, settings.memory_bytes_max, str(runtimes.folder), *artefacts)
-    return launcher_of(setup, node.ports.clock.now_ms)
+    return launcher_of(setup, node.ports.clock.now_ms, note=pass_note("enclave") if is_local(config.home) else None)
 
 
 def _duty_on_ray(config: NodeConfig, node: Shell, seal_key: SealKey, settings: PoolSettings) -> Duty:

@@ -10,11 +10,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from tests.support.network import until
 
-from quorate.node.site.processes import RECORD, Process, record, recorded
+from quorate.node.site.processes import RECORD, SUPERVISOR_ENTRY, TOGETHER_ENTRY, Process, record, recorded
 from quorate.node.site.supervisor import PAUSE_S_MAX, PAUSE_S_MIN, WELL_S, how_ended, next_pause_s
-
-SUPERVISOR = [sys.executable, "-m", "quorate.node.site.supervisor"]
 
 
 @pytest.fixture
@@ -25,9 +24,9 @@ def home(tmp_path: Path) -> Path:
     return tmp_path
 
 
-@pytest.fixture
-def supervisor(home: Path) -> Iterator[subprocess.Popen[bytes]]:
-    with subprocess.Popen([*SUPERVISOR, str(home)], stdout=subprocess.DEVNULL) as process:
+@pytest.fixture(params=[SUPERVISOR_ENTRY, TOGETHER_ENTRY], ids=["alone", "together"])
+def supervisor(home: Path, request: pytest.FixtureRequest) -> Iterator[subprocess.Popen[bytes]]:
+    with subprocess.Popen([sys.executable, *request.param, str(home)], stdout=subprocess.DEVNULL) as process:
         yield process
         process.kill()
 
@@ -67,3 +66,16 @@ def test_a_process_that_always_ends_is_tried_again_and_its_last_line_is_kept(
 def test_the_supervisor_ends_with_its_record(home: Path, supervisor: subprocess.Popen[bytes]) -> None:
     (home / RECORD).unlink()
     assert supervisor.wait(10) == 0
+
+
+def test_forks_that_cannot_be_recorded_are_killed_and_started_alone_later(home: Path) -> None:
+    (in_the_way := home / f"{RECORD}.new").mkdir()
+    command = [sys.executable, *TOGETHER_ENTRY, str(home)]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as process:
+        try:
+            assert "could not be started" in process.stdout.readline()
+            assert recorded(home)[0].pid == 0
+            in_the_way.rmdir()
+            until(lambda: recorded(home)[0].pid, 30)
+        finally:
+            process.terminate()

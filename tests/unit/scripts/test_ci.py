@@ -15,7 +15,7 @@ from tests.support.repository import ROOT
 
 GOOD = "===== 7 passed in 2.10s ====="
 MAKE = """#!/bin/sh
-[ "$1" = test ] || exit 0
+[ "$1" = test ] || { [ ! -e faults ] && exit 0; cat faults; exit 2; }
 echo x >>runs
 n=$(wc -l <runs)
 cat "$n.txt"
@@ -57,6 +57,12 @@ def test_the_last_line_is_pytests(tmp_path: Path) -> None:
     assert done.returncode == 0, done.stderr
     assert done.stdout.splitlines()[-1] == GOOD
     assert "FAILED" not in done.stdout
+
+
+def test_checks_that_fail_beside_other_steps_end_the_run(tmp_path: Path) -> None:
+    (tmp_path / "faults").write_text("a wrong type\n")
+    done = ci(tmp_path, (0, GOOD))
+    assert (done.returncode, done.stdout.splitlines()[-1]) == (1, "a wrong type")
 
 
 def test_what_failed_at_first_is_said_again_at_the_end(tmp_path: Path) -> None:

@@ -24,6 +24,12 @@ VARIABLE = "QUORATE_WARM_SECONDS"
 IDLE_S, IDLE_S_MAX = 600, 86_400
 SHARES = "shares"
 """Commands with this word get a warm process of their own, so that the others do not pay for numpy."""
+GROUPS = (
+    "account", "audit", "case", "channel", "clause", "compute", "contract", "cover", "credential", "data", "dispute",
+    "event", "friend", "grant", "market", "note", "policy", "reservation", "service", "stake", "tenant", "ticket",
+    "token",
+)  # fmt: skip
+"""The groups that mostly ask the node. Others start processes, serve for hours, or must work without a network."""
 PATIENCE_S = 5.0
 """How long a front waits for a fork. A new warm process needs a part of this time to load."""
 
@@ -32,7 +38,7 @@ def hand_over(given: list[str]) -> int | None:
     """The exit code of the command, or None if it has not begun. Raises InvalidField for a wrong VARIABLE, and
     WorldError if the fork was killed."""
     home, words = _without_home(given)
-    if not words or words[0] not in ("compute", SHARES, *JOB_VERBS) or not (idle_s := _idle_s()):
+    if not words or words[0] not in (*GROUPS, SHARES, *JOB_VERBS) or not (idle_s := _idle_s()):
         return None
     try:
         home, numbers = home_path(home), _inherited()

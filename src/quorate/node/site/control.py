@@ -35,11 +35,13 @@ from quorate.errors import (
 from quorate.model.json_form import from_plain
 from quorate.model.views import NO_STAKE, NetworkView, NodeView
 from quorate.node.config import check_socket_path, load_config, load_genesis
-from quorate.node.home import DOOR, WARM, start_command, stop_command
+from quorate.node.home import DOOR, WARM, is_local, start_command, stop_command
 from quorate.node.site.agents import stop_agents
 from quorate.node.site.configs import AS_BEFORE, Switches, checked_switches, configure, process_names
 from quorate.node.site.processes import (
     RECORD,
+    SUPERVISOR_ENTRY,
+    TOGETHER_ENTRY,
     Process,
     ProcessEnd,
     is_alive,
@@ -59,7 +61,6 @@ ANSWER_S = 20.0
 QUIET_S = 3.0
 SUPERVISOR = "supervisor.json"
 SUPERVISOR_LOG = "supervisor.log"
-SUPERVISOR_ENTRY = ("-m", "quorate.node.site.supervisor")
 
 
 class ProcessStatus(NamedTuple):
@@ -236,9 +237,10 @@ def is_up(home: Path) -> bool:
 def supervise(home: Path) -> None:
     """Starts the supervisor, which starts all recorded processes. It keeps running after this command and its terminal
     have ended."""
+    together = is_local(str(home)) and not any(process.pid for process in recorded(home))
     with (home / SUPERVISOR_LOG).open("ab") as log:
         child = subprocess.Popen(
-            [sys.executable, *SUPERVISOR_ENTRY, str(home)],
+            [sys.executable, *(TOGETHER_ENTRY if together else SUPERVISOR_ENTRY), str(home)],
             stdin=subprocess.DEVNULL,
             stdout=log,
             stderr=log,

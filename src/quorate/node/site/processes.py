@@ -24,6 +24,8 @@ RECORD = "localnet.json"
 LAST_ERROR = "error.json"
 ENTRY = ("-m", "quorate.doors.process")
 """The arguments with which Python starts a process of the network. The path of its configuration follows."""
+SUPERVISOR_ENTRY = ("-m", "quorate.node.site.supervisor")
+TOGETHER_ENTRY = ("-m", "quorate.doors.together")
 STOP_TIMEOUT_S = 6.0
 LOG_TAIL_BYTES = 4_096
 LINE_CHARACTERS_MAX = 300
@@ -102,6 +104,18 @@ def spawn(home: Path, process: Process, entry: Sequence[str] = ENTRY) -> tuple[P
             start_new_session=True,
         )
     return msgspec.structs.replace(process, pid=child.pid, started=start_time(child.pid)), child
+
+
+def move_in(folder: Path) -> None:
+    """Gives a fork what `spawn` gives a new process. `ps` and `top` show it by the name of its folder."""
+    os.setsid()
+    os.chdir(folder)
+    (folder / LAST_ERROR).unlink(missing_ok=True)
+    with Path(os.devnull).open("rb") as nothing, (folder / "log.txt").open("ab") as log:
+        for number, file in enumerate((nothing, log, log)):
+            os.dup2(file.fileno(), number)
+    with contextlib.suppress(OSError):
+        Path("/proc/self/comm").write_text(folder.name)
 
 
 def stop(running: Sequence[Process]) -> None:

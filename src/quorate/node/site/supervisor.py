@@ -32,12 +32,12 @@ from quorate.node.site.processes import (
     RECORD,
     Process,
     ProcessEnd,
-    is_alive,
     last_error,
     last_line,
     record,
     recorded,
     spawn,
+    start_time,
     stop,
     warm_processes,
 )
@@ -56,7 +56,7 @@ def next_pause_s(before_s: float, ran_s: float) -> float:
 
 
 class Watched:
-    """One watched process. `child` is None if an earlier supervisor started it."""
+    """One watched process. `child` is None if an earlier supervisor or `doors/together.py` started it."""
 
     def __init__(self, home: Path, process: Process) -> None:
         self.home = home
@@ -68,7 +68,18 @@ class Watched:
         self.due = self.began
 
     def has_ended(self) -> bool:
-        return self.child.poll() is not None if self.child else not is_alive(self.process)
+        if self.child:
+            return self.child.poll() is not None
+        return not self.process.started or start_time(self.process.pid) != self.process.started
+
+    def exit_code(self) -> int | None:
+        """Of a process that has ended. Only its parent learns it."""
+        if self.child:
+            return self.child.returncode
+        with contextlib.suppress(ChildProcessError):
+            pid, status = os.waitpid(self.process.pid, os.WNOHANG)
+            return os.waitstatus_to_exitcode(status) if pid else None
+        return None
 
     def note_end(self, how: str) -> None:
         """Records how the process ended, and when it will be started again."""
@@ -99,6 +110,7 @@ def watch(home: Path, *, foreground: bool = False) -> None:
     asked: list[int] = []
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP) if foreground else (signal.SIGTERM,):
         signal.signal(number, lambda number, _: asked.append(number))
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
     watched = [Watched(home, process) for process in recorded(home)]
     logs = {one.process.name: _end_of_log(home / one.process.name) for one in watched if foreground}
     agents_due = 0.0
@@ -111,7 +123,7 @@ def watch(home: Path, *, foreground: bool = False) -> None:
             if one.is_waiting and time.monotonic() >= one.due:
                 _start(one, watched)
             elif not one.is_waiting and one.has_ended():
-                one.note_end(how_ended(one.child.returncode if one.child else None))
+                one.note_end(how_ended(one.exit_code()))
                 # On a full disk the record is written with the next start.
                 with contextlib.suppress(OSError):
                     record(home, [each.process for each in watched])
@@ -173,11 +185,14 @@ def _say(line: str) -> None:
     print(time.strftime("%Y-%m-%d %H:%M:%S"), line, flush=True)
 
 
-def main() -> None:
-    # Restore the signals that the starting shell ignores (nohup, background jobs), so that the processes of the network
-    # obey them.
+def obey_signals() -> None:
+    """Restores the signals that the starting shell ignores (nohup, background jobs), for the processes of the site."""
     for number in (signal.SIGINT, signal.SIGHUP, signal.SIGQUIT):
         signal.signal(number, signal.SIG_DFL)
+
+
+def main() -> None:
+    obey_signals()
     watch(Path(sys.argv[1]), foreground="--foreground" in sys.argv[2:])
 
 

@@ -13,9 +13,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from quorate.crypto.digests import blob_digest
-from quorate.execute.pool.folder_lock import FolderLock
-from quorate.execute.wasm.artefacts import cache_folder
+from quorate.execute.passes import pass_note, turn_at
 from quorate.model.claim import ClaimBody
 from quorate.model.transaction import ProofFiles
 from quorate.model.units import MIB, Digest, NodeId
@@ -30,7 +28,6 @@ log = logging.getLogger("quorate.node")
 COMMAND = (sys.executable, "-I", "-B", "-m", "quorate.node.prover_process")
 MEMORY_BYTES_MAX = 4096 * MIB
 SELF_TEST_S = 600
-TURN_POLL_S = 0.5
 
 
 class ProverProcesses:
@@ -40,21 +37,13 @@ class ProverProcesses:
         self.prices = prices
         self.processes: set[int] = set()
         self._verifier = verifier
-        self._note = (
-            note or cache_folder() / "proofs-tested" / blob_digest(os.fsencode(sys.prefix) + verifier).hex()[:32]
-        )
+        self._note = note or pass_note("proofs", verifier)
 
     def has_passed(self) -> bool:
         return os.path.isfile(self._note)
 
     async def passes(self) -> bool:
-        """Providers that start together take turns, so that all but the first find the note."""
-        with contextlib.ExitStack() as held:
-            with contextlib.suppress(OSError):  # a turn only saves work
-                self._note.parent.mkdir(parents=True, exist_ok=True)
-                lock = held.enter_context(FolderLock(self._note.parent))
-                while not lock.take():
-                    await asyncio.sleep(TURN_POLL_S)
+        async with turn_at(self._note):
             return self.has_passed() or await self._tested()
 
     async def _tested(self) -> bool:

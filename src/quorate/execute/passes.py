@@ -1,0 +1,56 @@
+"""Notes of passed self-tests, in the user's cache. Providers that start together take turns, so that all but the first
+find the note. A note that cannot be read or written only costs another test."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import sys
+from collections.abc import AsyncIterator, Iterable
+from importlib.util import find_spec
+from pathlib import Path
+
+from quorate.crypto.digests import blob_digest
+from quorate.execute import jail
+from quorate.execute.pool.folder_lock import FolderLock
+from quorate.execute.wasm.artefacts import cache_folder
+
+TURN_POLL_S = 0.05
+
+
+def pass_note(subject: str, version: bytes = b"") -> Path:
+    """One for each installation of Python."""
+    return cache_folder() / f"{subject}-tested" / blob_digest(os.fsencode(sys.prefix) + version).hex()[:32]
+
+
+@contextlib.asynccontextmanager
+async def turn_at(note: Path) -> AsyncIterator[None]:
+    with contextlib.ExitStack() as held:
+        with contextlib.suppress(OSError):
+            note.parent.mkdir(parents=True, exist_ok=True)
+            lock = held.enter_context(FolderLock(note.parent))
+            while not lock.take():
+                await asyncio.sleep(TURN_POLL_S)
+        yield
+
+
+def circumstances(packages: Iterable[str], own: Iterable[Path], *more: object) -> bytes:
+    """All that a test depends on, until the machine restarts. A package gets a new time when it is installed again."""
+    origins = [spec.origin for spec in map(find_spec, packages) if spec and spec.origin]
+    files = [os.path.realpath(sys.executable), *origins, jail.__file__, *sorted(map(str, own))]
+    changed = [(file, os.stat(file).st_mtime_ns) for file in files]
+    boot = Path("/proc/sys/kernel/random/boot_id").read_text()
+    return blob_digest(repr((boot, os.geteuid(), jail.layers(), more, changed)).encode()).hex().encode()
+
+
+def has_passed(note: Path, tested: bytes) -> bool:
+    with contextlib.suppress(OSError):
+        return note.read_bytes() == tested
+    return False
+
+
+def note_pass(note: Path, tested: bytes) -> None:
+    with contextlib.suppress(OSError):
+        note.parent.mkdir(parents=True, exist_ok=True)
+        note.write_bytes(tested)
