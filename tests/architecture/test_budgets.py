@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import ast
 from collections.abc import Callable
-from pathlib import Path
+from itertools import chain
 
 import pytest
 from tests.architecture import budgets
 from tests.architecture.budgets import Module
-from tests.support.repository import ROOT, name_of, python_files
+from tests.support.repository import ROOT, python_files
 
 SHIPPED = python_files("src", "scripts", "docs", "contracts")
 RULES = [
@@ -33,14 +33,14 @@ def nested(depth: int) -> str:
     return "def planted(x):\n" + blocks + " " * (depth + 1) + "x = 1\n"
 
 
-@pytest.mark.parametrize("path", python_files(), ids=name_of)
-def test_every_file_says_what_it_is_for(path: Path) -> None:
-    assert budgets.docstring_faults(Module.read(path, ROOT)) == []
-
-
 @pytest.fixture(scope="module")
 def shipped() -> list[Module]:
     return [Module.read(path, ROOT) for path in SHIPPED]
+
+
+def test_every_file_says_what_it_is_for(shipped: list[Module]) -> None:
+    others = (Module.read(path, ROOT) for path in sorted(set(python_files()).difference(SHIPPED)))
+    assert [fault for module in chain(shipped, others) for fault in budgets.docstring_faults(module)] == []
 
 
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.__name__)

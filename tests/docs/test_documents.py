@@ -28,7 +28,7 @@ from tests.support.documents import (
     run_python,
 )
 from tests.support.images import require_containers
-from tests.support.long_mode import full_run_only
+from tests.support.long_mode import FULL, LARGE, full_run_only
 from tests.support.repository import ROOT, name_of, repository_files
 from tests.support.runtimes import runtimes_visible
 from tests.support.sites import homes
@@ -48,6 +48,8 @@ DOCUMENTS = [path for path in repository_files() if path.suffix == ".md" and "ve
 def runnable(path: Path) -> bool:
     if path.is_relative_to(ROOT / "sdk"):
         return False  # the tests of each SDK run its README, with the caches of its tools
+    if path == ROOT / "README.md" and FULL and not LARGE:
+        return False  # `tests/e2e/test_installed.py` runs it then, from the wheel
     return any(block.kind in RUN_HERE for block in blocks(path.read_text(encoding="utf-8")))
 
 

@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 from tests.support.long_mode import FRESH, LARGE, full_run_only
 from tests.support.network import until
+from tests.support.repository import ROOT
 from tests.support.runtimes import runtimes_visible
 
 from quorate.node.site.processes import recorded
@@ -59,7 +60,8 @@ def is_clean(folder: Path) -> bool:
 
 def test_the_demo_shows_the_whole_path_in_a_minute(folder: Path) -> None:
     began = time.monotonic()
-    done = subprocess.run(DEMO, capture_output=True, text=True, timeout=120, env=environment(folder))
+    command = ["make", "--directory", ROOT, "--no-print-directory", "demo"]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=120, env=environment(folder))
     assert time.monotonic() - began < 60
     assert (done.returncode, done.stderr) == (0, "")
     for words in (

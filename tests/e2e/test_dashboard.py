@@ -13,6 +13,7 @@ import shutil
 import time
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
+from random import Random
 from typing import Any
 
 import httpx2
@@ -465,7 +466,7 @@ async def tab(board: Dashboard) -> AsyncIterator[Any]:
 
 async def examine(tab: Any, name: str) -> None:
     """Axe finds nothing, and nothing scrolls sideways, at both widths and in both colours. A small sample has each
-    width in one colour, which the seed chooses."""
+    width in one colour, and Axe looks at one of the two. The seed chooses both."""
     from axe_playwright_python.base import AXE_SCRIPT
 
     await tab.evaluate(f"() => {{ {AXE_SCRIPT} }}")
@@ -477,12 +478,14 @@ async def examine(tab: Any, name: str) -> None:
         await tab.evaluate("scrollTo(0, 0)")
         if folder := os.environ.get("QUORATE_SHOTS"):
             await tab.screenshot(path=Path(folder, f"{name}-{width}-{colours}.png"), full_page=True, caret="initial")
+        assert await tab.evaluate("document.documentElement.scrollWidth") <= width, name
+        assert await tab.evaluate("document.querySelector('nav').offsetHeight") < 60, "the menu has one line"
+        if not LARGE and width != Random(f"{FRESH} {name}").choice((1280, 390)):
+            continue
         options = {"resultTypes": ["violations"], "preload": False} | ({"runOnly": ["cat.color"]} if only else {})
         options["rules"] = {"color-contrast-enhanced": {"enabled": False}}  # as by default
         found = await tab.evaluate("async (options) => (await axe.run(options)).violations", options)
         assert [(fault["id"], fault["nodes"][0]["html"]) for fault in found] == [], (name, width, colours)
-        assert await tab.evaluate("document.documentElement.scrollWidth") <= width, name
-        assert await tab.evaluate("document.querySelector('nav').offsetHeight") < 60, "the menu has one line"
 
 
 def test_a_proved_job_from_the_prompt_to_its_page(

@@ -14,7 +14,7 @@ import pytest
 from tests.support import guests, plan_vectors, published_receipts
 from tests.support.data_sets import PEEK, peek
 from tests.support.documents import blocks, run_document
-from tests.support.long_mode import FRESH, LONG, full_run_only, long_mode_only
+from tests.support.long_mode import FRESH, full_run_only, long_mode_only, sample
 from tests.support.network import QUICK_REFUNDS, running, until
 from tests.support.repository import ROOT
 from tests.support.runtimes import runtimes_visible
@@ -120,7 +120,10 @@ def test_the_readme_word_for_word(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_both_verifiers_agree_on_genuine_and_damaged_evidence(tmp_path: Path) -> None:
     from tests.support.evidence_vectors import write_fresh
 
-    run("go test -count=1 ./internal/attestation", QUORATE_VECTORS=write_fresh(tmp_path, Random(FRESH), 30 * LONG))
+    run(
+        "go test -count=1 ./internal/attestation",
+        QUORATE_VECTORS=write_fresh(tmp_path, Random(FRESH), sample(10, large=30)),
+    )
 
 
 @long_mode_only

@@ -46,7 +46,7 @@ def supervisor(home: Path) -> int:
 def test_each_process_has_its_own_name_folder_session_and_log(network: Network) -> None:
     for one in recorded(network.home):
         place, folder = Path(f"/proc/{one.pid}"), network.home / one.name
-        assert (place / "comm").read_text().strip() == one.name
+        assert (place / "comm").read_text().strip() == f"q-{one.name}"
         assert ((place / "cwd").resolve(), (place / "fd" / "2").resolve()) == (folder, folder / "log.txt")
         assert os.getsid(one.pid) == one.pid
         assert "SigBlk:\t0000000000000000" in (place / "status").read_text()

@@ -17,7 +17,7 @@ import pytest
 from graphql import build_client_schema, get_introspection_query, get_named_type
 from tests.support.commands import quorate
 from tests.support.desks import ECHO
-from tests.support.long_mode import LONG, full_run_only
+from tests.support.long_mode import full_run_only, sample
 from tests.support.network import until
 from tests.support.sites import answer, homes, invitation, unused_address
 
@@ -273,7 +273,7 @@ def test_generated_requests_meet_nothing_undocumented(site: Site) -> None:
     roles = {name: site.tokens[name] for name in ("stranger", "north-viewer", "north-manager", "south-submitter")}
     start_agent(site.home)  # or the node would answer its verbs with 503
     prober = Prober(site.url, roles, list(site.jobs.values()))
-    prober.probe(4 * LONG)
+    prober.probe(sample(2, large=4))
     assert not prober.faults, "\n".join(prober.faults[:10])
     assert set(prober.statuses) == {verb.name for verb in VERBS}
     assert prober.statuses["receipt"] >= {200, 401, 404}

@@ -18,7 +18,7 @@ from tests.support import plan_vectors, published_receipts, typescript
 from tests.support.data_sets import PEEK, peek
 from tests.support.documents import blocks, run_document
 from tests.support.guests import GUESTS, REVERSE, TALKER, private, talk
-from tests.support.long_mode import FRESH, LONG, full_run_only, long_mode_only
+from tests.support.long_mode import FRESH, full_run_only, long_mode_only, sample
 from tests.support.network import Network, running, until
 from tests.support.repository import ROOT, repository_files
 from tests.support.runtimes import runtimes_visible
@@ -296,7 +296,7 @@ def test_style() -> None:
 def test_both_verifiers_agree_on_genuine_and_damaged_evidence(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     from tests.support.evidence_vectors import write_fresh
 
-    monkeypatch.setenv("QUORATE_VECTORS", write_fresh(tmp_path, Random(FRESH), 30 * LONG))
+    monkeypatch.setenv("QUORATE_VECTORS", write_fresh(tmp_path, Random(FRESH), sample(10, large=30)))
     run("node", "--test", "--test-reporter=dot", "test/evidence.test.js")
 
 

@@ -1,8 +1,8 @@
 """Starts the processes of test networks as forks of one process that has imported their code already (ADR 0083).
 
 Importing is most of what the start of a node costs. A fork has the arguments, folder, environment, log and session that
-`processes.spawn` gives. But all forks share one salt of Python's hashes, and their self-test writes to less memory. So
-the long mode starts its nodes as users do, like the tests of commands and documents in every run.
+`processes.spawn` gives. But all forks share one salt of Python's hashes, their self-test writes to less memory, and
+their first worker is a fork. So the long mode starts its nodes as users do, like demo and documents in every run.
 """
 
 from __future__ import annotations
@@ -72,6 +72,8 @@ def _prepare() -> None:
 
 
 def main() -> None:
+    from forked_worker import fork_first_worker  # this file runs as a script
+
     from quorate.doors import process, uvicorn_server  # noqa: F401  a node imports its server only later
     from quorate.node.roles.provider import selftest
 
@@ -86,6 +88,8 @@ def main() -> None:
             continue
         folder, entry, environment = json.loads(line)
         _move_in(folder, environment)
+        if Path(folder).name.startswith("provider-"):
+            fork_first_worker()
         if tuple(entry) == ENTRY:
             sys.argv = [process.__file__, f"{folder}/config.json"]
             process.main()

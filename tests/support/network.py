@@ -55,6 +55,7 @@ QUICK_REFUNDS = Windows(commit_ms=WINDOWS.commit_ms, reveal_ms=WINDOWS.reveal_ms
 """A job without a result is settled after `cancel_ms`. This suits tests in which no member has to claim a fee."""
 COUNTED_S_MAX = 0.1
 PAUSE_S_MAX = 0.05
+MEMORY_BYTES_MIN = 8 << 30
 DRAWS_MAX = 200
 """So many, because each job without a provider raises the scores of the others."""
 SHORT = 8
@@ -226,6 +227,16 @@ def pass_self_test_of_proofs() -> None:
             assert beside.submit(asyncio.run, prover.passes()).result()
 
 
+def _in_memory() -> str:
+    """A folder in which a sync costs nothing, if there is one with room that allows machine code. A killed process
+    leaves the same files there as on a disk."""
+    with contextlib.suppress(OSError):
+        found = os.statvfs("/dev/shm")
+        if found.f_bavail * found.f_frsize >= MEMORY_BYTES_MIN and not found.f_flag & os.ST_NOEXEC:
+            return "/dev/shm"
+    return "/tmp"
+
+
 @contextlib.contextmanager
 def running(
     nodes: int = 4,
@@ -239,7 +250,7 @@ def running(
 ) -> Iterator[Network]:
     """A fresh network in a folder with a short name (a socket's path has 107 bytes at most); nothing is left of it. It
     has no supervisor, unless it is `supervised`: the test decides who lives. For `forks`, see `forks.py`."""
-    home = Path(tempfile.mkdtemp(prefix="q-", dir="/tmp"))
+    home = Path(tempfile.mkdtemp(prefix="q-", dir=_in_memory() if forks and not switches.containers else "/tmp"))
     network = None
     switches = switches._replace(sim_enclave=bool(switches.sim_enclave))  # its self-test starts two more processes
     pass_self_test_of_proofs()

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 from cyclopts import App
-from tests.support.terminal import Cli, cli_for
+from tests.support.terminal import Cli, Done, cli_for
 
 from quorate.cli import tree as cli_tree
 from quorate.doors import problems
@@ -39,6 +39,14 @@ def commands(app: App, path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, 
 
 COMMANDS = dict(commands(cli_tree.app))
 VERBS = [path for path in COMMANDS if path]
+_pages: dict[tuple[str, ...], Done] = {}
+
+
+def help_of(run: Cli, path: tuple[str, ...]) -> Done:
+    """Three tests read each page, and making one is slow."""
+    if path not in _pages:
+        _pages[path] = run(*path, "--help")
+    return _pages[path]
 
 
 def named(path: tuple[str, ...]) -> str:
@@ -61,7 +69,7 @@ def test_the_commands_are_those_of_the_design() -> None:
 
 @pytest.mark.parametrize("path", COMMANDS, ids=named)
 def test_every_help_page_has_an_example_and_exit_codes(run: Cli, path: tuple[str, ...]) -> None:
-    done = run(*path, "--help")
+    done = help_of(run, path)
     assert done.code == 0
     assert done.err == ""
     assert "\nExample:\n  quorate " in done.out
@@ -94,7 +102,7 @@ def test_every_example_parses(path: tuple[str, ...]) -> None:
 
 @pytest.mark.parametrize("path", [path for path in VERBS if not list(commands(COMMANDS[path]))[1:]], ids=named)
 def test_every_verb_takes_json_and_home(run: Cli, path: tuple[str, ...]) -> None:
-    page = run(*path, "--help").out
+    page = help_of(run, path).out
     assert "--home" in page
     assert "--json" in page
 
@@ -106,7 +114,7 @@ def test_the_first_page_has_a_line_for_each_group_of_exit_codes(run: Cli) -> Non
 
 @pytest.mark.parametrize("path", VERBS, ids=named)
 def test_the_lines_of_a_help_page_break_where_the_terminal_ends(run: Cli, path: tuple[str, ...]) -> None:
-    page = run(*path, "--help").out
+    page = help_of(run, path).out
     assert page.startswith("Usage: quorate ")
     assert not re.search(r"^. {2,}\S+ .*\n. ( +)\S.*\n. \1 {4}\S", page, re.MULTILINE)
     for line, after in itertools.pairwise(re.split("^.─|^Example", page, flags=re.MULTILINE)[0].splitlines()):

@@ -201,7 +201,8 @@ def test_doctor_names_every_layer_and_counts_every_feature(run: Cli) -> None:
     assert told["can_execute"] == (done.code == 0)
     assert {row["state"] for row in told["self_test"]} == {"real"}
     assert told["guest_memory_bytes"] > 0
-    assert all(row["id"] in run("doctor", "--all").out for row in told["features"][:3])
+    whole = run("doctor", "--all").out
+    assert all(row["id"] in whole for row in told["features"][:3])
 
 
 def test_doctor_refuses_a_machine_that_lacks_what_policy_demands(run: Cli, monkeypatch: pytest.MonkeyPatch) -> None:

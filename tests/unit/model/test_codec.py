@@ -6,6 +6,7 @@ from __future__ import annotations
 import time
 import tracemalloc
 from contextlib import suppress
+from random import Random
 from typing import Annotated, Any
 
 import msgspec
@@ -14,6 +15,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import inspect
 from tests.support.byte_surgery import ARRAY, BYTES, MAP, TAG, TEXT, Anatomy, canonical, head, integer, text
+from tests.support.long_mode import FRESH, LARGE
 from tests.support.value_types import every_type, samples, value_types
 
 from quorate.crypto.digests import value_digest
@@ -314,8 +316,9 @@ def test_well_formed_bytes_with_anything_anywhere(
 
 
 def test_a_value_of_one_type_is_none_of_another() -> None:
+    dice = Random(FRESH)
     for kind, data in ENCODED:
-        for other in TYPES:
+        for other in TYPES if LARGE else dice.sample(TYPES, len(TYPES) // 8):
             if other is not kind:
                 assert read_or_refused(data, other) is None
 

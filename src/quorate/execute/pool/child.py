@@ -254,15 +254,20 @@ def _start(settings: ChildSettings, porthole: int) -> tuple[socket.socket, subpr
     return ours, process
 
 
+def worker_sockets() -> tuple[socket.socket, socket.socket]:
+    ends = socket.socketpair()
+    for end in ends:
+        end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
+    return ends
+
+
 def spawn(
     command: Sequence[str], environment: Mapping[str, str], folder: str = "/", inherited: Sequence[int] = ()
 ) -> tuple[socket.socket, subprocess.Popen[bytes]]:
     """Starts a worker of any kind. Its standard input is the other end of the socket. Raises OSError."""
-    ours, theirs = socket.socketpair()
+    ours, theirs = worker_sockets()
     with theirs, contextlib.ExitStack() as undo:
         undo.callback(ours.close)
-        for end in (ours, theirs):
-            end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
         process = subprocess.Popen(
             command,
             stdin=theirs.fileno(),

@@ -115,7 +115,7 @@ def move_in(folder: Path) -> None:
         for number, file in enumerate((nothing, log, log)):
             os.dup2(file.fileno(), number)
     with contextlib.suppress(OSError):
-        Path("/proc/self/comm").write_text(folder.name)
+        Path("/proc/self/comm").write_text(f"q-{folder.name}")  # `killall node` means another program
 
 
 def stop(running: Sequence[Process]) -> None:
