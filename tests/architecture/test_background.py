@@ -8,6 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from tests.support.patience import HUNG_S
 from tests.support.repository import ROOT
 
 INTERRUPTED = """
@@ -24,6 +25,11 @@ def test_commands_under_test_can_be_interrupted_in_the_background(tmp_path: Path
     (tmp_path / "pytest.ini").write_text("[pytest]\n")
     script = 'trap "" INT; exec "$0" -m pytest -q -p no:cacheprovider'
     done = subprocess.run(
-        ["sh", "-c", script, sys.executable], cwd=tmp_path, env=os.environ, capture_output=True, text=True, timeout=120
+        ["sh", "-c", script, sys.executable],
+        cwd=tmp_path,
+        env=os.environ,
+        capture_output=True,
+        text=True,
+        timeout=HUNG_S,
     )
     assert done.returncode == 0, done.stdout

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from tests.support.long_mode import full_run_only
+from tests.support.patience import HUNG_S
 from tests.support.repository import ROOT, SOURCE
 
 CONTRACTS = ROOT / ".importlinter"
@@ -44,7 +45,7 @@ def lint(source: Path) -> subprocess.CompletedProcess[str]:
     """Run import-linter with our contracts over the package in `source`."""
     environment = os.environ | {"PYTHONPATH": str(source), "COLUMNS": "400"}
     command = [str(LINTER), "--no-cache", "--no-logo", "--config", str(CONTRACTS)]
-    return subprocess.run(command, cwd=source, env=environment, capture_output=True, text=True, timeout=120)
+    return subprocess.run(command, cwd=source, env=environment, capture_output=True, text=True, timeout=HUNG_S)
 
 
 def lint_with(folder: Path, planted: list[tuple[str, str, str]]) -> str:

@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from tests.support.patience import HUNG_S
 from tests.support.repository import ROOT
 
 SKIPS = {
@@ -38,7 +39,7 @@ def run_tests(folder: Path, texts: dict[str, str], ci: str, background: bool = F
     environment = os.environ | {"CI": ci, "COLUMNS": "200"}
     if background:
         command = ["sh", "-c", 'trap "" INT; exec "$@"', "sh", *command]
-    done = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, timeout=120)
+    done = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, timeout=HUNG_S)
     return [str(done.returncode), *done.stdout.splitlines()]
 
 

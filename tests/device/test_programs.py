@@ -10,6 +10,7 @@ import pytest
 from tests.device.case_files import BLAKE3, ECVRF, ED25519, Case, all_cases, file_of
 from tests.device.conftest import need
 from tests.device.engines import DEVICE, built, make
+from tests.support.patience import HUNG_S
 
 LINE = re.compile(r"case (\d+) kind (\d) size (\d+) (right|wrong) (\d+)")
 RV32_TEXT_BYTES_MAX = 14 * 1024
@@ -33,7 +34,7 @@ def host(tmp_path_factory) -> Path:
 
 
 def run_host(program: Path, file: Path) -> subprocess.CompletedProcess[str]:
-    return subprocess.run([program, file], capture_output=True, text=True, check=False, timeout=120)
+    return subprocess.run([program, file], capture_output=True, text=True, check=False, timeout=HUNG_S)
 
 
 def written(folder: Path, data: bytes) -> Path:

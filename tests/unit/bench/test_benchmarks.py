@@ -13,6 +13,7 @@ from pathlib import Path
 from types import ModuleType
 
 import pytest
+from tests.support.patience import HUNG_S
 from tests.support.repository import ROOT
 
 from quorate.crypto.digests import blob_digest
@@ -87,7 +88,7 @@ def test_celery_without_redis_says_what_to_install(tmp_path: Path) -> None:
     (tmp_path / "celery.py").write_text(stub + "group = None\n")
     command = [sys.executable, str(BENCH / "peers" / "celery_redis.py"), "1", str(tmp_path)]
     environment = os.environ | {"PATH": str(tmp_path), "PYTHONPATH": str(tmp_path)}
-    done = subprocess.run(command, capture_output=True, text=True, env=environment, timeout=60)
+    done = subprocess.run(command, capture_output=True, text=True, env=environment, timeout=HUNG_S)
     assert done.returncode == 1
     assert done.stderr.strip().startswith("redis-server is not installed")
 

@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 from cyclopts import App
+from tests.support.patience import HUNG_S
 from tests.support.terminal import Cli, Done, cli_for
 
 from quorate.cli import tree as cli_tree
@@ -229,7 +230,7 @@ def test_an_error_of_the_system_that_nobody_named_is_a_world_error(run: Cli, mon
 
 def quorate(*arguments: str, **changes: str) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, "-m", "quorate", *arguments]
-    return subprocess.run(command, capture_output=True, text=True, timeout=60, env={**os.environ, **changes})
+    return subprocess.run(command, capture_output=True, text=True, timeout=HUNG_S, env={**os.environ, **changes})
 
 
 @pytest.mark.parametrize(("command", "first"), [("errors --json", "{"), ("compute run --help", "U")])

@@ -11,6 +11,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from tests.support.patience import HUNG_S
 from tests.support.repository import ROOT
 
 SCRIPT = "scripts/run_tests.py"
@@ -69,7 +70,7 @@ def test_what_runs_alone_is_there() -> None:
 def run(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, str(folder / SCRIPT), *arguments]
     plugins = {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST_PLUGINS": "xdist.plugin"}  # others only cost time
-    return subprocess.run(command, cwd=folder, env=os.environ | plugins, capture_output=True, text=True, timeout=280)
+    return subprocess.run(command, cwd=folder, env=os.environ | plugins, capture_output=True, text=True, timeout=HUNG_S)
 
 
 def test_every_test_runs_once_and_one_failure_fails_the_whole(tmp_path: Path) -> None:

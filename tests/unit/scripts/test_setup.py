@@ -19,6 +19,7 @@ from types import ModuleType
 
 import pytest
 from tests.support.long_mode import full_run_only
+from tests.support.patience import HUNG_S
 from tests.support.repository import ROOT
 
 HOST_PYTHON = getattr(sys, "_base_executable", sys.executable)  # not the one of the environment the tests run in
@@ -114,7 +115,7 @@ def borrowed_pip(checkout: Path) -> None:
 
 
 def make(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(["make", *arguments], cwd=folder, capture_output=True, text=True, timeout=120)
+    return subprocess.run(["make", *arguments], cwd=folder, capture_output=True, text=True, timeout=HUNG_S)
 
 
 def lines_of_setup(done: subprocess.CompletedProcess[str]) -> list[str]:
@@ -139,10 +140,10 @@ def test_setup_makes_the_command_once(checkout: Path) -> None:
 @pytest.mark.usefixtures("borrowed_pip")
 def test_a_level_holds_the_lower_ones(checkout: Path) -> None:
     script = ["sh", "scripts/setup"]
-    done = subprocess.run([*script, "guests"], cwd=checkout, capture_output=True, text=True, timeout=120)
+    done = subprocess.run([*script, "guests"], cwd=checkout, capture_output=True, text=True, timeout=HUNG_S)
     assert "setup: installing 1 packages from requirements-guests.lock" in lines_of_setup(done)
     assert make(checkout, "setup").stdout == ""
-    refused = subprocess.run([*script, "everything"], cwd=checkout, capture_output=True, text=True, timeout=120)
+    refused = subprocess.run([*script, "everything"], cwd=checkout, capture_output=True, text=True, timeout=HUNG_S)
     assert (refused.returncode, len(lines_of_setup(refused))) == (2, 1)
 
 
@@ -284,7 +285,7 @@ def test_a_python_whose_venv_cannot_be_imported_is_told_the_package_in_one_line(
         "runpy.run_path(sys.argv[0], run_name='__main__')"
     )
     command = [HOST_PYTHON, "-c", program, "scripts/bootstrap.py", "base"]
-    done = subprocess.run(command, cwd=checkout, capture_output=True, text=True, timeout=120)
+    done = subprocess.run(command, cwd=checkout, capture_output=True, text=True, timeout=HUNG_S)
     advice = "setup: this Python has no venv module; on Debian or Ubuntu: apt-get install python3-venv"
     assert (done.returncode, lines_of_setup(done), done.stderr.count("\n")) == (1, [advice], 1)
 
@@ -299,7 +300,7 @@ def test_a_python_without_ensurepip_uses_its_own_pip(checkout: Path, tmp_path: P
     if not with_pip:
         pytest.skip("no Python here has a pip of its own: apt-get install python3-pip")
     command = [with_pip[0], "-c", program, "scripts/bootstrap.py", "base"]
-    done = subprocess.run(command, cwd=checkout, capture_output=True, text=True, timeout=120)
+    done = subprocess.run(command, cwd=checkout, capture_output=True, text=True, timeout=HUNG_S)
     assert done.returncode == 0, done.stdout + done.stderr
     python = checkout / ".venv" / "bin" / "python"
     assert not has_module(python, "pip")
