@@ -11,7 +11,7 @@ import msgspec
 from quorate.crypto.digests import blob_digest
 from quorate.execute.engine import COMMAND, RunEnd, Task
 from quorate.execute.wasm.linear_memory import LinearMemories
-from quorate.execute.wasm.wasi.abi import Errno, Right
+from quorate.execute.wasm.wasi.abi import CALL_SIGNATURES, Errno, Right
 from quorate.execute.wasm.wasi.calls import answer_call
 from quorate.execute.wasm.wasi.content import Mount
 from quorate.execute.wasm.wasi.meter import FUEL_RESERVE
@@ -65,7 +65,9 @@ class CallingGuest:
                 at += len(text)
             else:
                 numbers.append(operand)
-        errno = answer_call(self.session, name, numbers)
+        kinds = CALL_SIGNATURES[name].params
+        unsigned = [number % 2 ** int(kind[1:]) for number, kind in zip(numbers, kinds, strict=True)]
+        errno = answer_call(self.session, name, unsigned)
         if self.session.fault is not None:
             raise self.session.fault
         return errno

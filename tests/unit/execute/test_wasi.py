@@ -207,6 +207,16 @@ def test_pointers_outside_the_memory_are_answered_with_a_fault(run, call):
     assert wasmtime._func.LAST_EXCEPTION is None
 
 
+def test_operands_with_the_highest_bit_are_large_and_not_negative(run):
+    clock = "(call $clock_res_get (i32.const -1) (i32.const 0))"
+    assert run(answer(("clock_res_get",), clock)).exit_code == Errno.INVAL
+    create = "(i32.const 3) (i32.const 0) (i32.const 0) (i32.const 1) (i32.const 1) (i64.const -1) (i64.const -1)"
+    code = f"""(drop (call $path_open {create} (i32.const 0) (i32.const 8)))
+        (drop (call $fd_filestat_set_size (i32.load (i32.const 8)) (i64.const {2**63})))"""
+    ended = run(program(("path_open", "fd_filestat_set_size"), code, '(data (i32.const 0) "a")'))
+    assert ended.status is RunStatus.MEMORY_LIMIT
+
+
 def test_a_list_of_too_many_vectors_is_refused(run):
     call = "(call $fd_write (i32.const 1) (i32.const 0) (i32.const -1) (i32.const 64))"
     assert run(answer(("fd_write",), call)).exit_code == Errno.INVAL

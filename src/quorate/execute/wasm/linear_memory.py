@@ -19,6 +19,7 @@ from __future__ import annotations
 
 import ctypes
 import mmap
+from functools import lru_cache
 
 PAGE_BYTES = mmap.PAGESIZE
 _PROT_NONE, _PROT_READ_WRITE = 0, 3
@@ -42,13 +43,15 @@ class MemoryRefused(Exception):
 class Region:
     """One memory: its address, its present size, and the size that it can grow to."""
 
-    __slots__ = ("address", "base", "capacity", "mapped_bytes", "size")
+    __slots__ = ("address", "base", "capacity", "mapped_bytes", "size", "view")
 
     def __init__(self, base: int, mapped_bytes: int, guard: int) -> None:
         self.base, self.mapped_bytes = base, mapped_bytes
         self.address = base + guard
         self.capacity = mapped_bytes - 2 * guard
         self.size = 0
+        self.view = view_at(base, mapped_bytes)[guard:]
+        """Only its first `size` bytes may be touched."""
 
 
 class LinearMemories:
@@ -127,6 +130,7 @@ class LinearMemories:
 
     def release(self, handle: int) -> None:
         region = self._regions.pop(handle)
+        region.view.release()
         _munmap(region.base, region.mapped_bytes)
 
     def read(self, pointer: int, size: int) -> bytes | None:
@@ -134,13 +138,13 @@ class LinearMemories:
         region = self.own
         if region is None or pointer < 0 or size < 0 or pointer + size > region.size:
             return None
-        return ctypes.string_at(region.address + pointer, size)
+        return region.view[pointer : pointer + size].tobytes()
 
     def write(self, pointer: int, data: bytes) -> bool:
         region = self.own
         if region is None or pointer < 0 or pointer + len(data) > region.size:
             return False
-        ctypes.memmove(region.address + pointer, data, len(data))
+        region.view[pointer : pointer + len(data)] = data
         return True
 
     def _commit(self, region: Region, size: int) -> None:
@@ -157,7 +161,13 @@ def file_view(descriptor: int, size: int) -> memoryview | None:
 
 
 def view_at(address: int, size: int) -> memoryview:
-    return memoryview((ctypes.c_ubyte * size).from_address(address)).cast("B")
+    return memoryview(_bytes_type(size).from_address(address)).cast("B")
+
+
+@lru_cache(maxsize=8)
+def _bytes_type(size: int) -> type[ctypes.Array[ctypes.c_ubyte]]:
+    """Making the type takes as long as a small run."""
+    return ctypes.c_ubyte * size
 
 
 def _whole_pages(size: int) -> int:

@@ -7,6 +7,7 @@ read the operands where the engine has left them.
 from __future__ import annotations
 
 import ctypes
+import struct
 from typing import Any
 
 import wasmtime
@@ -17,6 +18,11 @@ from quorate.execute.wasm.wasi.calls import answer_call
 from quorate.execute.wasm.wasi.session import WasiSession
 
 _NO_FINALIZER = ctypes.CFUNCTYPE(None, ctypes.c_void_p)()
+_CALLBACK = ctypes.CFUNCTYPE(ctypes.c_size_t, ctypes.c_void_p, ctypes.c_void_p, ctypes.c_void_p, ctypes.c_size_t)
+"""With the package's type, ctypes would make an object for each pointer."""
+_WORDS_OF_PLACE = 4
+_UNSIGNED = {"i32": "I12x", "i64": "Q8x"}
+"""An operand lies at the start of a place of 16 bytes (wasmtime C API, val.h: wasmtime_val_raw_t)."""
 
 
 class WasiImports:
@@ -31,20 +37,23 @@ class WasiImports:
         for name, signature in CALL_SIGNATURES.items():
             kind = wasmtime.FuncType(*([getattr(wasmtime.ValType, word)() for word in side] for side in signature))
             names = (MODULE.encode(), len(MODULE), name.encode(), len(name))
+            callback = ctypes.cast(self._callbacks[name], bindings.wasmtime_func_unchecked_callback_t)
             error = bindings.wasmtime_linker_define_func_unchecked(
-                linker.ptr(), *names, kind.ptr(), self._callbacks[name], None, _NO_FINALIZER
+                linker.ptr(), *names, kind.ptr(), callback, None, _NO_FINALIZER
             )
             if error:
                 raise wasmtime.WasmtimeError._from_ptr(error)
         return linker
 
     def _callback(self, name: str) -> Any:
-        places = range(len(CALL_SIGNATURES[name].params))
+        params = CALL_SIGNATURES[name].params
+        unpack = struct.Struct("<" + "".join(_UNSIGNED[kind] for kind in params)).unpack_from
+        # Each call has an operand or a result, so place 0 exists.
+        places_at = (ctypes.c_uint32 * (_WORDS_OF_PLACE * max(1, len(params)))).from_address
 
-        def call(environment: Any, caller: Any, values: Any, count: int) -> int:
-            # `answer_call` cuts each operand to its width. Each call has an operand or a result, so place 0 exists.
-            operands = (values[place].i64 for place in places)
-            values[0].i32 = Errno.IO if self.session is None else answer_call(self.session, name, operands)
+        def call(environment: Any, caller: Any, address: int, count: int) -> int:
+            places = places_at(address)
+            places[0] = Errno.IO if self.session is None else answer_call(self.session, name, unpack(places))
             return 0
 
-        return bindings.wasmtime_func_unchecked_callback_t(call)
+        return _CALLBACK(call)

@@ -37,6 +37,7 @@ from quorate.errors import MalformedModule, UserError
 from quorate.execute.engine import COMMAND, WASM_PAGE_BYTES, Limits, RunEnd, Task
 from quorate.execute.wasm import policy, settings
 from quorate.execute.wasm.data_segments import joined
+from quorate.execute.wasm.fuel_store import FuelStore
 from quorate.execute.wasm.guard import DEFAULT as GUARD_DEFAULT
 from quorate.execute.wasm.guard import GuardLimits, inspect, inspect_together
 from quorate.execute.wasm.linear_memory import LinearMemories
@@ -302,7 +303,7 @@ class WasmtimeEngine:
     def store_for(self, program: CompiledProgram, memory_bytes: int) -> wasmtime.Store:
         """A new store. The one before it must be closed."""
         self._memory.begin(memory_bytes, program.memory_bytes_min)
-        store, parts = wasmtime.Store(self._engine), 1 + len(program.libraries)
+        store, parts = FuelStore(self._engine), 1 + len(program.libraries)
         store.set_limits(table_elements=TABLE_ELEMENTS_MAX, instances=parts, tables=TABLES_MAX, memories=parts)
         return store
 

@@ -3,7 +3,7 @@
 Rules that keep the host safe and the answers equal everywhere:
 
 * A call returns an error number and never raises into the engine.
-* Operands come from the guest. They are read as unsigned numbers, and each pointer is checked when it is used.
+* Operands come from the guest. They are unsigned numbers, and each pointer is checked when it is used.
 * A call costs fuel. Otherwise its time would not be metered.
 * To end the guest, a call records the end and takes all fuel away. The engine then traps at its next check. Calls that
   the guest makes in between do nothing.
@@ -11,12 +11,11 @@ Rules that keep the host safe and the answers equal everywhere:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from operator import and_
+from collections.abc import Callable, Sequence
 
 from quorate.execute.engine import RunEnd
 from quorate.execute.wasm.wasi import clock, files, paths, process
-from quorate.execute.wasm.wasi.abi import CALL_NEEDS, CALL_SIGNATURES, SOCKETS, U32_MAX, U64_MAX, CallRefused, Errno
+from quorate.execute.wasm.wasi.abi import CALL_NEEDS, CALL_SIGNATURES, SOCKETS, CallRefused, Errno
 from quorate.execute.wasm.wasi.meter import CALL_FUEL, GuestStopped
 from quorate.execute.wasm.wasi.session import WasiSession
 from quorate.model.trap import RunStatus
@@ -27,22 +26,21 @@ _HANDLERS: dict[str, Callable[..., None]] = {
     for name, handler in vars(module).items()
     if name in CALL_SIGNATURES
 }
-_MASKS = {
-    name: tuple(U64_MAX if kind == "i64" else U32_MAX for kind in signature.params)
-    for name, signature in CALL_SIGNATURES.items()
-}
+_OK: int = Errno.OK
+"""Looking it up in the enumeration takes a tenth of a short call."""
 
 
-def answer_call(session: WasiSession, name: str, operands: Iterable[int]) -> int:
+def answer_call(session: WasiSession, name: str, operands: Sequence[int]) -> int:
     """Handles the guest's call `name`, and returns its error number."""
     if session.ending is not None:
         return Errno.IO
-    meter, errno = session.meter, Errno.OK
+    meter, errno = session.meter, _OK
     try:
         meter.fuel_left = session.tank.get_fuel()
         meter.pay(CALL_FUEL)
-        _require_given(session, name)
-        _HANDLERS[name](session, *map(and_, operands, _MASKS[name]))
+        if need := CALL_NEEDS[name]:
+            _require_given(session, name, need)
+        _HANDLERS[name](session, *operands)
     except CallRefused as refusal:
         errno = refusal.errno
     except GuestStopped as stop:
@@ -53,12 +51,11 @@ def answer_call(session: WasiSession, name: str, operands: Iterable[int]) -> int
     return errno if session.ending is None else Errno.IO
 
 
-def _require_given(session: WasiSession, name: str) -> None:
-    need = CALL_NEEDS[name]
+def _require_given(session: WasiSession, name: str, need: str) -> None:
     if need == SOCKETS:
         raise GuestStopped(
             RunStatus.NOT_GIVEN, f"the program called {name}, but no job has sockets; send files instead"
         )
-    if need and need not in session.task.given:
+    if need not in session.task.given:
         reason = f"the program called {name}, but was not given `{need}`; leave out --without {need}"
         raise GuestStopped(RunStatus.NOT_GIVEN, reason)

@@ -63,7 +63,8 @@ class OpenFiles:
         opened = self._open.get(number)
         if opened is None:
             raise CallRefused(Errno.BADF)
-        opened.require(rights)
+        if rights:
+            opened.require(rights)
         return opened
 
     def add(self, opened: OpenFile) -> int:

@@ -65,7 +65,8 @@ class WasiSession:
             raise CallRefused(Errno.FAULT)
 
     def write_number(self, pointer: int, number: int, size: int = 4) -> None:
-        self.write(pointer, number.to_bytes(size, "little"))
+        if not self._memory.write(pointer, number.to_bytes(size, "little")):
+            raise CallRefused(Errno.FAULT)
 
     def pieces(self, pointer: int, size: int) -> Iterator[tuple[int, int]]:
         """A buffer of the guest, in pieces that the host may copy."""
