@@ -51,10 +51,10 @@ def ended(process: subprocess.Popen[str], given: str = "") -> subprocess.Complet
     return subprocess.CompletedProcess(process.args, process.returncode, out, err)
 
 
-def is_cold(home: Path, *words: str, before: str = "", **more: Any) -> bool:
+def is_cold(home: Path, *words: str, before: str = "", verb: tuple[str, ...] = NO_PROGRAM, **more: Any) -> bool:
     """Whether the front itself runs the command, which has to end with wrong usage exactly once."""
     program = f"{before}\nfrom quorate.cli.start import start\ncode = start()\nprint('cold')\nraise SystemExit(code)"
-    done = ended(started(home, sys.executable, "-c", program, *NO_PROGRAM, *words, **more))
+    done = ended(started(home, sys.executable, "-c", program, *verb, *words, **more))
     assert (done.returncode, done.stderr.count("\n")) == (2, 1), done
     return done.stdout == "cold\n"
 
@@ -90,8 +90,14 @@ def home() -> Iterator[Path]:
 
 @pytest.fixture
 def reading(network: Network, warm: int) -> Iterator[tuple[subprocess.Popen[str], int]]:
+    with waiting(network, warm, *REVERSE, "--input", "-") as both:
+        yield both
+
+
+@contextlib.contextmanager
+def waiting(network: Network, warm: int, *words: str) -> Iterator[tuple[subprocess.Popen[str], int]]:
     """A front and its fork, which waits for standard input."""
-    with started(network.home, *QUORATE, *REVERSE, "--input", "-", process_group=0) as front:
+    with started(network.home, *QUORATE, *words, process_group=0) as front:
         until(lambda: int(status_of(front.pid).split("SigCgt:")[1].split()[0], 16) >> signal.SIGTSTP - 1 & 1, WAIT_S)
         forks = [int(pid) for pid in os.listdir("/proc") if f"PPid:\t{warm}\n" in status_of(pid)]
         (fork,) = (pid for pid in forks if os.path.exists(f"/proc/{pid}/fd/0"))
@@ -120,6 +126,20 @@ def test_words_and_exit_code_are_those_of_a_cold_command(network: Network, warm:
 @pytest.mark.parametrize("words", [("account",), ("ticket", "list"), ("case", "show", "none"), ("tenant", "--help")])
 def test_other_groups_say_the_same_as_cold(network: Network, warm: int, words: tuple[str, ...]) -> None:
     test_words_and_exit_code_are_those_of_a_cold_command(network, warm, words)
+
+
+@pytest.mark.parametrize(
+    ("verb", "cold"),
+    [("account", False), ("contract build", False), ("contract test", True), ("verify", True), ("key share", True)],
+)
+def test_which_commands_are_warm(network: Network, warm: int, verb: str, cold: bool) -> None:
+    assert is_cold(network.home, "--no-such-option", verb=tuple(verb.split())) == cold
+
+
+def test_a_killed_command_that_is_no_job_does_not_point_to_the_list_of_jobs(network: Network, warm: int) -> None:
+    with waiting(network, warm, "contract", "disasm", "/dev/stdin") as (front, fork):
+        os.kill(fork, signal.SIGKILL)
+        is_refused(ended(front), "WorldError", "was killed", "check before you repeat it")
 
 
 def test_a_terminal_keeps_its_width_and_is_read_only_by_the_front(network: Network, warm: int) -> None:

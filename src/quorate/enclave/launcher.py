@@ -33,7 +33,7 @@ ANSWER_S = 60.0
 """An enclave that takes longer to show a key is ended."""
 MEASURED_S = 1.0
 """Challenges within this time share one measurement. Final evidence always gets its own."""
-PACKAGES = ("cryptography", "msgspec", "nacl", "wasmtime")
+PACKAGES = ("blake3", "cbor2", "cryptography", "msgspec", "nacl", "wasmtime")
 BACKDATED_DAYS = 30
 """Evidence is judged at the start of its job, which may be older than this process."""
 
@@ -41,6 +41,9 @@ BACKDATED_DAYS = 30
 def launcher_of(
     setup: orders.EnclaveSetup, now_ms: Callable[[], int], package: Path = PACKAGE, note: Path | None = None
 ) -> Launcher:
+    """Only setups of about the same size share a trial. The memory of providers differs a little with their start."""
+    if note is not None:
+        note = note.with_name(f"{note.name}-{setup.slots}-{setup.memory_bytes_max.bit_length()}")
     return Launcher(partial(child.launch, package, setup), package, now_ms, note)
 
 

@@ -35,8 +35,8 @@ def now_ms() -> int:
     return time.time_ns() // 10**6
 
 
-def launcher(package: Path = PACKAGE, note: Path | None = None) -> Launcher:
-    return launcher_of(orders.EnclaveSetup(1, FULL.memory_bytes, "/nowhere"), now_ms, package, note)
+def launcher(package: Path = PACKAGE, note: Path | None = None, memory_bytes: int = FULL.memory_bytes) -> Launcher:
+    return launcher_of(orders.EnclaveSetup(1, memory_bytes, "/nowhere"), now_ms, package, note)
 
 
 def copied(folder: Path) -> Path:
@@ -83,16 +83,18 @@ async def test_the_enclave_runs_only_what_the_job_names_and_ends_when_its_code_c
         await chip.close()
 
 
-async def test_launchers_with_one_note_share_a_trial_until_the_code_changes(tmp_path: Path) -> None:
+async def test_launchers_with_one_note_share_a_trial_until_code_or_size_changes(tmp_path: Path) -> None:
     package, note = copied(tmp_path), tmp_path / "cache" / "note"
     assert await launcher(package, note).self_test() == ""
-    noted = note.read_bytes(), note.stat().st_mtime_ns
+    (file,) = note.parent.glob("note*")
+    noted = file.read_bytes(), file.stat().st_mtime_ns
     assert await (second := launcher(package, note)).self_test() == ""
     assert second.offer.measurement == own_code()
+    assert "did not open a secret" in await launcher(package, note, memory_bytes=65_536).self_test()
     (package / "enclave" / "process.py").write_text("")
     assert "has ended" in await (third := launcher(package, note)).self_test()
     assert third.offer is None
-    assert (note.read_bytes(), note.stat().st_mtime_ns) == noted
+    assert (file.read_bytes(), file.stat().st_mtime_ns) == noted
 
 
 @full_run_only

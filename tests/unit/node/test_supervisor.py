@@ -26,7 +26,9 @@ def home(tmp_path: Path) -> Path:
 
 @pytest.fixture(params=[SUPERVISOR_ENTRY, TOGETHER_ENTRY], ids=["alone", "together"])
 def supervisor(home: Path, request: pytest.FixtureRequest) -> Iterator[subprocess.Popen[bytes]]:
-    with subprocess.Popen([sys.executable, *request.param, str(home)], stdout=subprocess.DEVNULL) as process:
+    """Its working folder has a file of the user with the name of a library."""
+    (home / "msgspec.py").write_text("raise SystemExit(3)")
+    with subprocess.Popen([sys.executable, *request.param, str(home)], stdout=subprocess.DEVNULL, cwd=home) as process:
         yield process
         process.kill()
 

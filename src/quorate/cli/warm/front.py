@@ -30,6 +30,8 @@ GROUPS = (
     "token",
 )  # fmt: skip
 """The groups that mostly ask the node. Others start processes, serve for hours, or must work without a network."""
+OWN_CODE = ["contract", "test"]
+"""It runs the user's Python, which may need the terminal, `sys.argv` or `atexit`."""
 PATIENCE_S = 5.0
 """How long a front waits for a fork. A new warm process needs a part of this time to load."""
 
@@ -38,7 +40,7 @@ def hand_over(given: list[str]) -> int | None:
     """The exit code of the command, or None if it has not begun. Raises InvalidField for a wrong VARIABLE, and
     WorldError if the fork was killed."""
     home, words = _without_home(given)
-    if not words or words[0] not in (*GROUPS, SHARES, *JOB_VERBS) or not (idle_s := _idle_s()):
+    if not _may_be_warm(words) or not (idle_s := _idle_s()):
         return None
     try:
         home, numbers = home_path(home), _inherited()
@@ -48,9 +50,14 @@ def hand_over(given: list[str]) -> int | None:
     except OSError:
         return None
     try:
-        return _exit_code(connection) if _begins(connection, given, numbers) else None
+        return _exit_code(connection, words[0]) if _begins(connection, given, numbers) else None
     finally:
         connection.close()
+
+
+def _may_be_warm(words: list[str]) -> bool:
+    names = [word for word in words if not word.startswith("-")]
+    return bool(words) and words[0] in (*GROUPS, SHARES, *JOB_VERBS) and names[:2] != OWN_CODE
 
 
 def _idle_s() -> int:
@@ -163,10 +170,13 @@ def _pass_signals_to(fork: int) -> None:
             signal.signal(number, handler)
 
 
-def _exit_code(connection: _socket.socket) -> int:
+def _exit_code(connection: _socket.socket, group: str) -> int:
     if code := _next_packet(connection):
         return int(code)
-    fix = "quorate list shows whether a job was taken"
+    if group in (*JOB_VERBS, "compute", SHARES):
+        fix = "quorate list shows whether a job was taken"
+    else:
+        fix = "it may have been done, so check before you repeat it"
     raise WorldError("the process that ran it was killed", field="command", fix=fix)
 
 

@@ -16,7 +16,7 @@ from quorate.errors import InvalidField, NoNetwork
 from quorate.node.home import AGENTS, has_door
 from quorate.node.site.processes import RECORD, Process, is_alive, last_error, record, recorded, spawn, stop
 
-ENTRY = ("-m", "quorate.agent.process")
+ENTRY = ("-P", "-m", "quorate.agent.process")
 
 
 def agent_folder(home: Path, name: str) -> Path:

@@ -22,10 +22,11 @@ from quorate.node.home import WARM
 
 RECORD = "localnet.json"
 LAST_ERROR = "error.json"
-ENTRY = ("-m", "quorate.doors.process")
-"""The arguments with which Python starts a process of the network. The path of its configuration follows."""
-SUPERVISOR_ENTRY = ("-m", "quorate.node.site.supervisor")
-TOGETHER_ENTRY = ("-m", "quorate.doors.together")
+ENTRY = ("-P", "-m", "quorate.doors.process")
+"""The arguments with which Python starts a process of the network. The path of its configuration follows. With -P,
+Python imports nothing from the working folder, which may have files of the user."""
+SUPERVISOR_ENTRY = ("-P", "-m", "quorate.node.site.supervisor")
+TOGETHER_ENTRY = ("-P", "-m", "quorate.doors.together")
 STOP_TIMEOUT_S = 6.0
 LOG_TAIL_BYTES = 4_096
 LINE_CHARACTERS_MAX = 300
