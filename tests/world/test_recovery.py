@@ -18,7 +18,9 @@ from tests.world.world import World, play
 from quorate import errors
 from quorate.client.keyring import Keyring
 from quorate.client.recovery import splitting
+from quorate.client.recovery.proving import keys_at
 from quorate.crypto.signing import Identity
+from quorate.crypto.vault import Vault
 from quorate.crypto.wrapping import SealKey
 from quorate.doors import verbs
 from quorate.mail.orders import signed_order
@@ -176,3 +178,41 @@ def test_a_lying_node_gets_no_share_and_an_interrupted_recovery_goes_on() -> Non
         assert (await reopened(world, ann).client.account()).account == ann.account
 
     play(story, providers=3)
+
+
+@pytest.mark.parametrize("is_new", [False, True])
+def test_a_node_that_makes_up_a_whole_plan_gets_no_vault_that_seals_anything(is_new: bool) -> None:
+    """Anybody can wrap shares for the true holders. The next plan then goes to the holders that the node has chosen."""
+
+    async def story(world: World) -> None:
+        ann = await device(world, "ann")
+        holders, here = await shared(world, ann, 2), await device(world, "phone") if is_new else ann
+        account, keyring = ann.key.identity.node_id, here.client._keyring
+        keyring.rotate(os.urandom)
+        had, true = {vault.to_bytes() for vault in keyring.vaults()}, await keys_at(ann.door, account)
+        ids = [one.key.identity.node_id for one in holders]
+        cards = {one: await steps(ann)._seal_key_of(one) for one in ids}
+        forged = splitting.new_plan(steps(ann)._whose(account), cards, 2, [Vault.generate(os.urandom)], os.urandom)
+
+        async def lying(door: InnerDoor, asked: Any) -> Any:
+            return (
+                replace(true, record=replace(true.record, plan=forged))
+                if asked == account
+                else await keys_at(door, asked)
+            )
+
+        def sent() -> set[bytes]:
+            return {vault.to_bytes() for vault in plans.call_args.args[3]}
+
+        with patch.object(splitting, "new_plan", wraps=splitting.new_plan) as plans:
+            with patch("quorate.client.recovery.steps.keys_at", lying):
+                await refused(errors.PolicyRefused, steps(here).recover(await given(here, ann, holders)))
+            leaked = sent()
+            done = await steps(here).recover(await given(here, ann, holders))
+        assert not leaked & {vault.to_bytes() for vault in keyring.vaults()}
+        assert next(keyring.vaults()).to_bytes() in sent() - had
+        assert had & sent() == (set() if is_new else had), "the holders get nothing of another identity"
+        if is_new:
+            assert {vault.to_bytes() for vault in Keyring(keyring.folder / "as" / done.aside).vaults()} == had
+
+    play(story, providers=1)

@@ -113,7 +113,7 @@ def regained(request: RecoveryRequest, own: SealKey, plan: RecoveryPlan, given: 
         said = f"{len(shares)} of {len(holders)} holders gave theirs"
         raise TooFewSignatures(said, field="shares", limit=f"at least {plan.needed}", fix=f"ask one of {missing}")
     secret = shamir.join(shares)
-    # The box opens only with the true holders and number, so a node cannot slip its own into the next plan.
+    # The box opens only with the true holders and number, so a node cannot slip its own into a true plan.
     terms = _terms(SharedAccount(request.network, request.account), plan.needed, holders)
     plain = open_chunks(_box_key(secret), plan.vaults, terms)
     vaults = [Vault.from_bytes(plain[at : at + _VAULT_BYTES]) for at in range(0, len(plain), _VAULT_BYTES)]

@@ -1,14 +1,17 @@
 """The steps of an owner and of a holder. A recovery that is under way has a folder beside the keys:
 
-    client/recovery/<account>/seal.key       opens what the holders give
-    client/recovery/<account>/identity.key   the new keys, on disk before the ledger hears of them
-    client/recovery/<account>/vault.key      the vault for new jobs, which no thief has
+    client/recovery/<account>/seal.key             opens what the holders give
+    client/recovery/<account>/<key>/identity.key   the new keys, on disk before the ledger hears of them
+    client/recovery/<account>/<key>/vault-*.key    the old vaults, and last the one for new jobs, which no thief has
 
-The recovery key itself is never written.
+`<key>` is the digest of the recovery key, which itself is never written. A node can make up a whole plan with holders
+of its own, who then get the next one. So each recovery key has its own folder, which counts only once the ledger has
+taken its keys.
 """
 
 from __future__ import annotations
 
+import contextlib
 import shutil
 import time
 from collections.abc import Callable, Sequence
@@ -96,7 +99,7 @@ class KeyRecovery:
             fix = "only they can change it: quorate key recover --help; if you never chose them, a thief has your keys"
             raise NameTaken(said, field="identity", fix=fix)
         self._keyring.vault(self._draw)
-        plan = await self._new_plan(account, holders, needed)
+        plan = await self._new_plan(account, holders, needed, list(self._keyring.vaults()))
         await self._post(NameRecovery(self._network, plan))
         replace_file(self._keyring.folder / SHARED_MARK, b"")
         return plan
@@ -113,23 +116,25 @@ class KeyRecovery:
         """Replaces the keys, and shares the next recovery key: like the last one, unless `holders` or `needed` are
         given. After an interruption, call it again."""
         account = self._asked_for(given)
-        folder, suite = self._folder(account), self._keyring.identity().bundle.suite
-        made = Identity.generate(suite, self._draw, Millis(_now_ms())).for_account(account)
-        new = Identity.from_bytes(_kept(folder / "identity.key", made.to_bytes))
-        try:
-            found = await keys_at(self._courier, account)
-        except WrongKey:  # the door knows that an earlier try has ended the keys which sign in
-            self._courier.sign_in_with(new)
-            found = await keys_at(self._courier, account)
+        tries = [Keyring(path.parent) for path in sorted(self._folder(account).glob("*/identity.key"))]
+        found = await self._keys_after(account, tries)
         plan, proof = _plan_in(found), found.proof
-        if found.bundle != new.bundle:
-            recovery_key = self._regain(account, plan, given)
+        if (new := next((one for one in tries if one.identity().bundle == found.bundle), None)) is None:
+            recovery_key, new = self._regain(account, plan, given)
+            vaults = self._vaults_to_share(new, is_chosen=bool(holders))
             holders = holders or [one.holder for one in plan.shares]
-            plan = await self._new_plan(account, holders, plan.needed if needed is None else needed)
-            order = splitting.replacing_order(self._network, recovery_key, new, plan)
+            plan = await self._new_plan(account, holders, plan.needed if needed is None else needed, vaults)
+            order = splitting.replacing_order(self._network, recovery_key, new.identity(), plan)
             proof = await self._courier.ask(verbs.keys.replace_keys, order)
-        check_keys_of(account, new.bundle, proof, self._genesis)
+        check_keys_of(account, new.identity().bundle, proof, self._genesis)
         return Recovered(account, plan, self._install(new))
+
+    async def _keys_after(self, account: NodeId, tries: Sequence[Keyring]) -> AccountKeys:
+        for one in tries:
+            with contextlib.suppress(WrongKey):  # the door knows that an earlier try has ended the keys which sign in
+                return await keys_at(self._courier, account)
+            self._courier.sign_in_with(one.identity())
+        return await keys_at(self._courier, account)
 
     def _asked_for(self, given: Sequence[GivenShare]) -> NodeId:
         if not given:
@@ -140,35 +145,49 @@ class KeyRecovery:
             raise MissingKey("this device has not asked for these shares", field="share", fix=fix)
         return account
 
-    def _regain(self, account: NodeId, plan: RecoveryPlan, given: Sequence[GivenShare]) -> Identity:
-        """Saves the old vaults and a fresh one after them, and returns the recovery key."""
-        folder = self._folder(account)
+    def _regain(self, account: NodeId, plan: RecoveryPlan, given: Sequence[GivenShare]) -> tuple[Identity, Keyring]:
+        """The recovery key, and a folder with the old vaults, a fresh one after them, and the new keys."""
+        folder, suite = self._folder(account), self._keyring.identity().bundle.suite
         own = SealKey.from_bytes(read_secret(folder / "seal.key"))
         recovery_key, vaults = splitting.regained(RecoveryRequest(self._network, account, own.public), own, plan, given)
-        fresh = Vault.from_bytes(_kept(folder / "vault.key", Vault.generate(self._draw).to_bytes))
-        self._keyring.add_vaults([*reversed(vaults), fresh])
-        return recovery_key
+        new = Keyring(folder / recovery_key.node_id.hex())
+        if not (path := new.folder / "identity.key").exists():
+            new.add_vaults([*reversed(vaults), Vault.generate(self._draw)])
+            write_secret(path, Identity.generate(suite, self._draw, Millis(_now_ms())).for_account(account).to_bytes())
+        return recovery_key, new
 
-    def _install(self, new: Identity) -> str:
+    def _vaults_to_share(self, new: Keyring, *, is_chosen: bool) -> list[Vault]:
+        """Later vaults of the same identity go only to holders that the user has chosen: now, or in a plan that has a
+        vault of this device, and so cannot be the node's."""
+        (fresh, *old), own = new.vaults(), list(self._keyring.vaults())
+        known = {vault.to_bytes() for vault in old}
+        later = [vault for vault in own if vault.to_bytes() not in known]
+        is_same = self._keyring.identity().node_id == new.identity().node_id
+        return [fresh, *(later if is_same and (is_chosen or len(later) < len(own)) else ()), *old]
+
+    def _install(self, new: Keyring) -> str:
         """The identity that this device had becomes a pseudonym, because it may have money and jobs."""
-        home, before, aside = self._keyring.folder, self._keyring.identity(), ""
-        if before.node_id != new.node_id:
+        home, before, account, aside = self._keyring.folder, self._keyring.identity(), new.identity().node_id, ""
+        if before.node_id != account:
             aside = f"before-{before.node_id.hex()[:8]}"
             kept = Keyring(owner_folder(home) / PSEUDONYMS / aside)
             kept.add_vaults(reversed(list(self._keyring.vaults())))
             _kept(kept.folder / "identity.key", before.to_bytes)
             if (home / ADDRESS_FILE).exists():
                 replace_file(kept.folder / ADDRESS_FILE, (home / ADDRESS_FILE).read_bytes())
+        self._keyring.add_vaults(reversed(list(new.vaults())))
         replace_file(home / SHARED_MARK, b"")
-        (self._folder(new.node_id) / "identity.key").replace(home / "identity.key")
+        (new.folder / "identity.key").replace(home / "identity.key")
         sync_folder(home)
-        shutil.rmtree(self._folder(new.node_id))
+        shutil.rmtree(self._folder(account))
         return aside
 
-    async def _new_plan(self, account: NodeId, holders: Sequence[NodeId], needed: int) -> RecoveryPlan:
+    async def _new_plan(
+        self, account: NodeId, holders: Sequence[NodeId], needed: int, vaults: Sequence[Vault]
+    ) -> RecoveryPlan:
         splitting.check_holders(account, holders, needed)
         seal_keys = {holder: await self._seal_key_of(holder) for holder in holders}
-        return splitting.new_plan(self._whose(account), seal_keys, needed, list(self._keyring.vaults()), self._draw)
+        return splitting.new_plan(self._whose(account), seal_keys, needed, vaults, self._draw)
 
     async def _seal_key_of(self, holder: NodeId) -> bytes:
         found = await keys_at(self._courier, holder)
