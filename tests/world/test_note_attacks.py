@@ -16,7 +16,7 @@ from tests.world.world import World, play
 from quorate import errors
 from quorate.client.notes import trees
 from quorate.client.notes.files import note_folders
-from quorate.client.notes.spending import spend_of
+from quorate.client.notes.spending import Notes, spend_of
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
 from quorate.doors import routes
@@ -166,3 +166,17 @@ def test_a_note_comes_back_from_an_identity_that_no_node_lets_in() -> None:
         assert await owner.notes.refund() == (await owner.account()).balance_micro - had == AMOUNT
 
     play(story, providers=1, proofs=True)
+
+
+def test_an_identity_of_a_former_node_blocks_nothing_and_its_money_comes_back() -> None:
+    async def story(world: World) -> None:
+        owner = world.customers[0]
+        await owner.notes.add(2)
+        async with await fresh(owner) as one, await fresh(owner):
+            one._keyring.save_names({bytes(32): "a job"})
+        moved = Notes(owner.notes._notary, owner.notes._keyring, InnerDoor(world.nodes[1]), owner.notes._draw)
+        had = (await owner.account()).balance_micro
+        assert (await moved.renew(), await moved.take()) == ((), None)
+        assert await moved.refund() == (await owner.account()).balance_micro - had == AMOUNT
+
+    play(story, providers=1, nodes=2, proofs=True)

@@ -37,6 +37,8 @@ from quorate.model.units import MicroCredits, Millis, NodeId
 
 Mark = Literal["shown", "redeemed", "closed", "named", "refused", "seen", "used"]
 _LOCK = "ticket"
+_LOCKED_OUT = errors.NotSignedIn, errors.WrongNetwork
+"""The node has forgotten a holder, or the user is at another node by now."""
 _Saved = TypeVar("_Saved")
 
 
@@ -154,7 +156,7 @@ class Holding:
         try:
             async with self.acting(folder) as (_, courier):
                 views = (await courier.ask(verbs.listing, verbs.Newest())).jobs
-        except errors.NotSignedIn:  # the node has forgotten this identity
+        except _LOCKED_OUT:
             return False
         return all(view.settled for view in views)
 
@@ -166,7 +168,7 @@ class Holding:
             async with self.acting(folder) as (_, courier):
                 has_jobs = bool((await courier.ask(verbs.listing, verbs.Newest())).jobs)
                 return await self._unless_used(folder, courier, has_jobs)
-        except errors.NotSignedIn:
+        except _LOCKED_OUT:
             with contextlib.suppress(errors.NotAllowed):
                 return await self._unless_used(folder, self._courier, has_jobs=False)
         return 0

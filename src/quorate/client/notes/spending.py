@@ -199,6 +199,8 @@ class Notes:
 
     async def _taken(self, folder: NoteFolder, tree: LoadedTree) -> TakenHolder | None:
         """Another process may have named a receiver while the tree was loaded."""
+        if folder.has("redeemed") and folder.holder.node != tree.page.node:
+            return None  # only a former node of the user lets this identity in
         if release := folder.locked():
             with contextlib.ExitStack() as unless_taken:
                 unless_taken.callback(release)
