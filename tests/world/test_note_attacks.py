@@ -80,7 +80,9 @@ def test_a_stranger_pays_for_each_check_and_has_little_room(monkeypatch: pytest.
         for _ in range(2):
             with pytest.raises(errors.BadProof):
                 await door.ask(verbs.spend_note, false)
-        assert sum(notes.holds.cache_info()[:2]) == sum(before[:2]) + 1
+            with pytest.raises(errors.UnknownAccount):  # it is true, and spends nothing
+                await door.ask(verbs.spend_note, replace(solved(true.spend), registration=None))
+        assert sum(notes.holds.cache_info()[:2]) == sum(before[:2]) + 2
         with pytest.raises(errors.InvalidField, match="puzzle"):
             await door.ask(verbs.spend_note, replace(false, spend=replace(true.spend, proof=b"2")))
         order = AddNote(world.town.network, true.spend.kind, bytes(32), bytes(500 * KIB), HOUR_MS)

@@ -44,7 +44,7 @@ from quorate.node.shell import Shell
 from quorate.node.turn import Turn
 from quorate.verify.stark import notes
 
-PROOFS_MAX, FALSE_SPENDS_MAX = 256, 16_384
+PROOFS_MAX, VERDICTS_MAX = 256, 16_384
 PROOF_TRIES, PROOF_WAIT_S = 40, 0.05
 _EVENTS = (noun(NoteAdded), noun(NoteSpent))
 
@@ -57,7 +57,7 @@ class NoteDesk:
         self._proofs: OrderedDict[bytes, RecordProof] = OrderedDict()
         self._checking = asyncio.Lock()
         self._spending = WeakValueDictionary[bytes, asyncio.Lock]()
-        self._false: OrderedDict[bytes, None] = OrderedDict()
+        self._verdicts: OrderedDict[bytes, bool] = OrderedDict()
         node.read(Proven, self._proved)
         node.read(NoteNews, self._told)
 
@@ -99,15 +99,16 @@ class NoteDesk:
 
     async def _require_true(self, spend: SpendNote, news: NoteNews) -> None:
         """The ledger would count a false proof against this node. One check at a time leaves the other cores free.
-        False spends are remembered, so that each check costs a new solution of the puzzle."""
+        Verdicts are remembered, so that each check costs a new solution of the puzzle. A true spend can fail too."""
         if spend.network != self._node.network or news.root != spend.root:
             raise _refusal(Status.NOTE_ROOT_UNKNOWN)
         name, genesis = value_digest(spend), self._node.genesis
         async with self._checking:
-            if name in self._false or not await asyncio.to_thread(lambda: notes.holds(notes.system_of(genesis), spend)):
-                self._false[name] = None
-                if len(self._false) > FALSE_SPENDS_MAX:
-                    self._false.popitem(last=False)
+            if name not in self._verdicts:
+                self._verdicts[name] = await asyncio.to_thread(lambda: notes.holds(notes.system_of(genesis), spend))
+                if len(self._verdicts) > VERDICTS_MAX:
+                    self._verdicts.popitem(last=False)
+            if not self._verdicts[name]:
                 raise _refusal(Status.NOTE_FORGED)
 
     async def _welcome(self, asked: NoteSpending, caller: Caller) -> None:
