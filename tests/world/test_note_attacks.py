@@ -8,6 +8,8 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
+from tests.support.ledger_world import seeded
+from tests.unit.ledger.test_keys import plan
 from tests.world.anonymous import fresh
 from tests.world.customers import InnerDoor
 from tests.world.test_notes import AMOUNT, ONLY_NOTES, ann_with, states
@@ -21,9 +23,11 @@ from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
 from quorate.doors import routes
 from quorate.doors.verbs import notes as verbs
+from quorate.doors.verbs.keys import post_keys
 from quorate.doors.verbs.money import open_account
 from quorate.mail.orders import own_registration, signed_order
 from quorate.model.note import AddNote, NotePage, NoteSpending, SpendNote
+from quorate.model.recovery import NameRecovery
 from quorate.model.ticket import TicketTerms
 from quorate.model.units import HOUR_MS, KIB
 from quorate.node.access import holders
@@ -182,3 +186,18 @@ def test_an_identity_of_a_former_node_blocks_nothing_and_its_money_comes_back() 
         assert await moved.refund() == (await owner.account()).balance_micro - had == AMOUNT
 
     play(story, providers=1, nodes=2, proofs=True)
+
+
+def test_a_fresh_identity_gets_no_recovery_key() -> None:
+    """It costs next to nothing, and every node would keep each of its 32 replacements for ever."""
+
+    async def story(world: World) -> None:
+        owner = world.customers[0]
+        await owner.notes.add()
+        async with await fresh(owner) as nobody:
+            order = NameRecovery(world.town.network, plan(seeded("recovery")))
+            signed = signed_order(nobody.notes._notary.identity, order.network, order, world.nodes[0].entropy.draw)
+            with pytest.raises(errors.NotAllowed, match="ticket or a note"):
+                await nobody.courier.ask(post_keys, signed)
+
+    play(story, providers=1, proofs=True)

@@ -6,8 +6,10 @@ from typing import TYPE_CHECKING, Annotated
 
 from msgspec import Meta
 
+from quorate.access.caller import ALL_HOLDERS
 from quorate.doors.forms import Parameters
 from quorate.doors.verbs.table import KEYS, Caller, Scope, digest_named, verb
+from quorate.errors import NotAllowed
 from quorate.model.money import MoneyOrder
 from quorate.model.recovery import AccountKeys, KeysProof, ReplaceKeys
 from quorate.model.units import NodeId
@@ -29,6 +31,8 @@ async def account_keys(desk: KeyDesk, caller: Caller, ask: KeysName) -> AccountK
 @verb("POST", "/v1/keys", Scope.JOBS_SUBMIT, status=204, role=KEYS, weight=50)
 async def post_keys(desk: KeyDesk, caller: Caller, ask: MoneyOrder) -> None:
     """Brings a signed `hold_shares` or `name_recovery` to the ledger."""
+    if caller.party == ALL_HOLDERS:  # such accounts are cheap, and every node keeps their replacements for ever
+        raise NotAllowed("the identity of a ticket or a note has no shares", field="caller", fix="use your own")
     await desk.post(ask)
 
 
