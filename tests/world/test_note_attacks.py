@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import shutil
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
@@ -143,8 +144,10 @@ def test_neither_a_backup_nor_a_payment_names_the_owner_of_a_note() -> None:
         await owner.tickets.terms(ONLY_NOTES)
         shutil.copytree(folder, backup)
         (own,) = note_folders(ann.client.notes._keyring)
-        with pytest.raises(errors.InvalidField, match="whole id"):
-            await ann.client.notes.spend(own.name, "p00")
+        answering = InnerDoor(world.nodes[0], ann.key)  # a node at a TCP door can answer strangers just as well
+        for door in (ann.door, answering):
+            with patch.object(ann.client.notes, "_courier", door), pytest.raises(errors.InvalidField, match="whole id"):
+                await ann.client.notes.spend(own.name, "p00")
         release = own.locked()
         assert release
         with pytest.raises(errors.TicketSpent):

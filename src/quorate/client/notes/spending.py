@@ -24,6 +24,7 @@ from quorate.doors import verbs
 from quorate.mail.orders import own_registration, signed_order
 from quorate.model.codec import decode
 from quorate.model.job import Job
+from quorate.model.members import is_name
 from quorate.model.money import MoneyOrder
 from quorate.model.network import Genesis
 from quorate.model.note import (
@@ -160,14 +161,13 @@ class Notes:
             return NoteReceipt(self._notary.genesis, await self._given(folder, tree, receiver))
 
     async def _receiver(self, to: str, tree: LoadedTree) -> NodeId:
-        """A question in the owner's session would tell the node who is about to pay this receiver."""
-        try:
-            async with self._courier.apart() as nameless:
-                return await account_named(nameless, to)
-        except errors.NotSignedIn:
+        """A question in the owner's session would tell the node who is about to pay this receiver. Without a session,
+        an honest node does not answer, and a dishonest one can name itself."""
+        if self._courier.signs_in and is_name(to):
             require_crowd(tree)
             said, fix = "is a name, and asking for it would show the node who pays", "give the receiver's whole id"
-            raise errors.InvalidField(said, field="to", limit="64 hex digits", fix=fix) from None
+            raise errors.InvalidField(said, field="to", limit="64 hex digits", fix=fix)
+        return await account_named(self._courier, to)
 
     def _named(self, name: str) -> NoteFolder:
         found = [folder for folder in note_folders(self._keyring) if name and folder.name.startswith(name)]
