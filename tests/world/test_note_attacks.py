@@ -204,3 +204,17 @@ def test_a_fresh_identity_gets_no_recovery_key() -> None:
                 await nobody.courier.ask(post_keys, signed)
 
     play(story, providers=1, proofs=True)
+
+
+def test_change_that_a_validator_does_not_show_yet_is_gathered_the_next_time() -> None:
+    async def story(world: World) -> None:
+        owner, account = world.customers[0], world.customers[0].parties.requester
+        await owner.notes.add()
+        await (await fresh(owner)).close()
+        (folder,) = note_folders(owner.notes._keyring)
+        with patch("quorate.client.holding._balance_micro", return_value=1_000):  # as before the job was settled
+            assert await owner.notes._holding.emptied(folder, account) == 1_000
+        assert not folder.has("closed")
+        assert (await owner.notes._holding.emptied(folder, account), folder.has("closed")) == (AMOUNT - 1_000, True)
+
+    play(story, providers=1, proofs=True)

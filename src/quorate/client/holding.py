@@ -189,7 +189,8 @@ class Holding:
         if left := await _balance_micro(identity, courier):
             network, until = self._notary.network, Millis(now_ms() + VALID_MS)
             move = TransferCredits(network, to, MicroCredits(left), until, self._draw(KEY_BYTES))
-            await courier.ask(verbs.move, signed_order(identity, network, move, self._draw))
+            if (await courier.ask(verbs.move, signed_order(identity, network, move, self._draw))).balance_micro:
+                return left  # the first answer came from a validator that was behind
         folder.mark("closed")
         return left
 
