@@ -63,7 +63,8 @@ class BillWatch:
 
     def look(self, now_ms: int, fuel: int = 0) -> None:
         """Call this every `LOOK_MS`, with the fuel of the agreed head."""
-        self._fuels.append(fuel)
+        if self.record.status != "ended":  # after the end, the seats that were a slot behind never catch up
+            self._fuels.append(fuel)
         passed, self._looked_ms = min(max(0, now_ms - self._looked_ms), TALLY_MS), now_ms
         self._watched_ms += passed
         silent = self._silent(now_ms)

@@ -64,6 +64,17 @@ def test_a_seat_signs_only_what_it_has_seen(lie: dict[str, Any]) -> None:
     assert watch.why_unfair(replace(bill, **lie), HEAD, STORED, HOUR_MS)
 
 
+def test_a_seat_that_was_a_slot_ahead_at_the_end_signs_the_last_bill_however_late_it_comes() -> None:
+    """The heads of an ended service never meet, and no seat signs for more than its own."""
+    watch, ahead, late = watched(HOUR_MS), replace(HEAD, count=10, fuel=1_100), HOUR_MS + QUARREL_MS
+    watch.follow(replace(RECORD, status="ended"), HOUR_MS)
+    for now in range(HOUR_MS, late + 1, LOOK_MS):
+        watch.look(now, ahead.fuel)
+    bill = watch.proposal(HEAD, STORED, late)
+    assert watch.why_unfair(bill, ahead, STORED, late) == ""
+    assert watch.why_unfair(replace(bill, fuel=999), ahead, STORED, late)
+
+
 def test_a_member_that_shows_itself_only_to_some_cannot_stop_the_bills() -> None:
     late = HOUR_MS + QUARREL_MS
     assert not watched(HOUR_MS).is_own_turn(HOUR_MS)
