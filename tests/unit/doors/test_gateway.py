@@ -330,6 +330,26 @@ async def test_one_address_gets_only_its_portion_of_the_room_for_bodies(monkeypa
             assert await statuses(front, held, ["GET /"], BOB) == [200]
 
 
+async def test_replies_to_messages_that_nobody_reads_do_not_fill_the_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+    send_whole, reads = app._send_whole, asyncio.Event()
+
+    async def unread(body: bytes, send: Any) -> None:
+        if len(body) == REQUEST_BYTES_MAX:
+            await reads.wait()
+        await send_whole(body, send)
+
+    monkeypatch.setattr(app, "_send_whole", unread)
+    monkeypatch.setattr(portions, "BODIES_BYTES", REQUEST_BYTES_MAX)
+    monkeypatch.setattr(app, "SPARE_BYTES", 4 * REQUEST_BYTES_MAX)
+    async with gateway(NotingFront(), proxy="127.0.0.1") as front:
+        front.served = Served(WebReply(200, (), bytes(REQUEST_BYTES_MAX)))
+        with contextlib.ExitStack() as held:
+            held.callback(reads.set)
+            assert await statuses(front, held, ["POST /"] * 4, ANN) == [200, 200, 200, 503]
+            assert "quorate-message: 412" in map(str.lower, (await front.ask("POST /", ANN))[1])
+            assert await statuses(front, held, ["POST /"], BOB) == [200]
+
+
 @pytest.mark.parametrize("proxy", ["", "127.0.0.1"])
 async def test_one_address_gets_only_its_portion_of_the_connections(
     monkeypatch: pytest.MonkeyPatch, proxy: str

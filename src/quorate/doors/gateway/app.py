@@ -42,6 +42,13 @@ CONNECTIONS = 16_384
 ADDRESSES_MIN = 8
 """It takes at least so many addresses to use all connections."""
 BODIES_BYTES = 256 * MIB
+SPARE_BYTES = 256 * MIB
+"""For the replies to messages that find no other room. Unlike reads, these have had their effect."""
+NO_ROOM = sentence(
+    503,
+    "the message counts, but this gateway has no room for its answer now: "
+    "with an Idempotency-Key it is safe to send it again",
+)
 NameOfHost: TypeAlias = Callable[[str], Awaitable[str | None]]
 """The service that a host name stands for."""
 _STATUS: dict[type[QuorateError], int] = {TooLarge: 413, TooFast: 429}
@@ -57,7 +64,7 @@ class Gateway:
         # Streams never give way to a newcomer, so they get only a part of the places.
         self._streams, self._streams_max = 0, patience.connections * 3 // 4
         self._portions, self._proxy = Portions(patience.per_address), patience.proxy
-        self._room = SharedBytes(BODIES_BYTES, "bodies")
+        self._room, self._spare = SharedBytes(BODIES_BYTES, "bodies"), SharedBytes(SPARE_BYTES, "replies")
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         with ExitStack() as held:
@@ -103,12 +110,16 @@ class Gateway:
         else:
             ask = partial(self._front.send, name, message_of(request, secrets.token_bytes(DIGEST_BYTES)))
         served = await portions.visit(visitor, name, ask)
-        if (size := len(served.reply.body)) > FREE_BYTES:
-            # The reply to a message cannot be refused. Beyond the visitor's portion it takes no room from others.
-            with contextlib.suppress(*() if is_read else (TooFast,)):
-                portions.bodies.take(visitor, held, size=size)
-                (self._room.take if is_read else self._room.note)(name.encode(), size, held)
-        return served
+        if (size := len(served.reply.body)) <= FREE_BYTES:
+            return served
+        with contextlib.suppress(*() if is_read else (TooFast,)):
+            portions.bodies.take(visitor, held, size=size)
+            self._room.take(name.encode(), size, held)
+            return served
+        with contextlib.suppress(TooFast):
+            self._spare.take(name.encode(), size, held)
+            return served
+        return served._replace(reply=NO_ROOM)
 
     async def _name_at(self, header: str) -> str | None:
         host = _PORT.sub("", header.lower())
