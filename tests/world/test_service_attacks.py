@@ -22,7 +22,7 @@ from quorate.model.release import FolderItem, Release
 from quorate.model.service_calls import AskOrdered, AskPrepared, MessageDone, PiecesGiven, PiecesLacking
 from quorate.model.slot import MessageSlot, SeatSignature, ServiceLetter, ServiceMessage, SignedLead, SlotLead
 from quorate.model.web import WebHeader, WebRequest
-from quorate.node.roles.keeper import questions
+from quorate.node.roles.keeper import uploads
 from quorate.node.services.records import ServiceRecords
 
 
@@ -184,7 +184,7 @@ def test_an_old_record_does_not_make_former_members_begin_a_second_history() -> 
 
 
 def test_an_owner_pays_for_all_that_members_keep_and_its_other_uploads_go(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(questions, "HOUR_MS", 6_000)
+    monkeypatch.setattr(uploads, "HOUR_MS", 6_000)
 
     async def story(world: World) -> None:
         service, pieces = await opened(world, members=1), HeldPieces()
@@ -203,6 +203,26 @@ def test_an_owner_pays_for_all_that_members_keep_and_its_other_uploads_go(monkey
         assert all(map(kept.replica.shelf.has, pieces))
 
     hosted(story, providers=1)
+
+
+def test_what_an_owners_own_member_hands_to_the_others_counts_as_uploads(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The last piece never comes, so the order gets no number, and nobody pays."""
+    monkeypatch.setattr(uploads, "UPLOAD_BYTES_MAX", 50_000)
+
+    async def story(world: World) -> None:
+        service, pieces = await opened(world), HeldPieces()
+        victim, own = service.kept(service.leader).replica.shelf, service.kept(service.followers[0]).replica.shelf
+        junk = [pieces.put(DATA + bytes([number]) * 10_000) for number in range(10)]
+        items = [FolderItem(one.hex(), False, 1, one) for one in (*junk, blob_digest(b"never"))]
+        release = put_release(pieces, made(Release, kind="site", files=put_listing(pieces, items)[0]))
+        for piece in pieces.values():
+            own.store(piece)
+        service.tell(service.record.leader, MessageSent(service.service, service.order(release, 2)))
+        await asyncio.sleep(1)
+        assert victim.has(release)
+        assert sum(map(victim.has, junk)) < 5
+
+    hosted(story)
 
 
 def test_a_release_of_small_pieces_with_endless_branches_is_refused_and_messages_go_on() -> None:

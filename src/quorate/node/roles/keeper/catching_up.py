@@ -24,6 +24,7 @@ from quorate.model.slot import Milestone, SlotEntry
 from quorate.model.units import AMOUNT_MAX, DIGEST_BYTES, Digest, NodeId
 from quorate.node.roles.keeper.history import HistoryGap, ServiceHistory
 from quorate.node.roles.keeper.shelf import PieceShelf
+from quorate.node.roles.keeper.uploads import ServiceUploads
 from quorate.node.services.calls import MemberCalls
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn, in_turn
@@ -83,17 +84,24 @@ class CatchingUp:
         await self.pieces([*roots_of(entry.head), *(Branch(one, RELEASE) for one in releases_in(entry))])
         return entry
 
-    async def pieces(self, roots: Sequence[Branch], most: int = AMOUNT_MAX) -> None:
+    async def pieces(
+        self, roots: Sequence[Branch], most: int = AMOUNT_MAX, unpaid: ServiceUploads | None = None
+    ) -> None:
+        """Pieces of what is not agreed count as `unpaid` uploads, and may raise their errors."""
         while wanted := dict.fromkeys(islice(lacking(self._shelf, roots, most), PIECES_AHEAD_MAX)):
             while wanted:
-                await self._from_anyone(partial(self._some_pieces, wanted))
+                await self._from_anyone(partial(self._some_pieces, wanted, unpaid))
                 await self._saved()
 
-    async def _some_pieces(self, wanted: dict[Digest, None], member: NodeId) -> None:
+    async def _some_pieces(self, wanted: dict[Digest, None], unpaid: ServiceUploads | None, member: NodeId) -> None:
         before = len(wanted)
         for piece in (await self._ask(member, PiecesGiven, AskPieces(tuple(islice(wanted, CALL_PIECES_MAX))))).pieces:
-            if blob_digest(piece) in wanted:
-                del wanted[self._shelf.store(piece)]
+            if (digest := blob_digest(piece)) in wanted:
+                if unpaid is None:
+                    self._shelf.store(piece)
+                else:
+                    unpaid.store([piece])
+                del wanted[digest]
         if len(wanted) == before:
             raise NotServing("it lacks the pieces", field="member")
 

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
 from collections.abc import Awaitable, Callable
 from functools import partial
 from itertools import islice
 from typing import Any, TypeVar
 
-from quorate.errors import NotAllowed, NotServing, QuorateError, TooLarge
+from quorate.errors import NotAllowed, NotServing, QuorateError
 from quorate.execute.apps.pieces import RELEASE, RELEASE_BRANCHES_MAX, Branch, lacking, release_of
 from quorate.hosting.applying import NO_START
 from quorate.hosting.calling import question_in, sealed_reply
@@ -32,7 +31,7 @@ from quorate.model.service_calls import (
     SealedCall,
 )
 from quorate.model.service_receipt import AskAttested
-from quorate.model.units import HOUR_MS, MIB, Digest, NodeId
+from quorate.model.units import NodeId
 from quorate.model.web import LINE_CHARACTERS_MAX, WebReply, sentence
 from quorate.node.roles.keeper.attesting import attested
 from quorate.node.roles.keeper.catching_up import save_rows
@@ -43,9 +42,6 @@ from quorate.node.turn import in_turn
 Q = TypeVar("Q", bound=Value)
 CALLS_MAX = 16
 """The most calls of one node that are being answered."""
-UPLOAD_BYTES_MAX = 1024 * MIB
-"""For one service in an hour."""
-UPLOAD_OVERHEAD_BYTES = 512
 ORDER_S = 120
 
 
@@ -56,7 +52,6 @@ class SealedQuestions:
         self._node = node
         self._answers: dict[str, tuple[type[Value], Callable[[KeptService, Any], Awaitable[Value]], bool]] = {}
         self._under_way: set[tuple[NodeId, bytes]] = set()
-        self._uploaded, self._hour = Counter[Digest](), 0
         self.add(AskHead, _head, for_members=True)
         self.add(AskHistory, _history, for_members=True)
         self.add(AskPieces, _pieces, for_members=True)
@@ -98,18 +93,9 @@ class SealedQuestions:
             raise NotAllowed("this node has no valid permit of the owner", field="permit")
 
     async def _upload(self, kept: KeptService, given: PiecesGiven) -> PiecesLacking:
-        node, service = self._node, kept.record.service
         _require_running(kept)
-        node.disk.require_room()
-        if (hour := node.now() // HOUR_MS) != self._hour:
-            self._uploaded, self._hour = Counter(), hour
-        if not self._uploaded[service]:
-            kept.replica.age_uploads()
-        self._uploaded[service] += sum(UPLOAD_OVERHEAD_BYTES + len(piece) for piece in given.pieces)
-        if self._uploaded[service] > UPLOAD_BYTES_MAX:
-            raise TooLarge(f"more than {UPLOAD_BYTES_MAX // MIB} MiB of files in an hour; try later", field="files")
-        kept.replica.uploads.update(kept.replica.shelf.store(piece) for piece in given.pieces if piece)
-        await in_turn(node.put, save_rows)
+        kept.replica.uploads.store(given.pieces)
+        await in_turn(self._node.put, save_rows)
         return PiecesLacking(())
 
     async def _prepared(self, kept: KeptService, ask: AskPrepared) -> PiecesLacking | WebReply:

@@ -25,6 +25,7 @@ from quorate.node.roles.keeper.catching_up import CatchingUp, releases_in
 from quorate.node.roles.keeper.history import HistoryGap, ServiceHistory
 from quorate.node.roles.keeper.rows import OWN, ServiceRows
 from quorate.node.roles.keeper.shelf import PieceShelf
+from quorate.node.roles.keeper.uploads import ServiceUploads
 from quorate.node.roles.keeper.waiting import MESSAGES_MAX
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn, Work
@@ -44,8 +45,7 @@ _SNAPSHOT = b"snapshot"
 
 class ServiceReplica:
     """`at` is the place of `head`. `ran` is an entry after it that is not agreed yet. `target` is the furthest place
-    that is known to be agreed. `go_on` is called in a turn whenever work beside the loop has ended. `uploads` are
-    pieces of the owner that no release needs yet."""
+    that is known to be agreed. `go_on` is called in a turn whenever work beside the loop has ended."""
 
     def __init__(
         self, node: Shell, rows: ServiceRows, runner: AppRunner, record: Callable[[], ServiceRecord], go_on: Work
@@ -58,9 +58,7 @@ class ServiceReplica:
         self.at = self.target = milestone_of(self.head)
         self.recent = deque([self.head], RECENT_HEADS)
         self.ran: SlotEntry | None = None
-        self.uploads: set[Digest] = set()
-        self._older_uploads: set[Digest] = set()
-        self._is_sweep_due = False
+        self.uploads = ServiceUploads(node, self.shelf)
         self._malformed = deque[Digest](maxlen=MESSAGES_MAX)
         self.moved_ms = self._saved_ms = node.now()
         self._behind_ms: int | None = None
@@ -104,11 +102,6 @@ class ServiceReplica:
             if len(self._proofs) > BACKLOG_SLOTS:
                 self._proofs.popitem(last=False)
 
-    def age_uploads(self) -> None:
-        """Those before the last call go, unless a release needs them. A sweep must not wait for a message."""
-        self._is_sweep_due |= bool(self._older_uploads)
-        self._older_uploads, self.uploads = self.uploads, set()
-
     def can_run(self, message: ServiceMessage) -> bool:
         """Whether the release that a message orders is here, and fits this machine. It begins to fetch what is not."""
         if (order := order_in(message)) is None:
@@ -118,7 +111,7 @@ class ServiceReplica:
             if order.release in self._malformed:
                 return False
             if any(lacking(self.shelf, roots, RELEASE_BRANCHES_MAX)):
-                self._begin("release", partial(self._others.pieces, roots, RELEASE_BRANCHES_MAX))
+                self._begin("release", partial(self._others.pieces, roots, RELEASE_BRANCHES_MAX, self.uploads))
                 return False
         except MalformedBytes:
             self._malformed.append(order.release)
@@ -208,7 +201,7 @@ class ServiceReplica:
 
     def _save_if_due(self, turn: Turn) -> None:
         is_due = self._node.now() - self._saved_ms >= SNAPSHOT_MS or self.shelf.loose_bytes >= SNAPSHOT_BYTES
-        if (self.head is not self._saved or self._is_sweep_due) and is_due:
+        if (self.head is not self._saved or self.uploads.is_due) and is_due:
             self._save(is_whole=self.head.version != self._saved.version)
             turn.saves_side_rows = True
 
@@ -219,11 +212,10 @@ class ServiceReplica:
         self.shelf.snapshot([*roots_of(self.head), *(releases if is_whole else ())], recent, is_whole=is_whole)
         self._rows.put(OWN, _SNAPSHOT, encode(self.head))
         self._saved, self._saved_ms = self.head, self._node.now()
-        is_fetching = self._tasks.keys() & {"release", "history"}
         has_grown = self.shelf.stored_bytes > max(SWEEP_BYTES_MIN, self.head.state_bytes)
-        if (has_grown or self._is_sweep_due) and not is_fetching:
-            self.shelf.sweep([*recent, *releases], self.uploads | self._older_uploads)
-            self._is_sweep_due = False
+        if (has_grown or self.uploads.is_due) and "history" not in self._tasks:
+            self.shelf.sweep([*recent, *releases], self.uploads.spared)
+            self.uploads.is_due = False
 
     # Work beside the loop
 
