@@ -2,7 +2,7 @@
 
 32 clients each keep a connection to the node's gateway, and send the next request when they have an answer. The handler
 is a small WASI program that raises a number in its state. One network runs all services, one after the other. The
-reads need four cores; `--reads` measures them on fewer too.
+goal of the reads is for four cores. On fewer, their processor times say what limits them.
 """
 
 from __future__ import annotations
@@ -13,7 +13,6 @@ import os
 import re
 import signal
 import statistics
-import sys
 import time
 from typing import Any, NamedTuple
 
@@ -142,12 +141,30 @@ class Trial:
         return min(one.answered_s for one in load.answers if one.sent_s > killed_s) - killed_s
 
     async def reads(self) -> dict[str, Any]:
-        if len(os.sched_getaffinity(0)) < MEMBERS and "--reads" not in sys.argv:
-            return {"reads": f"missing: this needs {MEMBERS} cores"}
         alone = await self.served("alone", "GET", members=1)
-        one, four = await self.rates(alone, await self.served("copied", "GET", members=1, copies=(MEMBERS - 1,) * 2))
-        rates = {"reads_of_one_per_s": round(one), "reads_of_four_per_s": round(four)}
-        return {**rates, "reads_ratio": round(four / one, 2), "reads_ratio_goal_min": 3}
+        copied = await self.served("copied", "GET", members=1, copies=(MEMBERS - 1,) * 2)
+        one, four = await self.rates(alone, copied)
+        rounds = [(*await self.read_ms(alone), *await self.read_ms(copied)) for _ in range(ROUNDS)]
+        _, member, gateway, busiest = map(statistics.median, zip(*rounds, strict=True))
+        return {
+            "reads_of_one_per_s": round(one),
+            "reads_of_four_per_s": round(four),
+            "reads_ratio": round(four / one, 2),
+            "reads_ratio_goal_min": 3,
+            "read_of_one_member_cpu_ms": round(member, 3),
+            "read_of_four_busiest_member_cpu_ms": round(busiest, 3),
+            "read_of_four_gateway_cpu_ms": round(gateway, 3),
+        }
+
+    async def read_ms(self, load: Load) -> tuple[float, float]:
+        """Processor time for one read: of the gateway, and of the busiest member with its workers."""
+        before = self._net.use()
+        count, after = len(await load.run(ROUND_S)), self._net.use()
+        spent = {
+            name: 1000 * (use.cpu_s + use.workers_cpu_s - before[name].cpu_s - before[name].workers_cpu_s) / count
+            for name, use in after.items()
+        }
+        return spent["node"], max(ms for name, ms in spent.items() if name.startswith("provider"))
 
 
 async def gateway_port(net: Network) -> int:

@@ -96,7 +96,7 @@ class CatchingUp:
     async def _some_pieces(self, wanted: dict[Digest, None], unpaid: ServiceUploads | None, member: NodeId) -> None:
         before = len(wanted)
         for piece in (await self._ask(member, PiecesGiven, AskPieces(tuple(islice(wanted, CALL_PIECES_MAX))))).pieces:
-            if (digest := blob_digest(piece)) in wanted:
+            if piece and (digest := blob_digest(piece)) in wanted:
                 if unpaid is None:
                     self._shelf.store(piece)
                 else:
