@@ -216,3 +216,20 @@ def test_a_node_that_makes_up_a_whole_plan_gets_no_vault_that_seals_anything(is_
             assert {vault.to_bytes() for vault in Keyring(keyring.folder / "as" / done.aside).vaults()} == had
 
     play(story, providers=1)
+
+
+def test_keys_that_the_ledger_never_took_do_not_stop_an_interrupted_recovery() -> None:
+    """A plan that a node has made up leaves such keys. The door refuses them in other words than ended ones."""
+
+    async def story(world: World) -> None:
+        ann = await device(world, "ann")
+        shares, account = await given(ann, ann, await shared(world, ann, 2)), ann.key.identity.node_id
+        in_vain = Keyring(steps(ann)._folder(account) / bytes(32).hex())
+        in_vain.begin(key_of(world, "in vain").identity.for_account(account), Vault.generate(os.urandom))
+        with patch.object(type(steps(ann)), "_install", side_effect=errors.Interrupted("")):
+            await refused(errors.Interrupted, steps(ann).recover(shares))
+        await asyncio.sleep(1)
+        await steps(reopened(world, ann)).recover(shares)
+        assert (await reopened(world, ann).client.account()).account == ann.account
+
+    play(story, providers=1)

@@ -32,7 +32,16 @@ from quorate.crypto.signing import Identity, RandomBytes, verify
 from quorate.crypto.vault import Vault
 from quorate.crypto.wrapping import SealKey, seal_key_digest
 from quorate.doors import verbs
-from quorate.errors import MissingKey, NameTaken, NotAllowed, PolicyRefused, TooFewSignatures, WrongKey, WrongNetwork
+from quorate.errors import (
+    MissingKey,
+    NameTaken,
+    NotAllowed,
+    NotSignedIn,
+    PolicyRefused,
+    TooFewSignatures,
+    WrongKey,
+    WrongNetwork,
+)
 from quorate.mail.orders import signed_order
 from quorate.model.network import Genesis
 from quorate.model.recovery import (
@@ -130,8 +139,9 @@ class KeyRecovery:
         return Recovered(account, plan, self._install(new))
 
     async def _keys_after(self, account: NodeId, tries: Sequence[Keyring]) -> AccountKeys:
+        """An earlier try may have ended the keys that sign in. The door knows the keys of at most one try."""
         for one in tries:
-            with contextlib.suppress(WrongKey):  # the door knows that an earlier try has ended the keys which sign in
+            with contextlib.suppress(WrongKey, NotSignedIn):
                 return await keys_at(self._courier, account)
             self._courier.sign_in_with(one.identity())
         return await keys_at(self._courier, account)
