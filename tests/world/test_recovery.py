@@ -233,3 +233,16 @@ def test_keys_that_the_ledger_never_took_do_not_stop_an_interrupted_recovery() -
         assert (await reopened(world, ann).client.account()).account == ann.account
 
     play(story, providers=1)
+
+
+def test_an_identity_that_steps_aside_twice_keeps_its_present_keys() -> None:
+    async def story(world: World) -> None:
+        ann, ben = await device(world, "ann"), await device(world, "ben")
+        holders, keyring = await shared(world, ann, 2), ann.client._keyring
+        await steps(ben).share([one.key.identity.node_id for one in holders], 2)
+        for wanted in (ben, ann, ben):
+            here = reopened(world, ann)
+            done = await steps(here).recover(await given(here, wanted, holders))
+            assert Keyring(keyring.folder / "as" / done.aside).identity().bundle == here.key.identity.bundle
+
+    play(story, providers=1)

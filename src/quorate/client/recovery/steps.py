@@ -28,7 +28,7 @@ from quorate.client.recovery import splitting
 from quorate.client.recovery.proving import check_keys_of, keys_at
 from quorate.client.recovery.splitting import SharedAccount
 from quorate.crypto.digests import value_digest
-from quorate.crypto.signing import Identity, RandomBytes, verify
+from quorate.crypto.signing import Identity, RandomBytes, node_id, verify
 from quorate.crypto.vault import Vault
 from quorate.crypto.wrapping import SealKey, seal_key_digest
 from quorate.doors import verbs
@@ -179,7 +179,7 @@ class KeyRecovery:
         """The identity that this device had becomes a pseudonym, because it may have money and jobs."""
         home, before, account, aside = self._keyring.folder, self._keyring.identity(), new.identity().node_id, ""
         if before.node_id != account:
-            aside = f"before-{before.node_id.hex()[:8]}"
+            aside = f"before-{node_id(before.bundle).hex()[:8]}"  # its former keys may have stepped aside too
             kept = Keyring(owner_folder(home) / PSEUDONYMS / aside)
             kept.add_vaults(reversed(list(self._keyring.vaults())))
             _kept(kept.folder / "identity.key", before.to_bytes)
