@@ -246,3 +246,26 @@ def test_an_identity_that_steps_aside_twice_keeps_its_present_keys() -> None:
             assert Keyring(keyring.folder / "as" / done.aside).identity().bundle == here.key.identity.bundle
 
     play(story, providers=1)
+
+
+def held_by(keyring: Keyring) -> list[bytes]:
+    return [vault.to_bytes() for vault in keyring.vaults()]
+
+
+def test_an_interrupted_recovery_leaves_its_vaults_out_of_the_identity_that_steps_aside() -> None:
+    async def story(world: World) -> None:
+        ann, new = await device(world, "ann"), await device(world, "phone")
+        shares, keyring = await given(new, ann, await shared(world, ann, 2)), new.client._keyring
+        had = held_by(keyring)
+
+        def add_and_stop(vaults: Any) -> None:
+            Keyring(keyring.folder).add_vaults(vaults)
+            raise errors.Interrupted("")
+
+        with patch.object(keyring, "add_vaults", add_and_stop):
+            await refused(errors.Interrupted, steps(new).recover(shares))
+        assert held_by(keyring) != had
+        done = await steps(new).recover(shares)
+        assert held_by(Keyring(keyring.folder / "as" / done.aside)) == had
+
+    play(story, providers=1)

@@ -181,8 +181,9 @@ class KeyRecovery:
         if before.node_id != account:
             aside = f"before-{node_id(before.bundle).hex()[:8]}"  # its former keys may have stepped aside too
             kept = Keyring(owner_folder(home) / PSEUDONYMS / aside)
-            kept.add_vaults(reversed(list(self._keyring.vaults())))
-            _kept(kept.folder / "identity.key", before.to_bytes)
+            if not (path := kept.folder / "identity.key").exists():  # else the device may have the new vaults by now
+                kept.add_vaults(reversed(list(self._keyring.vaults())))
+                write_secret(path, before.to_bytes())
             if (home / ADDRESS_FILE).exists():
                 replace_file(kept.folder / ADDRESS_FILE, (home / ADDRESS_FILE).read_bytes())
         self._keyring.add_vaults(reversed(list(new.vaults())))
