@@ -269,3 +269,29 @@ def test_an_interrupted_recovery_leaves_its_vaults_out_of_the_identity_that_step
         assert held_by(Keyring(keyring.folder / "as" / done.aside)) == had
 
     play(story, providers=1)
+
+
+def test_a_node_with_a_stolen_vault_gets_no_later_one() -> None:
+    async def story(world: World) -> None:
+        ann = await device(world, "ann")
+        holders, account, keyring = await shared(world, ann, 2), ann.key.identity.node_id, ann.client._keyring
+        cards = {one.key.identity.node_id: await steps(ann)._seal_key_of(one.key.identity.node_id) for one in holders}
+        forged = splitting.new_plan(steps(ann)._whose(account), cards, 2, list(keyring.vaults()), os.urandom)
+
+        async def lying(door: InnerDoor, asked: Any) -> Any:
+            found = await keys_at(door, asked)
+            return replace(found, record=replace(found.record, plan=forged)) if asked == account else found
+
+        def is_sent(vault: bytes) -> bool:
+            return vault in [one.to_bytes() for one in plans.call_args.args[3]]
+
+        with patch.object(splitting, "new_plan", wraps=splitting.new_plan) as plans:
+            for _ in range(2):  # with the plan of `share`, and with that of a recovery
+                here, later = reopened(world, ann), keyring.rotate(os.urandom).read_bytes()
+                with patch("quorate.client.recovery.steps.keys_at", lying):
+                    await refused(errors.PolicyRefused, steps(here).recover(await given(here, ann, holders)))
+                assert not is_sent(later)
+                await steps(here).recover(await given(here, ann, holders))
+                assert is_sent(later)
+
+    play(story, providers=1)

@@ -56,7 +56,7 @@ from quorate.model.units import KIB, MIB, Bytes32, Digest, Hash, Job32, JobId, N
 from quorate.privacy.tier import JobKeys
 
 SHARED_MARK = "shared"
-"""This empty file beside the keys says that holders have shares of them."""
+"""This file beside the keys says that holders have shares of them. It has the digest of the recovery key."""
 USER = "client"
 """The folder whose keys are used by default."""
 DATA_KEYS_BYTES_MAX = 32 * MIB

@@ -3,6 +3,7 @@
     client/recovery/<account>/seal.key             opens what the holders give
     client/recovery/<account>/<key>/identity.key   the new keys, on disk before the ledger hears of them
     client/recovery/<account>/<key>/vault-*.key    the old vaults, and last the one for new jobs, which no thief has
+    client/recovery/<account>/<key>/shared         the digest of the next recovery key
 
 `<key>` is the digest of the recovery key, which itself is never written. A node can make up a whole plan with holders
 of its own, who then get the next one. So each recovery key has its own folder, which counts only once the ledger has
@@ -110,7 +111,7 @@ class KeyRecovery:
         self._keyring.vault(self._draw)
         plan = await self._new_plan(account, holders, needed, list(self._keyring.vaults()))
         await self._post(NameRecovery(self._network, plan))
-        replace_file(self._keyring.folder / SHARED_MARK, b"")
+        replace_file(self._keyring.folder / SHARED_MARK, plan.key)
         return plan
 
     async def request(self, account: NodeId) -> tuple[RecoveryRequest, RecoveryPlan]:
@@ -130,9 +131,11 @@ class KeyRecovery:
         plan, proof = _plan_in(found), found.proof
         if (new := next((one for one in tries if one.identity().bundle == found.bundle), None)) is None:
             recovery_key, new = self._regain(account, plan, given)
-            vaults = self._vaults_to_share(new, is_chosen=bool(holders))
+            is_chosen = bool(holders) or recovery_key.node_id == _own_plan_key(self._keyring)
+            vaults = self._vaults_to_share(new, is_chosen=is_chosen)
             holders = holders or [one.holder for one in plan.shares]
             plan = await self._new_plan(account, holders, plan.needed if needed is None else needed, vaults)
+            replace_file(new.folder / SHARED_MARK, plan.key)
             order = splitting.replacing_order(self._network, recovery_key, new.identity(), plan)
             proof = await self._courier.ask(verbs.keys.replace_keys, order)
         check_keys_of(account, new.identity().bundle, proof, self._genesis)
@@ -167,13 +170,13 @@ class KeyRecovery:
         return recovery_key, new
 
     def _vaults_to_share(self, new: Keyring, *, is_chosen: bool) -> list[Vault]:
-        """Later vaults of the same identity go only to holders that the user has chosen: now, or in a plan that has a
-        vault of this device, and so cannot be the node's."""
-        (fresh, *old), own = new.vaults(), list(self._keyring.vaults())
+        """Later vaults of the same identity go only to holders that the user has chosen: now, or in the last plan
+        that this device has made. An old vault in a plan proves nothing, because a thief has it too."""
+        fresh, *old = new.vaults()
         known = {vault.to_bytes() for vault in old}
-        later = [vault for vault in own if vault.to_bytes() not in known]
+        later = [vault for vault in self._keyring.vaults() if vault.to_bytes() not in known]
         is_same = self._keyring.identity().node_id == new.identity().node_id
-        return [fresh, *(later if is_same and (is_chosen or len(later) < len(own)) else ()), *old]
+        return [fresh, *(later if is_same and is_chosen else ()), *old]
 
     def _install(self, new: Keyring) -> str:
         """The identity that this device had becomes a pseudonym, because it may have money and jobs."""
@@ -187,7 +190,7 @@ class KeyRecovery:
             if (home / ADDRESS_FILE).exists():
                 replace_file(kept.folder / ADDRESS_FILE, (home / ADDRESS_FILE).read_bytes())
         self._keyring.add_vaults(reversed(list(new.vaults())))
-        replace_file(home / SHARED_MARK, b"")
+        replace_file(home / SHARED_MARK, _own_plan_key(new))
         (new.folder / "identity.key").replace(home / "identity.key")
         sync_folder(home)
         shutil.rmtree(self._folder(account))
@@ -225,6 +228,11 @@ def _plan_in(found: AccountKeys) -> RecoveryPlan:
         fix = "nobody can recover it; while its keys are there: quorate key share"
         raise PolicyRefused("has no recovery key", field="identity", fix=fix)
     return found.record.plan
+
+
+def _own_plan_key(keyring: Keyring) -> bytes:
+    """The digest of the last recovery key that was made for these keys on this device, if any."""
+    return path.read_bytes() if (path := keyring.folder / SHARED_MARK).exists() else b""
 
 
 def _kept(path: Path, make: Callable[[], bytes]) -> bytes:
