@@ -166,7 +166,7 @@ def view_at(address: int, size: int) -> memoryview:
 
 @lru_cache(maxsize=8)
 def _bytes_type(size: int) -> type[ctypes.Array[ctypes.c_ubyte]]:
-    """Making the type takes as long as a small run."""
+    """Making a type is slow, and each run needs one."""
     return ctypes.c_ubyte * size
 
 

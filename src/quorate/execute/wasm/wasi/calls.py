@@ -27,7 +27,7 @@ _HANDLERS: dict[str, Callable[..., None]] = {
     if name in CALL_SIGNATURES
 }
 _OK: int = Errno.OK
-"""Looking it up in the enumeration takes a tenth of a short call."""
+"""A member of an enumeration is slow to look up."""
 
 
 def answer_call(session: WasiSession, name: str, operands: Sequence[int]) -> int:
