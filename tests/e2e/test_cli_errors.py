@@ -176,8 +176,10 @@ def test_a_full_disk_is_named(network: Network) -> None:
 
 def test_a_clock_that_is_off_is_told_before_anything_is_begun() -> None:
     with running(1) as late:
+        late.hold("sequencer")  # so it may not notice that the node was away
         late.kill("node")
         late.respawn("node", (shifted_process.ENTRY,))
+        late.release("sequencer")
         until(lambda: late.ids["sequencer"].hex() in late.client().network().clocks_off_ms, 20)
         done = quorate(late.home, "compute", "submit", *ANSWER, "--proof", "trust")
         is_refused(done, "ClockSkew", "clock", "set the clocks")

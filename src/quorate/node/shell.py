@@ -466,6 +466,8 @@ class Shell:
         skew = said.now_ms - self.ports.clock.now_ms()
         if abs(skew) > CLOCK_SKEW_MS_MAX and letter.sender not in self.skewed:
             log.warning("the clock of %s differs by %d ms: set the clocks", letter.sender.hex()[:8], skew)
+            # A peer that has started again between two looks got no greeting, and would never know.
+            turn.send(letter.sender, self.hello(), after_save=False)
         if abs(skew) > CLOCK_SKEW_MS_MAX:
             self.skewed[letter.sender] = skew
         else:
