@@ -349,6 +349,23 @@ def _require_spoken(data: bytes) -> None:
     require_spoken(version)
 
 
+class _FirstReceipt(msgspec.Struct, frozen=True):
+    genesis: dict[str, msgspec.Raw]
+    delivery: msgspec.Raw
+
+
+class _FirstFile(msgspec.Struct, frozen=True):
+    receipt: _FirstReceipt
+
+
+def is_of_first_release(data: bytes) -> bool:
+    """Only a receipt of release 0.1.0 has a `delivery`, and a genesis without a version."""
+    try:
+        return "version" not in msgspec.json.decode(data, type=_FirstFile).receipt.genesis
+    except (msgspec.MsgspecError, RecursionError, ValueError):
+        return False
+
+
 def check_json(
     data: bytes,
     *,
@@ -362,5 +379,9 @@ def check_json(
     try:
         receipt = from_json(data)
     except MalformedBytes as fault:
+        if len(data) <= JSON_BYTES_MAX and is_of_first_release(data):
+            from quorate.legacy import receipts
+
+            return receipts.check_json(data, network=network, checkpoint=checkpoint, now_ms=now_ms)
         return _invalid(0, f"step 0, form: {fault}", (StepResult(0, "form", False, str(fault)),))
     return check(receipt, network=network, checkpoint=checkpoint, now_ms=now_ms, proof=proof)
