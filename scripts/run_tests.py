@@ -29,6 +29,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 PROCESSES = (  # begun in this order, so that no long file is left for the end
+    "tests/releases",
     "tests/e2e/test_cometbft.py",
     "tests/e2e/test_many_machines.py",
     "tests/e2e/test_kills.py",

@@ -17,6 +17,7 @@ from typing import Any
 
 import msgspec
 
+from quorate import __version__
 from quorate.cli import foreground
 from quorate.client.courier import Courier
 from quorate.doors import verbs
@@ -29,7 +30,7 @@ ANSWER_S = 20
 CUT = "[cut]"
 SHOWN_SETTINGS = ("roles", "name", "links", "region", "device_class", "contract_engine")
 """Of all other texts in a configuration, the bundle says only whether they are set."""
-_LIBRARIES = ("quorate", "wasmtime", "eclipse-zenoh", "cryptography", "msgspec", "uvicorn", "uvloop")
+_LIBRARIES = ("wasmtime", "eclipse-zenoh", "cryptography", "msgspec", "uvicorn", "uvloop")
 _SOURCE = re.compile(r'File "[^"]*?/(\w+/\w+\.py)"')
 _SUSPECT = re.compile(
     r"""(?<!\w)b?(['"]).*\1"""  # from the first quotation of a line to its last
@@ -59,7 +60,7 @@ def bundle_of(home: Path, found: dict[str, Any]) -> bytes:
         "processes": dict(zip((folder.name for folder in folders), foreground.run(processes), strict=True)),
         "supervisor": _tail(home / SUPERVISOR_LOG),
     }
-    versions = {name: metadata.version(name) for name in _LIBRARIES}
+    versions = {"quorate": __version__} | {name: metadata.version(name) for name in _LIBRARIES}
     return msgspec.json.format(msgspec.json.encode({"versions": versions, **clean(msgspec.to_builtins(content))}))
 
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from cyclopts import App, Group, Parameter
 
+from quorate import __version__
 from quorate.cli.everywhere import EVERYWHERE, PLAIN, OutputOptions
 from quorate.cli.job_verbs import JOB_VERBS
 
@@ -37,12 +38,6 @@ Exit codes:
   130       interrupted by the user
   193-254   you can fix it, or evidence was refused
   quorate errors lists all of them"""
-
-
-def _version() -> str:
-    from importlib.metadata import version
-
-    return version("quorate")
 
 
 class FilledParagraphs:
@@ -81,7 +76,7 @@ app = App(
     help_formatter=FilledParagraphs(),
     help_epilogue=ROOT_EPILOGUE,
     group_commands=Group("Commands", sort_key=1),
-    version=_version,
+    version=__version__,
     default_parameter=OPTIONS,
     exit_on_error=False,
     print_error=False,

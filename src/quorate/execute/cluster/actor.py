@@ -6,12 +6,12 @@ The actor only answers. The provider asks for news until the run has ended, and 
 from __future__ import annotations
 
 import asyncio
-from importlib.metadata import version
 from typing import Any
 
 import msgspec
 from msgspec import msgpack
 
+from quorate import __version__
 from quorate.errors import QuorateError, UserError
 from quorate.execute.engine import FULL, Batch, Execution, Glimpse, Task
 from quorate.execute.frames import RefusedTask
@@ -53,7 +53,7 @@ class SlotActor:
         except QuorateError as fault:
             return msgpack.encode(ActorFacts(unfit=str(fault)))
         runtimes = frozenset(shelf.capabilities(memory_bytes))
-        return msgpack.encode(ActorFacts(version("quorate"), pool.engine_version, pool.layers, runtimes))
+        return msgpack.encode(ActorFacts(__version__, pool.engine_version, pool.layers, runtimes))
 
     async def begin(self, encoded: bytes, is_batch: bool) -> bytes:
         task = msgpack.decode(encoded, type=Batch if is_batch else Task)

@@ -12,13 +12,13 @@ import logging
 import os
 import socket
 from dataclasses import dataclass
-from importlib.metadata import version
 from importlib.util import find_spec
 from typing import Any, TypeVar
 
 from msgspec import msgpack
 from msgspec.structs import replace
 
+from quorate import __version__
 from quorate.errors import InvalidField, MissingExtra, UnsupportedMachine, WorldError
 from quorate.execute.cluster.actor import ActorFacts, RunNews, SlotActor
 from quorate.execute.engine import Batch, Execution, Glimpse, Task
@@ -85,7 +85,7 @@ class RayEngine:
             await asyncio.to_thread(ray.init, self._address, log_to_driver=False, logging_level=logging.ERROR)
             found = await asyncio.gather(*map(self._place, self._slots))
             runtimes = frozenset.intersection(*(facts.runtimes for facts in found))
-            self._facts = replace(found[0], version=version("quorate"), runtimes=runtimes)
+            self._facts = replace(found[0], version=__version__, runtimes=runtimes)
             for facts in found:
                 self._require_as_offered(facts)
         except Exception as fault:
