@@ -11,6 +11,8 @@ import pytest
 from tests.support.patience import HUNG_S
 from tests.support.repository import ROOT, SOURCE, repository_files
 
+from quorate import __version__
+
 
 @pytest.fixture(scope="module")
 def names(tmp_path_factory: pytest.TempPathFactory) -> set[str]:
@@ -46,6 +48,11 @@ def test_the_model_of_classify_is_in(names: set[str]) -> None:
 def test_licence_and_command_are_in(names: set[str]) -> None:
     assert any(name.endswith(".dist-info/licenses/LICENSE") for name in names)
     assert any(name.endswith(".dist-info/entry_points.txt") for name in names)
+
+
+def test_the_wheel_and_the_manifest_name_the_release_of_the_package(names: set[str]) -> None:
+    assert f"quorate-{__version__}.dist-info/METADATA" in names
+    assert f"image: localhost/quorate:{__version__} " in (ROOT / "deploy" / "kubernetes.yaml").read_text()
 
 
 def test_nothing_else_is_in(names: set[str]) -> None:

@@ -18,6 +18,7 @@ from cyclopts import App
 from tests.support.patience import HUNG_S
 from tests.support.terminal import Cli, Done, cli_for
 
+from quorate import __version__
 from quorate.cli import tree as cli_tree
 from quorate.doors import problems
 from quorate.errors import AboveCap, PathTooLong
@@ -129,7 +130,7 @@ def test_no_command_at_all_shows_the_help(run: Cli) -> None:
 def test_version_is_one_word(run: Cli) -> None:
     done = run("--version")
     assert done.code == 0
-    assert done.out.strip().count(".") >= 2
+    assert done.out == f"{__version__}\n"
 
 
 @pytest.mark.parametrize(
