@@ -307,10 +307,10 @@ def down(*, purge: bool = False, output: OutputOptions = PLAIN) -> int:
     purge
         Also remove the network's keys, stores and results under QUORATE_HOME. Other files there stay.
     """
-    from quorate.node.config import home_folder
+    from quorate.node.config import home_of_any_age
     from quorate.node.site.localnet import require_local
 
-    home = home_folder()
+    home = home_of_any_age()
     require_local(home, "quorate node stop")
     foreground.on_interruption("interrupted; run quorate localnet down again")
     farewell = f"removed the network under {home}" if purge else "kept its keys and stores (--purge removes them)"

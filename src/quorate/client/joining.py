@@ -24,6 +24,7 @@ from quorate.model.access import JoinTenant
 from quorate.model.access_views import SessionView
 from quorate.model.codec import encode
 from quorate.node.config import home_folder, load_genesis
+from quorate.node.formats import write_format
 from quorate.node.site.member_keys import user_in
 
 ELSEWHERE = "join under an empty QUORATE_HOME"
@@ -46,6 +47,7 @@ async def join_tenant(invitation: str, home: str | Path = "", user: str = USER) 
     finally:
         await courier.close()
     if not (site / "network.cbor").exists():
+        write_format(site)
         replace_file(site / "network.cbor", encode(genesis))
     replace_file(folder / ADDRESS_FILE, msgspec.json.format(msgspec.json.encode(line.address)) + b"\n")
     signed_in = Courier(line.address, key)

@@ -1,6 +1,7 @@
 """The configuration of one process, from `config.json` in its folder. The names of fields end with their units.
 
 QUORATE_HOME/
+  format                    the number of this layout, and the release that wrote it
   network.cbor              the genesis; its digest is the network id
   authority.pem             the network's certificate authority (its key, authority.key, is needed only to admit nodes)
   client/                   the user's identity key and vault (client-2/ ... of further users)
@@ -23,6 +24,7 @@ from quorate.model.endpoints import LinkKind
 from quorate.model.network import Genesis, read_genesis
 from quorate.model.offer import DeviceClass
 from quorate.model.units import MIB, Count
+from quorate.node.formats import format_of, require_usable
 from quorate.node.home import home_path, spans_machines
 
 SOCKET_PATH_BYTES_MAX = 107
@@ -125,8 +127,15 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
 
 def home_folder(given: str = "") -> Path:
-    """QUORATE_HOME, or the XDG data folder."""
-    return Path(home_path(given))
+    """QUORATE_HOME, or the XDG data folder. Raises OtherVersion if this release cannot use it as it is."""
+    require_usable(home := Path(home_path(given)))
+    return home
+
+
+def home_of_any_age() -> Path:
+    """For the commands that stop or migrate a home of release 0.1.0. A newer one still raises OtherVersion."""
+    format_of(home := Path(home_path()))
+    return home
 
 
 def load_config(path: Path) -> NodeConfig:
@@ -148,7 +157,8 @@ def door_url(folder: Path) -> str:
 
 def load_genesis(home: Path) -> Genesis:
     """The genesis of the network under `home`. Raises NoNetwork if there is none, and OtherVersion if it has another
-    version of the protocol."""
+    version of the protocol, or the home another format."""
+    require_usable(home)
     try:
         data = (home / "network.cbor").read_bytes()
     except OSError:

@@ -10,6 +10,8 @@ WARM = "warm"
 """The folder under QUORATE_HOME with the sockets and records of warm processes (`cli/warm/`)."""
 AGENTS, MAIN_AGENT, AGENT_SOCKET = "agents", "main", "agent.sock"
 """Each agent has a folder with its socket in `agents`. The node relays to the one named `main`."""
+FORMAT, FORMAT_FILE = 3, "format"
+"""The number of today's layout, and the file that has it (`node/formats.py`)."""
 
 
 def home_path(given: str = "") -> str:
@@ -47,6 +49,14 @@ def start_command(home: object) -> str:
 
 def stop_command(home: object) -> str:
     return "quorate node stop" if spans_machines(str(home)) else "quorate localnet down"
+
+
+def has_todays_format(home: str) -> bool:
+    try:
+        with open(os.path.join(home, FORMAT_FILE), "rb", buffering=0) as file:
+            return file.read(256).startswith(b"format %d\n" % FORMAT)
+    except OSError:
+        return False
 
 
 def has_door(home: str) -> bool:

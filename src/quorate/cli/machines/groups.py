@@ -30,6 +30,7 @@ node.command("quorate.cli.machines.joining:join_app", name="join", help="Join a 
 node.command("quorate.cli.machines.running:start_app", name="start", help="Start the node of this machine.")
 node.command("quorate.cli.machines.running:status_app", name="status", help="Show whether it does its work.")
 node.command("quorate.cli.machines.running:stop_app", name="stop", help="Stop it; it stays a member.")
+node.command("quorate.cli.machines.migrating:migrate_app", name="migrate", help="Migrate an earlier release's home.")
 node.command("quorate.cli.machines.price:price_app", name="price", help="Show or set what it asks for its work.")
 node.command("quorate.cli.machines.installing:install_app", name="install", help="Write a systemd unit for it.")
 for name, purpose in {

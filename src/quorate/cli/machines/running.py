@@ -67,7 +67,8 @@ stop_app = App(
 def start(*, foreground: bool = False, kept: KeptOptions = NONE_GIVEN, output: OutputOptions = PLAIN) -> int:
     """Start the processes of this machine, with the keys and ports that they had.
 
-    They keep running when you close the terminal. If one ends, it is started again.
+    They keep running when you close the terminal. If one ends, it is started again. The home of an earlier release is
+    migrated first.
 
     Parameters
     ----------
@@ -86,9 +87,9 @@ def start(*, foreground: bool = False, kept: KeptOptions = NONE_GIVEN, output: O
         require_containers()
     home, switches = _own_site(), kept.switches()
     if foreground:
-        control.serve_here(home, switches)
+        control.serve_here(home, switches, render.note)
     on_interruption("interrupted; the processes that were started are stopped again")
-    if control.start(home, switches):
+    if control.start(home, switches, render.note):
         render.note("the node was running already")
     on_interruption("interrupted; the node keeps trying: quorate node status")
     say_node(home, control.await_service(home, render.note), output)
@@ -111,6 +112,8 @@ def status(*, output: OutputOptions = PLAIN) -> int:
         render.say_table(("process", "role", "state", "pid", "port", "memory"), map(process_row, processes))
         for line in endings(processes):
             render.say_wrapped(line)
+        if line := control.other_release_runs(home):
+            render.note(line)
         if not control.is_supervised(home):
             render.note("no supervisor is running, so a process that ends stays down; fix: quorate node start")
     error = control.trouble_of(home, view)
@@ -139,10 +142,10 @@ def stop(*, purge: bool = False, yes: bool = False, output: OutputOptions = PLAI
 
 
 def _own_site() -> Path:
-    from quorate.node.config import home_folder
+    from quorate.node.config import home_of_any_age
     from quorate.node.site.localnet import require_no_tenant
 
-    home = home_folder()
+    home = home_of_any_age()  # all but `stop` then load the genesis, which refuses a home of 0.1.0
     require_no_tenant(home)
     return home
 

@@ -7,6 +7,8 @@ import os
 import sys
 import zlib
 
+from quorate import __version__
+
 READ_AT_START = ("PYTHON", "LC_", "LANG", "LD_", "OPENSSL_", "TZ", "TMPDIR", "HOME")
 """Python and its libraries read the variables whose names begin like this only once."""
 RIGHTS = (b"Uid", b"Gid", b"Groups", b"Cap", b"NoNewPrivs", b"Seccomp", b"Cpus_allowed", b"Mems_allowed")
@@ -19,11 +21,11 @@ def start_variables() -> dict[str, str]:
 
 
 def interpreter() -> bytes:
-    """Which Python this is, how it was started, and where it finds its code."""
+    """Which Python this is, how it was started, where it finds its code, and the release of that code."""
     path = sys.path if sys.flags.safe_path else sys.path[1:]
     options = (sys.flags.optimize, sys.flags.ignore_environment, sys.warnoptions, sys._xoptions)
     encodings = (sys.getfilesystemencoding(), sys.stdout.encoding, sys.stdout.errors)
-    return ascii((sys.version, sys.prefix, __file__, path, options, encodings, start_variables())).encode()
+    return ascii((__version__, sys.version, sys.prefix, __file__, path, options, encodings, start_variables())).encode()
 
 
 def confinement(pid: int) -> bytes:

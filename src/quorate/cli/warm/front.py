@@ -12,7 +12,7 @@ from quorate.cli.job_verbs import JOB_VERBS
 from quorate.cli.warm import circumstances
 from quorate.cli.warm.handover import BEGUN, NUMBER_BYTES_MAX, HandedCommand
 from quorate.errors import InvalidField, WorldError
-from quorate.node.home import WARM, has_door, home_path
+from quorate.node.home import WARM, has_door, has_todays_format, home_path
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -44,7 +44,9 @@ def hand_over(given: list[str]) -> int | None:
         return None
     try:
         home, numbers = home_path(home), _inherited()
-        if not has_door(home) or numbers[:3] != [0, 1, 2] or any(map(_is_device, words)) or circumstances.is_traced():
+        if not (has_door(home) and has_todays_format(home)):
+            return None
+        if numbers[:3] != [0, 1, 2] or any(map(_is_device, words)) or circumstances.is_traced():
             return None
         connection = _connected(os.path.join(home, WARM), idle_s, SHARES in words)
     except OSError:

@@ -35,6 +35,7 @@ from quorate.node.home import is_local
 from quorate.node.serving import BACKUP_MARKS
 from quorate.node.site.configs import save_config
 from quorate.node.site.control import alone, is_up
+from quorate.node.site.migration import convert
 from quorate.node.site.original import identity_under, require_stopped
 from quorate.node.site.seat_keys import engine_for
 from quorate.node.site.staged import stage
@@ -157,6 +158,7 @@ def restore_backup(home: Path, source: Path, listen: str | None = None, *, old_n
             _check(Path(folder))
             require_stopped(Path(folder), is_promised=old_node_is_gone)
             _require_rest(Path(folder), home)
+            convert(Path(folder))
             _place(Path(folder), listen)
             _move_in(Path(folder), home)
     except OSError as fault:

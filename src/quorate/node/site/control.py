@@ -19,6 +19,7 @@ from typing import Any, NamedTuple, NoReturn
 
 import msgspec
 
+from quorate import __version__
 from quorate.crypto.digests import value_digest
 from quorate.errors import (
     DISK_FULL_CODES,
@@ -34,10 +35,12 @@ from quorate.errors import (
 )
 from quorate.model.json_form import from_plain
 from quorate.model.views import NO_STAKE, NetworkView, NodeView
-from quorate.node.config import check_socket_path, load_config, load_genesis
-from quorate.node.home import DOOR, WARM, is_local, start_command, stop_command
-from quorate.node.site.agents import stop_agents
+from quorate.node.config import NodeConfig, check_socket_path, load_config, load_genesis
+from quorate.node.formats import FIRST, SECOND, TODAY, format_of
+from quorate.node.home import DOOR, FORMAT_FILE, WARM, is_local, start_command, stop_command
+from quorate.node.site.agents import running_agents, stop_agents
 from quorate.node.site.configs import AS_BEFORE, Switches, checked_switches, configure, process_names
+from quorate.node.site.migration import CarryOver, Migrated, migrate, remove_copies
 from quorate.node.site.processes import (
     RECORD,
     SUPERVISOR_ENTRY,
@@ -111,14 +114,18 @@ def alone(home: Path) -> Iterator[None]:
             os.close(descriptor)
 
 
-def start(home: Path, switches: Switches = AS_BEFORE) -> bool:
+def _unsaid(line: str) -> None:
+    """For callers without a user."""
+
+
+def start(home: Path, switches: Switches = AS_BEFORE, say: Callable[[str], None] = _unsaid) -> bool:
     """Starts the site, and returns whether it was up already. Waits until its node answers and, in a local network,
     has an offer of each provider. If that fails or is interrupted, stops what it has started."""
     load_genesis(home)
     with contextlib.ExitStack() as undo:
         with alone(home):
             was_up = is_up(home)
-            prepare(home, switches)
+            prepare(home, switches, say)
             if not was_up:
                 undo.callback(down, home)
             with uninterrupted():
@@ -129,29 +136,55 @@ def start(home: Path, switches: Switches = AS_BEFORE) -> bool:
     return was_up
 
 
-def serve_here(home: Path, switches: Switches = AS_BEFORE) -> NoReturn:
+def serve_here(home: Path, switches: Switches = AS_BEFORE, say: Callable[[str], None] = _unsaid) -> NoReturn:
     """Turns this process into the supervisor of the site. It stops the site when it is asked to end."""
     load_genesis(home)
     with alone(home):
         if is_up(home):
             raise NetworkRunning(f"the node under {home} is running", field="QUORATE_HOME", fix=stop_command(home))
-        prepare(home, switches)
+        prepare(home, switches, say)
         _record_supervisor(home, os.getpid())
     os.chdir(home)
     os.execv(sys.executable, [sys.executable, *SUPERVISOR_ENTRY, str(home), "--foreground"])
 
 
-def prepare(home: Path, switches: Switches) -> None:
-    """Writes a configuration and a record for each process. If the site is up, only checks the switches."""
+def prepare(home: Path, switches: Switches, say: Callable[[str], None] = _unsaid) -> None:
+    """Migrates the home, and writes a configuration and a record for each process. If the site is up, only checks the
+    switches."""
     was_up = is_up(home)
     with disk_errors(home):
         switches = checked_switches(home, switches, was_up=was_up)
-        if not was_up:
-            configs = configure(home, switches)
-            record(
-                home,
-                [Process(one.name, "+".join(one.roles), int(one.listen.rpartition(":")[2] or 0)) for one in configs],
-            )
+        if was_up:
+            if line := other_release_runs(home):
+                say(line)
+            return
+        if format_of(home).number < TODAY.number:
+            stop_agents(home)  # they outlive a killed node, and come back with the site
+            say(str(migrate(home)))
+        record(home, [_unstarted(config) for config in configure(home, switches)])
+
+
+def _unstarted(config: NodeConfig) -> Process:
+    return Process(config.name, "+".join(config.roles), int(config.listen.rpartition(":")[2] or 0), release=__version__)
+
+
+def other_release_runs(home: Path) -> str:
+    """What to tell the operator of a site that is up. Empty if this release has started it."""
+    release = next((process.release or SECOND.release for process in recorded(home)), __version__)
+    restart = f"{stop_command(home)}, then {start_command(home)}"
+    return "" if release == __version__ else f"release {release} is still running; to run {__version__}: {restart}"
+
+
+def migrate_home(home: Path, carry_over: CarryOver) -> Migrated | None:
+    """Migrates without a start. None if the home has today's format."""
+    if not home.is_dir() or not any(home.iterdir()):
+        raise NoNetwork(f"there is nothing under {home}", field="QUORATE_HOME", fix="name the old home with --home")
+    with alone(home):
+        was = format_of(home)
+        if was.number < TODAY.number and (is_up(home) or running_agents(home)):
+            fix = f"{'quorate localnet down' if was == FIRST else stop_command(home)}, then quorate node migrate"
+            raise NetworkRunning(f"release {was.release} is still running under {home}", field="QUORATE_HOME", fix=fix)
+        return migrate(home, carry_over)
 
 
 def _await_start(home: Path, *, patient: bool) -> None:
@@ -351,6 +384,8 @@ def remove_site(home: Path) -> None:
         shutil.rmtree(home / name, ignore_errors=True)
     for name in ("network.cbor", "authority.pem", "authority.key", "artefact.key", RECORD, SUPERVISOR, SUPERVISOR_LOG):
         (home / name).unlink(missing_ok=True)
+    remove_copies(home)
+    (home / FORMAT_FILE).unlink(missing_ok=True)
     with contextlib.suppress(OSError):
         home.rmdir()
 

@@ -35,6 +35,7 @@ from quorate.model.units import MIB, MicroCredits, Millis
 from quorate.model.validators import SeatKeys
 from quorate.node.addresses import LOOPBACK, in_a_row, require_free
 from quorate.node.config import NodeConfig
+from quorate.node.formats import write_format
 from quorate.node.home import start_command
 from quorate.node.site.configs import LEDGER_FOLDERS, first_config, linked, save_config
 from quorate.node.site.control import alone, disk_errors, remove_site
@@ -168,6 +169,7 @@ def create(home: Path, names: list[str], founding: Founding = FOUNDING) -> Genes
 
         keys = make_seat_keys(home / "validator", founding.consensus_key, founds=True)
         genesis = _with_validator(genesis, keys)
+    write_format(home)
     replace_file(home / "network.cbor", encode(genesis))
     return genesis
 

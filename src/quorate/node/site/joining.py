@@ -27,6 +27,7 @@ from quorate.node.admission import newcomer
 from quorate.node.admission.forms import Newcomer
 from quorate.node.admission.invitation import Invitation
 from quorate.node.config import NodeConfig
+from quorate.node.formats import write_format
 from quorate.node.site.configs import first_config, save_config
 from quorate.node.site.control import alone, disk_errors, remove_site
 from quorate.node.site.extras import NO_EXTRAS, Extras
@@ -76,6 +77,7 @@ def join(home: Path, invitation: Invitation, wishes: Wishes) -> Welcome:
             save_config(wishes.extras.added_to(make(home, invitation, wishes, welcome)))
             replace_file(home / "node" / "tls.pem", welcome.certificate_pem)
             replace_file(home / "authority.pem", welcome.authority_pem)
+            write_format(home)
             replace_file(home / "network.cbor", welcome.genesis)
     return welcome
 

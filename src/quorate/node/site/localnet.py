@@ -17,6 +17,7 @@ from quorate.errors import (
 )
 from quorate.model.units import Digest
 from quorate.node.config import check_socket_path, load_genesis
+from quorate.node.formats import require_usable
 from quorate.node.home import DOOR, is_of_tenant, spans_machines
 from quorate.node.site.configs import AS_BEFORE, Switches, checked_switches, process_names
 from quorate.node.site.control import (
@@ -55,6 +56,7 @@ def up(
     the offer of every provider. Does nothing to a running network; `nodes` must then be None or the number of its
     providers."""
     check_socket_path(home / DOOR)
+    require_usable(home)
     require_local(home, "quorate node start")
     with disk_errors(home):
         checked_switches(home, switches, was_up=is_up(home))
@@ -68,7 +70,7 @@ def up(
                 providers = (f"provider-{number + 1}" for number in range(nodes or NODES))
                 create_whole(home, ["sequencer", "node", *providers], founding)
         progress(f"starting {len(process_names(home))} processes")
-    was_up = start(home, switches)
+    was_up = start(home, switches, progress)
     return LocalNet(value_digest(load_genesis(home)), recorded(home), home / DOOR, was_up)
 
 

@@ -55,7 +55,8 @@ class ProcessEnd(msgspec.Struct, frozen=True):
 
 class Process(msgspec.Struct, frozen=True):
     """One process of the network. `started` is its start time from the kernel, in clock ticks since boot. Before its
-    first start, `pid` and `started` are 0. `ends` counts its unexpected ends."""
+    first start, `pid` and `started` are 0. `ends` counts its unexpected ends. `release` is the one that started the
+    site; 0.2.0 did not write it."""
 
     name: str
     role: str
@@ -64,6 +65,7 @@ class Process(msgspec.Struct, frozen=True):
     started: int = 0
     ends: int = 0
     last_end: ProcessEnd | None = None
+    release: str = ""
 
 
 def recorded(home: Path) -> tuple[Process, ...]:

@@ -1,0 +1,57 @@
+"""`quorate node migrate`: brings the home of an earlier release to today's format."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from cyclopts import App
+
+from quorate import errors
+from quorate.cli import render
+from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.foreground import on_interruption
+from quorate.cli.help_pages import epilogue
+from quorate.node.home import start_command
+
+migrate_app = App(
+    name="migrate",
+    help_epilogue=epilogue(
+        "quorate node migrate",
+        errors.NoNetwork,
+        errors.NetworkRunning,
+        errors.OtherVersion,
+        errors.DiskFull,
+        done="the home has the format of this release",
+    ),
+)
+
+
+@migrate_app.default
+def migrate(*, output: OutputOptions = PLAIN) -> int:
+    """Bring the home of an earlier release to the format of this one, and keep a copy of it as it was.
+
+    A start does this by itself, but for a home of release 0.1.0. Nothing is started here.
+    """
+    from quorate.node.config import home_of_any_age
+    from quorate.node.formats import format_of
+    from quorate.node.site import control
+
+    home = home_of_any_age()
+    on_interruption("interrupted; nothing is lost: run quorate node migrate again")
+    done, now = control.migrate_home(home, _carry_over), format_of(home)
+    if output.json:
+        before = {"from_release": done.was.release if done else None, "copy": str(done.copy) if done else None}
+        render.say_json({"home": str(home), "format": now.number, "migrated": done is not None, **before})
+    elif done:
+        render.say(str(done))
+        if (home / "node").is_dir():
+            render.note_field("next", start_command(home))
+    else:
+        render.say(f"{home} has format {now.number}, so there is nothing to migrate")
+    return 0
+
+
+def _carry_over(old: Path, new: Path) -> None:
+    from quorate.legacy.home import carry_over
+
+    carry_over(old, new)
