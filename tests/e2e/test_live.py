@@ -25,6 +25,7 @@ from tests.support.network import Network, children, until
 
 from quorate import Quorate
 from quorate.cli.live_log import NOT_AGREED
+from quorate.cli.pipes import UNREAD
 from quorate.doors.problems import TABLE
 from quorate.errors import JobCancelled, MissingKey
 
@@ -144,3 +145,28 @@ def test_a_run_outlives_its_node_and_one_provider(network: Network, client: Quor
     assert (err.count(b"begun"), err.count(b"the end")) == (1, 1)
     assert b"3 of 4 agree (1 did not answer)" in err
     assert sorted((begun + rest).splitlines()) == [b"begun", b"begun", b"the end", b"the end"]
+
+
+@pytest.mark.parametrize("warm_s", ["0", "60"])
+def test_a_lost_reader_ends_a_follower_and_nothing_else(
+    network: Network, client: Quorate, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, warm_s: str
+) -> None:
+    def unread(*words: str) -> int:
+        reader, writer = os.pipe()
+        os.close(reader)
+        with os.fdopen(writer, "w") as pipe:
+            command = [sys.executable, "-m", "quorate", "--home", str(network.home), *words]
+            return subprocess.run(command, stdout=pipe, stderr=pipe, cwd=tmp_path, timeout=60).returncode
+
+    monkeypatch.setenv("QUORATE_WARM_SECONDS", warm_s)
+    words = talker(tmp_path, b"a line\n", 1)
+    assert unread(*words, "--proof", "trust") == 0
+    assert client.list()[0].has_result
+    assert unread("receipt", "--out", "/dev/stdout") == 0
+    job = quorate(network.home, "submit", *talker(tmp_path, b"a line\n", 0)[1:], "--proof", "trust").stdout.strip()
+    followers = ("logs", "-f", job), ("status", "--watch", job)
+    try:
+        assert [unread(*follower) for follower in followers] == [UNREAD, UNREAD]
+    finally:
+        assert client.cancel(job).state == "cancelled"
+    assert [unread(*follower) for follower in followers] == 2 * [TABLE[JobCancelled].exit_code]

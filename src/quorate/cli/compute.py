@@ -15,7 +15,7 @@ from cyclopts import App, Parameter
 from msgspec.structs import asdict
 
 from quorate import errors
-from quorate.cli import foreground, render
+from quorate.cli import foreground, pipes, render
 from quorate.cli.answers import operators_line
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.foreground import with_client
@@ -84,7 +84,8 @@ def status(
         foreground.follow(view.job)
         if watch:
             shown = teller(sys.stdout, json=output.json)
-            view = await follow(client, view.job, shown, log=LiveLog((), shown.note) if sys.stdout.isatty() else None)
+            showing = follow(client, view.job, shown, log=LiveLog((), shown.note) if sys.stdout.isatty() else None)
+            view = await (showing if view.ended else pipes.while_read(showing))
             error = ending(view) or failed(view, client.genesis.caps.limits)
             if error is not None and not output.json:
                 raise error

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from cyclopts import App
 
-from quorate.cli import render
+from quorate.cli import pipes, render
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.doors import problems
@@ -16,6 +16,7 @@ OTHERS = (
     (problems.UNAUTHENTICATED, "verify: consistent, but nothing pins the network"),
     (problems.INVALID, "verify: invalid"),
     (problems.INTERRUPTED, "interrupted by the user"),
+    (pipes.UNREAD, "a follower has lost its reader before it knew the outcome"),
 )
 
 app = App(

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 from cyclopts import Parameter
 
 from quorate import errors
-from quorate.cli import foreground, render
+from quorate.cli import foreground, pipes, render
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import ENDED, FOUND, WORLD, epilogue
 from quorate.cli.live_log import LiveLog, harmless
@@ -90,11 +90,8 @@ async def _follow(client: Client, view: JobView, output: OutputOptions) -> int:
     foreground.follow(view.job)
     log = LiveLog(("stdout", "stderr"), render.say)
     if not view.has_result:
-        async for seen in client.follow(view.job):
-            if not output.json:
-                log.show(seen)
-            elif seen.log:
-                render.say_json_line(_as_data(view, seen))
+        showing = _show_live(client, view, log, output)
+        await (showing if view.ended else pipes.while_read(showing))
         view = await client.status(view.job)
     error = ending(view)
     if view.has_result:
@@ -104,6 +101,14 @@ async def _follow(client: Client, view: JobView, output: OutputOptions) -> int:
     if error is not None and not output.json:
         raise error
     return 0 if error is None else exit_code(error)
+
+
+async def _show_live(client: Client, view: JobView, log: LiveLog, output: OutputOptions) -> None:
+    async for seen in client.follow(view.job):
+        if not output.json:
+            log.show(seen)
+        elif seen.log:
+            render.say_json_line(_as_data(view, seen))
 
 
 async def _print_agreed(client: Client, view: JobView, log: LiveLog, output: OutputOptions) -> errors.JobFailed | None:

@@ -12,7 +12,7 @@ import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from quorate.cli import render
+from quorate.cli import pipes, render
 from quorate.cli.foreground import farewell
 
 if TYPE_CHECKING:
@@ -27,19 +27,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Runs one command; the answer is the exit code."""
     given = list(sys.argv[1:] if arguments is None else arguments)
     code = 0
+    pipes.outlive_readers()
     try:
         code = _run(given)
         sys.stdout.flush()
         return code
     except OSError as error:
         render.silence(sys.stdout)
-        # With a broken pipe, the reader of the output has seen enough (`| head`).
-        return code or (0 if isinstance(error, BrokenPipeError) else ended_with(_of_the_world(error), given))
-    except SystemExit as end:
-        # The same at a help page, which cyclopts prints: rich turns the error into this one.
-        if isinstance(end.__context__, BrokenPipeError):
-            return 0
-        raise
+        return code or ended_with(_of_the_world(error), given)
     except KeyboardInterrupt:
         return interrupted(given)
 
@@ -67,9 +62,9 @@ def _run(given: list[str]) -> int:
         return _end(USAGE, "Usage", f"error: {error}", given)
     except QuorateError as error:
         return ended_with(error, given)
+    except pipes.ReaderGone as gone:
+        return gone.exit_code
     except OSError as error:
-        if isinstance(error, BrokenPipeError):
-            raise
         return ended_with(_of_the_world(error), given)
     except Exception as error:
         if os.environ.get("QUORATE_DEBUG"):
@@ -106,6 +101,7 @@ def _name_options(error: QuorateError) -> None:
 
 def _end(code: int, title: str, said: str, given: list[str], **more: str) -> int:
     """Prints one line on standard error and, with --json, the same as JSON on standard output."""
+    pipes.outlive_readers()  # the front of a warm command comes here without `main`
     line = render.printable(" ".join(f"quorate: {said}".split()))  # it may quote a stranger's file
     if "--json" in _own(given):
         told = more or {"detail": line.removeprefix("quorate: ").removeprefix("error: ")}

@@ -123,15 +123,10 @@ def console(stream: IO[str] | None = None) -> Console:
     """A console. If `stream` is not a terminal, it writes plain text, whole lines and ASCII frames."""
     from rich.console import Console
 
-    class Piped(Console):
-        def on_broken_pipe(self) -> None:
-            """Lets `main` end the command quietly. The method of rich would end it with exit code 1."""
-            raise BrokenPipeError
-
     stream = stream or sys.stdout
     if stream.isatty():
         return Console(file=stream, highlight=False, emoji=False, markup=False)
-    return Piped(
+    return Console(
         file=stream, highlight=False, emoji=False, markup=False, width=PLAIN_WIDTH, no_color=True, color_system=None
     )
 

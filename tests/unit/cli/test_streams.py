@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -10,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from quorate.cli.main import main
-from quorate.doors.problems import TABLE
+from quorate.doors.problems import INVALID, TABLE
 from quorate.errors import DiskFull, NoNetwork
 
 QUORATE = (sys.executable, "-m", "quorate")
@@ -34,3 +35,14 @@ def test_a_failure_is_no_success_because_nobody_reads_the_notes(tmp_path: Path) 
 def test_a_result_without_a_place_is_refused_before_the_job(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["compute", "run", "--wasm", "a.wasm", "--out", str(tmp_path / "nope" / "x")])
     assert "its folder does not exist" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("more", [(), ("--json",)])
+@pytest.mark.parametrize("kind", ["pipe", "socket"])
+def test_a_verdict_outlives_its_reader(tmp_path: Path, kind: str, more: tuple[str, ...]) -> None:
+    (tmp_path / "bad.json").write_text('{"format": "quorate receipt 1"}')
+    reader, writer = os.pipe() if kind == "pipe" else (end.detach() for end in socket.socketpair())
+    os.close(reader)
+    with os.fdopen(writer, "w") as unread:
+        done = subprocess.run([*QUORATE, "verify", "bad.json", *more], stdout=unread, stderr=unread, cwd=tmp_path)
+    assert done.returncode == INVALID

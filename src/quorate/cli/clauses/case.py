@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.cli import foreground, render
+from quorate.cli import foreground, pipes, render
 from quorate.cli.clauses import rerun
 from quorate.cli.clauses.asking import AgentName, say_next, with_agent
 from quorate.cli.everywhere import PLAIN, OutputOptions
@@ -50,9 +50,9 @@ def show(case: CaseId, /, *, watch: bool = False, agent: AgentName = "", output:
         Print each line when it is certain, until the case ends. The exit code then says if it was denied or failed.
     """
     foreground.on_interruption(f"interrupted; the case goes on: quorate case show {case[:64]}")
-    view = with_agent(agent, lambda clauses: _watched(clauses, case, output) if watch else clauses.case(case))
     if not watch:
-        return _say_case(view, output)
+        return _say_case(with_agent(agent, lambda clauses: clauses.case(case)), output)
+    view = with_agent(agent, lambda clauses: pipes.while_read(_watched(clauses, case, output)))
     if view.state in ("denied", "stopped", "failed"):
         from quorate.doors.problems import exit_code
 

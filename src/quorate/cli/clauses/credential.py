@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.cli import foreground, render
+from quorate.cli import foreground, pipes, render
 from quorate.cli.clauses.times import typed_time_ms
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
@@ -403,7 +403,7 @@ def audit(
                 return {"right": 0, "wrong": _code(errors.WrongResult)}.get(found.found, _code(errors.JobFailed))
         return 0
 
-    return foreground.with_client(work)
+    return foreground.with_client(work if every is None else lambda client: pipes.while_read(work(client), 0))
 
 
 def _code(kind: type[errors.QuorateError]) -> int:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.cli import foreground, render
+from quorate.cli import foreground, pipes, render
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 
@@ -84,7 +84,7 @@ def follow(
     charter = _charter(options, log_key)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     foreground.on_interruption("the witness has stopped; it goes on where it was when you start it again")
-    return foreground.with_client(lambda client: _follow(client, url, charter, options, output))
+    return foreground.with_client(lambda client: pipes.while_read(_follow(client, url, charter, options, output)))
 
 
 def _office(url: str, log_key: str) -> tuple[str, str]:

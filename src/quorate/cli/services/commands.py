@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.cli import foreground, render
+from quorate.cli import foreground, pipes, render
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.files_out import require_place, write_whole
 from quorate.cli.help_pages import WORLD, epilogue
@@ -181,7 +181,7 @@ def logs(
             lines.say_line(line, output)
 
     if follow:
-        _ask(followed)
+        _ask(lambda services: pipes.while_read(followed(services), 0))
         return 0
     found = [line for line in _ask(lambda services: services.logs(name, last)) if not line.is_quiet_tick]
     if output.json:

@@ -1,0 +1,79 @@
+"""What a command does when the reader of its output has gone, as after `| head`.
+
+The rest of the output is dropped. The command finishes its work, and ends with its own exit code. Only a command that
+does nothing but follow something ends early.
+"""
+
+from __future__ import annotations
+
+import io
+import os
+import stat
+import sys
+from typing import TYPE_CHECKING, TextIO, TypeVar
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable
+
+    from _typeshed import ReadableBuffer
+
+T = TypeVar("T")
+UNREAD = 141
+"""What a shell shows for a program that SIGPIPE has ended."""
+LOOK_S = 0.5
+
+
+class ReaderGone(Exception):
+    """Ends a follower without a word."""
+
+    def __init__(self, exit_code: int) -> None:
+        self.exit_code = exit_code
+
+
+class _Pipe(io.FileIO):
+    def write(self, data: ReadableBuffer, /) -> int:
+        try:
+            return super().write(data)
+        except ConnectionError:  # a broken pipe, or a socket that was reset
+            return memoryview(data).nbytes
+
+
+def outlive_readers() -> None:
+    """From here on, no write to standard output or standard error fails because its reader has gone."""
+    sys.stdout, sys.stderr = _outliving(sys.stdout), _outliving(sys.stderr)
+
+
+def _outliving(stream: TextIO) -> TextIO:
+    if not _is_pipe(stream):
+        return stream
+    stream.flush()
+    buffer = io.BufferedWriter(_Pipe(stream.fileno(), "w", closefd=False))
+    return io.TextIOWrapper(buffer, stream.encoding, stream.errors, "\n", line_buffering=True)
+
+
+def _is_pipe(stream: TextIO | None) -> bool:
+    try:
+        mode = os.fstat(stream.fileno()).st_mode if stream else 0
+    except OSError:  # a stream in memory
+        return False
+    return stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode)
+
+
+async def while_read(following: Awaitable[T], exit_code: int = UNREAD) -> T:
+    """Awaits `following`. Raises ReaderGone when standard output has lost its reader, even if nothing is written.
+    Give 0 as `exit_code` only if the command has no verdict that 0 could be taken for."""
+    import asyncio
+    import select
+
+    if not _is_pipe(sys.stdout):
+        return await following
+    faults, task = select.poll(), asyncio.ensure_future(following)
+    faults.register(sys.stdout, select.POLLERR)
+    try:
+        while not (await asyncio.wait([task], timeout=LOOK_S))[0]:
+            if faults.poll(0):
+                raise ReaderGone(exit_code)
+        return task.result()
+    finally:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
