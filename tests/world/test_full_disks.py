@@ -84,6 +84,35 @@ def test_a_provider_without_room_offers_nothing_until_there_is_some() -> None:
     assert world.ends() == {"completed": 10}
 
 
+@pytest.mark.parametrize("busy", [False, True])
+@pytest.mark.parametrize("validators", [0, 4])
+def test_a_provider_that_cannot_save_is_drained_until_it_can(busy: bool, validators: int) -> None:
+    """A busy one has saves that wait already, so it takes no more turns."""
+
+    async def story(world: World) -> None:
+        computer, node = world.computers["p00"], world.nodes[0].node
+
+        def seen() -> tuple[str, bool]:
+            return node.presence.service_of(computer.node_id), bool(world.money.state.accounts[computer.node_id].offers)
+
+        fill(computer)
+        computer.node.disk._lacking = lambda: "0 MiB left, 64 MiB must stay free"
+        for number in range(3 * busy):
+            computer.node.put(lambda turn, key=bytes([number]): turn.save("some", key, b"row"))
+            await asyncio.sleep(0.05)
+        await asyncio.sleep(FULL_S)
+        assert seen() == ("drained", False)
+        assert len((await world.customers[0].quote(world.draft(b"abc"))).offers) == 3
+        await world.work(5)
+        free(computer)
+        computer.node.disk._lacking = lambda: ""
+        await asyncio.sleep(FULL_S)
+        assert seen() == ("serving", True)
+        assert await world.result(await world.submit(world.draft(b"abc", "quorum of 4"))) == b"cba"
+
+    assert play(story, providers=4, validators=validators).ends() == {"completed": 6}
+
+
 def test_a_ledger_without_room_ends_what_is_under_way_and_opens_nothing_new() -> None:
     async def story(world: World) -> None:
         ledger = world.computers["sequencer"].role

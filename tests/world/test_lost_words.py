@@ -18,6 +18,7 @@ from quorate.model.codec import Value, decode, encode
 from quorate.model.evidence import Envelope, Proven
 from quorate.model.settlement import Settlement
 from quorate.model.units import NodeId
+from quorate.node.roles.provider.quiet_leases import QUIET_MS
 
 
 def without(event: type[Value], targets: set[NodeId]) -> Meddler:
@@ -111,3 +112,35 @@ def test_a_member_that_was_killed_still_asks_for_its_settlement() -> None:
         world.wire.meddlers.remove(meddler)
 
     assert play(story).ends() == {"completed": 1}
+
+
+@pytest.mark.parametrize("restarts", [0, 3])
+@pytest.mark.parametrize("validators", [0, 4])
+def test_a_member_that_missed_the_end_of_a_long_job_asks_the_ledger(restarts: int, validators: int) -> None:
+    """It has committed, and then hears nothing. The clocks of the job would let it wait for an hour."""
+
+    async def story(world: World) -> None:
+        member = world.computers["p00"]
+
+        def cut_off(source: NodeId, target: NodeId, envelope: bytes) -> bytes:
+            stages = [state.stage for state in member.role.leases.live.values()]
+            if member.node_id not in (source, target) or stages != ["committed"]:
+                return envelope
+            return encode(msgspec.structs.replace(decode(envelope, Envelope), plain=(), leaves=(), stamp=None))
+
+        world.wire.meddlers.append(cut_off)
+        job = Job.builder().wasm(PROGRAM).limits(ResourceLimits(run_ms=3_600_000)).proof("quorum").replication(4)
+        name = await world.submit(job.public_input(b"abc").build())
+        await asyncio.sleep(20)
+        await world.customers[0].cancel(name)
+        await world.customers[0].wait_settled(name)
+        await asyncio.sleep(5)
+        world.wire.meddlers.remove(cut_off)
+        assert member.role.condition().jobs_open == 1
+        for _ in range(restarts):
+            await member.kill()
+            await member.start()
+        await asyncio.sleep(2 * QUIET_MS / 1000)
+        assert member.role.condition().jobs_open == 0
+
+    play(story, providers=4, validators=validators)

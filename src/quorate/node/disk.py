@@ -51,6 +51,11 @@ class Disk:
         self.saves = 0
         self.saves_s = 0.0
 
+    @property
+    def is_stuck(self) -> bool:
+        """Whether a save waits for room."""
+        return bool(self._full)
+
     def look(self) -> None:
         """Checks whether there is room. Nodes call this every second."""
         lack = self._full or self._lacking()

@@ -7,7 +7,7 @@ is made. It keeps its machines with `node.host.Machines`, sets its clocks with `
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import ClassVar, NamedTuple, TypeAlias
 
 from quorate.mail.postbox import Letter
@@ -69,6 +69,11 @@ class Role:
 
     def room_changed(self, turn: Turn) -> None:
         """Called when the disk gets too full for new work, and when it has room again."""
+
+    def retractions(self) -> Sequence[Value]:
+        """Transactions that take back what this role has promised. They are posted again and again while a save waits
+        for room, because until then no turn can post anything."""
+        return ()
 
     def service_changed(self, turn: Turn) -> None:
         """Called when the node stops serving, and when it starts again (`node/serving.py`)."""

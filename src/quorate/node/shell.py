@@ -10,6 +10,8 @@ What a node does is up to its roles (`node/role.py`). They share the loop, the k
 Nothing that a peer or a user sends can end the node. If a letter, a tick or a call of the door fails for any reason,
 its changes are undone and only a line in the log remains. Only two things end the node: an error of its own disk (a
 WorldError), and a bug in this loop.
+
+Longer than 500 lines because the order of the steps of a turn is safe only as a whole, and is best read in one place.
 """
 
 from __future__ import annotations
@@ -67,6 +69,8 @@ PEER_POLL_MS = 200
 TICK_AGAIN_MS = 5_000
 """If a tick fails, it is repeated after this time."""
 HEARTBEAT_MS = 1_000
+LACK_AGAIN_MS, LACK_AFTER_MS = 5_000, 15_000
+"""How often a node without room tells its peers, and how long it goes on when it has room again."""
 DATES_WAIT_MS = 1_000
 """How long the date of a new blob waits for a save that it can share."""
 STALL_MS = 1_000
@@ -134,6 +138,7 @@ class Shell:
         self._signing = asyncio.Lock()
         self._background: set[asyncio.Task[None]] = set()
         self.presence = Presence(self.peers)
+        self._lacked_ms = self._lack_told_ms = Millis(0)
         self._closing = False
         self._failed: BaseException | None = None
 
@@ -322,7 +327,7 @@ class Shell:
             self._members_changed(turn)
         for key, due in turn.due.items():
             self.timers.set(key, due())
-        await self._post_now(turn)
+        await self._post_now(turn.now, turn.parcels_now)
         self.stamps.drop_brought()
         await self.pacing.each(note_end() for note_end in turn.ended.values())
         self._retain(turn)
@@ -332,10 +337,10 @@ class Shell:
             self._idle_saves.release()
         await asyncio.sleep(self.pacing.linger_ms(len(turn.due), len(self._inbox)) / 1000)
 
-    async def _post_now(self, turn: Turn) -> None:
-        if turn.now:
-            signed = await self._outbox.sign_evidence(letter.value for letter in turn.now)
-            self.spawn(self._outbox.deliver(self._outbox.sealed(turn.now, signed, turn.parcels_now)))
+    async def _post_now(self, letters: list[Outgoing], parcels: dict[NodeId, list[bytes]]) -> None:
+        if letters:
+            signed = await self._outbox.sign_evidence(letter.value for letter in letters)
+            self.spawn(self._outbox.deliver(self._outbox.sealed(letters, signed, parcels)))
 
     async def _finish(self, turn: Turn) -> None:
         try:
@@ -376,6 +381,7 @@ class Shell:
                 pulse = Millis(now + HEARTBEAT_MS)
                 self._send_heartbeats()
                 self.disk.look()
+                self._tell_of_room(now)
             due = self.timers.pop(now)
             if due:
                 self.put(lambda turn, keys=due: self._tick_all(keys, turn))  # type: ignore[misc]
@@ -392,6 +398,17 @@ class Shell:
             hello = self.hello()
             letters = [Outgoing(peer, hello) for peer in sorted(awaiting)]
             self.spawn(self._outbox.deliver(self.postbox.seal(letters, {})))
+
+    def _tell_of_room(self, now: Millis) -> None:
+        """A save that does not fit holds up all turns, so these letters need neither a turn nor the disk."""
+        if self.disk.lack:
+            self._lacked_ms = now
+        if self._lack_told_ms + LACK_AGAIN_MS <= now <= self._lacked_ms + LACK_AFTER_MS:
+            self._lack_told_ms, hello = now, self.hello()
+            letters = [Outgoing(peer, hello) for peer in self.to_tell(self.peers())]
+            for role in self.roles if self.disk.is_stuck else ():
+                letters += [Outgoing(self.ports.chain.address, value) for value in role.retractions()]
+            self.spawn(self._post_now(letters, {}))
 
     def _tick_all(self, keys: Iterable[TimerKey], turn: Turn) -> None:
         for name, key in keys:
@@ -418,7 +435,8 @@ class Shell:
                 role.met(peer, turn)
 
     def hello(self) -> Hello:
-        return Hello(self.identity.bundle, self.role_names, self.ports.clock.now_ms(), self.service.state)
+        service = "drained" if self.disk.lack and self.service.takes_work else self.service.state
+        return Hello(self.identity.bundle, self.role_names, self.ports.clock.now_ms(), service)
 
     @property
     def role_names(self) -> str:

@@ -102,6 +102,10 @@ class Promise:
         self.publish()
         self._ask(WithdrawOffer(network=self._node.network, issued_ms=issued_ms), turn)
 
+    def retraction(self) -> WithdrawOffer:
+        """Needs no save: a provider that restarts and posts the withdrawn offer is told so, and renews it."""
+        return WithdrawOffer(network=self._node.network, issued_ms=self.offer.issued_ms)
+
     def _post(self, turn: Turn) -> None:
         turn.save("own_offer", b"offer", encode(self.offer))
         if (key := value_digest(self.offer)) not in self._made:

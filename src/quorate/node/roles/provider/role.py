@@ -1,12 +1,14 @@
 """A provider's role: makes offers, checks assignments, runs guests in the jail, and makes claims (protocol messages 1
-and 5 to 10)."""
+and 5 to 10).
+
+Longer than 500 lines because it is the one place that joins the parts of this folder to the effects of a lease."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import logging
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -49,6 +51,7 @@ from quorate.model.transaction import (
     Answer,
     AskOffer,
     CheckProof,
+    Expire,
     ForceCommit,
     ForceReveal,
     ForceRound,
@@ -73,6 +76,7 @@ from quorate.node.roles.provider.lost_leases import lost_reveals
 from quorate.node.roles.provider.promise import Promise
 from quorate.node.roles.provider.proving import Proving
 from quorate.node.roles.provider.pulses import Pulses
+from quorate.node.roles.provider.quiet_leases import QuietLeases
 from quorate.node.roles.provider.runs import Ended, Runs, named
 from quorate.node.roles.provider.selling.answers import Answers
 from quorate.node.roles.provider.selling.earning import Earning
@@ -108,6 +112,7 @@ class Provider(Role):
         self.earning = Earning(node, lambda: self.leases, self._closed, lambda state: self.pulses.paid(state))
         self._spans = LeaseSpans(node)
         self.leases = Machines(node, LEASE, self._carry_out, self._changed)
+        self._quiet = QuietLeases(node, self.leases.live, self._post)
         self.proving = Proving(node, self.held, duty.prover, self.leases.step)
         node.telemetry.read["quorate_leases_open"] = lambda: by_stage(LeaseStage, self.leases.live.values())
         node.telemetry.read["quorate_workers"] = lambda: self.promise.offer.slots
@@ -194,6 +199,9 @@ class Provider(Role):
     def room_changed(self, turn: Turn) -> None:
         self.promise.reconsider(turn)
 
+    def retractions(self) -> Sequence[Value]:
+        return (self.promise.retraction(),)
+
     def condition(self) -> RoleCondition:
         offered = self.promise.offer.capabilities if self.promise.status == "ok" else ()
         return RoleCondition(self.promise.awaited(), len(self.leases.live), offered)
@@ -211,6 +219,8 @@ class Provider(Role):
 
     def met(self, peer: NodeId, turn: Turn) -> None:
         self.earning.met(peer, turn)
+        if peer == self.node.ports.chain.address:
+            self._quiet.ask_soon()
 
     def members_changed(self, turn: Turn) -> None:
         self.promise.publish()  # a newcomer learns its neighbourhood with its admission
@@ -306,6 +316,7 @@ class Provider(Role):
     def _changed(self, key: bytes, state: LeaseState, turn: Turn) -> None:
         self._spans.changed(key, state, turn)
         self.earning.changed(key, state, turn)
+        self._quiet.watch()
 
     def _carry_out(self, key: bytes, effects: tuple[Effect, ...], turn: Turn) -> None:
         for effect in effects:
@@ -471,7 +482,7 @@ class Provider(Role):
     def answered(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
         if answer.status == "unknown_agreement" and (state := self.leases.live.get(key)):
             hold_until_newer_head(self.node.calendar, state.job, key)
-        if answer.status != "ok":
+        if answer.status != "ok" and not (isinstance(transaction, Expire) and answer.status == "too_early"):
             log.info("ledger on %s: %s %s", key.hex()[:8], answer.status, answer.detail)
             self.leases.step(key, lease.TransactionRefused(noun(transaction), answer.status, answer.detail), turn)
 
