@@ -53,6 +53,7 @@ if TYPE_CHECKING:
     from quorate.client.client import Client, aconnect
     from quorate.client.draft import Draft, ResourceLimits
     from quorate.client.drafting.builder import NewJob as Job
+    from quorate.client.first_demands import FirstDemands as Policy
     from quorate.client.functions.decorator import job
     from quorate.client.functions.returns import FunctionFailed
     from quorate.client.hardware import verify_evidence
@@ -73,6 +74,7 @@ __all__ = [
     "JobError",
     "JobView",
     "PeerError",
+    "Policy",
     "Quorate",
     "QuorateError",
     "Quote",
@@ -101,6 +103,7 @@ _PLACES = {
     "JobView": "quorate.model.views",
     "Quote": "quorate.model.views",
     "PeerError": "quorate.errors",
+    "Policy": "quorate.client.first_demands",
     "Demands": "quorate.model.demands",
     "Quorate": "quorate.client.blocking",
     "QuorateError": "quorate.errors",
@@ -119,8 +122,8 @@ _PLACES = {
     "stopping": "quorate.guest",
     "verify_evidence": "quorate.client.hardware",
 }
-_CLASSES = {"Job": "NewJob"}
-"""Inside the package, `Job` is the signed value. So the class behind the public `Job` has another name."""
+_CLASSES = {"Job": "NewJob", "Policy": "FirstDemands"}
+"""Inside the package, `Job` is the signed value and `Policy` a set of rules. So these classes have other names."""
 
 
 def __getattr__(name: str) -> Any:

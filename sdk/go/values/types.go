@@ -4636,7 +4636,7 @@ type JobList struct {
 // private: there, any two operators together could read it. `operator` is named if one provider has made the result.
 // `check` is what spot checks have found. The job of a jury names the job that it `disputes`, and whether that one
 // `is_upheld`. A job whose result was wrong names the jury that it was `refuted_by`. Both name the `refuted` members,
-// and how many `jurors` there were.
+// and how many `jurors` there were. `phase` is the name of release 0.1.0 for `doing`.
 type JobView struct {
 	Job            string      `json:"job"`
 	State          string      `json:"state"`
@@ -4681,6 +4681,7 @@ type JobView struct {
 	Refuted        []string    `json:"refuted"`
 	Jurors         int64       `json:"jurors"`
 	IsUpheld       bool        `json:"is_upheld"`
+	Phase          string      `json:"phase"`
 }
 
 // Stake that can be slashed until `due_ms`, and is free from then on.

@@ -64,7 +64,7 @@ app = App(
 
 @app.default
 def verify(
-    file: Annotated[Path, Parameter(show_default=False)],
+    file: Annotated[Path, Parameter(alias="--receipt", show_default=False)],
     *,
     network_id: str = "",
     log_key: str = "",

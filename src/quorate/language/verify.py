@@ -46,6 +46,11 @@ class VerifiedContract(msgspec.Struct, frozen=True):
     code: Instructions
     heights: dict[int, int]
 
+    @property
+    def container(self) -> Binary:
+        """The name of release 0.1.0 for `binary`."""
+        return self.binary
+
     def export_named(self, name: str) -> Export | None:
         return next((export for export in self.binary.exports if export.name == name), None)
 

@@ -110,3 +110,8 @@ class Receipt(Value, frozen=True, tag="receipt"):
     replaced: Proven | None
     bundles: Annotated[tuple[KeyBundle, ...], Many]
     stamps: Annotated[tuple[Stamp, ...], Many]
+
+    @property
+    def delivery(self) -> Signed | None:
+        """The first of `deliveries`, if the result has arrived. Only members that compute together deliver several."""
+        return self.deliveries[0] if self.deliveries else None

@@ -38,7 +38,7 @@ class JobView(msgspec.Struct, frozen=True):
     on shares is not private: there, any two operators together could read it. `operator` is named if one provider
     has made the result. `check` is what spot checks have found. The job of a jury names the job that it `disputes`, and
     whether that one `is_upheld`. A job whose result was wrong names the jury that it was `refuted_by`. Both name the
-    `refuted` members, and how many `jurors` there were."""
+    `refuted` members, and how many `jurors` there were. `phase` is the name of release 0.1.0 for `doing`."""
 
     job: str
     state: str
@@ -83,6 +83,11 @@ class JobView(msgspec.Struct, frozen=True):
     refuted: tuple[str, ...] = ()
     jurors: Small = 0
     is_upheld: bool = False
+    phase: str = ""
+
+    def __post_init__(self) -> None:
+        """`phase` equals `doing`. A node of release 0.2.0 leaves it out."""
+        msgspec.structs.force_setattr(self, "phase", self.doing)
 
     @property
     def jury_line(self) -> str:

@@ -5197,7 +5197,7 @@ export interface JobList {
  * private: there, any two operators together could read it. `operator` is named if one provider has made the result.
  * `check` is what spot checks have found. The job of a jury names the job that it `disputes`, and whether that one
  * `is_upheld`. A job whose result was wrong names the jury that it was `refuted_by`. Both name the `refuted` members,
- * and how many `jurors` there were.
+ * and how many `jurors` there were. `phase` is the name of release 0.1.0 for `doing`.
  */
 export interface JobView {
   readonly job: string;
@@ -5243,6 +5243,7 @@ export interface JobView {
   readonly refuted: ReadonlyArray<string>;
   readonly jurors: number;
   readonly is_upheld: boolean;
+  readonly phase: string;
 }
 
 /**

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from cyclopts import Group, Parameter
 
@@ -145,6 +145,10 @@ class CallOptions:
     """One argument as NAME=VALUE. Repeat it for each parameter. Write bytes as text, or as hexadecimal after 0x."""
     account: tuple[str, ...] = ()
     """An account whose balance the contract may ask for: 16 bytes, hexadecimal after 0x. May be given several times."""
+    replication: Annotated[int | None, Parameter(group=CHECKED, show_default=False)] = None
+    """Refuse the call unless at least so many providers run it, and as many must agree as 7 in 10 of that number."""
+    proof: Annotated[Literal["trust", "rerun", "quorum"] | None, Parameter(group=CHECKED, show_choices=False)] = None
+    """Refuse the call unless it is checked at least so well: trust (not at all), rerun or quorum."""
     deposit: Annotated[int, Parameter(group=CLOCKS)] = 0
     """Micro-credits for the contract, paid when the call takes effect."""
     cycles: Annotated[int, Parameter(group=CLOCKS)] = 0
@@ -159,7 +163,7 @@ def call(
     """Call a function of a deployed contract, and print its results once the ledger has settled the call.
 
     The call sees the latest state. If another call is settled first, this one fails with a state conflict and changes
-    nothing. Call again then.
+    nothing. Call again then. The owner has fixed how many providers run a call, and you pay them all.
 
     Parameters
     ----------
@@ -173,6 +177,8 @@ def call(
     async def work(client: Client) -> int:
         head = await client.contract(contract, *accounts)
         draft = _draft(head, function, options)
+        if options.replication is not None or options.proof is not None:
+            render.note(f"as its owner chose, the call is run by {members(draft.proof)}")
         foreground.on_interruption("interrupted while submitting; quorate list shows whether the call was made")
         job = await client.submit(draft)
         foreground.follow(job)
@@ -197,6 +203,10 @@ def _draft(head: ContractHead, function: str, options: CallOptions) -> Draft:
     signature = function_named(head.head.deployment.contract.functions, function)
     arguments = arguments_of(signature, options.arg)
     builder = Builder().call(head, function, *arguments, deposit_micro=options.deposit, cycles=options.cycles)
+    if options.replication is not None:
+        builder.replication(options.replication)
+    if options.proof is not None:
+        builder.proof(options.proof)
     if options.budget is not None:
         builder.budget(options.budget)
     return builder.build()

@@ -14,7 +14,10 @@ from quorate.execute.kinds import kind_of
 from quorate.model.buying import Buy
 from quorate.model.demands import Proof, ProofMethod
 from quorate.model.program import Program
-from quorate.verify.methods import DEFAULT_IF_RESULTS_DIFFER, METHODS, OWN, chosen
+from quorate.verify.methods import DEFAULT_IF_RESULTS_DIFFER, METHODS, OWN, chosen, method_of
+
+CHECKED_BY_VOTE = ("trust", "rerun")
+"""A quorum checks all that these methods check."""
 
 
 def unprovable(what: str, fix: str = "choose --proof quorum") -> NotProvable:
@@ -51,6 +54,23 @@ class AskedProof(NamedTuple):
         if is_everyday and is_usual:
             return QUORUM, ("proof", "profile") if is_unsure and self.method is None else ("proof",)
         return self._proof(name, program, rest), ()
+
+    def require_met_by(self, fixed: Proof) -> None:
+        """The owner of a contract has fixed the proof of its calls, so what a caller names is the least that it
+        accepts. Raises ContradictoryOptions if the contract gives less, and what `chosen` raises."""
+        if self.replicas is not None:
+            chosen(self.method, self.replicas, self.threshold, self.one_in)
+        least, replicas = method_of(fixed).least, self.replicas or 1
+        is_weaker = self.method in CHECKED_BY_VOTE and fixed.method == QUORUM.method
+        faults = {
+            "proof": self.method not in (None, fixed.method) and not is_weaker,
+            "replication": replicas > fixed.replicas or (not self.threshold and 10 * least < 7 * replicas),
+            "threshold": self.threshold > least,
+        }
+        for name in (name for name, is_unmet in faults.items() if is_unmet):
+            limit = f"proof {fixed.method}, {least} of {fixed.replicas} must agree, as its owner chose"
+            fix = "leave it out, or deploy the contract again with it"
+            raise ContradictoryOptions("not what the calls of this contract get", field=name, limit=limit, fix=fix)
 
     def leaves_place_open(self, rest: Mapping[str, Any]) -> bool:
         """Whether the job may run here or away. Raises ContradictoryOptions."""

@@ -40,6 +40,11 @@ class CompiledContract(NamedTuple):
     lines: dict[int, Line]
     functions: dict[str, SourceSignature]
 
+    @property
+    def container(self) -> bytes:
+        """The name of release 0.1.0 for `binary`."""
+        return self.binary
+
 
 class _Body(NamedTuple):
     file: str
