@@ -16,8 +16,8 @@ import quorate
 ORDER = [
     "errors", "ports", "model", "crypto", "attestation", "language", "mpc", "execute", "privacy", "enclave",
     "verify", "texts", "credentials", "policy", "market", "cohort", "hosting", "ledger", "mail", "receipt", "jobs",
-    "access", "clauses", "audit", "adapters", "node", "doors", "guest", "client", "shares", "proofs", "agent",
-    "witness", "dashboard", "cli",
+    "access", "clauses", "audit", "adapters", "node", "doors", "guest", "client", "legacy", "shares", "proofs",
+    "agent", "witness", "dashboard", "cli",
 ]  # fmt: skip
 ENTRY = re.compile(r"^[\s│├└─|*`-]*(?:quorate/)?([a-z_]+)(?:/|\.py)`?(?:\s|$)")
 ENTRIES_IN_A_MAP_MIN = 5

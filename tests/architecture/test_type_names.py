@@ -10,6 +10,8 @@ from tests.support.repository import ROOT, python_files
 
 LIBRARY = ROOT / "src" / "quorate" / "language" / "library"
 """What contracts import: names there are those of the contract language."""
+LEGACY = ROOT / "src" / "quorate" / "legacy"
+"""Names there are those of release 0.1.0."""
 TYPE_WORDS = ("Literal", "Callable", "NewType", "Annotated", "tuple[", "dict[", " | ")
 
 
@@ -39,7 +41,7 @@ def defined_twice(sources: Iterable[str]) -> set[str]:
 
 
 def test_no_type_name_is_defined_in_two_files() -> None:
-    paths = [path for path in python_files("src") if LIBRARY not in path.parents]
+    paths = [path for path in python_files("src") if not {LIBRARY, LEGACY} & set(path.parents)]
     twice = defined_twice(path.read_text(encoding="utf-8") for path in paths)
     assert sorted(twice) == [], "give one of the two another name"
 

@@ -52,8 +52,13 @@ def value_types() -> list[type[Value]]:
             may_fail = [ImportError] if module.name.startswith("quorate.execute.models.") else []
             with contextlib.suppress(*may_fail):
                 importlib.import_module(module.name)
-    found = {kind for kind in _below(Value) if kind.__module__.startswith("quorate.")}
+    found = {kind for kind in _below(Value) if is_of_today(kind)}
     return sorted(found, key=noun)
+
+
+def is_of_today(kind: type) -> bool:
+    """The values of release 0.1.0 have its nouns, and specimens of their own."""
+    return kind.__module__.startswith("quorate.") and not kind.__module__.startswith("quorate.legacy.")
 
 
 def _below(kind: type[Value]) -> Iterator[type[Value]]:

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Annotated, Any, get_args, get_origin, get_type_hints
 
 import pytest
-from tests.support.value_types import value_types
+from tests.support.value_types import is_of_today, value_types
 
 from quorate.model.codec import Part
 
@@ -20,7 +20,7 @@ CONTENTS = frozenset({
 
 def kinds() -> Iterator[type]:
     yield from value_types()
-    yield from (part for part in Part.__subclasses__() if part.__module__.startswith("quorate."))
+    yield from (part for part in Part.__subclasses__() if is_of_today(part))
 
 
 def unlimited(hint: Any, limited: bool = False) -> bool:
