@@ -26,6 +26,10 @@ TURN_MS = 50
 """How long a worker runs elements of a batch before it sends the results that it has."""
 TURN_BYTES = MIB
 """How many bytes of output and log it collects before it sends them."""
+RELEASED_ENGINE = "wasmtime-50.0.1+c5d5de38c2ca6064"
+"""The name of the behaviour that `wasm/behaviour.json` pins. It only looks like a version: other builds have it too."""
+UNRELEASED = "unreleased-"
+"""How the name of any other behaviour begins."""
 PURE = "pure"
 COMMAND = "command"
 CONTRACT = "contract"

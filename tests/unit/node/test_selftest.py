@@ -12,11 +12,10 @@ import wasmtime
 from quorate.crypto.digests import blob_digest
 from quorate.errors import AboveCap, InvalidField
 from quorate.execute import jail
-from quorate.execute.engine import Execution, Task
+from quorate.execute.engine import RELEASED_ENGINE, Execution, Task
 from quorate.execute.kinds import wasm
 from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.wasm.wasmtime_engine import engine_version
 from quorate.model.offer import Offer
 from quorate.model.program import LINKED, TIER_LIMITS
 from quorate.model.units import MIB, Digest, NodeId
@@ -53,7 +52,7 @@ async def test_an_offer_says_what_the_machine_has(tmp_path: Path, monkeypatch: p
     assert offer.cpu_cores == cores_usable() <= len(os.sched_getaffinity(0))
     assert 0 < offer.storage_bytes <= found.f_bavail * found.f_frsize + (1 << 30)
     assert offer.storage_bytes.bit_count() == 1
-    assert offer.engine == engine_version()
+    assert offer.engine == RELEASED_ENGINE
     assert offer.capabilities == (
         "wasm:pure",
         "wasm:command",

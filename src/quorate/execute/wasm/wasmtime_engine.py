@@ -4,7 +4,7 @@ WebAssembly modules of others. `contracts/` has the engines for bytecode contrac
 Each worker process has one `WasmtimeEngine`, which runs one guest at a time. Each guest has its own store, so that
 nothing remains for the next run. `settings` has what makes outcomes repeatable.
 
-How a run ends. Votes depend on these rules, so they are part of the engine version:
+How a run ends. Votes depend on these rules, so they are part of the engine's behaviour:
 
 * `memory_limit`: the declared minimum is above the limit; or a growth was refused by the limit at any time and the
   run then trapped with `unreachable` (what allocators and panics do when memory is gone) or out of bounds (using
@@ -124,9 +124,8 @@ class _Stop(Exception):
 
 
 def engine_version() -> str:
-    """The version that outcomes and fuel depend on: the version of wasmtime, and a digest of all settings that can
-    change them.
-    """
+    """Names this build: the version of wasmtime, and a digest of our settings. The name in an offer comes from
+    `behaviour` instead."""
     ours = {
         "prices": PRICES,
         "tables": [TABLES_MAX, TABLE_ELEMENTS_MAX],

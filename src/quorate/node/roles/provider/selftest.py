@@ -1,6 +1,7 @@
 """The self-test of a provider. A provider offers only what it has just shown: at each start, a known program runs in
-the jail for each capability, for each tier, and for the memory of a guest. Runtimes are tested
-when they are installed, and the party of a shares job when its first worker starts (ADR 0081).
+the jail for each capability, for each tier, and for the memory of a guest. The engine is named by how it ends the
+vectors. Runtimes are tested when they are installed, and the party of a shares job when its first worker starts
+(ADR 0081).
 
 An offer has a capability only if its self-test passed (honesty rule 6). No ordinary job uses a simulated part, so
 `simulated` stays empty; the simulated enclave has its own self-test. The self-test does not look for GPUs, so
@@ -20,6 +21,7 @@ from quorate.execute.engine import WASM_PAGE_BYTES, Engine, Execution, Limits, T
 from quorate.execute.kind import SELF_TEST_LIMITS, KnownProgram
 from quorate.execute.kinds import KINDS
 from quorate.execute.parties.task import RUNS_PLANS
+from quorate.execute.wasm.behaviour import behaviour_of
 from quorate.model.buying import FIRM
 from quorate.model.offer import SIM_ENCLAVE, Offer, prices_of, tiers_of
 from quorate.model.profiles import profile_named
@@ -62,8 +64,8 @@ size."""
 
 
 class Passed(NamedTuple):
-    """The results: the capabilities and tiers that passed, the memory that a guest got, the `layers` of its jail,
-    and its speed with a whole core."""
+    """The results: the capabilities and tiers that passed, the memory that a guest got, the name of the engine's
+    behaviour, the `layers` of the jail, and a guest's speed with a whole core."""
 
     capabilities: tuple[str, ...]
     memory_bytes: int
@@ -74,7 +76,8 @@ class Passed(NamedTuple):
 
 async def self_test(config: NodeConfig, engine: Engine) -> Passed:
     """Runs every known program. `engine` is started."""
-    capabilities, engine_version, layers = await _capabilities(engine)
+    engine_version = await _engine_name(engine)  # first, because only a worker's first machine code is kept
+    capabilities, layers = await _capabilities(engine)
     tiers, memory_bytes, fuel_per_s = await _strength(config, engine)
     return Passed((*capabilities, *tiers), memory_bytes, engine_version, layers, fuel_per_s)
 
@@ -133,18 +136,26 @@ def _held(config: NodeConfig, amount: int) -> int:
     return amount * profile.cpu_per_mille // WHOLE_CORE if profile else amount
 
 
-async def _capabilities(engine: Engine) -> tuple[list[str], str, tuple[str, ...]]:
+async def _engine_name(engine: Engine) -> str:
+    name, differences = await behaviour_of(engine)
+    if differences:
+        fix = "install Quorate again with the wasmtime that it requires, and restart"
+        said = "the engine is offered as %s, and cannot vote with released ones: %s (%d vectors differ); fix: %s"
+        log.error(said, name, differences[0], len(differences), fix)
+    return name
+
+
+async def _capabilities(engine: Engine) -> tuple[list[str], tuple[str, ...]]:
     shown: list[str] = []
-    version: str = ""
     layers: tuple[str, ...] = ()
     for known in _known():
         execution = await engine.run(known.task)
-        version, layers = version or execution.engine_version, layers or execution.layers
+        layers = layers or execution.layers
         if execution.status == RunStatus.SUCCESS and known.is_right(execution.output):
             shown.append(known.word)
         else:
             log.error("self-test of %s ended as %s: not offered", known.word, execution.status)
-    return shown, version, layers
+    return shown, layers
 
 
 async def _strength(config: NodeConfig, engine: Engine) -> tuple[list[str], int, int]:
