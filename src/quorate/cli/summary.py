@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from quorate.cli import render
-from quorate.client.drafting.defaults import QUORUM
+from quorate.client.drafting.defaults import QUORUM, SMALL_QUORUM
 from quorate.client.split.wording import cut_line
 from quorate.model.call import CALL_OUTCOME
 from quorate.model.codec import decode
@@ -77,6 +77,8 @@ def sent_line(draft: Draft) -> str:
     line = f"{_contents(draft)}{_data_sets(draft)}; {draft.tier.words.note.format(providers=providers)}"
     if method_of(draft.proof).is_proved:
         return f"{line}, and the proof shows them"
+    if draft.seeks_quorum and replicas < SMALL_QUORUM.replicas:
+        return f"{line}; the other providers run another engine, so these {replicas} must agree"
     if draft.seeks_quorum and replicas < QUORUM.replicas:
         return f"{line}; only {replicas} providers fit, so all {replicas} must agree"
     return line

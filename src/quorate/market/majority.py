@@ -2,7 +2,8 @@
 contracts, and a requester's node for its jobs.
 
 No such rule leaves out half of the operators or more. Otherwise a few that work together could choose their offers so
-that only they remain.
+that only they remain. The one exception is a tie of engines, which only the released engine wins: nobody can get the
+others to leave it.
 """
 
 from __future__ import annotations
@@ -24,12 +25,15 @@ def dear_above(costs: Iterable[int]) -> int:
     return DEAR_FACTOR * median_high(costs)
 
 
-def common_engine(offered: Iterable[tuple[str | bytes, str]], operators: int) -> str | None:
+def common_engine(offered: Iterable[tuple[str | bytes, str]], operators: int, at_tie: str = "") -> str | None:
     """The engine that more than half of `operators` offer, or None. `offered` has pairs of an operator and an engine.
-    If there are two such engines, it is the one with more operators, then the first by name."""
+    If there are two such engines, it is the one with more operators, then the first by name. If there is none,
+    exactly half are enough for the engine `at_tie`."""
     backers = _backers(offered)
     most = min(backers, key=lambda engine: (-backers[engine], engine), default="")
-    return most if 2 * backers[most] > operators else None
+    if 2 * backers[most] > operators:
+        return most
+    return at_tie if at_tie and 2 * backers[at_tie] == operators > 0 else None
 
 
 def no_common_engine(offered: Iterable[tuple[str | bytes, str]], operators: int) -> str:

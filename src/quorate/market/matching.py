@@ -2,7 +2,7 @@
 
 Each offer must pass the rules here and in `market.fitting`. The first rule that it fails removes it, and
 `explain` prints this rule. Then the remaining offers are reduced together: to those that are not much more expensive
-than most (`market.majority`), to one engine version, to the nearest ones (`market.finding`), and to the budget, by
+than most (`market.majority`), to one engine, to the nearest ones (`market.finding`), and to the budget, by
 removing the most expensive ones. The others are the roster, sorted by provider, each with its weight in the draw.
 Roster and budget decide how many rounds and reserves there are (R7).
 
@@ -23,6 +23,7 @@ import msgspec
 from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import digest, remembered_digest
 from quorate.crypto.signing import node_id
+from quorate.execute.engine import RELEASED_ENGINE, UNRELEASED
 from quorate.execute.kinds import agreed_engine
 from quorate.market.book import Listing
 from quorate.market.experience import GATE, STRANGER, left_out
@@ -289,6 +290,9 @@ def _removal(request: MatchRequest, listing: Listing, standing: Scores) -> Remov
         if why := rule(request, listing, standing):
             return Removal(provider, name, why)
     if found := misfit(request.job.core, listing.offer):
+        if found.rule == "capability" and listing.offer.engine.startswith(UNRELEASED):
+            # A runtime fails its self-test on such an engine, or is still being prepared for it.
+            return Removal(provider, "engine", f"runs {listing.offer.engine}, and {found.sentence}")
         return Removal(provider, found.rule, found.sentence)
     for name, rule in PROVIDER:
         if why := rule(request, listing, standing):
@@ -312,13 +316,14 @@ class _Alike(NamedTuple):
 
 
 def _alike(request: MatchRequest, listings: list[Listing]) -> _Alike:
-    """Reduces the offers by price and engine. More than half of the operators remain."""
+    """Reduces the offers by price and engine. At least half of the operators remain."""
     if not listings:
         return _Alike([], [])
     cheap, dear = _without_dear(request, listings)
     kind, count = request.job.core.program.kind, operators(listings)
     offered = [(item.operator, agreed_engine(kind, item.offer.engine)) for item in cheap]
-    engine = common_engine(offered, count)
+    # The ledger draws the members of a call, by the rule of its protocol.
+    engine = common_engine(offered, count, "" if request.job.core.call else RELEASED_ENGINE)
     if engine is None:
         return _Alike([], dear, no_common_engine(offered, count))
     same, others = _on_engine(request, cheap, engine)
@@ -326,14 +331,14 @@ def _alike(request: MatchRequest, listings: list[Listing]) -> _Alike:
 
 
 def _on_engine(request: MatchRequest, listings: list[Listing], engine: str) -> tuple[list[Listing], list[Removal]]:
-    """Keeps the offers on `engine`. Engine versions count fuel differently, so claims from two versions could not
+    """Keeps the offers on `engine`. Engines count fuel differently, so claims from two of them could not
     agree."""
     kind, same, others = request.job.core.program.kind, list[Listing](), list[Removal]()
     for item in listings:
         if agreed_engine(kind, item.offer.engine) == engine:
             same.append(item)
         else:
-            why = f"runs {item.offer.engine}, most others run {engine}"
+            why = f"runs {item.offer.engine}, the job runs on {engine}"
             others.append(Removal(_provider(item), "engine", why))
     return same, others
 

@@ -20,6 +20,8 @@ def too_few(core: JobCore, found: int, listings: Sequence[Listing], rules: Seque
     """The offers that fit can fill `found` places. `rules` has the rule that removed each of the others."""
     counts = Counter(rules)
     lack, has_fix, fix = _lack(core, found, listings).partition("; fix: ")
+    if counts["engine"] and not has_fix:
+        has_fix, fix = "; fix: ", "ask for fewer replicas, or wait until all providers run one engine"
     dear = counts.pop("price", 0)
     lack += (f", and {dear} for {TOO_DEAR}" if dear else "") + out_of_reach(counts.pop(UNREACHABLE, 0))
     each = ", ".join(f"rule {rule} removed {count}" for rule, count in counts.most_common())
