@@ -27,7 +27,7 @@ from quorate.model.codec import decode
 from quorate.model.stark import StarkProof, StarkStatement
 from quorate.model.units import MIB, digest_named
 from quorate.verify.stark import statements
-from quorate.verify.stark.system import FILE_BYTES_MAX, ProofSystem, require_declared, shipped
+from quorate.verify.stark.system import FILE_BYTES_MAX, ProofSystem, released, require_declared, shipped
 
 if TYPE_CHECKING:
     from quorate.client.proofs.endorsements import ProofEndorsement
@@ -147,13 +147,15 @@ class _Reading:
 
     def _system(self) -> ProofSystem:
         file, named, used = self.expected.verifier, self.expected.verifier_id, self.statement.verifier
-        system = shipped() if file is None else ProofSystem.of(whole(file, "verifier", FILE_BYTES_MAX))
+        system = (
+            (released(used) or shipped()) if file is None else ProofSystem.of(whole(file, "verifier", FILE_BYTES_MAX))
+        )
         if named is not None and digest_named(named, "verifier-id") != used:
             raise BadProof(f"the proof was made with {used.hex()}, not with {named}", field="verifier")
         if system.digest != used:
             said = f"the proof names another version of the proof system, {used.hex()}; this is {system.digest.hex()}"
             raise BadProof(said, field="verifier", fix="if you trust that version, name its file with --verifier")
-        if named is None and used != shipped().digest:
+        if named is None and released(used) is None:
             self.doubts.append(
                 f"proof system {used.hex()} is not this Quorate's, and may call anything valid; "
                 "accept it with --verifier-id, from somebody you trust"

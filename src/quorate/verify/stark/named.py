@@ -12,13 +12,14 @@ if TYPE_CHECKING:
 
 
 def system_named(verifier: Digest | None) -> ProofSystem:
-    """The proof system that a genesis names. Raises OtherVersion if this program ships another one."""
-    from quorate.verify.stark.system import shipped  # most processes never need it
+    """The proof system that a genesis names. Raises OtherVersion unless this release or an earlier one has it."""
+    from quorate.verify.stark.system import released, shipped  # most processes never need it
 
-    if verifier != shipped().digest:
+    system = released(verifier)
+    if system is None:
         raise OtherVersion(
             f"this network checks proofs with {(verifier or b'').hex()}, this program with {shipped().digest.hex()}",
             field="verifier",
             fix="install the Quorate that founded the network",
         )
-    return shipped()
+    return system

@@ -26,6 +26,8 @@ if TYPE_CHECKING:
     from quorate.verify.stark.wasmtime_sandbox import Sandbox
 
 FILE: Final = Path(__file__).with_name("stark.wasm")
+EARLIER: Final = FILE.with_name("earlier")
+"""Has each released file that `FILE` has replaced, as `<digest>.wasm`."""
 FILE_BYTES_MAX: Final = 2_000_000
 HIDDEN_ROWS_MAX: Final = 65_536
 SALT_BYTES: Final = 32
@@ -99,7 +101,7 @@ class ProofSystem:
             raise errors.TooLarge(f"{len(file)} bytes", field="verifier", limit=f"{FILE_BYTES_MAX} bytes")
         if not file.startswith(b"\0asm"):
             raise errors.NotWasm("not a WebAssembly module", field="verifier")
-        return shipped() if file == shipped().file else cls(file)
+        return released(blob_digest(file)) or cls(file)
 
     @cached_property
     def sandbox(self) -> Sandbox:
@@ -231,6 +233,19 @@ class ProofSystem:
 def shipped() -> ProofSystem:
     """The proof system of this version of Quorate."""
     return ProofSystem(FILE.read_bytes())
+
+
+@cache
+def all_released() -> tuple[ProofSystem, ...]:
+    """The shipped one, then those of earlier releases. Each is known by its content, whatever its file is called."""
+    return (shipped(), *(ProofSystem(path.read_bytes()) for path in sorted(EARLIER.glob("*.wasm"))))
+
+
+def released(digest: bytes | None) -> ProofSystem | None:
+    """The proof system with this digest, if this release or an earlier one has shipped it."""
+    if digest == shipped().digest:
+        return shipped()
+    return next((system for system in all_released() if system.digest == digest), None)
 
 
 def require_declared(statement: StarkStatement, program: bytes) -> binary.Binary:
