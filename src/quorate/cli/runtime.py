@@ -85,6 +85,8 @@ def list_runtimes(*, output: OutputOptions = PLAIN) -> int:
     rows = [(row["name"], row["version"], row["state"], row["digest"][:16], row["contents"]) for row in found]
     render.say_table(("runtime", "version", "state", "digest", "has"), rows)
     render.note(f"`quorate runtime add NAME` installs one in {shelf.folder}")
+    for known in filter(shelf.is_for_another_build, published()):
+        render.note(f"{known.name} was prepared for another build of the engine; fix: quorate runtime add {known.name}")
     return 0
 
 

@@ -224,7 +224,7 @@ def python_runnable(request: RunRequest, script: Script | None = None) -> Runnab
     files, runtimes = packed_script(script, request.runtime, sent, request.note)
     memory = request.limits.memory_bytes
     fitting = [each for each in runtimes if memory is None or memory >= each.runtime.memory_bytes_min] or runtimes[-1:]
-    builder = Builder().any_program(*((each.program, each.description) for each in fitting))
+    builder = Builder().any_program(*((one.program, one.description) for each in fitting for one in each.editions))
     return Runnable(builder, script.path, tuple(RunFile(*file) for file in files.items()))
 
 

@@ -81,7 +81,8 @@ def packed(path: str | os.PathLike[str], options: PackOptions | None = None) -> 
         more = f" and {len(left_out) - 3} more" if left_out[3:] else ""
         options.note(f"left out, as hidden, a key or a database: {', '.join(left_out[:3])}{more}")
     _require_room(len(files), sum(map(len, files.values())))
-    pieces, known = HeldPieces(), runtime_named(RUNTIME) if kind == "python" else None
+    # An app runs no starter, so it names the oldest edition, which providers of all releases offer.
+    pieces, known = HeldPieces(), runtime_named(RUNTIME).editions[-1] if kind == "python" else None
     release = Release(
         kind=kind,
         files=put_folder(pieces, files)[0],

@@ -23,7 +23,7 @@ from quorate.execute.pool.compiler import CompileFailed, compile_module
 from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.runtimes.published import FONTS, IMAGE, LIBRARY, PRELUDE_ENTRY, SCRIPT_ENTRY, PublishedRuntime
-from quorate.execute.runtimes.shelf import KEY_FILE, ArtefactName, RuntimeShelf, mark_of, opened, parts_of
+from quorate.execute.runtimes.shelf import KEY_FILE, PASSED, ArtefactName, RuntimeShelf, mark_of, opened, parts_of
 from quorate.execute.runtimes.wheels import checked_wheel, downloaded_wheel
 from quorate.execute.wasm.artefacts import KEY_BYTES, ArtefactStore
 from quorate.execute.wasm.machine_code import CODE
@@ -195,7 +195,7 @@ class Installer:
         except UnsupportedMachine:
             store.remove(*mark)
             raise
-        _keep(store, mark, b"passed")
+        _keep(store, mark, PASSED)
 
     async def _output(self, task: Task, store: ArtefactStore, parts: dict[str, ArtefactName]) -> bytes:
         pool = WorkerPool(SETTINGS, installed=lambda digest: opened(store, parts))

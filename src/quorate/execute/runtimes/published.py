@@ -16,7 +16,6 @@ from quorate.model.runtime import Runtime
 from quorate.model.units import MIB, Digest
 
 TABLE = Path(__file__).with_name("published.toml")
-STARTER = Path(__file__).with_name("starter.py.txt")
 SCRIPT_ENTRY, PRELUDE_ENTRY = "__main__", "prelude"
 LIBRARY, FONTS, IMAGE = "library", "fonts", "image"
 """The files of an installed runtime beside its machine code."""
@@ -40,7 +39,8 @@ class PinnedWheel(NamedTuple):
 
 class PublishedRuntime(NamedTuple):
     """A job names `program`, whose bytes are `description`. A script can import the top-level `modules`. `packages` has
-    the version of each package by its normalised name."""
+    the version of each package by its normalised name. `earlier` has what earlier releases called by this name, the
+    newest first."""
 
     runtime: Runtime
     description: bytes
@@ -51,6 +51,12 @@ class PublishedRuntime(NamedTuple):
     wheel: PinnedWheel
     compile_bytes: int
     compile_time: str
+    earlier: tuple[PublishedRuntime, ...] = ()
+
+    @property
+    def editions(self) -> tuple[PublishedRuntime, ...]:
+        """This one and the earlier ones. Providers offer each, so that they have one in common with older nodes."""
+        return (self, *self.earlier)
 
     @property
     def name(self) -> str:
@@ -69,9 +75,11 @@ class PublishedRuntime(NamedTuple):
 
 @cache
 def published() -> tuple[PublishedRuntime, ...]:
-    """All of them, the smallest first."""
-    starter = STARTER.read_text("utf-8")
-    return tuple(_read(name, row, starter) for name, row in tomllib.loads(TABLE.read_text("utf-8")).items())
+    """The newest edition of each, the smallest first."""
+    return tuple(
+        _read(name, row)._replace(earlier=tuple(_read(name, row | other) for other in row.get("earlier", ())))
+        for name, row in tomllib.loads(TABLE.read_text("utf-8")).items()
+    )
 
 
 def runtime_named(name: str) -> PublishedRuntime:
@@ -84,11 +92,11 @@ def runtime_named(name: str) -> PublishedRuntime:
 
 
 def runtime_of(digest: bytes) -> PublishedRuntime | None:
-    """The runtime that is the program with this digest."""
-    return next((known for known in published() if known.program.digest == digest), None)
+    """The runtime that is the program with this digest, in any edition."""
+    return next((one for known in published() for one in known.editions if one.program.digest == digest), None)
 
 
-def _read(name: str, row: dict[str, Any], starter: str) -> PublishedRuntime:
+def _read(name: str, row: dict[str, Any]) -> PublishedRuntime:
     digests = {key: Digest(bytes.fromhex(row[key])) for key in ("module", "library", "image") if key in row}
     runtime = Runtime(
         name=name,
@@ -98,7 +106,7 @@ def _read(name: str, row: dict[str, Any], starter: str) -> PublishedRuntime:
         environment=tuple(row["environment"].split()),
         prelude=row.get("prelude", ""),
         image=digests.get("image"),
-        starter=starter,
+        starter=TABLE.with_name(row["starter"]).read_text("utf-8"),
         memory_bytes_min=row["memory_mib_min"] * MIB,
     )
     description = encode(runtime)

@@ -6,6 +6,7 @@ passed. An artefact is named after all that it depends on, so two versions of Qu
 
 from __future__ import annotations
 
+import contextlib
 import os
 from pathlib import Path
 from typing import NamedTuple
@@ -14,13 +15,15 @@ from quorate.errors import WorldError
 from quorate.execute.pool.child import PreparedFiles
 from quorate.execute.runtimes.published import FONTS, IMAGE, LIBRARY, PublishedRuntime, published, runtime_of
 from quorate.execute.wasm.artefacts import KEY_BYTES, ArtefactStore, cache_folder
-from quorate.execute.wasm.machine_code import CODE
+from quorate.execute.wasm.machine_code import CODE, MAC_BYTES
 from quorate.execute.wasm.settings import artefact_kind
 from quorate.model.runtime import Runtime
 from quorate.model.units import Digest
 
 VARIABLE = "QUORATE_RUNTIMES"
 KEY_FILE = "artefact.key"
+PASSED = b"passed"
+"""The content of a mark."""
 
 
 class ArtefactName(NamedTuple):
@@ -53,7 +56,7 @@ class RuntimeShelf:
 
     def __init__(self, folder: Path | None = None) -> None:
         self.folder = folder or Path(os.environ.get(VARIABLE) or cache_folder() / "runtimes").absolute()
-        self._complete_at: dict[str, int] = {}
+        self._complete_at: dict[Digest, int] = {}
         """For each runtime that was found complete, when its folder had last changed."""
 
     def store(self, name: str) -> ArtefactStore | None:
@@ -70,16 +73,26 @@ class RuntimeShelf:
             changed_ns = os.lstat(os.path.join(self.folder, known.name, "artefacts")).st_ctime_ns
         except OSError:
             return False
-        if self._complete_at.get(known.name) != changed_ns:  # a node asks this twice for each job of its owner
+        if self._complete_at.get(known.program.digest) != changed_ns:  # a node asks this twice for each job
             store, parts = self.store(known.name), (mark_of(known.runtime), *parts_of(known.runtime).values())
             if store is None or not all(store.has(*part) for part in parts):
                 return False
-            self._complete_at[known.name] = changed_ns
+            self._complete_at[known.program.digest] = changed_ns
         return True
+
+    def is_for_another_build(self, known: PublishedRuntime) -> bool:
+        """Whether the operator has added the runtime, but only for another wasmtime or another release."""
+        store = self.store(known.name)
+        if store is None or store.has(*mark_of(known.runtime)):
+            return False
+        with contextlib.suppress(OSError):  # The name of another build's mark is unknown, but no part is so small.
+            return any(path.stat().st_size == len(PASSED) + MAC_BYTES for path in store.folder.glob("*.artefact"))
+        return False
 
     def capabilities(self, memory_bytes: int) -> tuple[str, ...]:
         """The words for an offer of a provider whose guests may have this much memory."""
-        fitting = (known for known in published() if known.runtime.memory_bytes_min <= memory_bytes)
+        editions = (one for known in published() for one in known.editions)
+        fitting = (known for known in editions if known.runtime.memory_bytes_min <= memory_bytes)
         return tuple(known.capability for known in fitting if self.has(known))
 
     def files(self, digest: Digest) -> PreparedFiles | None:
