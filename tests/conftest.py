@@ -53,6 +53,7 @@ MAKES_OWN = ("MAKEFLAGS", "MAKELEVEL", "MFLAGS", "MAKEOVERRIDES")
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--rewrite", action="store_true", help="write the transcripts in tests/transcripts anew")
+    parser.addoption("--reverse", action="store_true", help="run the last test first; none may depend on the order")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -66,6 +67,12 @@ def pytest_configure(config: pytest.Config) -> None:
     vars(signing)["crypto_sign_open"] = lru_cache(maxsize=4096)(crypto_sign_open)
     for marker in MARKERS:
         config.addinivalue_line("markers", marker)
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if config.getoption("--reverse"):
+        items.reverse()
 
 
 def pytest_collection_finish() -> None:
