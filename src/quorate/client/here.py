@@ -8,7 +8,6 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 from quorate.client.address import courier_for
@@ -18,7 +17,7 @@ from quorate.client.elements import Element
 from quorate.client.sealing import Parties, quoted_core
 from quorate.errors import AboveCap, InvalidField, JobFailed, RunTimeout
 from quorate.execute.arrays import Arrays
-from quorate.execute.containers.engine import Containers, WithContainers
+from quorate.execute.containers.engine import Containers, WithContainers, temporary_place
 from quorate.execute.containers.task import ContainerTask
 from quorate.execute.engine import Engine, Execution, Module, RunEnd, Task
 from quorate.execute.functions.task import FunctionTask
@@ -108,7 +107,7 @@ def _engine(task: Task, slots: int, stack: AsyncExitStack) -> Engine:
         return WithResidents(pool, settings, ModelWorker, FunctionWorker)
     if not isinstance(task, ContainerTask):
         return pool
-    return WithContainers(pool, Containers(Path(stack.enter_context(TemporaryDirectory())) / "roots", slots))
+    return WithContainers(pool, Containers(Path(stack.enter_context(temporary_place())) / "roots", slots))
 
 
 def _ran(execution: Execution, run_ms: int) -> RanHere:

@@ -1,18 +1,14 @@
 """The prime-order group ristretto255 (RFC 9496). It uses libsodium through the `rbcl` binding, and adds checks that the
 binding lacks.
 
-Known faults of rbcl 1.1.2: each import leaves a copy of libsodium on disk. For an invalid point, its
-`allow_scalar_zero` multiplications and its addition return the identity instead of an error. Scalars above the group
-order are reduced silently. So call `check_point` and `check_scalar` for all points and scalars from outside before you
-use them.
+Known faults of rbcl 1.1.2: for an invalid point, its `allow_scalar_zero` multiplications and its addition return the
+identity instead of an error. Scalars above the group order are reduced silently. So call `check_point` and
+`check_scalar` for all points and scalars from outside before you use them.
 """
 
 from __future__ import annotations
 
-import contextlib
 from functools import cache
-from importlib import import_module
-from pathlib import Path
 from typing import Any
 
 from quorate.crypto.digests import xof
@@ -30,13 +26,9 @@ Scalar = bytes
 @cache
 def library() -> Any:
     """The binding. It is loaded at its first use, because that is slow and only private jobs and validators need it."""
-    import rbcl
+    from quorate.crypto.rbcl_loading import load_rbcl
 
-    # Each import of rbcl writes its libsodium, 2.7 MB, to a new temporary file, loads it and leaves the file behind.
-    # What is loaded stays loaded without its name (not on Windows, where a file in use cannot go).
-    with contextlib.suppress(OSError):
-        Path(import_module("rbcl._sodium").lib_path).unlink()
-    return rbcl
+    return load_rbcl()
 
 
 def scalar(number: int) -> Scalar:

@@ -30,6 +30,7 @@ from quorate.model.units import KIB
 CLOSE_S = 1
 KEEP_ALIVE_S = 75
 HEAD_BYTES_MAX = 16 * KIB
+_TCP_NOTSENT_LOWAT = getattr(socket, "TCP_NOTSENT_LOWAT", 25)  # the Python of conda lacks the name
 STEP_BYTES = 64 * KIB
 ACCEPTS_AT_ONCE = 32
 FILES_PER_CONNECTION = 4
@@ -190,7 +191,7 @@ class _Crowd:
         if plain.family != socket.AF_UNIX:
             plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             # Otherwise the kernel holds megabytes for a slow reader, and hides its pace.
-            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, STEP_BYTES)
+            plain.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, STEP_BYTES)
         connection = _Connection(self, address, plain)
         self._all[connection] = self._by_address.setdefault(address, {})[connection] = None
 

@@ -10,6 +10,7 @@ import signal
 import threading
 import time
 
+from quorate.execute import linux_calls
 from quorate.execute.token_bucket import TokenBucket
 
 WHOLE_CORE = 1000
@@ -42,7 +43,7 @@ class _Governed:
 
     def __init__(self, pid: int, per_mille: int) -> None:
         self._pid, self._per_mille = pid, per_mille
-        self.descriptor = os.pidfd_open(pid)
+        self.descriptor = linux_calls.pidfd_open(pid)
         self._account: CpuAccount | None = None
         self._is_stopped = False
 
@@ -51,7 +52,7 @@ class _Governed:
         self._account = self._account or CpuAccount(self._per_mille, used_s)
         must_rest = self._account.rest_s(used_s) > 0
         if must_rest or self._is_stopped:
-            signal.pidfd_send_signal(self.descriptor, signal.SIGSTOP if must_rest else signal.SIGCONT)
+            linux_calls.pidfd_send_signal(self.descriptor, signal.SIGSTOP if must_rest else signal.SIGCONT)
         self._is_stopped = must_rest
 
 

@@ -7,14 +7,13 @@ a long silence is there at once. The pool does not trust what it sees: any numbe
 
 from __future__ import annotations
 
-import fcntl
 import mmap
-import os
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
 from quorate.errors import WorldError
+from quorate.execute import linux_calls
 from quorate.execute.engine import Glimpse, Tail
 from quorate.model.live import PROGRESS_MAX, STREAMS, TAIL_BYTES
 from quorate.model.units import AMOUNT_MAX
@@ -31,9 +30,10 @@ _NO_STEP, _NO_PROGRESS = 0, PROGRESS_MAX + 1
 def new_porthole() -> Iterator[int]:
     """The descriptor of new memory for a porthole. Nobody can change its size, so that reading it never faults."""
     try:
-        with open(os.memfd_create("porthole", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING), "wb", buffering=0) as memory:
+        with open(linux_calls.memfd_create("porthole"), "wb", buffering=0) as memory:
             memory.truncate(PORTHOLE_BYTES)
-            fcntl.fcntl(memory, fcntl.F_ADD_SEALS, fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_GROW | fcntl.F_SEAL_SEAL)
+            seals = linux_calls.SEAL_SHRINK | linux_calls.SEAL_GROW | linux_calls.SEAL_SEAL
+            linux_calls.add_seals(memory.fileno(), seals)
             yield memory.fileno()
     except OSError as fault:
         raise WorldError(f"a worker process cannot be started: {fault}", field="worker") from None

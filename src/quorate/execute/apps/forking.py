@@ -15,6 +15,7 @@ import sys
 import weakref
 from collections.abc import Callable, Mapping, Sequence
 
+from quorate.execute import linux_calls
 from quorate.execute.pool.child import SEND_BUFFER_BYTES, spawn
 
 COMMAND = (sys.executable, "-I", "-B", "-m", "quorate.execute.apps.process")
@@ -67,7 +68,7 @@ def _end(channel: socket.socket, process: subprocess.Popen[bytes]) -> None:
 def kill(process: int) -> None:
     """A descriptor of a process never names a later one with the same id."""
     with contextlib.suppress(ProcessLookupError):
-        signal.pidfd_send_signal(process, signal.SIGKILL)
+        linux_calls.pidfd_send_signal(process, signal.SIGKILL)
 
 
 def fork_on_demand() -> tuple[int, list[int]]:
@@ -80,7 +81,7 @@ def fork_on_demand() -> tuple[int, list[int]]:
         if not os.fork():
             os.dup2(descriptors[0], 0)
             os.close(descriptors[0])
-            own = os.pidfd_open(os.getpid())
+            own = linux_calls.pidfd_open(os.getpid())
             socket.send_fds(standard_input, [os.getpid().to_bytes(_PID_BYTES, "little")], [own])
             os.close(own)
             standard_input.detach()

@@ -12,6 +12,7 @@ from collections import OrderedDict
 
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import MalformedBytes, UnknownBlob, UserError, WorldError
+from quorate.execute import linux_calls
 from quorate.execute.apps.forking import AppForker
 from quorate.execute.apps.orders import module_branch, module_in, release_fault
 from quorate.execute.apps.pieces import Pieces
@@ -102,7 +103,7 @@ class AppShelf:
 
     async def _files(self, release: Release, pieces: Pieces) -> tuple[PreparedFiles, ...]:
         if known := runtime_of(release.runtime or b""):
-            return await self._runtime(known), PreparedFiles({IMAGE: os.memfd_create("quorate app")})
+            return await self._runtime(known), PreparedFiles({IMAGE: linux_calls.memfd_create("quorate app")})
         branch = module_branch(release, pieces)
         if branch.size_bytes <= SMALL_MODULE_BYTES:
             return ()

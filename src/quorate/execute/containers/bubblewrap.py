@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 import resource
 import subprocess
 from functools import partial
 
-from quorate.execute import jail
+from quorate.execute import jail, linux_calls
 from quorate.execute.containers import scratch
 from quorate.execute.containers.calls import container_filter
 from quorate.execute.containers.task import GUEST_ID, OPEN_FILES_MAX, PROCESSES_MAX, ContainerTask
@@ -73,9 +72,9 @@ def _limit(memory_bytes: int) -> None:
 
 def _in_memory(content: bytes) -> int:
     """A file without a name that nobody can change."""
-    descriptor = os.memfd_create("container", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)
+    descriptor = linux_calls.memfd_create("container")
     with open(descriptor, "wb", closefd=False) as file:
         file.write(content)
         file.seek(0)
-    fcntl.fcntl(descriptor, fcntl.F_ADD_SEALS, fcntl.F_SEAL_WRITE | fcntl.F_SEAL_GROW | fcntl.F_SEAL_SHRINK)
+    linux_calls.add_seals(descriptor, linux_calls.SEAL_WRITE | linux_calls.SEAL_GROW | linux_calls.SEAL_SHRINK)
     return descriptor

@@ -21,6 +21,8 @@ from quorate.execute.containers.task import LAYERS, ContainerTask
 from quorate.execute.cpu_share import WHOLE_CORE
 from quorate.execute.engine import Engine, Execution, Glimpse, Task
 from quorate.execute.jail import machine_name
+from quorate.execute.wasm.artefacts import cache_folder
+from quorate.execute.wasm.machine_code import forbids_execution
 from quorate.model.program import CONTAINER
 from quorate.model.trap import RunStatus
 from quorate.model.workspace import files_bytes
@@ -38,6 +40,7 @@ class Containers:
         """Of the containers that have started."""
         self._bubblewrap = shutil.which("bwrap") or ""
         self._cpu_per_mille = cpu_per_mille
+        self._place = folder.parent
         self._roots = ImageRoots(folder)
         self._slots = asyncio.Semaphore(slots)
 
@@ -81,6 +84,8 @@ class Containers:
             return "containers need Linux on x86-64 or aarch64"
         if not self._bubblewrap:
             return "bubblewrap is not installed; fix: apt install bubblewrap"
+        if forbids_execution(self._place):
+            return f"{self._place} is mounted noexec; fix: mount it with exec, or choose another QUORATE_HOME"
         try:
             return probe_fault(await self._run(await asyncio.to_thread(probe_task)))
         except (QuorateError, OSError) as fault:
@@ -117,9 +122,18 @@ class Containers:
             del self.glimpses[task.id]
 
 
+def temporary_place() -> tempfile.TemporaryDirectory[str]:
+    """A folder from which the programs of an image may run, also if that for temporary files is mounted `noexec`."""
+    parent = Path(tempfile.gettempdir())
+    if forbids_execution(parent):
+        parent = cache_folder()
+        parent.mkdir(parents=True, exist_ok=True)
+    return tempfile.TemporaryDirectory(prefix="quorate-", dir=parent)
+
+
 async def lack_of_containers() -> str:
     """Why this machine cannot run containers. Empty if it has just run one."""
-    with tempfile.TemporaryDirectory(prefix="quorate-") as folder:
+    with temporary_place() as folder:
         containers = Containers(Path(folder) / "containers", 1)
         await containers.start()
         return containers.lack

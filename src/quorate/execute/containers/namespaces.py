@@ -13,7 +13,7 @@ import signal
 from pathlib import Path
 
 from quorate.errors import UnsupportedMachine
-from quorate.execute import jail
+from quorate.execute import jail, linux_calls
 
 _NEW_MOUNTS, _NEW_USERS, _NEW_PROCESSES = 0x00020000, 0x10000000, 0x20000000
 _NO_SETUID_OR_DEVICES, _NO_EXEC, _BIND = 0x6, 0x8, 0x1000
@@ -55,7 +55,7 @@ def mount_working_folder(target: Path) -> None:
 def _outlive(first: int, line: int) -> None:
     events = select.poll()
     events.register(line, select.POLLRDHUP)
-    events.register(os.pidfd_open(first), select.POLLIN)
+    events.register(linux_calls.pidfd_open(first), select.POLLIN)
     events.poll()
     os.kill(first, signal.SIGKILL)
     os.waitpid(first, 0)  # returns only when the kernel has ended all processes of the namespace

@@ -13,6 +13,7 @@ from collections.abc import Callable
 import msgspec
 
 from quorate.errors import UnsupportedMachine
+from quorate.execute import linux_calls
 from quorate.execute.containers import bubblewrap, scratch
 from quorate.execute.containers.messages import ContainerNews, RunContainer
 from quorate.execute.containers.share import ContainerShare, signal_all
@@ -85,7 +86,7 @@ class _Container:
 
     def watch(self, tell: Callable[[ContainerNews], None]) -> None:
         """Returns when the command has ended, or is above a limit."""
-        ended = os.pidfd_open(self._process.pid)
+        ended = linux_calls.pidfd_open(self._process.pid)
         look_at = news_at = time.monotonic() + LOOK_S
         while self._process.poll() is None and self._exceeded() is None:
             ready, _, _ = select.select([ended, *self._streams], [], [], max(0, look_at - time.monotonic()))

@@ -21,7 +21,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from quorate.errors import MalformedBytes, QuorateError, WorldError
-from quorate.execute import frames
+from quorate.execute import frames, linux_calls
 from quorate.execute.engine import Execution, Glimpse, Task
 from quorate.execute.pool.halts import ticks_of
 from quorate.execute.porthole import Porthole, new_porthole
@@ -120,7 +120,7 @@ class Child:
         with new_porthole() as porthole:
             self._porthole = Porthole(porthole)
             self._socket, self._process = _start(settings, porthole)
-        self._pidfd = os.pidfd_open(self._process.pid)
+        self._pidfd = linux_calls.pidfd_open(self._process.pid)
         self._loop.add_reader(self._socket.fileno(), self._readable)
         self._loop.add_reader(self._pidfd, self._ended)
         inherited = {digest: files.descriptors for digest, files in settings.prepared.items()}

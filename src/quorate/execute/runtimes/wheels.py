@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import io
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -64,7 +65,7 @@ def run_pip(*words: str, timeout_s: float | None = None) -> subprocess.Completed
 
 
 def _pip_command() -> list[str]:
-    """An environment that uv has made has no pip. Then the machine's will do, or the copy that Python comes with."""
+    """An environment that uv has made has no pip. Then the machine's will do, Python's own copy, or one of uv."""
     if find_spec("pip"):
         return [sys.executable, "-P", "-m", "pip"]
     if program := shutil.which("pip3"):
@@ -72,7 +73,10 @@ def _pip_command() -> list[str]:
     bundled = sysconfig.get_config_var("WHEEL_PKG_DIR") or f"{sysconfig.get_path('stdlib')}/ensurepip/_bundled"
     for wheel in Path(bundled).glob("pip-*.whl"):
         return [sys.executable, str(wheel / "pip")]
-    raise WorldError("not installed, and downloads need it", field="pip", fix="install it, as with: uv pip install pip")
+    if program := shutil.which("uv"):
+        return [program, "tool", "run", "--quiet", "--python", sys.executable, "pip"]
+    fix = f"install it, as with: uv pip install --python {shlex.quote(sys.executable)} pip"
+    raise WorldError("not installed, and downloads need it", field="pip", fix=fix)
 
 
 def _by_hand(pin: PinnedWheel) -> str:

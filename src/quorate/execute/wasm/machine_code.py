@@ -3,22 +3,43 @@ a MAC. The engine reads only the first part. With the outline, a worker never ne
 
 from __future__ import annotations
 
+import contextlib
 import os
+from collections.abc import Iterator
 
 import msgspec
 
+from quorate.execute import linux_calls
 from quorate.execute.wasm.sections import Outline
 
 CODE = "code"
 """The name of this file among those that a prepared worker inherits."""
 MAC_BYTES = 32
 _SIZE_BYTES = 4
+_COPY_BYTES = 1 << 30
 
 
 def trailer_of(outline: Outline) -> bytes:
     """What stands between the code and the MAC."""
     encoded = msgspec.msgpack.encode(outline)
     return encoded + len(encoded).to_bytes(_SIZE_BYTES, "little")
+
+
+def forbids_execution(place: int | os.PathLike[str] | str) -> bool:
+    """Whether this file or folder lies on a mount with `noexec`."""
+    return bool(os.statvfs(place).f_flag & getattr(os, "ST_NOEXEC", 0))
+
+
+@contextlib.contextmanager
+def executable_path(descriptor: int) -> Iterator[str]:
+    """A name by which the engine can map the code. On a mount with `noexec`, it is that of a copy in memory."""
+    if not forbids_execution(descriptor):
+        yield f"/proc/self/fd/{descriptor}"
+        return
+    with open(linux_calls.memfd_create("machine code"), "wb", buffering=0) as copy:
+        while os.sendfile(copy.fileno(), descriptor, copy.tell(), _COPY_BYTES):
+            pass
+        yield f"/proc/self/fd/{copy.fileno()}"
 
 
 def outline_in(descriptor: int, has_functions: bool = True) -> Outline:

@@ -153,6 +153,10 @@ def test_an_environment_without_pip_borrows_one(tmp_path, monkeypatch) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(WorldError, match="pip: not installed"):
         packed(needing("any"), "python")
+    (tmp_path / "uv").write_text('#!/bin/sh\necho "uv $1 $2" >&2; exit 1')
+    (tmp_path / "uv").chmod(0o755)
+    with pytest.raises(MissingPackage, match="uv tool run"):
+        packed(needing("any"), "python")
     wheel("pip", {"pip/__main__.py": "raise SystemExit('the copy of Python')"})
     with pytest.raises(MissingPackage, match="the copy of Python"):
         packed(needing("any"), "python")

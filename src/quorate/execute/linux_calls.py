@@ -1,0 +1,49 @@
+"""Calls of Linux that many builds of Python lack.
+
+Python has them only if it was compiled against a recent C library. The builds of conda, and others that are made to run
+everywhere, were not. So these go to the C library of this machine. Each raises OSError.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+from functools import cache
+
+SEAL_SEAL, SEAL_SHRINK, SEAL_GROW, SEAL_WRITE = 1, 2, 4, 8
+_F_ADD_SEALS = 1033
+_MFD_CLOEXEC, _MFD_ALLOW_SEALING = 1, 2
+_PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434
+"""The same on every processor."""
+
+
+def memfd_create(name: str) -> int:
+    """The descriptor of a new file in memory, which may be sealed."""
+    return _checked(_libc().memfd_create(name.encode(), _MFD_CLOEXEC | _MFD_ALLOW_SEALING))
+
+
+def add_seals(descriptor: int, seals: int) -> None:
+    _checked(_libc().fcntl(descriptor, _F_ADD_SEALS, seals))
+
+
+def pidfd_open(pid: int) -> int:
+    return _syscall(_PIDFD_OPEN, pid, 0)
+
+
+def pidfd_send_signal(descriptor: int, signal: int) -> None:
+    _syscall(_PIDFD_SEND_SIGNAL, descriptor, signal, 0, 0)
+
+
+def _syscall(*numbers: int) -> int:
+    return _checked(_libc().syscall(*map(ctypes.c_long, numbers)))
+
+
+@cache
+def _libc() -> ctypes.CDLL:
+    return ctypes.CDLL(None, use_errno=True)
+
+
+def _checked(answer: int) -> int:
+    if answer < 0:
+        raise OSError(number := ctypes.get_errno(), os.strerror(number))
+    return answer
