@@ -7,8 +7,8 @@ A file survives a power cut only if both its bytes and its entry in the folder h
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
+import sys
 from pathlib import Path
 
 from quorate.errors import DISK_FULL_CODES, DiskFull, WorldError
@@ -16,7 +16,6 @@ from quorate.errors import DISK_FULL_CODES, DiskFull, WorldError
 FILE_MODE = 0o600
 FOLDER_MODE = 0o700
 _CREATE = os.O_CREAT | os.O_EXCL | os.O_WRONLY | os.O_CLOEXEC
-_FULL_SYNC: int | None = getattr(fcntl, "F_FULLFSYNC", None)  # macOS: fsync alone stops at the drive's cache
 
 
 def world_error(fault: OSError, path: Path, doing: str) -> WorldError:
@@ -61,8 +60,10 @@ def write_all(descriptor: int, data: bytes) -> None:
 
 
 def sync_descriptor(descriptor: int) -> None:
-    if _FULL_SYNC is not None:
-        fcntl.fcntl(descriptor, _FULL_SYNC)
+    if sys.platform == "darwin":  # there, fsync alone stops at the drive's cache
+        import fcntl
+
+        fcntl.fcntl(descriptor, fcntl.F_FULLFSYNC)
     elif hasattr(os, "fdatasync"):
         os.fdatasync(descriptor)
     else:
@@ -94,6 +95,13 @@ def replace_file(path: Path, data: bytes) -> None:
         raise world_error(fault, path, "writing") from None
 
 
+def await_lock(descriptor: int) -> None:
+    """Waits until nobody else holds the lock of this file, and holds it until the file is closed."""
+    import fcntl  # not at the top: a client that only runs jobs takes no lock, and its system may lack the module
+
+    fcntl.flock(descriptor, fcntl.LOCK_EX)
+
+
 class ProcessLock:
     """A lock on a file with at most one holder, over all processes and also within this one.
 
@@ -105,6 +113,8 @@ class ProcessLock:
     _held: set[Path] = set()  # noqa: RUF012 - one register for the process
 
     def __init__(self, path: Path) -> None:
+        import fcntl
+
         self._path = path.resolve()
         if self._path in ProcessLock._held:
             raise self._taken(os.getpid())

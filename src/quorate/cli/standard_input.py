@@ -45,6 +45,8 @@ def _is_ready(descriptor: int, seconds: float) -> bool:
 
 
 def _is_output_of_a_process(pipe: os.stat_result) -> bool:
+    if not os.path.exists("/proc/self"):
+        return True  # nobody can tell, and a wait is better than a wrong result
     for pid in filter(str.isdecimal, os.listdir("/proc")):
         with contextlib.suppress(OSError):
             if os.path.samestat(os.stat(f"/proc/{pid}/fd/1"), pipe):

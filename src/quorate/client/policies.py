@@ -7,7 +7,6 @@ its own copy refuses.
 from __future__ import annotations
 
 import asyncio
-import fcntl
 import os
 import time
 from collections.abc import Callable, Collection, Sequence
@@ -15,7 +14,7 @@ from functools import lru_cache, partial
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.adapters.files import replace_file, world_error
+from quorate.adapters.files import await_lock, replace_file, world_error
 from quorate.client.courier import Courier
 from quorate.client.draws import Drawn, offer_of
 from quorate.credentials.checking import IssuersClaims, ProvedClaims, TrustFiles, claims_of, holding
@@ -89,7 +88,7 @@ class OwnPolicies:
     def _keep(self, text: SignedText) -> Rulebook:
         lock = os.open(self._home() / f"{FILE}.lock", os.O_CREAT | os.O_RDWR | os.O_CLOEXEC, 0o600)
         try:
-            fcntl.flock(lock, fcntl.LOCK_EX)
+            await_lock(lock)
             self.check(text)  # another process may have published meanwhile
             replace_file(self._home() / FILE, (book := self.book().taking(text)).to_bytes())
         finally:

@@ -10,12 +10,11 @@ Each change goes into the folder `credentials` of this machine at once. Other ma
 
 from __future__ import annotations
 
-import fcntl
 import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from quorate.adapters.files import make_private_folder, replace_file, world_error
+from quorate.adapters.files import await_lock, make_private_folder, replace_file, world_error
 from quorate.adapters.keys import read_secret, write_secret
 from quorate.client.keyring import Keyring
 from quorate.credentials import dids, issuing, openvc
@@ -43,7 +42,7 @@ class CredentialIssuer:
         try:
             make_private_folder(self._path)
             with (self._path / "lock").open("w") as lock:
-                fcntl.flock(lock, fcntl.LOCK_EX)
+                await_lock(lock.fileno())
                 if not self._keys():
                     self._new_key()
                 yield

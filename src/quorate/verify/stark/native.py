@@ -4,7 +4,6 @@ faster. It never verifies."""
 from __future__ import annotations
 
 import contextlib
-import resource
 import signal
 import subprocess
 import sys
@@ -28,6 +27,8 @@ def is_built_from(sources: bytes, program: Path = PROGRAM) -> bool:
 
 def native_answer(request: bytes, limits: ProverLimits, program: Path = PROGRAM) -> bytes:
     """Raises WireRefusal, RunTimeout or Interrupted. Secrets go through a pipe, where no other user sees them."""
+    import resource  # not at the top: a client looks for this program also on a system without the module
+
     pipe, said = subprocess.PIPE, list[bytes]()
     with subprocess.Popen([program], stdin=pipe, stdout=pipe, stderr=pipe) as process:
         with contextlib.suppress(ProcessLookupError, PermissionError, ValueError):  # it has ended, or has less already
