@@ -20,8 +20,8 @@ from quorate.execute.kinds.contract import LEDGER_SAYS
 from quorate.execute.runtimes.published import published
 from quorate.execute.wasm.wasi.abi import CALL_NEEDS
 from quorate.model import cause, split
-from quorate.model.network import PROTOCOL_VERSION
 from quorate.model.offer import RAY_WEAKENS
+from quorate.model.protocols import NEWEST
 from quorate.model.trap import VOTABLE
 from quorate.mpc.plans import cost, schedule
 from quorate.privacy.tiers import TIERS
@@ -48,7 +48,7 @@ def words() -> Form:
     of_services = _picked(service, "ALONE", "HISTORY", "PROGRAM", "VISITOR", "KEYS")
     others |= {f"service_{name}": sentence for name, sentence in of_services.items()}
     return {
-        "protocol_version": PROTOCOL_VERSION,
+        "protocol_version": NEWEST,
         "sentences": sentences | others | split.SENTENCES,
         "roots": {"amd": snp.ROOTS, "simulated": simulated.ROOTS},
         "votable": sorted(VOTABLE),

@@ -22,7 +22,8 @@ from quorate.ledger.journal import event_leaf
 from quorate.model.codec import Value, encode, noun
 from quorate.model.evidence import Proven
 from quorate.model.identity import Suite
-from quorate.model.network import PROTOCOL_VERSION, Checkpoint, Genesis
+from quorate.model.network import Checkpoint, Genesis
+from quorate.model.protocols import NEWEST
 from quorate.model.service import ServiceChanged, ServiceRecord, ServiceSeat
 from quorate.model.service_receipt import MemberWord, RecordProof, ServiceReceipt
 from quorate.model.signature import SALT_BYTES
@@ -68,7 +69,7 @@ class Signers:
         operators: Sequence[str] = OPERATORS,
         **rules: Any,
     ) -> None:
-        usual = {"version": PROTOCOL_VERSION, "name": "test", "suites": (Suite.ED25519,)}
+        usual = {"version": NEWEST, "name": "test", "suites": (Suite.ED25519,)}
         self.genesis = made(Genesis, ledger=tuple(who.bundle for who in ledger), **usual | rules)
         self.network, self.members, self.ledger = value_digest(self.genesis), members, ledger
         seats = tuple(

@@ -72,11 +72,17 @@ class Codec:
         return self._write_map(value | {"v": self._version}, entries(self._nouns[value["type"]], v=self._outermost))
 
     def _read_map(self, source: Source, fields: dict[str, Form]) -> Any:
-        source.expect(head(MAP, len(fields)))
+        later = source.number(MAP) - sum("since" not in form for form in fields.values())
         value = {}
         for name, form in fields.items():
+            if "since" in form and not (later > 0 and source.getvalue().startswith(text(name), source.tell())):
+                continue
             source.expect(text(name))
             value[name] = self._read(source, form)
+            if "since" in form:
+                need(str(value[name]) != str(form["default"]))
+                later -= 1
+        need(later == 0)
         return value
 
     def _read(self, source: Source, form: Form) -> Any:
@@ -111,7 +117,8 @@ class Codec:
         return self._read(source, form["of"])
 
     def _write_map(self, value: Any, fields: dict[str, Form]) -> bytes:
-        return head(MAP, len(fields)) + b"".join(text(key) + self._write(value[key], fields[key]) for key in fields)
+        keys = [key for key, form in fields.items() if key in value or "since" not in form]
+        return head(MAP, len(keys)) + b"".join(text(key) + self._write(value[key], fields[key]) for key in keys)
 
     def _write(self, item: Any, form: Form) -> bytes:
         match form["form"]:

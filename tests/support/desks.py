@@ -40,9 +40,10 @@ from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import KeyBundle, Suite
 from quorate.model.job import Job, JobLimits
 from quorate.model.live import StreamName
-from quorate.model.network import PROTOCOL_VERSION, Caps, Checkpoint, Genesis, Windows
+from quorate.model.network import Caps, Checkpoint, Genesis, Windows
 from quorate.model.offer import Offer, prices_of
 from quorate.model.outcome import Delivered, Outcome, Receipt, ending_of
+from quorate.model.protocols import NEWEST
 from quorate.model.signature import Stamp
 from quorate.model.submission import Accepted, Await, Draws, JobIds, QuoteRequest, Submission, Wraps
 from quorate.model.submission import Draw as DrawOfOne
@@ -173,7 +174,7 @@ def make_box(providers: int = 4, suite: Suite = Suite.ED25519) -> Box:
     ledger, node, client, *others = (Identity.generate(suite, os.urandom) for _ in range(providers + 3))
     genesis = made(
         Genesis,
-        version=PROTOCOL_VERSION,
+        version=NEWEST,
         epoch_ms=3_600_000,
         name="boxed",
         ledger=(ledger.bundle,),

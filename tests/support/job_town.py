@@ -47,11 +47,12 @@ from quorate.model.effects import Effect, Fetch, Post, Send
 from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import Suite
 from quorate.model.job import Job, JobCore, JobLimits
-from quorate.model.network import PROTOCOL_VERSION, Caps, Genesis, Joining, Windows
+from quorate.model.network import Caps, Genesis, Joining, Windows
 from quorate.model.offer import Offer, prices_of
 from quorate.model.outcome import Receipt
 from quorate.model.output import Log, Output
 from quorate.model.program import Program
+from quorate.model.protocols import NEWEST
 from quorate.model.resources import PLAIN
 from quorate.model.settlement import Settlement
 from quorate.model.signature import SALT_BYTES
@@ -132,7 +133,7 @@ class Town:
         ]
         return made(
             Genesis,
-            version=PROTOCOL_VERSION,
+            version=NEWEST,
             epoch_ms=3_600_000,
             name="town",
             ledger=(self.sequencer.bundle,),

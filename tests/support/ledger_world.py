@@ -39,9 +39,10 @@ from quorate.model.demands import Proof, Timeouts
 from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
 from quorate.model.job import Job, JobCore, JobLimits
-from quorate.model.network import PROTOCOL_VERSION, Caps, Genesis, Joining, Windows
+from quorate.model.network import Caps, Genesis, Joining, Windows
 from quorate.model.offer import Offer, Prices, prices_of
 from quorate.model.program import Program
+from quorate.model.protocols import NEWEST
 from quorate.model.resources import PLAIN
 from quorate.model.signature import SALT_BYTES, Stamp
 from quorate.model.transaction import Cancel, ForceCommit, ForceReveal, ForceRound, OpenEscrow, PostOffer, Settle
@@ -166,7 +167,7 @@ class World:
         ]
         self.genesis = made(
             Genesis,
-            version=PROTOCOL_VERSION,
+            version=NEWEST,
             epoch_ms=3_600_000,
             channel_window_ms=900_000,
             name="test",

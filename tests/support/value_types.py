@@ -1,6 +1,7 @@
 """Every value type of the product, and samples of each made from its declared fields alone.
 
-`least` has what a type must have: empty lists and texts, zeros, the first of several words, None. `full` has as much
+`least` has what a type must have: empty lists and texts, zeros, the first of several words, None, and no later
+field. `full` has as much
 as fits a page: two entries in a list, the largest numbers, the last word. Where fields bind each other, `BOUND` says
 how. No two byte fields of a sample are alike, so that mixed up fields show.
 """
@@ -84,7 +85,7 @@ def fields_of(kind: type[Value], plain: Mapping[str, Any]) -> Iterator[Field]:
     """Every field of a value and of the parts inside it; of a list its first entry; of a value inside only its
     place."""
     for field in described(kind).fields:
-        yield from _fields(Field((field.encode_name,), field.type, plain[field.encode_name]))
+        yield from _fields(Field((field.encode_name,), field.type, plain.get(field.encode_name, field.default)))
 
 
 def _fields(field: Field) -> Iterator[Field]:
@@ -94,7 +95,8 @@ def _fields(field: Field) -> Iterator[Field]:
         return
     if isinstance(info, inspect.StructType) and info.tag is None:
         for inner in info.fields:
-            yield from _fields(Field((*field.path, inner.encode_name), inner.type, field.plain[inner.encode_name]))
+            plain = field.plain.get(inner.encode_name, inner.default)
+            yield from _fields(Field((*field.path, inner.encode_name), inner.type, plain))
     elif isinstance(info, inspect.VarTupleType) and field.plain:
         yield from _fields(Field((*field.path, 0), info.item_type, field.plain[0]))
     elif isinstance(info, inspect.TupleType):
@@ -162,7 +164,8 @@ def filler(place: str, size: int) -> bytes:
 def _sample(kind: type[msgspec.Struct], place: str, full: bool) -> Any:
     info = described(kind)
     assert isinstance(info, inspect.StructType)
-    made = {field.name: _of_type(field.type, f"{place}.{field.name}", full) for field in info.fields}
+    fields = (field for field in info.fields if full or field.required)
+    made = {field.name: _of_type(field.type, f"{place}.{field.name}", full) for field in fields}
     return kind(**(made | BOUND.get(kind, _unbound)(made, place, full)))
 
 
@@ -390,8 +393,9 @@ def _from_json(info: inspect.Type, data: Any) -> Any:
             return bytes.fromhex(data)
         case inspect.StructType():
             names = {"type"} if info.tag else set()
-            assert set(data) == {field.encode_name for field in info.fields} | names
-            return info.cls(**{field.name: _from_json(field.type, data[field.encode_name]) for field in info.fields})
+            fields = [field for field in info.fields if field.required or field.encode_name in data]
+            assert set(data) == {field.encode_name for field in fields} | names
+            return info.cls(**{field.name: _from_json(field.type, data[field.encode_name]) for field in fields})
         case inspect.VarTupleType():
             return tuple(_from_json(info.item_type, item) for item in data)
         case inspect.TupleType():
@@ -420,7 +424,7 @@ def _with(plain: Any, path: Path, item: Any) -> Any:
     if not path:
         return item
     copy = dict(plain) if isinstance(plain, dict) else list(plain)
-    copy[path[0]] = _with(copy[path[0]], path[1:], item)  # type: ignore[index]
+    copy[path[0]] = _with(copy[path[0]], path[1:], item) if path[1:] else item  # type: ignore[index]
     return copy
 
 

@@ -17,13 +17,16 @@ from quorate.model.demands import Demands, Proof
 from quorate.model.identity import KeyBundle
 from quorate.model.job import JobCore
 from quorate.model.network import CHANNEL_WINDOW_MS, TERM_MS, Genesis, GenesisAccount
+from quorate.model.offer import Offer
 from quorate.model.program import Program
+from quorate.model.protocols import NEWEST
 from quorate.model.units import MicroCredits
 
 V = TypeVar("V", bound=msgspec.Struct)
 USUAL: dict[type[msgspec.Struct], dict[str, Any]] = {
     Genesis: {"channel_window_ms": CHANNEL_WINDOW_MS, "term_ms_max": TERM_MS},
     JobCore: {"dispute_disclosure": "none"},
+    Offer: {"protocol": NEWEST},
     Program: {"wasm_tier": "none"},
 }
 """Words that are taken for granted, where the least sample has another."""

@@ -17,8 +17,9 @@ from quorate.crypto.secp256k1 import EvmKey
 from quorate.crypto.signing import Identity
 from quorate.model.identity import Suite
 from quorate.model.job import JobLimits
-from quorate.model.network import CHANNEL_WINDOW_MS, PROTOCOL_VERSION, Caps, Genesis, GenesisAccount, Joining, Windows
+from quorate.model.network import CHANNEL_WINDOW_MS, Caps, Genesis, GenesisAccount, Joining, Windows
 from quorate.model.offer import Offer, TierPrice, prices_of
+from quorate.model.protocols import NEWEST
 from quorate.model.units import DAY_MS, MIB, Digest, Fuel, MicroCredits, Millis, NodeId
 from quorate.model.validators import SeatKeys
 from quorate.node.roles.provider.selftest import OFFER_VALID_MS
@@ -42,7 +43,7 @@ def genesis_of(identities: Mapping[str, Identity], operators: Mapping[str, str],
     operators = {**operators, **validators}
     return made(
         Genesis,
-        version=PROTOCOL_VERSION,
+        version=NEWEST,
         channel_window_ms=CHANNEL_WINDOW_MS,
         epoch_ms=3_600_000,
         name="world",

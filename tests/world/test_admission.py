@@ -21,7 +21,7 @@ from quorate import errors
 from quorate.adapters.transport.limits import DIRECT_MEMBERS_MAX, check_room
 from quorate.model.admission import DeskRefusal, DeskRequest, JoinRequest, RenewRequest, Welcome
 from quorate.model.codec import decode, encode
-from quorate.model.network import PROTOCOL_VERSION
+from quorate.model.protocols import NEWEST
 from quorate.model.transaction import TransferCredits
 from quorate.node.admission import puzzle
 from quorate.node.admission.forms import Newcomer, read_answer, signed_request
@@ -195,7 +195,7 @@ def test_the_desk_believes_no_check_of_the_newcomer() -> None:
             (errors.InvitationRefused, signed_request(replace(good, secret=b""), signers)),
             (errors.ClockSkew, signed_request(replace(good, now_ms=0), signers)),
             (errors.WrongNetwork, signed_request(replace(good, network=bytes(32)), signers)),
-            (errors.OtherVersion, cbor2.dumps({"version": PROTOCOL_VERSION + 1, "other": "fields"})),
+            (errors.OtherVersion, cbor2.dumps({"version": NEWEST + 1, "other": "fields"})),
         ):
             with pytest.raises(error):
                 read_answer(await ask_desk(world, question), Welcome)
@@ -211,7 +211,7 @@ def test_the_newcomer_believes_no_desk_of_another_version_or_network() -> None:
         good, others = await join(world, line, ANN), await join(world, line, ANN._replace(tls_key=BEN.tls_key))
         terms = await ask_desk(world, b"")
         for error, *answers in (
-            (errors.OtherVersion, cbor2.dumps({"version": PROTOCOL_VERSION + 1})),
+            (errors.OtherVersion, cbor2.dumps({"version": NEWEST + 1})),
             (errors.WrongNetwork, terms, encode(replace(good, genesis=encode(replace(world.town.genesis, name="x"))))),
             (errors.WrongNetwork, terms, encode(replace(good, authority_pem=good.certificate_pem))),
             (errors.BadSignature, terms, encode(replace(good, certificate_pem=CERTIFIER.certificate_pem))),

@@ -26,6 +26,7 @@ from quorate.execute.engine import Engine
 from quorate.model.offer import Offer
 from quorate.model.units import NodeId
 from quorate.node.own_ports import Ports
+from quorate.node.releases import Releases
 from quorate.node.role import Role
 from quorate.node.roles.ledger.pace import USUAL_PACE, HistoryPace
 from quorate.node.roles.provider.duty import Duty
@@ -134,6 +135,7 @@ class Town:
     def node(self, name: str, ports: Ports) -> Shell:
         """The node of `name`, not started yet."""
         node = Shell(self.genesis, self.network, self.identities[name], ports, self.keep_days)
+        node.part(Releases)
         way = self.ways.get(name, "")
         if name == "sequencer":
             node.take(Sequencer(node, self.cast.pace))

@@ -462,6 +462,13 @@ type AskReadNotes struct {
 
 func (AskReadNotes) ValueNoun() string { return "ask_read_notes" }
 
+// Asks a member which release it runs.
+type AskRelease struct {
+	Network Digest `json:"network"`
+}
+
+func (AskRelease) ValueNoun() string { return "ask_release" }
+
 // A provider's signed offer for an ask, or else its `refusal`. In an auction, `salt` opens the bid.
 type AskReply struct {
 	Network Digest  `json:"network"`
@@ -901,15 +908,18 @@ type CheckProof struct {
 func (CheckProof) ValueNoun() string { return "check_proof" }
 
 // The state of the ledger after `height` blocks: the log has `size` events and the Merkle root `root`, and `state` is
-// the digest of the state. The validators of `era` all sign the same bytes; a sequencer stays in era 0.
+// the digest of the state. The validators of `era` all sign the same bytes; a sequencer stays in era 0. `protocol` is
+// in force after that block. A checkpoint gets no further field, because a node that is too old learns by it that it
+// must stop.
 type Checkpoint struct {
-	Network Digest `json:"network"`
-	Era     int64  `json:"era"`
-	Height  int64  `json:"height"`
-	Size    int64  `json:"size"`
-	Root    Digest `json:"root"`
-	State   Digest `json:"state"`
-	TimeMs  int64  `json:"time_ms"`
+	Network  Digest `json:"network"`
+	Era      int64  `json:"era"`
+	Height   int64  `json:"height"`
+	Size     int64  `json:"size"`
+	Root     Digest `json:"root"`
+	State    Digest `json:"state"`
+	TimeMs   int64  `json:"time_ms"`
+	Protocol int64  `json:"protocol"`
 }
 
 func (Checkpoint) ValueNoun() string { return "checkpoint" }
@@ -1541,14 +1551,14 @@ type Gathering struct {
 
 func (Gathering) ValueNoun() string { return "gathering" }
 
-// The rules of a network. `version` is the version of the protocol. `ledger` has the keys that sign checkpoints. If
-// they are validators, `validators` has their other keys, in the same order; it is empty for a sequencer. With
-// `sequencer_evm`, a sequencer signs receipts for EVM contracts. `suites` has the accepted signature suites.
-// `threshold` is the fraction of members that must agree if a job names no number, such as (7, 10); the number is
-// rounded up. `reputation_gate` is the lowest reputation, of 10,000, with which a provider may be drawn. Providers
-// give `fee_per_mille` of their pay to a pot for rewards. `kibibyte_micro` is the price of one KiB that the ledger
-// keeps for ever: contracts pay it when they are deployed, and 0 makes that free. `draw_blocks` says which block gives
-// the beacon of an escrow: 0 the one with its transaction, 1 the next one. `epoch_ms` is the length of an epoch for
+// The rules of a network. `version` is its first protocol. `ledger` has the keys that sign checkpoints. If they are
+// validators, `validators` has their other keys, in the same order; it is empty for a sequencer. With `sequencer_evm`,
+// a sequencer signs receipts for EVM contracts. `suites` has the accepted signature suites. `threshold` is the
+// fraction of members that must agree if a job names no number, such as (7, 10); the number is rounded up.
+// `reputation_gate` is the lowest reputation, of 10,000, with which a provider may be drawn. Providers give
+// `fee_per_mille` of their pay to a pot for rewards. `kibibyte_micro` is the price of one KiB that the ledger keeps
+// for ever: contracts pay it when they are deployed, and 0 makes that free. `draw_blocks` says which block gives the
+// beacon of an escrow: 0 the one with its transaction, 1 the next one. `epoch_ms` is the length of an epoch for
 // contracts. `seed` makes each genesis unique. `term_ms_max` is the longest term of an agreement; stake takes a day
 // longer to come back. With `hubs`, nodes talk through some public nodes, and not each with each. After a payer has
 // closed a channel, the payee has `channel_window_ms` to show a higher voucher. `verifier` is the digest of the file
@@ -2431,7 +2441,7 @@ func (Obligations) ValueNoun() string { return "obligations" }
 // standing offer. An offer that answers one serves only that ask, and at most `slots` of its jobs. Each of the
 // `functions` is also a capability, such as `function:search`. `region` is the provider's own word. `credentials` are
 // the digests of blobs with presentations that prove claims. `build` is the provider's own word too: the SHA-256 of
-// the list of its installed files, or empty without a list.
+// the list of its installed files, or empty without a list. `protocol` is the newest one that the provider speaks.
 type Offer struct {
 	Network            Digest          `json:"network"`
 	Provider           Digest          `json:"provider"`
@@ -2463,6 +2473,7 @@ type Offer struct {
 	Hold               Hold            `json:"hold"`
 	IssuedMs           int64           `json:"issued_ms"`
 	ExpiresMs          int64           `json:"expires_ms"`
+	Protocol           int64           `json:"protocol"`
 }
 
 func (Offer) ValueNoun() string { return "offer" }
@@ -3106,6 +3117,16 @@ type ReleaseOrder struct {
 }
 
 func (ReleaseOrder) ValueNoun() string { return "release_order" }
+
+// At `time_ms`, its signer runs `release`, which speaks every protocol up to `protocol`.
+type ReleaseReport struct {
+	Network  Digest `json:"network"`
+	Release  string `json:"release"`
+	Protocol int64  `json:"protocol"`
+	TimeMs   int64  `json:"time_ms"`
+}
+
+func (ReleaseReport) ValueNoun() string { return "release_report" }
 
 // Ends the membership of `account` for ever. The authority signs it, or the account itself. Its offers end, and all of
 // its stake begins to come back.
@@ -3969,6 +3990,28 @@ type TransferCredits struct {
 
 func (TransferCredits) ValueNoun() string { return "transfer" }
 
+// Transaction: the authority puts `protocol` in force. `reports` are those of validators with more than two thirds of
+// the power; a sequencer needs none.
+type Upgrade struct {
+	Network  Digest   `json:"network"`
+	Protocol int64    `json:"protocol"`
+	Reports  []Signed `json:"reports"`
+}
+
+func (Upgrade) ValueNoun() string { return "upgrade" }
+
+// Ledger event: `protocol` is in force, from this event of block `height` on. `number` counts it among the changes of
+// members, so that every node hears of it.
+type Upgraded struct {
+	Network  Digest `json:"network"`
+	Number   int64  `json:"number"`
+	Protocol int64  `json:"protocol"`
+	Height   int64  `json:"height"`
+	TimeMs   int64  `json:"time_ms"`
+}
+
+func (Upgraded) ValueNoun() string { return "upgraded" }
+
 // What a provider has promised. Of the `hours` with a block since then, it has missed `missed_hours`.
 type Uptime struct {
 	PromisedPerMille int64 `json:"promised_per_mille"`
@@ -4817,6 +4860,16 @@ type MemberPulse struct {
 	Progress []byte `json:"progress"`
 }
 
+// A member's own word: its `release`, and the newest `protocol` that it speaks. Both are null if it has not answered.
+// Release 0.2.0 never answers.
+type MemberRelease struct {
+	ID        string  `json:"id"`
+	Name      string  `json:"name"`
+	Reachable bool    `json:"reachable"`
+	Release   *string `json:"release"`
+	Protocol  *int64  `json:"protocol"`
+}
+
 // A member as one node sees it. Two members that are both behind NAT see each other as `unreachable`. `drained`,
 // `recovering` and `left` are the member's own word.
 type MemberView struct {
@@ -5189,6 +5242,13 @@ type Ready struct {
 	Copy   []byte `json:"copy"`
 }
 
+// `protocol` is in force, from block `height` on.
+type ReleasesView struct {
+	Protocol int64           `json:"protocol"`
+	Height   int64           `json:"height"`
+	Members  []MemberRelease `json:"members"`
+}
+
 // `node` is the name of a member, or at least eight digits of its id. The member knows the secret of its invitation
 // and could come back with new keys. So that invitation is revoked, except with `keep_invitation`.
 type RemovalOrder struct {
@@ -5493,6 +5553,22 @@ type TriedPolicy struct {
 	Places []TriedPlace `json:"places"`
 }
 
+// `protocol` 0 means the newest one of the founder's node. With `skip_absent`, the upgrade does not wait for members
+// that cannot be reached, unless they order the ledger.
+type UpgradeOrder struct {
+	Protocol   int64 `json:"protocol"`
+	SkipAbsent bool  `json:"skip_absent"`
+}
+
+// `protocol` is in force, from block `height` on. `before` is the same number if nothing had to be done. `skipped` has
+// the names of the members that could not be reached.
+type UpgradeView struct {
+	Protocol int64    `json:"protocol"`
+	Height   int64    `json:"height"`
+	Before   int64    `json:"before"`
+	Skipped  []string `json:"skipped"`
+}
+
 // A validator. Without a seat its `power` is 0. `reached` says whether this node has a connection to it.
 type ValidatorView struct {
 	ID       string `json:"id"`
@@ -5558,6 +5634,7 @@ var Nouns = map[string]func() Value{
 	"ask_prepared":        func() Value { return new(AskPrepared) },
 	"ask_read":            func() Value { return new(AskRead) },
 	"ask_read_notes":      func() Value { return new(AskReadNotes) },
+	"ask_release":         func() Value { return new(AskRelease) },
 	"ask_reply":           func() Value { return new(AskReply) },
 	"ask_scores":          func() Value { return new(AskScores) },
 	"ask_service_key":     func() Value { return new(AskServiceKey) },
@@ -5732,6 +5809,7 @@ var Nouns = map[string]func() Value{
 	"registered":          func() Value { return new(Registered) },
 	"release":             func() Value { return new(Release) },
 	"release_order":       func() Value { return new(ReleaseOrder) },
+	"release_report":      func() Value { return new(ReleaseReport) },
 	"remove":              func() Value { return new(Remove) },
 	"removed":             func() Value { return new(Removed) },
 	"renew_request":       func() Value { return new(RenewRequest) },
@@ -5790,6 +5868,8 @@ var Nouns = map[string]func() Value{
 	"ticket_sales":        func() Value { return new(TicketSales) },
 	"tickets_sold":        func() Value { return new(TicketsSold) },
 	"transfer":            func() Value { return new(TransferCredits) },
+	"upgrade":             func() Value { return new(Upgrade) },
+	"upgraded":            func() Value { return new(Upgraded) },
 	"validator_pulse":     func() Value { return new(ValidatorPulse) },
 	"validator_set":       func() Value { return new(ValidatorSet) },
 	"validator_slashed":   func() Value { return new(ValidatorSlashed) },

@@ -16,6 +16,7 @@ from quorate.doors.verbs.table import (
     POLICY,
     PURSE,
     REGISTRY,
+    RELEASES,
     RESERVATIONS,
     SCORES,
     SERVICES,
@@ -38,6 +39,7 @@ from quorate.node.leaving import LeavingDesk
 from quorate.node.note_desk import NoteDesk
 from quorate.node.policy_desk import PolicyDesk
 from quorate.node.purse import Purse
+from quorate.node.releases import Releases
 from quorate.node.roles.requester.desk import JobDesk
 from quorate.node.roles.requester.role import Requester
 from quorate.node.score_reader import ScoreReader
@@ -72,6 +74,7 @@ def desks_of(node: Shell) -> Desks:
         ACCESS: gate,
         REGISTRY: registry,
         PURSE: purse,
+        RELEASES: node.part(Releases),
         KEYS: node.part(KeyDesk),
         NOTES: NoteDesk(node, purse, holders),
         POLICY: PolicyDesk(node, gate.log, desks.get("requester")),

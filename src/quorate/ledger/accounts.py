@@ -152,6 +152,8 @@ def post_offer(state: State, call: Incoming[PostOffer]) -> Done:
     account, genesis, gate = state.accounts[call.signer], state.genesis, state.genesis.reputation_gate
     refuse_if(offer.expires_ms <= now, Status.OFFER_EXPIRED)
     refuse_if(offer.expires_ms > now + OFFER_TERM_MS_MAX, Status.TERM_TOO_LONG, f"{OFFER_TERM_MS_MAX} ms")
+    is_too_old = state.rules.offers_name_protocol and offer.protocol < state.protocol
+    refuse_if(is_too_old, Status.PROTOCOL_TOO_OLD, f"protocol {state.protocol} is in force")
     refuse_if(offer.issued_ms <= account.withdrawn_ms, Status.OFFER_WITHDRAWN, f"issued by {account.withdrawn_ms}")
     refuse_if(not account.operator, Status.NOT_ADMITTED)
     refuse_if(account.stake_micro < genesis.bond_micro, Status.STAKE_TOO_LOW, f"bond {genesis.bond_micro}")

@@ -6,6 +6,9 @@ signer repeats a transaction, it gets the first answer and nothing changes, exce
 Refusals cost nothing, so the ledger remembers only a few of each account in an hour (`quotas.REFUSALS`), and none of a
 stranger. Beyond that, it examines the same bytes again. `verify` checks quoted signatures. It is a parameter, because a
 replay can trust signatures that were verified before.
+
+Rules read by the protocol in force. So a release that understands more still refuses what an earlier one refused, and
+replays its blocks. No block has a transaction that such a release could not read, until an upgrade has succeeded.
 """
 
 from __future__ import annotations
@@ -35,6 +38,7 @@ from quorate.ledger import (
     services,
     slashing,
     tickets,
+    upgrades,
     uptime,
 )
 from quorate.ledger.ballots import Verify
@@ -48,7 +52,8 @@ from quorate.model.agreement import EscrowOpened
 from quorate.model.anchor import Anchor
 from quorate.model.bill import PostBill
 from quorate.model.channel import DrawChannel, OpenChannel
-from quorate.model.codec import Value, encode
+from quorate.model.codec import Value, encode, reading_as
+from quorate.model.later import protocol_of
 from quorate.model.note import AddNote, SpendNote
 from quorate.model.recovery import HoldShares, NameRecovery, ReplaceKeys
 from quorate.model.service import ChangeService, NameLeader, OpenService
@@ -77,6 +82,7 @@ from quorate.model.transaction import (
     TransferCredits,
     WithdrawOffer,
 )
+from quorate.model.upgrade import Upgrade
 from quorate.model.validators import Endorse, TakeSeat
 
 RULES: dict[type[Value], Rule[Any]] = {
@@ -119,6 +125,7 @@ RULES: dict[type[Value], Rule[Any]] = {
     ChangeService: services.change_service,
     NameLeader: services.name_leader,
     PostBill: bills.post_bill,
+    Upgrade: upgrades.upgrade,
 }
 CLOSED_TO_REMOVED = (
     DepositStake,
@@ -188,11 +195,12 @@ def apply(state: State, tx: AuthenticatedTx, block: BlockContext, verify: Verify
     if known is not None:
         return Applied(state, known.status, known.events, known.place, "", fresh=False)
     try:
-        done = _ruled(now, tx, block, verify)
+        with reading_as(now.protocol):
+            done = _ruled(now, tx, block, verify)
     except Refusal as refusal:
         stranger = tx.signer not in state.accounts and tx.signer not in state.sequencers
         quota = FALSE_NOTES if refusal.status is Status.NOTE_FORGED else REFUSALS
-        if refusal.status in NOT_YET or stranger or used_up(now, quota, tx.signer):
+        if refusal.status in NOT_YET or stranger or isinstance(tx.value, Upgrade) or used_up(now, quota, tx.signer):
             return _unrecorded(state, key, refusal)
         return _recorded(used(now, quota, tx.signer), tx, refusal.status, refusal.detail, ())
     if done.state is now and not done.events:
@@ -202,6 +210,8 @@ def apply(state: State, tx: AuthenticatedTx, block: BlockContext, verify: Verify
 
 def _ruled(state: State, tx: AuthenticatedTx, block: BlockContext, verify: Verify) -> Done:
     value = tx.value
+    if (needed := protocol_of(value)) > state.protocol:
+        raise Refusal(Status.NOT_IN_FORCE, f"protocol {needed}")
     if value.network != state.network:
         raise Refusal(Status.WRONG_NETWORK)
     exempt = isinstance(value, Register) or (isinstance(value, OPEN_TO_SEQUENCERS) and tx.signer in state.sequencers)

@@ -183,6 +183,7 @@ def checkpoint_of(state: State, journal: Journal) -> Checkpoint:
         root=journal.root(),
         state=state.digest,
         time_ms=Millis(state.time_ms),
+        protocol=state.protocol,
     )
 
 

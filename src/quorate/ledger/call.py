@@ -45,6 +45,7 @@ from quorate.model.transaction import (
     WithdrawOffer,
 )
 from quorate.model.units import Digest, NodeId
+from quorate.model.upgrade import Upgrade
 from quorate.model.validators import Endorse, TakeSeat
 from quorate.verify.method import Method
 from quorate.verify.methods import method_of
@@ -89,6 +90,7 @@ Transaction: TypeAlias = (
     | ChangeService
     | NameLeader
     | PostBill
+    | Upgrade
 )
 KINDS: dict[str, type[Transaction]] = {noun(kind): kind for kind in Transaction.__args__}
 

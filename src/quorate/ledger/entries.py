@@ -8,15 +8,16 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from quorate.crypto.digests import blob_digest, value_digest
-from quorate.errors import BadSignature
+from quorate.errors import BadSignature, MalformedBytes
 from quorate.ledger.call import AuthenticatedTx, read_transaction
 from quorate.ledger.signers import Signers
 from quorate.ledger.state import State
-from quorate.model.codec import decode, encode
+from quorate.model.codec import decode, encode, reading_as
 from quorate.model.evidence import Signed, quoted
 from quorate.model.identity import KeyBundle
 from quorate.model.signature import Stamp
 from quorate.model.units import MIB, Digest, NodeId
+from quorate.model.upgrade import Upgrade
 from quorate.model.validators import BlockEntry
 
 REMEMBERED_BYTES_MAX = 8 * MIB
@@ -58,9 +59,13 @@ class EntryReader:
             self._bytes -= known.size_bytes
             if all(state.bundle(signer) == bundle for signer, bundle in known.signers.items()):
                 return known
-        entry = decode(data, BlockEntry)
-        self.signers.check(state, entry.transactions, entry.stamps)
-        transactions = tuple(map(read_transaction, entry.transactions))
+        with reading_as(state.protocol):
+            entry = decode(data, BlockEntry)
+            self.signers.check(state, entry.transactions, entry.stamps)
+            transactions = tuple(map(read_transaction, entry.transactions))
+        if len(transactions) > 1 and any(isinstance(tx.value, Upgrade) for tx in transactions):
+            # Validators of release 0.2.0 drop such an entry whole, so the others must not apply the rest of it.
+            raise MalformedBytes("an upgrade is not alone in its entry", field="transactions")
         stamps: dict[bytes, Stamp] = {value_digest(stamp): stamp for stamp in entry.stamps}
         if any(signed.stamp not in stamps for tx in transactions for signed in quoted(tx.value)):
             raise BadSignature("the stamp of a quoted statement is missing", field="stamp")

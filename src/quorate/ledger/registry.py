@@ -22,6 +22,7 @@ from quorate.model.members import UNINVITED, Joined, Removed, is_name
 from quorate.model.recovery import KeysReplaced
 from quorate.model.transaction import Register, Remove
 from quorate.model.units import AMOUNT_MAX, MicroCredits, Millis, NodeId
+from quorate.model.upgrade import Upgraded
 
 ROLES = ("provider", "requester", "node", "validator")
 
@@ -144,7 +145,7 @@ def remove(state: State, call: Incoming[Remove]) -> Done:
     return changed(sent_back(state, key, account.stake_micro), event)
 
 
-def changed(state: State, event: Joined | Removed | KeysReplaced) -> Done:
+def changed(state: State, event: Joined | Removed | KeysReplaced | Upgraded) -> Done:
     """Keeps the event for nodes that ask later. It must be the first event of its transaction."""
     kept = KeptEvent(encode(event), state.events)
     return Done(replace(state, changes=state.changes.put(event.number, kept)), (event,))

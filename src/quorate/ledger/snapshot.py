@@ -4,6 +4,7 @@
 
 Equal histories give equal content, byte for byte, in every process. The content has every field of the state that does
 not follow from the genesis, so a new field needs no change here. It does not have the rows and tiles of the archive.
+A later field of the state is left out at its default, so the snapshots of an earlier release keep their bytes.
 
 The content is MessagePack, like the rows of the archive, because the rows of the state are no values of the protocol.
 It is decoded only after its signature was verified.
@@ -25,6 +26,7 @@ from quorate.ledger.state import Escrow, RosterRecord, State, Undrawn, genesis_s
 from quorate.ledger.table import Table
 from quorate.model.identity import KeyBundle
 from quorate.model.network import Genesis
+from quorate.model.protocols import require_spoken
 from quorate.model.units import KIB, Count, Digest, Hash, Node
 
 DOMAIN = "ledger snapshot"
@@ -32,6 +34,7 @@ HEAD_BYTES_MAX = 16 * KIB
 
 _OF_GENESIS = ("network", "genesis", "sequencers", "supply_micro", "past")
 _FIELDS = {name: kind for name, kind in get_type_hints(State).items() if name not in _OF_GENESIS}
+_DEFAULTS = {field.name: field.default for field in msgspec.structs.fields(State) if not field.required}
 _encode = msgspec.msgpack.encode
 
 
@@ -50,7 +53,8 @@ class SnapshotHead(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 def packed(state: State, edge: Sequence[bytes]) -> bytes:
     """The content of a snapshot. The rows of the archive must have left `state` (`archive.put_away`)."""
-    return _encode(({name: _packed_field(getattr(state, name)) for name in sorted(_FIELDS)}, edge))
+    left_out = {name for name, default in _DEFAULTS.items() if getattr(state, name) == default}
+    return _encode(({name: _packed_field(getattr(state, name)) for name in sorted(_FIELDS.keys() - left_out)}, edge))
 
 
 def _packed_field(value: object) -> object:
@@ -121,9 +125,10 @@ def opened(head: SnapshotHead, content: bytes, genesis: Genesis, archive: Archiv
 def unpacked(content: bytes, genesis: Genesis, archive: Archive) -> tuple[State, Journal]:
     """Like `opened`, for content that the caller has checked."""
     fields, edge = _decoded(content, tuple[dict[str, msgspec.Raw], tuple[bytes, ...]], "content")
-    if fields.keys() != _FIELDS.keys():
+    if fields.keys() | _DEFAULTS.keys() != _FIELDS.keys():
         raise MalformedBytes("another version of Quorate wrote it", field="content")
     state = replace(genesis_state(genesis, archive), **{name: _field(name, data) for name, data in fields.items()})
+    require_spoken(state.protocol)
     return archive.over(state, state.height + 1), Journal.resumed(archive.tile, state.events, edge)
 
 

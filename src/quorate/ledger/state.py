@@ -39,8 +39,9 @@ from quorate.model.contract import ID_BYTES, Deployment
 from quorate.model.dispute import Dispute
 from quorate.model.identity import KeyBundle
 from quorate.model.money import LeavingStake, Movement
-from quorate.model.network import Genesis, require_spoken
+from quorate.model.network import Genesis
 from quorate.model.offer import Offer, Prices
+from quorate.model.protocols import RULES, Rules, require_spoken
 from quorate.model.recovery import NO_KEY_RECORD, KeyRecord
 from quorate.model.service import OpenService
 from quorate.model.settlement import Settlement
@@ -305,7 +306,8 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     `lost_scores` has what appeals could give back, the oldest first. `active_hours` counts the hours that had a block.
     The pot has the network fees of `pot_hour`, and `earners` what each was paid in it. `service_names` has the
     services that have not ended. `undrawn_services` are opened in the next block, by signer and id.
-    The tables of notes begin their keys with the digest of a kind."""
+    The tables of notes begin their keys with the digest of a kind. `upgraded_to` is 0 until the first upgrade. Like
+    every later field it has a default, at which snapshots leave it out."""
 
     network: Digest
     genesis: Genesis
@@ -354,6 +356,16 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     events: int
     swept_hour: int
     past: Past | None
+    upgraded_to: int = 0
+
+    @property
+    def protocol(self) -> int:
+        """The protocol in force."""
+        return self.upgraded_to or self.genesis.version
+
+    @property
+    def rules(self) -> Rules:
+        return RULES[self.protocol]
 
     @property
     def awaits_block(self) -> bool:

@@ -16,6 +16,7 @@ class Status(StrEnum):
     OK = "ok"
 
     # who posts, and where; then whether what it quotes can be read
+    NOT_IN_FORCE = "not_in_force"
     WRONG_NETWORK = "wrong_network"
     SIGNER_UNREGISTERED = "signer_unregistered"
     REMOVED = "removed"
@@ -100,6 +101,7 @@ class Status(StrEnum):
     ROUNDS_OUT_OF_RANGE = "rounds_out_of_range"
     TERM_TOO_SHORT = "term_too_short"
     TERM_TOO_LONG = "term_too_long"
+    PROTOCOL_TOO_OLD = "protocol_too_old"
     OFFER_WITHDRAWN = "offer_withdrawn"
     NOT_ADMITTED = "not_admitted"
     STAKE_TOO_LOW = "stake_too_low"
@@ -112,6 +114,7 @@ class Status(StrEnum):
     TOO_MANY_LOGS = "too_many_logs"
     LOG_FORKED = "log_forked"
     NO_SEAT = "no_seat"
+    NOT_READY = "not_ready"
 
     # evidence: each statement for itself, then together
     WRONG_AGREEMENT = "wrong_agreement"
@@ -175,6 +178,7 @@ PRECEDENCE: dict[Status, int] = {status: place for place, status in enumerate(St
 
 NOT_YET = frozenset(
     {
+        Status.NOT_IN_FORCE,
         Status.SIGNER_UNREGISTERED,
         Status.NAME_TAKEN,
         Status.TREASURY_EMPTY,
@@ -198,6 +202,7 @@ NOT_YET = frozenset(
         Status.PANEL_TOO_SMALL,
         Status.OFFER_NOT_STANDING,
         Status.NO_SEAT,
+        Status.NOT_READY,
         Status.OPENING_UNLISTED,
         Status.BAD_SIGNATURE,
         Status.TICKET_KEY_UNKNOWN,

@@ -48,6 +48,7 @@ from quorate.model.service_calls import SealedCall, SealedReply
 from quorate.model.settlement import Settlement
 from quorate.model.ticket import AskTickets, TicketNews
 from quorate.model.transaction import Answer, AskContract, AskOffer, AskStanding, ContractHead, Standing
+from quorate.model.upgrade import Upgraded
 from quorate.model.validators import AskEngine, AskHandovers, EngineAnswer, Handover, ValidatorPulse
 from quorate.model.visiting import (
     AskEvents,
@@ -203,6 +204,7 @@ class Events:
             Removed,
             ServiceChanged,
             Settlement,
+            Upgraded,
             WindowsOpened,
         )
     }

@@ -3,6 +3,7 @@
 A value is a CBOR map with text keys: its fields, `type` (its noun) and `v` (the version of the encoding). Floats, tags,
 simple values other than true, false and null, indefinite lengths, duplicate keys and trailing bytes are not allowed.
 `cbor2` sorts keys length first (RFC 7049); for text keys that order and the bytewise order of RFC 8949 are the same.
+A field that came with a later protocol is left out at its default, and refused if it is written out with it.
 
 Decoding is strict: the size is checked first, then the bytes are read as the one form that their type has
 (`model/decoding.py`). If that fails, `cbor2` decodes the bytes, and they are converted to the value's types, encoded
@@ -12,7 +13,9 @@ quadratic time.
 """
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from functools import cache
 from typing import Any, ClassVar, NoReturn, TypeVar
 
@@ -22,6 +25,8 @@ import msgspec
 from quorate.errors import InvalidField, MalformedBytes
 from quorate.model.decoding import OTHERWISE, map_reader
 from quorate.model.encoding import Write, map_encoder
+from quorate.model.later import protocol_of
+from quorate.model.protocols import NEWEST, OLDEST
 from quorate.model.units import KIB, MIB
 
 VERSION = 1
@@ -35,14 +40,27 @@ ITEMS_MAX = 1 << 20
 gigabyte of memory."""
 
 
-class Value(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag_field="type", gc=False, cache_hash=True):
-    """Base of every value that is stored, sent or signed. `size_max` is the largest size of its encoding. Fields have
-    no defaults. A value never changes, so it is in no cycle of garbage, and its hash can be kept."""
+_READ_AS = ContextVar("protocol", default=NEWEST)
+
+
+class Value(
+    msgspec.Struct,
+    frozen=True,
+    forbid_unknown_fields=True,
+    omit_defaults=True,
+    tag_field="type",
+    gc=False,
+    cache_hash=True,
+):
+    """Base of every value that is stored, sent or signed. `size_max` is the largest size of its encoding.
+    `first_protocol` has brought it. Only later fields have defaults (`protocols.Since`). A value never changes, so it
+    is in no cycle of garbage, and its hash can be kept."""
 
     size_max: ClassVar[int] = VALUE_BYTES_MAX
+    first_protocol: ClassVar[int] = OLDEST
 
 
-class Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True, gc=False, cache_hash=True):
+class Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True, gc=False, cache_hash=True):
     """Base of a group of fields inside a value: it has no noun and no digest of its own."""
 
 
@@ -85,6 +103,29 @@ def decode(data: bytes, kind: type[V]) -> V:
     """The value of type `kind` in `data`. Raises MalformedBytes for anything except its one byte form. The `field` of
     the error is the path of the wrong field, `size`, `v` (another version) or `encoding` (the right value in another
     form)."""
+    value = _decoded(data, kind)
+    if (protocol := _READ_AS.get()) < NEWEST and (needed := protocol_of(value)) > protocol:
+        raise MalformedBytes(
+            f"this {noun(kind)} needs protocol {needed}",
+            field="protocol",
+            limit=f"protocol {protocol}, which is in force",
+            fix="quorate network upgrade",
+        )
+    return value
+
+
+@contextmanager
+def reading_as(protocol: int) -> Iterator[None]:
+    """Meanwhile, `decode` refuses what a release that speaks only `protocol` could not read. This is no argument,
+    because values lie as bytes inside others, and are decoded deep in the rules of the ledger."""
+    before = _READ_AS.set(protocol)
+    try:
+        yield
+    finally:
+        _READ_AS.reset(before)
+
+
+def _decoded(data: bytes, kind: type[V]) -> V:
     if len(data) > kind.size_max:
         raise MalformedBytes(f"{len(data)} bytes", field="size", limit=f"{kind.size_max} bytes", evidence=data[:256])
     if len(data) > ITEMS_MAX or type(data) is not bytes:  # an item takes a byte, so in fewer there is nothing to count
@@ -111,9 +152,21 @@ def judged(data: bytes, kind: type[V]) -> V:
         _require_canonical(data)
         if len(data) > DIAGNOSED_BYTES_MAX:
             raise MalformedBytes("not the canonical form", field="encoding", evidence=data[:256])
-        # The bytes are canonical, but the value encodes to others. So a noun is missing, which msgspec does not check.
+        # The bytes are canonical, but the value encodes to others. msgspec checks neither of these two faults.
+        if name := _written_default(plain, msgspec.to_builtins(value, builtin_types=(bytes,))):
+            raise MalformedBytes(f"{kind.__name__}: a default is written out", field=name, evidence=data[:256])
         raise MalformedBytes(f"{kind.__name__}: a noun is left out", field="type", evidence=data[:256])
     return value
+
+
+def _written_default(plain: Any, proper: Any) -> str:
+    """The first key in `plain` that the proper form of its value leaves out, or an empty text."""
+    if isinstance(plain, dict):
+        found = (_written_default(item, proper[key]) if key in proper else key for key, item in plain.items())
+        return next(filter(None, found), "")
+    if isinstance(plain, (list, tuple)):
+        return next(filter(None, map(_written_default, plain, proper)), "")
+    return ""
 
 
 def entry_in(data: bytes, key: str) -> object:

@@ -189,13 +189,36 @@ class _Source:
     def add_map(self, info: inspect.StructType, extra: dict[str, int]) -> str:
         """Reads a map; what is returned is the expression for its value."""
         entries, values = entries_of(info, extra), {}
-        self._add_constant(head(MAP, len(entries)))
+        always, unread = sum(not entry.is_later for entry in entries), f"later{next(self._names)}"
+        if always == len(entries):
+            self._add_constant(head(MAP, always))
+        else:
+            self._add_lines([*_head_lines(MAP, unread), f"{unread} -= {always}"])
         for key, field in entries:
+            if field is not None and not field.required:
+                values[field.name] = self._add_later(key, field, unread)
+                continue
             self._add_constant(key)
             if field is not None:
                 values[field.name] = self.add(field.type)
+        if always != len(entries):
+            self._add_lines(_unless(f"{unread} == 0"))
         made = self._named(info.cls.__name__, info.cls)
         return f"{made}({', '.join(values[name] for name in info.cls.__struct_fields__)})"
+
+    def _add_later(self, key: bytes, field: inspect.Field, unread: str) -> str:
+        """Reads a later field, if it is there. `unread` counts those that the head of the map has announced: without
+        it, an equal key of the surrounding map could be taken for this one."""
+        name = f"f{next(self._names)}"
+        read, default = self._named("read", _reader_for(field.type)), self._named("default", field.default)
+        taken = [f"{name}, at = {read}(data, at + {len(key)})", f"{unread} -= 1", *_unless(f"{name} != {default}")]
+        is_there = f"{unread} > 0 and data.startswith({key!r}, at)"
+        self._add_lines([f"{name} = {default}", f"if {is_there}:", *(f"    {line}" for line in taken)])
+        return name
+
+    def _add_lines(self, lines: list[str]) -> None:
+        self._end_run()
+        self._lines += lines
 
     def add(self, info: inspect.Type) -> str:
         """Reads something of this type; what is returned is the expression for it."""
@@ -209,8 +232,7 @@ class _Source:
             self._add_constant(head(BYTES, size))
             self._run.append(_Sized(name, size))
             return name
-        self._end_run()
-        self._lines += self._lines_of(info, name)
+        self._add_lines(self._lines_of(info, name))
         return name
 
     def _named(self, name: str, item: Any) -> str:

@@ -173,18 +173,27 @@ _part_encoder = cache(lambda kind: map_encoder(kind, {}))
 
 
 def _entry_by_entry(entries: list[MapEntry]) -> Write:
-    start = head(MAP, len(entries))
-    plan = [(key, field.name, _write_for(field.type)) if field else (key, "", None) for key, field in entries]
+    writes = [_entry_writer(entry) for entry in entries]
 
     def write(value: Any) -> bytes:
-        pieces = [start]
-        for key, name, write_field in plan:
-            pieces.append(key)
-            if write_field is not None:
-                pieces.append(write_field(getattr(value, name)))
-        return b"".join(pieces)
+        pieces = [piece for write_entry in writes if (piece := write_entry(value))]
+        return b"".join((head(MAP, len(pieces)), *pieces))
 
     return write
+
+
+def _entry_writer(entry: MapEntry) -> Write:
+    """From a value to the key and the content of this entry. A later field at its default gives no bytes."""
+    key, field = entry
+    if field is None:
+        return lambda value: key
+    write = _write_for(field.type)
+
+    def write_entry(value: Any) -> bytes:
+        item = getattr(value, field.name)
+        return key + write(item) if field.required or item != field.default else b""
+
+    return write_entry
 
 
 _SCOPE: dict[str, Any] = {
@@ -223,11 +232,20 @@ class _Source:
         return "\n".join(["def write(value):", *self._lines, *sizes, f"    return join(({', '.join(merged)},))"])
 
     def add_map(self, entries: list[MapEntry], value: str) -> None:
-        self._pieces.append(repr(head(MAP, len(entries))))
+        later = {entry.constant: self._later_entry(entry, value) for entry in entries if entry.is_later}
+        size = " + ".join([str(len(entries) - len(later)), *(f"bool({name})" for name in later.values())])
+        self._pieces.append(f"head({MAP}, {size})" if later else repr(head(MAP, len(entries))))
         for key, field in entries:
-            self._pieces.append(repr(key))
-            if field is not None:
+            self._pieces.append(later.get(key, repr(key)))
+            if field is not None and key not in later:
                 self._add_field(field.type, f"{value}.{field.name}")
+
+    def _later_entry(self, entry: MapEntry, value: str) -> str:
+        """The local variable with the bytes of the whole entry."""
+        name = next(self._names)
+        self.scope[f"write_{name}"] = _entry_writer(entry)
+        self._lines.append(f"    {name} = write_{name}({value})")
+        return name
 
     def _add_field(self, info: inspect.Type, value: str) -> None:
         name = next(self._names)

@@ -4,11 +4,15 @@ which types a field may have. Writing (`model/encoding.py`) and reading (`model/
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from functools import cache
 from struct import Struct
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, get_type_hints
 
 import msgspec
 from msgspec import inspect
+
+from quorate.model.protocols import Since
 
 UNSIGNED, NEGATIVE, BYTES, TEXT, ARRAY, MAP = 0x00, 0x20, 0x40, 0x60, 0x80, 0xA0
 FALSE, TRUE, NULL = b"\xf4", b"\xf5", b"\xf6"
@@ -77,6 +81,11 @@ class MapEntry(NamedTuple):
     constant: bytes
     field: inspect.Field | None
 
+    @property
+    def is_later(self) -> bool:
+        """Whether the entry is left out while its field has the default."""
+        return self.field is not None and not self.field.required
+
 
 _DESCRIBED: dict[type, inspect.StructType] = {}
 
@@ -98,6 +107,23 @@ def _remember(info: inspect.Type) -> None:
         parts = (info.item_type,)
     for part in parts:
         _remember(part)
+
+
+@cache
+def later_fields(kind: type[msgspec.Struct]) -> Mapping[str, int]:
+    """The protocol that brought each field with a default. Raises TypeError if one is not a proper later field."""
+    found: dict[str, int] = {}
+    for field in described(kind).fields:
+        if field.required:
+            continue
+        hint = get_type_hints(kind, include_extras=True)[field.name]
+        marks = [mark for mark in getattr(hint, "__metadata__", ()) if isinstance(mark, Since)]
+        # msgspec knows a default by its identity, when it leaves it out of JSON and of rows.
+        is_one_object = field.default in (None, b"", "", ()) or field.default in range(256)
+        if not marks or not is_one_object:
+            raise TypeError(f"{kind.__name__}.{field.name} needs Since, and an empty or small default")
+        found[field.name] = marks[0].protocol
+    return found
 
 
 def entries_of(info: inspect.StructType, extra: dict[str, int]) -> list[MapEntry]:

@@ -6,10 +6,11 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from quorate.errors import AboveCap, InvalidField, OtherVersion, TooLarge
+from quorate.errors import AboveCap, InvalidField, TooLarge
 from quorate.model.codec import Part, Value, decode, entry_in
 from quorate.model.identity import KeyBundle
 from quorate.model.job import Job, JobLimits
+from quorate.model.protocols import OLDEST, Since, require_spoken
 from quorate.model.units import (
     DAY_MS,
     KIB,
@@ -24,12 +25,11 @@ from quorate.model.units import (
     Millis,
     Ms,
     Node,
+    Small,
     Word,
 )
 from quorate.model.validators import EvmPublicKey, SeatKeys
 
-PROTOCOL_VERSION = 9
-"""The version of the protocol that this program speaks. Raise it with every change of a value or of a rule."""
 DRAW_BLOCKS_MAX = 1
 TERM_MS = 7 * DAY_MS
 """The longest term of an agreement, unless the founder chooses another one."""
@@ -100,7 +100,7 @@ class Windows(Part, frozen=True):
 
 
 class Genesis(Value, frozen=True, tag="genesis"):
-    """The rules of a network. `version` is the version of the protocol. `ledger` has the keys that sign checkpoints.
+    """The rules of a network. `version` is its first protocol. `ledger` has the keys that sign checkpoints.
     If they are validators, `validators` has their other keys, in the same order; it is empty for a sequencer.
     With `sequencer_evm`, a sequencer signs receipts for EVM contracts.
     `suites` has the accepted signature suites. `threshold` is the fraction of members that must agree if a job names no
@@ -151,16 +151,6 @@ class Genesis(Value, frozen=True, tag="genesis"):
         return "validators" if self.validators else "sequencer"
 
 
-def require_spoken(version: object) -> None:
-    """Raises OtherVersion unless `version` is the one that this program speaks."""
-    if version != PROTOCOL_VERSION:
-        raise OtherVersion(
-            f"this network speaks version {version}, this program version {PROTOCOL_VERSION}",
-            field="version",
-            fix=f"install a Quorate that speaks version {version}",
-        )
-
-
 def read_genesis(data: bytes) -> Genesis:
     """The genesis in `data`. The version is checked first, because another version may have other fields."""
     version = entry_in(data, "version")
@@ -171,7 +161,9 @@ def read_genesis(data: bytes) -> Genesis:
 
 class Checkpoint(Value, frozen=True, tag="checkpoint"):
     """The state of the ledger after `height` blocks: the log has `size` events and the Merkle root `root`, and `state`
-    is the digest of the state. The validators of `era` all sign the same bytes; a sequencer stays in era 0."""
+    is the digest of the state. The validators of `era` all sign the same bytes; a sequencer stays in era 0.
+    `protocol` is in force after that block. A checkpoint gets no further field, because a node that is too old learns
+    by it that it must stop."""
 
     network: Hash
     era: Count
@@ -180,6 +172,7 @@ class Checkpoint(Value, frozen=True, tag="checkpoint"):
     root: Hash
     state: Hash
     time_ms: Ms
+    protocol: Annotated[Small, Since(10)] = OLDEST
 
 
 def check_caps(job: Job, genesis: Genesis) -> None:

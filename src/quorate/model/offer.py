@@ -13,6 +13,7 @@ from quorate.errors import InvalidField
 from quorate.model.buying import Hold
 from quorate.model.codec import Part, Value
 from quorate.model.program import FUNCTION, Program
+from quorate.model.protocols import OLDEST, Since
 from quorate.model.stark import CLASSES
 from quorate.model.units import (
     Bytes32,
@@ -25,6 +26,7 @@ from quorate.model.units import (
     MicroCredits,
     Ms,
     Node,
+    Small,
     Word,
 )
 
@@ -154,7 +156,8 @@ class Offer(Value, frozen=True, tag="offer"):
     `answers` is the digest of an `Ask`, and empty in a standing offer. An offer that answers one serves only that ask,
     and at most `slots` of its jobs. Each of the `functions` is also a capability, such as `function:search`.
     `region` is the provider's own word. `credentials` are the digests of blobs with presentations that prove claims.
-    `build` is the provider's own word too: the SHA-256 of the list of its installed files, or empty without a list."""
+    `build` is the provider's own word too: the SHA-256 of the list of its installed files, or empty without a list.
+    `protocol` is the newest one that the provider speaks."""
 
     network: Hash
     provider: Node
@@ -186,6 +189,7 @@ class Offer(Value, frozen=True, tag="offer"):
     hold: Hold
     issued_ms: Ms
     expires_ms: Ms
+    protocol: Annotated[Small, Since(10)] = OLDEST
 
     def function_for(self, program: Program) -> FunctionOffer | None:
         """The function that `program` calls, if it is on offer."""

@@ -10,7 +10,8 @@ from msgspec import inspect
 
 from quorate.model.codec import ITEMS_MAX, VERSION, Part, Value, noun
 from quorate.model.json_form import to_plain
-from quorate.model.layout import bounds_of, optional_part, words_of
+from quorate.model.layout import bounds_of, later_fields, optional_part, words_of
+from quorate.model.protocols import OLDEST
 
 
 class Describer:
@@ -73,13 +74,19 @@ class Describer:
         if name in self._types or name in self._views:
             return
         found: dict[str, Any] = {"noun": noun(kind), "size_max": kind.size_max} if issubclass(kind, Value) else {}
+        if issubclass(kind, Value) and kind.first_protocol > OLDEST:
+            found["since"] = kind.first_protocol
         found["about"] = _sentences(kind)
         if check := getattr(kind, "__post_init__", None):
             if not check.__doc__:
                 raise TypeError(f"{name}.__post_init__ needs a docstring that states its rules")
             found["rules"] = _sentences(check)
         if in_value:
-            self._types[name] = found | {"fields": {one.name: self._form(one.type, in_value) for one in info.fields}}
+            fields = {one.name: self._form(one.type, in_value) for one in info.fields}
+            for one in msgspec.structs.fields(kind):
+                if since := later_fields(kind).get(one.name):
+                    fields[one.name] |= {"since": since, "default": to_plain(one.default, one.type)}
+            self._types[name] = found | {"fields": fields}
         else:
             self._views[name] = found | {"fields": {one.name: self.field(one) for one in msgspec.structs.fields(kind)}}
 

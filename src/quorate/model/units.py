@@ -53,7 +53,7 @@ FuelAmount: TypeAlias = Annotated[Fuel, _UP]
 Ms: TypeAlias = Annotated[Millis, _UP]
 Count: TypeAlias = Annotated[int, _UP]
 Small: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=2**31 - 1)]
-"""A small count in a view. It is a number in JSON, where a plain `int` is a string."""
+"""A small count. It is a number in JSON, where a plain `int` is a string."""
 Word: TypeAlias = Annotated[str, _SHORT]
 """A short text: a name, a label, a version."""
 KeyBytes: TypeAlias = Annotated[bytes, msgspec.Meta(max_length=4096)]

@@ -2,6 +2,7 @@
 
 Changes are events of the ledger. A node takes them in the order of their numbers, each with its proof, and saves them.
 So it knows members and keys after a restart, also while the ledger is away. `roles/ledger/herald.py` tells them.
+An upgrade of the protocol is such a change too.
 """
 
 from __future__ import annotations
@@ -17,8 +18,10 @@ from quorate.mail.postbox import Letter, Postbox
 from quorate.model.codec import decode, noun, noun_in
 from quorate.model.members import AskMembers, Joined, MemberNews, Removed
 from quorate.model.network import Genesis
+from quorate.model.protocols import require_spoken
 from quorate.model.recovery import KeysReplaced
 from quorate.model.units import NodeId
+from quorate.model.upgrade import Upgraded
 from quorate.node.rows import own_row
 from quorate.node.turn import Turn
 from quorate.ports import Store
@@ -26,7 +29,8 @@ from quorate.ports import Store
 log = logging.getLogger("quorate.node")
 
 CHANGE = "member_change"
-MemberChange = Joined | Removed | KeysReplaced
+MemberChange = Joined | Removed | KeysReplaced | Upgraded
+_KINDS: dict[str, type[MemberChange]] = {noun(kind): kind for kind in (Joined, KeysReplaced, Upgraded)}
 
 
 class KnownMember(NamedTuple):
@@ -49,7 +53,8 @@ class KnownMember(NamedTuple):
 
 class Membership:
     """`ids` are the nodes that this one hears. `known` counts the changes that it has taken. The keys of former members
-    stay, because receipts quote them. `replaced` has the replacements of keys of each account, the oldest first."""
+    stay, because receipts quote them. `replaced` has the replacements of keys of each account, the oldest first.
+    `upgrades` has the height at which each protocol came into force. Raises OtherVersion if this release is too old."""
 
     def __init__(self, genesis: Genesis, store: Store, postbox: Postbox, lineage: Lineage) -> None:
         self._lineage = lineage
@@ -61,9 +66,17 @@ class Membership:
         self.known = 0
         self.replaced: dict[NodeId, tuple[KeysReplaced, ...]] = {}
         self.on_replaced: list[Callable[[KeysReplaced], None]] = []
+        self.upgrades = {genesis.version: 0}
+        self.on_upgraded: list[Callable[[Turn], None]] = []
         for _, row in store.scan(CHANGE):
             self._take(own_row(lambda row=row: _change_in(row)), Turn())  # type: ignore[misc]
+        require_spoken(self.protocol)
         self.ids = self._present()
+
+    @property
+    def protocol(self) -> int:
+        """The protocol in force, as far as this node has heard. It writes nothing of a later one."""
+        return max(self.upgrades)
 
     def get(self, account: NodeId) -> KnownMember | None:
         return self._members.get(account)
@@ -110,8 +123,13 @@ class Membership:
         turn.save(CHANGE, change.number.to_bytes(8, "big"), event)
         self._take(change, turn)
         self.ids = self._present()
-        member = self._members.get(change.account)
-        log.info("%s %s (%s)", noun(change), member.name if member else "a person", change.account.hex()[:8])
+        if isinstance(change, Upgraded):
+            log.info("protocol %d is in force from block %d on", change.protocol, change.height)
+            for listener in self.on_upgraded:
+                listener(turn)
+        else:
+            member = self._members.get(change.account)
+            log.info("%s %s (%s)", noun(change), member.name if member else "a person", change.account.hex()[:8])
         return change
 
     def keep_hearing(self, parting: frozenset[NodeId]) -> None:
@@ -130,6 +148,8 @@ class Membership:
             turn.put(self.replaced, change.account, (*self.replacements(change.account), change))
             for listener in self.on_replaced:
                 listener(change)
+        elif isinstance(change, Upgraded):
+            turn.put(self.upgrades, change.protocol, change.height)
         else:
             self._take_member(change, turn)
         self.known = change.number
@@ -163,6 +183,4 @@ def _founders(genesis: Genesis) -> Iterator[KnownMember]:
 
 
 def _change_in(event: bytes) -> MemberChange:
-    if noun_in(event) == noun(KeysReplaced):
-        return decode(event, KeysReplaced)
-    return decode(event, Joined) if noun_in(event) == noun(Joined) else decode(event, Removed)
+    return decode(event, _KINDS.get(noun_in(event), Removed))

@@ -57,6 +57,7 @@ from quorate.node.bandwidth import bandwidth_of
 from quorate.node.config import BUCKET_KEY, NodeConfig, load_genesis
 from quorate.node.home import is_local
 from quorate.node.own_ports import Ports
+from quorate.node.releases import Releases
 from quorate.node.role import Role
 from quorate.node.roles.authority.role import AuthorityRole, Office
 from quorate.node.roles.ledger.pace import USUAL_PACE
@@ -92,6 +93,7 @@ def build(config: NodeConfig) -> Shell:
     trusted = TrustFolder(Path(config.home))
     node.policies.resolver = lambda at_ms: trusted.trust().resolver(at_ms)
     node.policies.of_person = trusted.of_person
+    node.part(Releases)
     for role in config.roles:
         node.take(ROLES[role](config, node))
     return node

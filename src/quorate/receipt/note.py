@@ -9,8 +9,8 @@ import msgspec
 from quorate.crypto.digests import value_digest
 from quorate.errors import QuorateError
 from quorate.model.codec import decode, encode
-from quorate.model.network import require_spoken
 from quorate.model.note import NOTE_FORMAT, NoteReceipt, NoteSpent
+from quorate.model.protocols import require_spoken
 from quorate.model.units import Digest
 from quorate.receipt.events import recorded
 from quorate.receipt.verify import UNPINNED, Finding

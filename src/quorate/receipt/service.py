@@ -23,7 +23,8 @@ from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import check_bundle, node_id
 from quorate.errors import BadSignature, MalformedBytes, QuorateError
 from quorate.model.codec import V, decode, encode, noun
-from quorate.model.network import Genesis, require_spoken
+from quorate.model.network import Genesis
+from quorate.model.protocols import require_spoken
 from quorate.model.service import ServiceChanged, ServiceRecord
 from quorate.model.service_receipt import SERVICE_FORMAT, MemberWord, RecordProof, ServiceReceipt
 from quorate.model.slot import MessageAnswered

@@ -22,9 +22,10 @@ from quorate.model.channel import ChannelOpened
 from quorate.model.codec import decode, encode
 from quorate.model.demands import OWN_SEQUENCER
 from quorate.model.evidence import Proven, Signed
-from quorate.model.network import Checkpoint, check_caps, require_spoken
+from quorate.model.network import Checkpoint, check_caps
 from quorate.model.offer import Offer
 from quorate.model.outcome import Receipt
+from quorate.model.protocols import require_spoken
 from quorate.model.recovery import KeysReplaced
 from quorate.model.units import ROUNDS_MAX, Digest
 from quorate.privacy.tiers import tier_of

@@ -36,8 +36,9 @@ import msgspec
 from quorate.errors import BadCommitment, MalformedBytes, QuorateError
 from quorate.ledger.status import Refusal
 from quorate.model.codec import decode, encode
-from quorate.model.network import Checkpoint, require_spoken
+from quorate.model.network import Checkpoint
 from quorate.model.outcome import Receipt
+from quorate.model.protocols import require_spoken
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, Millis
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.channel import CHOSE, UNPAID, is_paid

@@ -11,7 +11,7 @@ from tests.support.values import quorum
 from quorate.errors import OtherVersion
 from quorate.jobs.quote import quoted
 from quorate.market.matching import match
-from quorate.model.network import PROTOCOL_VERSION
+from quorate.model.protocols import NEWEST
 from quorate.receipt.verify import check, check_json, to_json
 
 
@@ -36,7 +36,7 @@ def test_the_receipt_of_another_version_is_refused_by_name() -> None:
     """It may have other fields: nothing is said about what it holds."""
     town = Town()
     plain = json.loads(to_json(town.receipt(town.run(town.job(quorum(1))))))
-    plain["receipt"]["genesis"]["version"] = PROTOCOL_VERSION + 1
+    plain["receipt"]["genesis"]["version"] = NEWEST + 1
     plain["receipt"]["novelty"] = "of a later version"
-    with pytest.raises(OtherVersion, match=f"this network speaks version {PROTOCOL_VERSION + 1}"):
+    with pytest.raises(OtherVersion, match=f"this network speaks version {NEWEST + 1}"):
         check_json(json.dumps(plain).encode(), network=town.network)

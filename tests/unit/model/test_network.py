@@ -11,7 +11,8 @@ from tests.support.values import TRUST, quorum, rerun
 from quorate.errors import InvalidField, MalformedBytes, OtherVersion
 from quorate.ledger.state import genesis_state
 from quorate.model.codec import encode
-from quorate.model.network import PROTOCOL_VERSION, read_genesis
+from quorate.model.network import read_genesis
+from quorate.model.protocols import NEWEST
 from quorate.verify.methods import method_of
 
 GENESIS = World(providers=1).genesis
@@ -47,12 +48,12 @@ def test_all_and_just_above_half_are_taken() -> None:
 def test_a_network_of_another_version_is_refused_by_name() -> None:
     """Also when its genesis has fields that this program does not know."""
     plain = cbor2.loads(encode(GENESIS))
-    newer = cbor2.dumps(plain | {"version": PROTOCOL_VERSION + 1, "verifier": bytes(32)}, canonical=True)
+    newer = cbor2.dumps(plain | {"version": NEWEST + 1, "verifier": bytes(32)}, canonical=True)
     with pytest.raises(OtherVersion) as caught:
         read_genesis(newer)
     assert str(caught.value) == (
-        f"version: this network speaks version {PROTOCOL_VERSION + 1}, this program version {PROTOCOL_VERSION}; "
-        f"fix: install a Quorate that speaks version {PROTOCOL_VERSION + 1}"
+        f"version: this network speaks version {NEWEST + 1}, this program version {NEWEST}; "
+        f"fix: install a Quorate that speaks version {NEWEST + 1}"
     )
     assert read_genesis(encode(GENESIS)) == GENESIS
 
@@ -66,4 +67,4 @@ def test_a_genesis_without_a_version_is_malformed() -> None:
 
 def test_no_ledger_starts_from_another_version() -> None:
     with pytest.raises(OtherVersion):
-        genesis_state(msgspec.structs.replace(GENESIS, version=PROTOCOL_VERSION + 1))
+        genesis_state(msgspec.structs.replace(GENESIS, version=NEWEST + 1))

@@ -9,7 +9,7 @@ import pytest
 from quorate.errors import InvalidField
 from quorate.model.admission import DeskTerms
 from quorate.model.codec import encode
-from quorate.model.network import PROTOCOL_VERSION
+from quorate.model.protocols import NEWEST
 from quorate.model.units import Millis
 from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.newcomer import join_through
@@ -18,9 +18,7 @@ from quorate.node.site.joining import Wishes, _with_keys
 
 @pytest.mark.parametrize(("size", "kind"), [(1952, "ml_dsa_65"), (7, "an unknown kind")])
 async def test_a_key_of_another_kind_is_refused_before_the_request(tmp_path: Path, size: int, kind: str) -> None:
-    terms = DeskTerms(
-        version=PROTOCOL_VERSION, network=bytes(32), now_ms=0, puzzle_bits=0, hubs=True, vote_key_bytes=size
-    )
+    terms = DeskTerms(version=NEWEST, network=bytes(32), now_ms=0, puzzle_bits=0, hubs=True, vote_key_bytes=size)
 
     async def desk(question: bytes) -> bytes:
         assert not question, "the invitation was shown"

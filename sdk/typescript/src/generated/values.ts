@@ -501,6 +501,14 @@ export interface AskReadNotes {
 }
 
 /**
+ * Asks a member which release it runs.
+ */
+export interface AskRelease {
+  readonly type: "ask_release";
+  readonly network: Uint8Array;
+}
+
+/**
  * A provider's signed offer for an ask, or else its `refusal`. In an auction, `salt` opens the bid.
  */
 export interface AskReply {
@@ -990,7 +998,9 @@ export interface CheckProof {
 
 /**
  * The state of the ledger after `height` blocks: the log has `size` events and the Merkle root `root`, and `state` is
- * the digest of the state. The validators of `era` all sign the same bytes; a sequencer stays in era 0.
+ * the digest of the state. The validators of `era` all sign the same bytes; a sequencer stays in era 0. `protocol` is
+ * in force after that block. A checkpoint gets no further field, because a node that is too old learns by it that it
+ * must stop.
  */
 export interface Checkpoint {
   readonly type: "checkpoint";
@@ -1001,6 +1011,7 @@ export interface Checkpoint {
   readonly root: Uint8Array;
   readonly state: Uint8Array;
   readonly time_ms: bigint;
+  readonly protocol: number;
 }
 
 /**
@@ -1712,14 +1723,14 @@ export interface Gathering {
 }
 
 /**
- * The rules of a network. `version` is the version of the protocol. `ledger` has the keys that sign checkpoints. If
- * they are validators, `validators` has their other keys, in the same order; it is empty for a sequencer. With
- * `sequencer_evm`, a sequencer signs receipts for EVM contracts. `suites` has the accepted signature suites.
- * `threshold` is the fraction of members that must agree if a job names no number, such as (7, 10); the number is
- * rounded up. `reputation_gate` is the lowest reputation, of 10,000, with which a provider may be drawn. Providers
- * give `fee_per_mille` of their pay to a pot for rewards. `kibibyte_micro` is the price of one KiB that the ledger
- * keeps for ever: contracts pay it when they are deployed, and 0 makes that free. `draw_blocks` says which block gives
- * the beacon of an escrow: 0 the one with its transaction, 1 the next one. `epoch_ms` is the length of an epoch for
+ * The rules of a network. `version` is its first protocol. `ledger` has the keys that sign checkpoints. If they are
+ * validators, `validators` has their other keys, in the same order; it is empty for a sequencer. With `sequencer_evm`,
+ * a sequencer signs receipts for EVM contracts. `suites` has the accepted signature suites. `threshold` is the
+ * fraction of members that must agree if a job names no number, such as (7, 10); the number is rounded up.
+ * `reputation_gate` is the lowest reputation, of 10,000, with which a provider may be drawn. Providers give
+ * `fee_per_mille` of their pay to a pot for rewards. `kibibyte_micro` is the price of one KiB that the ledger keeps
+ * for ever: contracts pay it when they are deployed, and 0 makes that free. `draw_blocks` says which block gives the
+ * beacon of an escrow: 0 the one with its transaction, 1 the next one. `epoch_ms` is the length of an epoch for
  * contracts. `seed` makes each genesis unique. `term_ms_max` is the longest term of an agreement; stake takes a day
  * longer to come back. With `hubs`, nodes talk through some public nodes, and not each with each. After a payer has
  * closed a channel, the payee has `channel_window_ms` to show a higher voucher. `verifier` is the digest of the file
@@ -2705,7 +2716,7 @@ export interface Obligations {
  * standing offer. An offer that answers one serves only that ask, and at most `slots` of its jobs. Each of the
  * `functions` is also a capability, such as `function:search`. `region` is the provider's own word. `credentials` are
  * the digests of blobs with presentations that prove claims. `build` is the provider's own word too: the SHA-256 of
- * the list of its installed files, or empty without a list.
+ * the list of its installed files, or empty without a list. `protocol` is the newest one that the provider speaks.
  */
 export interface Offer {
   readonly type: "offer";
@@ -2739,6 +2750,7 @@ export interface Offer {
   readonly hold: Hold;
   readonly issued_ms: bigint;
   readonly expires_ms: bigint;
+  readonly protocol: number;
 }
 
 /**
@@ -3455,6 +3467,17 @@ export interface ReleaseOrder {
   readonly service: Uint8Array;
   readonly version: bigint;
   readonly release: Uint8Array;
+}
+
+/**
+ * At `time_ms`, its signer runs `release`, which speaks every protocol up to `protocol`.
+ */
+export interface ReleaseReport {
+  readonly type: "release_report";
+  readonly network: Uint8Array;
+  readonly release: string;
+  readonly protocol: number;
+  readonly time_ms: bigint;
 }
 
 /**
@@ -4415,6 +4438,30 @@ export interface TransferCredits {
   readonly amount_micro: bigint;
   readonly expires_ms: bigint;
   readonly nonce: Uint8Array;
+}
+
+/**
+ * Transaction: the authority puts `protocol` in force. `reports` are those of validators with more than two thirds of
+ * the power; a sequencer needs none.
+ */
+export interface Upgrade {
+  readonly type: "upgrade";
+  readonly network: Uint8Array;
+  readonly protocol: number;
+  readonly reports: ReadonlyArray<Signed>;
+}
+
+/**
+ * Ledger event: `protocol` is in force, from this event of block `height` on. `number` counts it among the changes of
+ * members, so that every node hears of it.
+ */
+export interface Upgraded {
+  readonly type: "upgraded";
+  readonly network: Uint8Array;
+  readonly number: bigint;
+  readonly protocol: number;
+  readonly height: bigint;
+  readonly time_ms: bigint;
 }
 
 /**
@@ -5406,6 +5453,18 @@ export interface MemberPulse {
 }
 
 /**
+ * A member's own word: its `release`, and the newest `protocol` that it speaks. Both are null if it has not answered.
+ * Release 0.2.0 never answers.
+ */
+export interface MemberRelease {
+  readonly id: string;
+  readonly name: string;
+  readonly reachable: boolean;
+  readonly release: string | null;
+  readonly protocol: number | null;
+}
+
+/**
  * A member as one node sees it. Two members that are both behind NAT see each other as `unreachable`. `drained`,
  * `recovering` and `left` are the member's own word.
  */
@@ -5838,6 +5897,15 @@ export interface Ready {
 }
 
 /**
+ * `protocol` is in force, from block `height` on.
+ */
+export interface ReleasesView {
+  readonly protocol: number;
+  readonly height: bigint;
+  readonly members: ReadonlyArray<MemberRelease>;
+}
+
+/**
  * `node` is the name of a member, or at least eight digits of its id. The member knows the secret of its invitation
  * and could come back with new keys. So that invitation is revoked, except with `keep_invitation`.
  */
@@ -6206,6 +6274,26 @@ export interface TriedPolicy {
 }
 
 /**
+ * `protocol` 0 means the newest one of the founder's node. With `skip_absent`, the upgrade does not wait for members
+ * that cannot be reached, unless they order the ledger.
+ */
+export interface UpgradeOrder {
+  readonly protocol: number;
+  readonly skip_absent: boolean;
+}
+
+/**
+ * `protocol` is in force, from block `height` on. `before` is the same number if nothing had to be done. `skipped` has
+ * the names of the members that could not be reached.
+ */
+export interface UpgradeView {
+  readonly protocol: number;
+  readonly height: bigint;
+  readonly before: number;
+  readonly skipped: ReadonlyArray<string>;
+}
+
+/**
  * A validator. Without a seat its `power` is 0. `reached` says whether this node has a connection to it.
  */
 export interface ValidatorView {
@@ -6274,6 +6362,7 @@ export interface Nouns {
   ask_prepared: AskPrepared;
   ask_read: AskRead;
   ask_read_notes: AskReadNotes;
+  ask_release: AskRelease;
   ask_reply: AskReply;
   ask_scores: AskScores;
   ask_service_key: AskServiceKey;
@@ -6448,6 +6537,7 @@ export interface Nouns {
   registered: Registered;
   release: Release;
   release_order: ReleaseOrder;
+  release_report: ReleaseReport;
   remove: Remove;
   removed: Removed;
   renew_request: RenewRequest;
@@ -6506,6 +6596,8 @@ export interface Nouns {
   ticket_sales: TicketSales;
   tickets_sold: TicketsSold;
   transfer: TransferCredits;
+  upgrade: Upgrade;
+  upgraded: Upgraded;
   validator_pulse: ValidatorPulse;
   validator_set: ValidatorSet;
   validator_slashed: ValidatorSlashed;
@@ -6998,6 +7090,10 @@ export interface Verbs {
    */
   redeem_ticket: { takes: { body: Redemption }; gives: void };
   /**
+   * The protocol in force, and what each member says of its release. It waits some seconds for silent ones.
+   */
+  releases: { takes: {  }; gives: ReleasesView };
+  /**
    * Removes a member for ever. Every node cuts it off, and it gets no further certificate.
    */
   remove_member: { takes: { body: RemovalOrder }; gives: RemovalView };
@@ -7148,6 +7244,10 @@ export interface Verbs {
    * Ends a token and its streams.
    */
   revoke_token: { takes: { name: string }; gives: TokenView };
+  /**
+   * Puts a newer protocol in force, if all members speak it. That cannot be undone.
+   */
+  upgrade_network: { takes: { body: UpgradeOrder }; gives: UpgradeView };
   /**
    * Waits until all these jobs have ended, or are settled if asked, or the time is up.
    */

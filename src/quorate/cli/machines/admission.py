@@ -6,17 +6,20 @@ import shlex
 import time
 from typing import TYPE_CHECKING, Literal
 
+import msgspec
 from cyclopts import App
 
 from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.machines.upgrading import asked_releases, release_cells, say_protocol
 from quorate.model.admission_views import USUAL_MINUTES, InvitationOrder, RemovalOrder
 from quorate.model.reach import NAT_ADVICE
 
 if TYPE_CHECKING:
-    from quorate.model.admission_views import InvitationView, NewInvitation
+    from quorate.model.admission_views import InvitationView, MemberView, NewInvitation
+    from quorate.model.upgrade_views import MemberRelease
 
 REFUSALS = (errors.InvalidField, errors.PolicyRefused, *WORLD)
 
@@ -125,7 +128,7 @@ def revoke(invitation: str, /, *, output: OutputOptions = PLAIN) -> int:
 
 @members_app.default
 def members(*, removed: bool = False, output: OutputOptions = PLAIN) -> int:
-    """Show the members, and which of them this machine reaches.
+    """Show the members, which of them this machine reaches, and their releases and newest protocols.
 
     Parameters
     ----------
@@ -135,14 +138,27 @@ def members(*, removed: bool = False, output: OutputOptions = PLAIN) -> int:
     from quorate.doors import verbs
 
     views = [view for view in foreground.ask(verbs.members, None) if removed or view.state != "removed"]
+    releases = asked_releases()
+    told = {one.id: one for one in releases.members} if releases else {}
     if output.json:
-        render.say_json({"members": views})
-    else:
-        rows = [(v.name, render.short(v.id), v.role, v.operator or "-", v.neighbourhood or "-", v.state) for v in views]
-        render.say_table(("name", "id", "role", "operator", "neighbourhood", "state"), rows)
-        if any(view.state == "unreachable" for view in views):
-            render.note(f"unreachable members are stopped, cut off, or behind NAT: {NAT_ADVICE}")
+        listed = [_plain_member(view, told.get(view.id)) for view in views]
+        render.say_json({"members": listed, "protocol": releases.protocol if releases else None})
+        return 0
+    rows = [(*_member_cells(view), *release_cells(told.get(view.id)), view.state) for view in views]
+    render.say_table(("name", "id", "role", "operator", "neighbourhood", "release", "protocol", "state"), rows)
+    say_protocol(releases)
+    if any(view.state == "unreachable" for view in views):
+        render.note(f"unreachable members are stopped, cut off, or behind NAT: {NAT_ADVICE}")
     return 0
+
+
+def _member_cells(view: MemberView) -> tuple[str, ...]:
+    return view.name, render.short(view.id), view.role, view.operator or "-", view.neighbourhood or "-"
+
+
+def _plain_member(view: MemberView, told: MemberRelease | None) -> dict[str, object]:
+    release, protocol = (told.release, told.protocol) if told else (None, None)
+    return msgspec.structs.asdict(view) | {"release": release, "protocol": protocol}
 
 
 @remove_app.default

@@ -19,6 +19,9 @@ for name, purpose in {
     "remove": "Remove a member for ever.\n\nEvery node cuts it off, and it gets no further certificate.",
 }.items():
     network.command(f"quorate.cli.machines.admission:{name}_app", name=name, help=purpose)
+network.command(
+    "quorate.cli.machines.upgrading:upgrade_app", name="upgrade", help="Put a newer protocol in force, for good."
+)
 network.command("quorate.cli.machines.founding:create_app", name="create", help="Create a network on this machine.")
 
 node = App(

@@ -88,6 +88,7 @@ from quorate.doors.verbs.operating import (
 from quorate.doors.verbs.overview import genesis, ledger_state, network, node_state, problems
 from quorate.doors.verbs.prices import own_price, set_price
 from quorate.doors.verbs.table import EVERY_NODE, OWNER, VERBS, Caller, Scope, Verb, digest_named
+from quorate.doors.verbs.upgrades import releases, upgrade_network
 from quorate.doors.verbs.watching import (
     EventPlace,
     JobEventPlace,
@@ -191,6 +192,7 @@ __all__ = [
     "readiness",
     "receipt",
     "release_data",
+    "releases",
     "remove_member",
     "require_channel_id",
     "require_job_id",
@@ -206,6 +208,7 @@ __all__ = [
     "submit",
     "tickets",
     "timeline",
+    "upgrade_network",
     "wait",
     "witnesses",
     "wrap",

@@ -21,7 +21,7 @@ from quorate.model.admission import (
 )
 from quorate.model.codec import Value, decode, encode, entry_in, noun, noun_in
 from quorate.model.identity import KeyBundle
-from quorate.model.network import PROTOCOL_VERSION
+from quorate.model.protocols import NEWEST, OLDEST
 from quorate.model.units import Digest, Millis
 
 V = TypeVar("V", bound=Value)
@@ -73,18 +73,17 @@ class Newcomer(NamedTuple):
 
 def signed_request(request: DeskQuestion, signers: Sequence[Identity]) -> bytes:
     signatures = tuple(signer.sign(noun(request), request.network, value_digest(request)) for signer in signers)
-    return encode(DeskRequest(version=PROTOCOL_VERSION, body=encode(request), signatures=signatures))
+    # The form has not changed since. A newcomer learns from the desk's terms which protocol is in force.
+    return encode(DeskRequest(version=OLDEST, body=encode(request), signatures=signatures))
 
 
 def read_request(question: bytes) -> tuple[DeskQuestion, tuple[bytes, ...]]:
     if len(question) > DeskRequest.size_max:
         raise errors.MalformedBytes(f"{len(question)} bytes", field="size", limit=f"{DeskRequest.size_max} bytes")
     version = entry_in(question, "version")
-    if isinstance(version, int) and version != PROTOCOL_VERSION:
-        message = f"this network speaks version {PROTOCOL_VERSION}, this program version {version}"
-        raise errors.OtherVersion(
-            message, field="version", fix=f"install a Quorate that speaks version {PROTOCOL_VERSION}"
-        )
+    if isinstance(version, int) and not OLDEST <= version <= NEWEST:
+        message = f"the founder speaks versions {OLDEST} to {NEWEST}, this program version {version}"
+        raise errors.OtherVersion(message, field="version", fix=f"install a Quorate that speaks version {NEWEST}")
     signed = decode(question, DeskRequest)
     if noun_in(signed.body) == noun(RenewRequest):
         return decode(signed.body, RenewRequest), signed.signatures

@@ -13,7 +13,8 @@ from quorate.errors import WrongNetwork
 from quorate.model.admission import DeskTerms, Welcome
 from quorate.model.codec import entry_in
 from quorate.model.members import check_name
-from quorate.model.network import read_genesis, require_spoken
+from quorate.model.network import read_genesis
+from quorate.model.protocols import require_spoken
 from quorate.model.units import Millis, NodeId
 from quorate.node.admission import puzzle
 from quorate.node.admission.calling import AskDesk, call_desk

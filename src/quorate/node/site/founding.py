@@ -23,7 +23,6 @@ from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.network import (
     CHANNEL_WINDOW_MS,
     LIMITS_MAX,
-    PROTOCOL_VERSION,
     TERM_MS,
     Caps,
     Genesis,
@@ -31,6 +30,7 @@ from quorate.model.network import (
     Joining,
     Windows,
 )
+from quorate.model.protocols import NEWEST
 from quorate.model.units import MIB, MicroCredits, Millis
 from quorate.model.validators import SeatKeys
 from quorate.node.addresses import LOOPBACK, in_a_row, require_free
@@ -205,7 +205,7 @@ def _genesis(name: str, identities: dict[str, Identity], now: Millis, founding: 
         if folder not in LEDGER_FOLDERS
     ]
     return Genesis(
-        version=PROTOCOL_VERSION,
+        version=NEWEST,
         channel_window_ms=CHANNEL_WINDOW_MS,
         epoch_ms=founding.epoch_ms,
         name=name[:64] or "quorate",

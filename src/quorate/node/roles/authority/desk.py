@@ -14,7 +14,6 @@ from quorate.model.admission import (
     Welcome,
 )
 from quorate.model.codec import Value, encode
-from quorate.model.network import PROTOCOL_VERSION
 from quorate.model.units import CLOCK_SKEW_MS_MAX
 from quorate.node.admission.checks import check_clock
 from quorate.node.admission.forms import check_signed, read_request, refusal_of
@@ -41,7 +40,7 @@ async def _answer(authority: AuthorityRole, question: bytes) -> Value:
     if not question:
         genesis = node.genesis
         return DeskTerms(
-            version=PROTOCOL_VERSION,
+            version=node.members.protocol,
             network=node.network,
             now_ms=now_ms,
             puzzle_bits=genesis.joining.puzzle_bits,

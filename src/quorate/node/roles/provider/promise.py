@@ -17,6 +17,7 @@ from quorate.model.codec import Value, decode, encode
 from quorate.model.effects import Post
 from quorate.model.evidence import Signed
 from quorate.model.offer import FunctionOffer, Offer, Prices
+from quorate.model.protocols import NEWEST, OLDEST, RULES
 from quorate.model.transaction import Answer, AskOffer, PostOffer, WithdrawOffer
 from quorate.model.units import DIGEST_BYTES, Digest, Millis, NodeId
 from quorate.model.views import NO_STAKE
@@ -52,7 +53,7 @@ class Promise:
     def __init__(self, node: Shell, measured: Offer, runtimes: tuple[str, ...]) -> None:
         self._node = node
         self._measured, self.runtimes = measured.capabilities, runtimes
-        measured = _able_to(measured, self._measured + runtimes)
+        measured = self._with_protocol(_able_to(measured, self._measured + runtimes))
         self._saved, made = (
             b"" if node.service.is_recovering else node.ports.store.load("own_offer", key) or b""
             for key in (b"offer", b"made")
@@ -66,6 +67,17 @@ class Promise:
             self.publish()
         self.renewal = node.alarm("offer", lambda key, turn: self.renew(turn))
         self._look = node.alarm("offer age", self._renew_if_old)
+        node.members.on_upgraded.append(self._upgraded)
+
+    def _with_protocol(self, offer: Offer) -> Offer:
+        rules = RULES.get(self._node.members.protocol)
+        return msgspec.structs.replace(offer, protocol=NEWEST if rules and rules.offers_name_protocol else OLDEST)
+
+    def _upgraded(self, turn: Turn) -> None:
+        """Makes a new offer. The old one stays valid, so that no job waits for it."""
+        if (offer := self._with_protocol(self.offer)) != self.offer:
+            self.offer = offer
+            self.renew(turn)
 
     def begin(self, turn: Turn) -> None:
         """Posts the offer. Withdraws the offer of an earlier start that this machine can no longer keep."""

@@ -13,7 +13,7 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from quorate.errors import PeerError
+from quorate.errors import OtherVersion, PeerError
 from quorate.ledger.apply import apply, begin
 from quorate.ledger.ballots import Verify
 from quorate.ledger.beacon import Tossed, VotedBlock
@@ -192,6 +192,8 @@ class LedgerApplication:
             try:
                 state = apply(state, tx, context, verify).state
                 harmless.append(tx)
+            except OtherVersion:
+                raise  # this release is too old for the block, and must not decide it
             except Exception as fault:
                 self._node.complaints.tell(logging.ERROR, tx.signer.hex()[:8], _reason(fault), kind="unforeseen")
                 self._keeper.refuse_unforeseen(tx, brought, turn)

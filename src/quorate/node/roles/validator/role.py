@@ -25,6 +25,7 @@ from quorate.model.effects import Post
 from quorate.model.evidence import quoted
 from quorate.model.transaction import Answer
 from quorate.model.units import Millis, NodeId
+from quorate.model.upgrade import Upgrade
 from quorate.model.validators import ENTRY_TRANSACTIONS_MAX, Endorse, SeatKeys, TakeSeat, ValidatorPulse
 from quorate.node.role import RoleCondition
 from quorate.node.roles.ledger.keeper import ROLL_AGAIN_MS, Brought, LedgerKeeper, answer_to
@@ -107,8 +108,9 @@ class Validator(LedgerKeeper):
 
     def _broadcast(self, courier: NodeId, batch: list[AuthenticatedTx], turn: Turn) -> None:
         stamps = self.node.stamps.of(signed for tx in batch for signed in (tx.signed, *quoted(tx.value)))
+        room = 1 if any(isinstance(tx.value, Upgrade) for tx in batch) else ENTRY_TRANSACTIONS_MAX
         with contextlib.suppress(MalformedBytes):
-            if len(batch) <= ENTRY_TRANSACTIONS_MAX:
+            if len(batch) <= room:
                 entry = entry_of(courier, (tx.signed for tx in batch), stamps)
                 self._budget.charge(courier, batch, len(entry))
                 self.consensus.broadcast(entry)

@@ -1,0 +1,52 @@
+"""Puts a newer protocol in force (docs/adr/0047).
+
+It takes effect at once. A release that cannot read the transaction cannot replay its block either, so an announced
+later height would not keep the way back open any longer.
+"""
+
+from __future__ import annotations
+
+from quorate.errors import PeerError
+from quorate.ledger.ballots import check_signatures
+from quorate.ledger.call import Done, Incoming
+from quorate.ledger.registry import changed
+from quorate.ledger.state import State, replace
+from quorate.ledger.status import Refusal, Status, refuse_if
+from quorate.model.codec import decode, noun
+from quorate.model.evidence import Signed
+from quorate.model.protocols import NEWEST, require_spoken
+from quorate.model.units import Millis
+from quorate.model.upgrade import REPORT_AGE_MS_MAX, ReleaseReport, Upgrade, Upgraded
+
+
+def upgrade(state: State, call: Incoming[Upgrade]) -> Done:
+    """Raises OtherVersion at a validator that is too old for what the others have decided. It must stop before this
+    block: a refusal would give it another state than theirs."""
+    protocol, block = call.value.protocol, call.block
+    reports = [_report_in(signed) for signed in call.value.reports]
+    refuse_if(any(report.network != state.network for report in reports), Status.OTHER_NETWORK)
+    refuse_if(call.signer != state.genesis.joining.authority, Status.NOT_AUTHORISED)
+    if protocol <= state.protocol:
+        return Done(state)
+    if state.genesis.validators:
+        ready = {
+            signed.signer
+            for signed, report in zip(call.value.reports, reports, strict=True)
+            if report.protocol >= protocol and abs(block.time_ms - report.time_ms) <= REPORT_AGE_MS_MAX
+        }
+        for validators in filter(None, (state.council.sitting, state.council.chosen)):
+            refuse_if(not validators.carried_by(ready), Status.NOT_READY, "validators")
+    else:
+        refuse_if(protocol > NEWEST, Status.NOT_READY, "sequencer")
+    check_signatures(call.value.reports, call.verify)
+    require_spoken(protocol)
+    event = Upgraded(state.network, len(state.changes) + 1, protocol, block.height, Millis(block.time_ms))
+    return changed(replace(state, upgraded_to=protocol), event)
+
+
+def _report_in(signed: Signed) -> ReleaseReport:
+    refuse_if(signed.noun != noun(ReleaseReport), Status.MALFORMED, signed.noun)
+    try:
+        return decode(signed.body, ReleaseReport)
+    except PeerError as fault:
+        raise Refusal(Status.MALFORMED, f"report: {fault.field}") from None

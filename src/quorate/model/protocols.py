@@ -1,0 +1,47 @@
+"""The protocols that this release speaks, and what differs between them (docs/adr/0047).
+
+The protocol in force is state of the ledger. One code base serves all of them: where they differ, it asks `RULES`.
+A released row of that table never changes, because blocks are replayed by the rules of their own height.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from quorate.errors import OtherVersion
+
+OLDEST = 9
+NEWEST = 10
+"""New networks begin with it. Once it is released, each further field, transaction or rule needs the next number."""
+
+
+@dataclass(frozen=True)
+class Since:
+    """Marks a later field, as in `protocol: Annotated[Small, Since(10)] = 9`. Its default means what earlier protocols
+    did. At that default the field is left out, so a value of an earlier protocol keeps its bytes and its digest."""
+
+    protocol: int
+
+
+class Rules(NamedTuple):
+    """With `offers_name_protocol`, the ledger takes only offers of providers that speak the protocol in force."""
+
+    offers_name_protocol: bool
+
+
+RULES: Mapping[int, Rules] = {
+    9: Rules(offers_name_protocol=False),
+    10: Rules(offers_name_protocol=True),
+}
+
+
+def require_spoken(version: object) -> None:
+    """Raises OtherVersion unless this release speaks the protocol `version`."""
+    if not isinstance(version, int) or version not in RULES:
+        raise OtherVersion(
+            f"this network speaks version {version}, this program versions {OLDEST} to {NEWEST}",
+            field="version",
+            fix=f"install a Quorate that speaks version {version}",
+        )

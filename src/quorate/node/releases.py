@@ -1,0 +1,151 @@
+"""Tells which release this node runs, asks the other members, and lets the founder upgrade the network."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from quorate import __version__
+from quorate.crypto.digests import value_digest
+from quorate.errors import InvalidField, NoNetwork, OtherVersion, PolicyRefused
+from quorate.ledger.status import Status
+from quorate.mail.postbox import Letter, Outgoing
+from quorate.model.codec import decode
+from quorate.model.evidence import Signed
+from quorate.model.protocols import NEWEST, require_spoken
+from quorate.model.transaction import Answer
+from quorate.model.units import NodeId
+from quorate.model.upgrade import AskRelease, ReleaseReport, Upgrade
+from quorate.model.upgrade_views import MemberRelease, ReleasesView, UpgradeOrder, UpgradeView
+from quorate.node.asking import OpenQuestions
+from quorate.node.membership import KnownMember
+from quorate.node.purse import ANSWER_S, Purse
+from quorate.node.shell import Shell
+from quorate.node.turn import Turn
+
+ASK_AGAIN_S = 1.0
+REPORT_S = 4.0
+NAMES_SHOWN = 8
+
+
+class _Polled(NamedTuple):
+    """A member, and its signed report if one has come."""
+
+    member: KnownMember
+    reachable: bool
+    signed: Signed | None
+
+    @property
+    def report(self) -> ReleaseReport | None:
+        return decode(self.signed.body, ReleaseReport) if self.signed else None
+
+    def row(self) -> MemberRelease:
+        release, protocol = (report.release, report.protocol) if (report := self.report) else (None, None)
+        return MemberRelease(self.member.account.hex(), self.member.name, self.reachable, release, protocol)
+
+    def lag(self, protocol: int) -> str:
+        """Why it is not ready for `protocol`, or an empty text."""
+        if report := self.report:
+            return "" if report.protocol >= protocol else f"runs {report.release}"
+        return "runs 0.2.0 or does not answer" if self.reachable else "cannot be reached"
+
+
+class Releases:
+    """Belongs to one node."""
+
+    def __init__(self, node: Shell) -> None:
+        self._node = node
+        self._questions = OpenQuestions[Signed](node, ASK_AGAIN_S)
+        self._upgraded = asyncio.Event()
+        node.read(AskRelease, self._asked)
+        node.read(ReleaseReport, self._reported)
+        node.members.on_upgraded.append(lambda turn: turn.after.append(self._saved_upgrade))
+
+    def _asked(self, letter: Letter, turn: Turn) -> None:
+        node = self._node
+        report = ReleaseReport(node.network, __version__, NEWEST, node.ports.clock.now_ms())
+        turn.send(letter.sender, report, after_save=False)
+
+    def _reported(self, letter: Letter, turn: Turn) -> None:
+        release = decode(letter.body, ReleaseReport).release
+        if release.isascii() and release.isprintable():  # it is shown at terminals
+            self._questions.answered(letter.sender, letter.evidence)
+
+    def _saved_upgrade(self) -> None:
+        self._upgraded.set()
+        self._node.spawn(self._stop_if_too_old())
+
+    async def _stop_if_too_old(self) -> None:
+        require_spoken(self._node.members.protocol)
+
+    async def _poll(self) -> list[_Polled]:
+        node, question = self._node, AskRelease(self._node.network)
+        reached = node.peers() | {node.node_id}
+
+        async def polled(member: KnownMember) -> _Polled:
+            if member.account not in reached:
+                return _Polled(member, False, None)
+            return _Polled(member, True, await self._questions.ask(member.account, question, member.account, REPORT_S))
+
+        return await asyncio.gather(*(polled(one) for one in node.members.all() if not (one.is_user or one.removed_ms)))
+
+    async def view(self) -> ReleasesView:
+        rows = tuple(one.row() for one in await self._poll())
+        members = self._node.members
+        return ReleasesView(members.protocol, members.upgrades[members.protocol], rows)
+
+    async def upgrade(self, order: UpgradeOrder) -> UpgradeView:
+        """Returns when the protocol is in force. It may be repeated. Raises OtherVersion while a member lags."""
+        node, wanted = self._node, order.protocol or NEWEST
+        before = node.members.protocol
+        if node.node_id != node.genesis.joining.authority:
+            raise PolicyRefused("only the founder upgrades a network", field="node", fix="run it on that machine")
+        if not before <= wanted <= NEWEST:
+            fix = "a network never goes back" if wanted < before else "first install a newer release on each machine"
+            raise InvalidField(f"protocol {wanted}", field="to", limit=f"{before} to {NEWEST}", fix=fix)
+        skipped: list[_Polled] = []
+        if wanted > before:
+            polled = await self._poll()
+            skipped = [one for one in polled if order.skip_absent and _may_be_skipped(one)]
+            _require_ready([one for one in polled if one not in skipped], wanted)
+            await self._post(wanted, polled)
+        return UpgradeView(wanted, node.members.upgrades[wanted], before, tuple(one.member.name for one in skipped))
+
+    async def _post(self, protocol: int, polled: Iterable[_Polled]) -> None:
+        node = self._node
+        validators: tuple[NodeId, ...] = node.lineage.newest.accounts if node.genesis.validators else ()
+        reports = tuple(one.signed for one in polled if one.signed and one.member.account in validators)
+        transaction = Upgrade(node.network, protocol, reports)
+        self._upgraded.clear()
+        letter = Outgoing(node.ports.chain.address, transaction)
+        answer = await node.part(Purse).ask(letter, node.node_id + value_digest(transaction), Answer)
+        if answer is not None and answer.status != Status.OK:
+            why = f"the ledger does not find its {answer.detail} ready" if answer.status == Status.NOT_READY else ""
+            fix = "see quorate ledger status, and compare the clocks; then try again"
+            raise PolicyRefused(why or "the ledger cannot read the reports of its validators", field="ledger", fix=fix)
+        if answer is not None and node.members.protocol < protocol:
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self._upgraded.wait(), ANSWER_S)
+        if node.members.protocol < protocol:
+            fix = "let no machine go back to an older release, and run the command again"
+            raise NoNetwork("does not answer; the upgrade may still take effect", field="ledger", fix=fix)
+
+
+def _may_be_skipped(one: _Polled) -> bool:
+    """A validator that came back with its old release would decide the block of the upgrade wrongly, and for good."""
+    return not one.reachable and one.member.role not in ("sequencer", "validator")
+
+
+def _require_ready(polled: list[_Polled], protocol: int) -> None:
+    lagging = [one for one in polled if one.lag(protocol)]
+    if not lagging:
+        return
+    named = [f"{one.member.name} {one.lag(protocol)}" for one in lagging[:NAMES_SHOWN]]
+    if len(lagging) > NAMES_SHOWN:
+        named.append(f"{len(lagging) - NAMES_SHOWN} more lag, see quorate network members")
+    fix = f"on each of them: install {__version__}, quorate node stop, quorate node start"
+    if all(map(_may_be_skipped, lagging)):
+        fix = f"start them with {__version__}, or go on without them: --skip-absent"
+    raise OtherVersion(f"not ready for protocol {protocol}: {', '.join(named)}", field="members", fix=fix)
