@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 
 import msgspec
 
+from quorate.client.first_demands import FirstDemands
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import (
     ContradictoryOptions,
@@ -141,6 +142,11 @@ class Draft:
             raise ContradictoryOptions("only a model that was cut can be split", field="privacy", fix=fix)
         if self.data:
             kind_of(self.program).require_data_use(self.program, private=self.private)
+
+    @property
+    def policy(self) -> FirstDemands:
+        """The name of release 0.1.0 for a part of `demands`."""
+        return FirstDemands.of(self.demands)
 
     @property
     def tier(self) -> Tier:

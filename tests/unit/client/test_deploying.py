@@ -1,4 +1,4 @@
-"""What a contract is deployed with, and that a call says nothing about who runs it or how it is proved."""
+"""What a contract is deployed with, and that a call does not choose who runs it or how it is proved."""
 
 from __future__ import annotations
 
@@ -53,8 +53,8 @@ def test_what_is_no_quorum_is_refused(
     assert refused.value.field == field
 
 
-def calling() -> Builder:
-    deployment = made(Deployment, contract=CONTRACT, proof=quorum(5, 4))
+def calling(proof: Proof | None = None) -> Builder:
+    deployment = made(Deployment, contract=CONTRACT, proof=proof or quorum(5, 4))
     head = made(ContractHead, head=made(Head, deployment=deployment))
     return Job.builder().call(head, "run")
 
@@ -68,8 +68,8 @@ def test_a_call_is_proved_as_its_contract_says() -> None:
 @pytest.mark.parametrize(
     ("demand", "field"),
     [
-        (lambda call: call.replication(5), "replication"),
-        (lambda call: call.proof("trust"), "proof"),
+        (lambda call: call.replication(6), "replication"),
+        (lambda call: call.proof("spot"), "proof"),
         (lambda call: call.regions("den"), "regions"),
         (lambda call: call.resources(cpu_cores=2), "resources"),
         (lambda call: call.demands(made(Demands, reputation_min=1)), "reputation_min"),
@@ -79,4 +79,44 @@ def test_a_call_is_proved_as_its_contract_says() -> None:
 def test_a_call_does_not_choose_who_runs_it(demand: Callable[[Builder], Builder], field: str) -> None:
     with pytest.raises(ContradictoryOptions) as refused:
         demand(calling()).build()
+    assert refused.value.field == field
+
+
+def asking(fixed: Proof, method: str | None, replicas: int | None, threshold: int) -> Builder:
+    call = calling(fixed).proof(method, threshold=threshold) if method else calling(fixed)
+    return call if replicas is None else call.replication(replicas)
+
+
+@pytest.mark.parametrize(
+    ("fixed", "asked"),
+    [
+        (quorum(4, 3), (None, 3, 0)),
+        (quorum(4, 3), ("quorum", 4, 0)),
+        (quorum(4, 3), ("rerun", None, 0)),
+        (quorum(4, 3), ("trust", 1, 0)),
+        (quorum(5, 3), ("quorum", 5, 3)),
+        (TRUST, ("trust", None, 0)),
+        (TRUST, (None, 1, 0)),
+    ],
+)
+def test_a_caller_names_the_least_proof_that_it_accepts(fixed: Proof, asked: tuple[str, int, int]) -> None:
+    assert asking(fixed, *asked).build().proof == fixed
+
+
+@pytest.mark.parametrize(
+    ("fixed", "asked", "field"),
+    [
+        (quorum(4, 3), (None, 5, 0), "replication"),
+        (quorum(5, 3), (None, 5, 0), "replication"),  # 7 in 10 of five are four
+        (quorum(4, 3), (None, 0, 0), "replication"),
+        (quorum(4, 3), ("quorum", 4, 4), "threshold"),
+        (quorum(4, 3), ("trust", 3, 0), "replication"),
+        (TRUST, (None, 2, 0), "replication"),
+        (TRUST, ("rerun", None, 0), "proof"),
+        (TRUST, ("quorum", None, 0), "proof"),
+    ],
+)
+def test_a_call_never_gets_less_than_it_names(fixed: Proof, asked: tuple[str, int, int], field: str) -> None:
+    with pytest.raises((ContradictoryOptions, InvalidField)) as refused:
+        asking(fixed, *asked).build()
     assert refused.value.field == field

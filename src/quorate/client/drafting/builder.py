@@ -30,6 +30,7 @@ from quorate.client.drafting.programs import check_use, linked, outline_of, prog
 from quorate.client.drafting.proofs import AskedProof, unprovable
 from quorate.client.drafting.sources import Source, content_of, module_of
 from quorate.client.elements import Given, packed, with_workspace
+from quorate.client.first_demands import FirstDemands
 from quorate.crypto.data_sealing import uses_of
 from quorate.crypto.digests import blob_digest
 from quorate.errors import (
@@ -410,6 +411,10 @@ class Builder:
         self._rest["demands"] = msgspec.structs.replace(demands, no_ray=demands.no_ray or before.no_ray)
         return self.operators(*(demands.operators or before.operators))
 
+    def policy(self, policy: FirstDemands) -> Builder:
+        """The name of release 0.1.0 for `demands`. It takes a `quorate.Policy`."""
+        return self.demands(policy.over(self._rest.get("demands", NO_DEMANDS)))
+
     def privacy(self, *tiers: str) -> Builder:
         """Privacy tiers beyond sealing. One that is not built is refused. A job never gets a weaker tier."""
         self._rest["privacy"] = tier_named("private", tuple(sorted(set(tiers)))).privacy
@@ -535,15 +540,10 @@ class Builder:
     def _refuse_choice_of_members(self, parts: Called) -> None:
         """A caller may not choose how a call is proved or who runs it, because the call moves what belongs to
         others."""
-        proof = parts.proof
-        rule = f"{method_of(proof).least} of {proof.replicas} must agree"
-        wish = self._proof
-        here = wish.place if wish.place == "here" else None
-        for name, given in (("replication", wish.replicas), ("proof", wish.method), ("here", here)):
-            if given is not None:
-                raise ContradictoryOptions(
-                    "given to a call of a contract", field=name, limit=f"{rule}, as its owner chose", fix="leave it out"
-                )
+        self._proof.require_met_by(parts.proof)
+        if self._proof.place == "here":
+            rule = f"{method_of(parts.proof).least} of {parts.proof.replicas} must agree, as its owner chose"
+            raise ContradictoryOptions("given to a call of a contract", field="here", limit=rule, fix="leave it out")
         if self._rest.get("buy"):
             raise ContradictoryOptions("given to a call of a contract", field="buy", fix="leave it out")
         regions, resources = self._rest.get("regions", ()), self._rest.pop("resources", PLAIN)
