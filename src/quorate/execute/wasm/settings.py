@@ -9,7 +9,6 @@ from __future__ import annotations
 import json
 import os
 import platform
-import resource
 from collections.abc import Mapping
 from functools import cache
 from importlib.util import find_spec
@@ -86,6 +85,10 @@ def wasmtime_version() -> str:
 
 
 def address_space_is_wide() -> bool:
+    try:
+        import resource
+    except ImportError:  # a client that checks a proof, on a system without such limits
+        return True
     soft, _ = resource.getrlimit(resource.RLIMIT_AS)
     return soft == resource.RLIM_INFINITY or soft >= ADDRESS_SPACE_WIDE_BYTES
 
@@ -99,6 +102,8 @@ def layout_name() -> str:
 def ensure_stack() -> None:
     """Raises the stack limit if needed. Guests use the stack of the main thread. If it were too small, deep recursion
     would crash the process."""
+    import resource
+
     soft, hard = resource.getrlimit(resource.RLIMIT_STACK)
     if soft == resource.RLIM_INFINITY or soft >= STACK_BYTES_MIN:
         return

@@ -42,7 +42,7 @@ from quorate.execute.wasm.guard import DEFAULT as GUARD_DEFAULT
 from quorate.execute.wasm.guard import GuardLimits, inspect, inspect_together
 from quorate.execute.wasm.linear_memory import LinearMemories
 from quorate.execute.wasm.linking import IMPORT_FUEL, LIBRARY_FUEL, dependency_named, link_fuel, link_order
-from quorate.execute.wasm.machine_code import outline_in
+from quorate.execute.wasm.machine_code import executable_path, outline_in
 from quorate.execute.wasm.memory_creator import creator_of, engine_with
 from quorate.execute.wasm.sections import NUMBERS_FORMAT, Outline
 from quorate.execute.wasm.wasi import abi
@@ -220,7 +220,8 @@ class WasmtimeEngine:
         """Like `load`, for a verified file of the compiler process. It opens the file, so it works only before the jail
         stands. Raises ValueError or OSError if the code does not fit this machine."""
         try:
-            module = wasmtime.Module.deserialize_file(self._engine, f"/proc/self/fd/{descriptor}")
+            with executable_path(descriptor) as path:
+                module = wasmtime.Module.deserialize_file(self._engine, path)
         except wasmtime.WasmtimeError as fault:
             raise ValueError(f"the machine code cannot be used: {str(fault)[:200]}") from None
         return self._program(outline_in(descriptor, has_functions), module)

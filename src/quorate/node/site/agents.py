@@ -7,7 +7,6 @@ starts it again after a crash, and when the site starts.
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -28,6 +27,8 @@ def agent_folder(home: Path, name: str) -> Path:
 @contextlib.contextmanager
 def in_charge_of(folder: Path, *, waits: bool = True) -> Iterator[None]:
     """Only one process at a time starts or stops an agent. Without `waits`, it raises OSError if another one does."""
+    import fcntl  # not at the top: every client imports this file, also on a system without the module
+
     with (folder / "start.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX | (0 if waits else fcntl.LOCK_NB))
         yield
