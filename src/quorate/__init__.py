@@ -31,6 +31,7 @@ The parts, in the order in which a job passes them:
     doors/        the HTTP door
     guest/        what a script imports inside a job
     client/       the Python client
+    legacy/       reads what release 0.1.0 stored
     shares.py     the names of `import quorate.shares as qs`
     proofs.py     the names of `import quorate.proofs as qp`
     agent/        the process that runs the cases of clauses

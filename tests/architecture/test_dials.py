@@ -26,6 +26,8 @@ FILES = {
 }
 FORMS = ("model/job.py", "model/contract.py")
 """These say which fields a value must have. A decoder checks that, and it knows no dial."""
+LEGACY = "legacy/"
+"""Release 0.1.0 had its own methods and tiers, and gets no further one."""
 NAMES = {*METHODS, *(kind.word for kind in KINDS), *(word for tier in TIERS for word in (tier.name, tier.level))} - {
     "none",  # many other fields have this word too
     "function",  # also a kind of grant
@@ -68,7 +70,7 @@ def _ends(node: ast.AST, ends: tuple[str, ...]) -> bool:
 
 def test_no_other_file_asks_which_one_it_is() -> None:
     files = {path.relative_to(SOURCE).as_posix(): path for path in SOURCE.rglob("*.py")}
-    others = [name for name in files if not name.startswith((*FOLDERS, *FORMS))]
+    others = [name for name in files if not name.startswith((*FOLDERS, *FORMS, LEGACY))]
     found = [f"{name}:{line}" for name in others for line in questions(files[name].read_text(), name)]
     assert found == [], "let the method, kind or tier answer what this line wants to know"
 
