@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 from typing import Any
 
 import msgspec
@@ -15,9 +16,10 @@ from tests.world.world import World, play
 
 from quorate import Job
 from quorate.client.draft import Draft
-from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
+from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, PAIR, QUORUM
 from quorate.errors import CohortTooLarge
 from quorate.execute.declared import contract_of
+from quorate.execute.engine import RELEASED_ENGINE
 from quorate.model.offer import Prices
 
 POOL, FRIENDS = 12, 4
@@ -53,6 +55,44 @@ def test_a_third_does_not_decide_every_job_while_the_others_upgrade() -> None:
 
     world = play(story, providers=POOL, members={"colluder": FRIENDS})
     assert not world.jobs.wrong
+
+
+def left_open(world: World) -> Draft:
+    return dataclasses.replace(world.draft(b"half"), proof=QUORUM, left_open=frozenset({"proof"}))
+
+
+@pytest.mark.parametrize("able", [{}, {"capabilities": ("tier:light",)}], ids=["same wares", "no runtime yet"])
+def test_another_engine_at_half_of_the_providers_stops_no_job(able: dict[str, Any]) -> None:
+    """The default proof shrinks to the two on the released engine. One that the user has demanded does not."""
+
+    async def story(world: World) -> None:
+        for place in range(2):
+            await offer(world, place, engine=RELEASED_ENGINE)
+            await offer(world, 2 + place, engine="unreleased-1", **able)
+        await known(world)
+        draft, quote = await world.customers[0].fit(left_open(world))
+        assert (draft.proof, quote.engine) == (PAIR, RELEASED_ENGINE)
+        assert await world.result(await world.submit(draft)) == b"flah"
+        demanded, quote = await world.customers[0].fit(dataclasses.replace(world.draft(b"all"), proof=QUORUM))
+        assert (demanded.proof, quote.error) == (QUORUM, "CohortTooLarge")
+        assert "(rule engine removed 2); fix: ask for fewer replicas" in quote.detail
+
+    play(story, providers=4)
+
+
+@pytest.mark.parametrize("others", [1, 2])
+def test_two_with_an_engine_of_their_own_get_no_job_for_themselves(others: int) -> None:
+    async def story(world: World) -> None:
+        for place in range(2 + others):
+            await offer(world, place, engine="unreleased-1" if place < 2 else RELEASED_ENGINE)
+        await known(world)
+        if others == 1:
+            with pytest.raises(CohortTooLarge, match="a quorum needs 3"):
+                await world.customers[0].fit(left_open(world))
+        else:
+            assert (await world.customers[0].fit(left_open(world))).quote.engine == RELEASED_ENGINE
+
+    play(story, providers=2 + others)
 
 
 def test_bytecode_is_called_while_its_members_upgrade() -> None:

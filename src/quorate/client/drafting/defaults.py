@@ -14,6 +14,7 @@ import msgspec
 
 from quorate.client.draft import Draft, ResourceLimits
 from quorate.errors import CohortTooLarge
+from quorate.execute.engine import RELEASED_ENGINE
 from quorate.market.majority import dear_above
 from quorate.market.pricing import MEGA_FUEL
 from quorate.model.claim import FUEL_PER_CPU_MS
@@ -27,6 +28,7 @@ from quorate.verify.methods import method_of
 TRUST = Proof(method="trust", replicas=1, threshold=0, one_in=1)
 QUORUM = Proof(method="quorum", replicas=4, threshold=3, one_in=1)
 SMALL_QUORUM = Proof(method="quorum", replicas=3, threshold=3, one_in=1)
+PAIR = Proof(method="quorum", replicas=2, threshold=2, one_in=1)
 
 BUDGET_DEFAULT_MICRO = 100_000_000
 MATCH_MS, TRANSFER_MS, VERIFY_MS = 30_000, 300_000, 60_000
@@ -113,7 +115,9 @@ def within_offers(draft: Draft, offers: Sequence[OfferLine], removed: Sequence[s
         offers = _covering(draft, offers)
     if not offers:
         return draft  # its own quote says why nobody fits
-    if draft.seeks_quorum:
+    if draft.seeks_quorum and _is_pair_left(offers, removed):
+        draft = dataclasses.replace(draft, proof=PAIR)
+    elif draft.seeks_quorum:
         fix = "add providers (quorate network invite), or say --proof trust: nobody checks the result then"
         away = out_of_reach(sum(line.startswith(f"rule {UNREACHABLE} ") for line in removed))
         draft = dataclasses.replace(draft, proof=usual_quorum(_operators(offers), f"the job{away}", fix))
@@ -128,6 +132,13 @@ def usual_quorum(operators: int, what: str, fix: str) -> Proof:
     limit = f"a quorum needs {SMALL_QUORUM.replicas}"
     who = "1 operator" if operators == 1 else f"{operators} operators"
     raise CohortTooLarge(f"{who} could run {what}", field="proof", limit=limit, fix=fix)
+
+
+def _is_pair_left(offers: Sequence[OfferLine], removed: Sequence[str]) -> bool:
+    """Whether only two remain because at most as many have left the released engine. Two that work together cannot
+    bring this about by naming an engine of their own, because the others then still run the released one."""
+    left = sum(line.startswith("rule engine ") and f" it runs {RELEASED_ENGINE}," not in line for line in removed)
+    return 0 < left <= _operators(offers) == PAIR.replicas
 
 
 def _enough(needed: int, offers: Sequence[OfferLine]) -> int:

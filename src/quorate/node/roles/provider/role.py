@@ -78,6 +78,7 @@ from quorate.node.roles.provider.proving import Proving
 from quorate.node.roles.provider.pulses import Pulses
 from quorate.node.roles.provider.quiet_leases import QuietLeases
 from quorate.node.roles.provider.runs import Ended, Runs, named
+from quorate.node.roles.provider.runtime_process import prepare_again
 from quorate.node.roles.provider.selling.answers import Answers
 from quorate.node.roles.provider.selling.earning import Earning
 from quorate.node.roles.provider.selling.prices import OwnPrices
@@ -160,6 +161,7 @@ class Provider(Role):
             self.node.spawn(self.enclave.serve())
         if self._runtimes is not None:
             self.node.spawn(self._watch_runtimes())
+            self.node.spawn(prepare_again(self._runtimes, self.promise.offer.memory_bytes_max))
         if self._showing is not None:
             self.node.spawn(self._showing.watch(self.promise))
         if self._sold is not None:
