@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import signal
 import subprocess
 import sys
@@ -12,7 +13,15 @@ from pathlib import Path
 import pytest
 from tests.support.network import until
 
-from quorate.node.site.processes import RECORD, SUPERVISOR_ENTRY, TOGETHER_ENTRY, Process, record, recorded
+from quorate.node.site.processes import (
+    LOG_BYTES_MAX,
+    RECORD,
+    SUPERVISOR_ENTRY,
+    TOGETHER_ENTRY,
+    Process,
+    record,
+    recorded,
+)
 from quorate.node.site.supervisor import PAUSE_S_MAX, PAUSE_S_MIN, WELL_S, how_ended, next_pause_s
 
 
@@ -81,3 +90,23 @@ def test_forks_that_cannot_be_recorded_are_killed_and_started_alone_later(home: 
             until(lambda: recorded(home)[0].pid, 30)
         finally:
             process.terminate()
+
+
+def test_no_log_grows_without_bound(home: Path) -> None:
+    """In the foreground, where the supervisor must also go on showing the log."""
+    (home / "agents" / "main").mkdir(parents=True)
+    logs = [home / name for name in ("supervisor.log", "provider-1/log.txt", "agents/main/log.txt")]
+    with (home / "shown").open("wb") as shown, contextlib.ExitStack() as opened:
+        writers = [opened.enter_context(log.open("ab", buffering=0)) for log in logs]
+        for writer in writers:
+            writer.write(b"x" * 3 * LOG_BYTES_MAX + b"\nlast words\n")
+        line = [sys.executable, *SUPERVISOR_ENTRY, str(home), "--foreground"]
+        opened.callback(opened.enter_context(subprocess.Popen(line, stdout=shown)).terminate)
+        until(lambda: all(log.stat().st_size < LOG_BYTES_MAX for log in logs), 60)
+        for writer in writers:
+            writer.write(b"goes on\n")
+        until(lambda: b"provider-1: goes on" in (home / "shown").read_bytes(), 60)
+    for log in logs:
+        older = log.with_name(f"{log.name}.1").read_bytes()
+        assert (len(older), older[-11:]) == (2 * LOG_BYTES_MAX, b"last words\n")
+        assert b"goes on\n" in log.read_bytes()[:LOG_BYTES_MAX]

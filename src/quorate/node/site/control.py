@@ -44,6 +44,7 @@ from quorate.node.site.migration import CarryOver, Migrated, migrate, remove_cop
 from quorate.node.site.processes import (
     RECORD,
     SUPERVISOR_ENTRY,
+    SUPERVISOR_LOG,
     TOGETHER_ENTRY,
     Process,
     ProcessEnd,
@@ -63,7 +64,6 @@ ANSWER_S = 20.0
 """A provider loads its HTTP server at the first question."""
 QUIET_S = 3.0
 SUPERVISOR = "supervisor.json"
-SUPERVISOR_LOG = "supervisor.log"
 
 
 class ProcessStatus(NamedTuple):
@@ -385,7 +385,8 @@ def remove_site(home: Path) -> None:
     for name in ("network.cbor", "authority.pem", "authority.key", "artefact.key", RECORD, SUPERVISOR, SUPERVISOR_LOG):
         (home / name).unlink(missing_ok=True)
     remove_copies(home)
-    (home / FORMAT_FILE).unlink(missing_ok=True)
+    for name in (f"{SUPERVISOR_LOG}.1", FORMAT_FILE):
+        (home / name).unlink(missing_ok=True)
     with contextlib.suppress(OSError):
         home.rmdir()
 

@@ -28,6 +28,8 @@ Python imports nothing from the working folder, which may have files of the user
 SUPERVISOR_ENTRY = ("-P", "-m", "quorate.node.site.supervisor")
 TOGETHER_ENTRY = ("-P", "-m", "quorate.doors.together")
 STOP_TIMEOUT_S = 6.0
+SUPERVISOR_LOG = "supervisor.log"
+LOG_BYTES_MAX = 4 << 20
 LOG_TAIL_BYTES = 4_096
 LINE_CHARACTERS_MAX = 300
 
@@ -173,10 +175,28 @@ def last_error(folder: Path) -> LastError | None:
 
 def last_line(folder: Path) -> str:
     """The last line that the process in `folder` wrote to its log. Empty if it wrote nothing."""
+    for name in ("log.txt", "log.txt.1"):
+        with contextlib.suppress(OSError):
+            if lines := _tail(folder / name, LOG_TAIL_BYTES).decode(errors="replace").strip().splitlines():
+                return lines[-1][:LINE_CHARACTERS_MAX]
+    return ""
+
+
+def rotate(log: Path) -> bool:
+    """Moves the end of a long log into NAME.1, and says whether it did. As `copytruncate` of logrotate, because
+    processes and their libraries keep the file open: a line that comes between the two steps is lost."""
     try:
-        with (folder / "log.txt").open("rb") as log:
-            log.seek(max(0, log.seek(0, os.SEEK_END) - LOG_TAIL_BYTES))
-            lines = log.read().decode(errors="replace").strip().splitlines()
+        if log.stat().st_size <= LOG_BYTES_MAX:
+            return False
+        with contextlib.suppress(OSError):  # on a full disk, room matters more
+            log.with_name(f"{log.name}.1").write_bytes(_tail(log, 2 * LOG_BYTES_MAX))
+        os.truncate(log, 0)
     except OSError:
-        return ""
-    return lines[-1][:LINE_CHARACTERS_MAX] if lines else ""
+        return False
+    return True
+
+
+def _tail(path: Path, size_bytes: int) -> bytes:
+    with path.open("rb") as file:
+        file.seek(max(0, file.seek(0, os.SEEK_END) - size_bytes))
+        return file.read(size_bytes + LOG_TAIL_BYTES)

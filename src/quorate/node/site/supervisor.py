@@ -2,7 +2,7 @@
 
 One supervisor watches all processes of a network. It is their parent, so it knows how each of them ended. It writes
 this into the record that `quorate localnet status` and `quorate doctor` read. It also starts agents again
-(`agents.py`). It does nothing else:
+(`agents.py`), and rotates all logs. It does nothing else:
 
 * It stops no process. `quorate localnet down` ends the supervisor first and then the others, so that none of them is
   started again. If the supervisor itself is killed, the network goes on. `quorate localnet up` then starts a new
@@ -27,15 +27,18 @@ from typing import TextIO
 
 import msgspec
 
+from quorate.node.home import AGENTS
 from quorate.node.site.agents import revive_agents, running_agents
 from quorate.node.site.processes import (
     RECORD,
+    SUPERVISOR_LOG,
     Process,
     ProcessEnd,
     last_error,
     last_line,
     record,
     recorded,
+    rotate,
     spawn,
     start_time,
     stop,
@@ -119,6 +122,7 @@ def watch(home: Path, *, foreground: bool = False) -> None:
             agents_due = time.monotonic() + AGENTS_LOOK_S
             for name in revive_agents(home):
                 _say(f"agent {name} is started again")
+            _rotate_logs(home, watched, logs)
         for one in watched:
             if one.is_waiting and time.monotonic() >= one.due:
                 _start(one, watched)
@@ -135,6 +139,15 @@ def watch(home: Path, *, foreground: bool = False) -> None:
         stop([*running_agents(home), *(one.process for one in watched), *warm_processes(home)])
         (home / RECORD).unlink(missing_ok=True)
         _show(logs)
+
+
+def _rotate_logs(home: Path, watched: list[Watched], shown: Mapping[str, TextIO]) -> None:
+    for log in (home / SUPERVISOR_LOG, *(home / AGENTS).glob("*/log.txt")):
+        rotate(log)
+    _show(shown)
+    for name in (one.process.name for one in watched):
+        if rotate(home / name / "log.txt") and name in shown:
+            shown[name].seek(0)
 
 
 def _end_of_log(folder: Path) -> TextIO:
