@@ -17,6 +17,7 @@ from quorate.errors import MalformedBytes, OtherVersion
 from quorate.model.codec import entry_in, noun_in
 from quorate.node.home import FORMAT, FORMAT_FILE
 
+FORMAT_BYTES_MAX = 256
 CARRIED = ".carried"
 """A complete home of today that waits to replace the files of release 0.1.0."""
 
@@ -27,6 +28,9 @@ class Format(NamedTuple):
     number: int
     release: str
 
+    def text(self) -> bytes:
+        return f"format {self.number}\nrelease {self.release}\n".encode()
+
 
 FIRST, SECOND, TODAY = Format(1, "0.1.0"), Format(2, "0.2.0"), Format(FORMAT, __version__)
 
@@ -34,7 +38,7 @@ FIRST, SECOND, TODAY = Format(1, "0.1.0"), Format(2, "0.2.0"), Format(FORMAT, __
 def format_in(text: bytes, what: str, field: str) -> Format:
     """Reads the file `format` of `what`. Raises OtherVersion unless this release knows that format."""
     found = re.match(rb"format ([0-9]{1,9})\nrelease ([!-~]{1,40})\n", text)
-    if not found or int(found[1]) <= SECOND.number:
+    if not found or int(found[1]) < SECOND.number:
         fix = f"use the release that wrote it; if the file `{FORMAT_FILE}` is damaged, take it from a backup"
         raise OtherVersion(f"{what} has a format that release {__version__} does not know", field=field, fix=fix)
     named = Format(int(found[1]), found[2].decode())
@@ -48,7 +52,7 @@ def format_of(home: Path) -> Format:
     """Raises OtherVersion for a newer or unknown one. A folder that has nothing yet counts as SECOND."""
     try:
         with (home / FORMAT_FILE).open("rb") as file:
-            text = file.read(256)
+            text = file.read(FORMAT_BYTES_MAX)
     except IsADirectoryError:
         text = b""
     except OSError:
@@ -83,4 +87,4 @@ def require_usable(home: Path) -> None:
 def write_format(home: Path) -> None:
     from quorate.adapters.files import replace_file  # every command loads this file, and few write
 
-    replace_file(home / FORMAT_FILE, f"format {TODAY.number}\nrelease {TODAY.release}\n".encode())
+    replace_file(home / FORMAT_FILE, TODAY.text())

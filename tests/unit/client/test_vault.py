@@ -18,7 +18,7 @@ from quorate.client.pseudonyms import identities, new_pseudonym
 from quorate.client.sealing import seal
 from quorate.crypto.vault import Vault
 from quorate.errors import BadCommitment, InvalidField, MissingKey, NameTaken
-from quorate.node.site.backup import KEPT
+from quorate.node.site.backup_files import KEPT
 
 
 async def opened(home: Path, job: str, user: str = "client") -> bytes:

@@ -21,7 +21,7 @@ from tests.world.weather import FAIR
 from quorate.adapters.keys import write_secret
 from quorate.adapters.storage.sqlite import SqliteStore
 from quorate.adapters.zip_archive import write_archive
-from quorate.errors import AlreadyJoined, BadBackup, InvalidField, NoNetwork, PolicyRefused
+from quorate.errors import AlreadyJoined, BadBackup, InvalidField, NoNetwork, OtherVersion, PolicyRefused
 from quorate.model.codec import encode
 from quorate.node.config import NodeConfig, load_config
 from quorate.node.serving import BACKUP_MARKS, RESTORED
@@ -40,6 +40,8 @@ OTHERS = (
     "node/notes/ab12/note.key",
     *(f"client/tickets/ab12/{name}" for name in ("ticket.key", "order.key", "vault.key", "redeemed", "names/ab")),
     *(f"client/jobs/{'a' * 64}.key", f"node/blobs/ab/{'c' * 62}", f"node/data/{'d' * 64}/0"),
+    *("policies.jsonl", f"client/contracts/{'a' * 64}", "client/issuer/key-1.key", "client/covers/cover"),
+    *("credentials/ab.held", "agents/main/log.key", "agents/main/anchors/7", "of/a/later/feature"),
 )
 restore_backup = partial(backup.restore_backup, old_node_is_gone=True)
 
@@ -49,7 +51,7 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder, town = tmp_path_factory.mktemp("b") / "old", Town(Cast(), FAIR, 1)
     write_secret(folder / "network.cbor", encode(town.genesis))
     write_secret(folder / "node" / "identity.key", town.identities["node0"].to_bytes())
-    for name in (*OTHERS, "node/log.txt"):
+    for name in (*OTHERS, "node/log.txt", "node/log.txt.1", "copy-of-0.2.0/authority.key"):
         write_secret(folder / name, os.urandom(40))
     write_secret(folder / "authority.pem", CERTIFIER.certificate_pem)
     save_config(
@@ -75,7 +77,7 @@ def test_a_backup_has_everything_of_its_node_and_is_private(home: Path) -> None:
     file, new = backup_of(home), home.with_name("new")
     restore_backup(new, file)
     assert all((new / name).read_bytes() == (home / name).read_bytes() for name in OTHERS)
-    assert not (new / "node" / "log.txt").exists()
+    assert not [*new.glob("node/log*"), *new.glob("copy-of-*")]
     assert not any(path.stat().st_mode & 0o077 for path in (file, new, *new.rglob("*")))
     marks = [mark.value for mark in BACKUP_MARKS]
     assert (rows_of(new / STORE, RESTORED.kind), rows_of(home / STORE, RESTORED.kind)) == (marks, [])
@@ -95,8 +97,36 @@ def test_a_refused_family_of_enclaves_stays_refused_after_a_restore(home: Path) 
         assert kept in (place / "enclaves.toml").read_text()
 
 
-async def test_a_backup_has_no_part_of_a_save(home: Path) -> None:
-    store = SqliteStore(home / STORE)
+def test_what_has_survived_stays_and_the_rest_is_added(home: Path) -> None:
+    new = home.with_name("new")
+    for name in ("policies.jsonl", "credentials/cd.held", "agents/main/log.key"):
+        write_secret(new / name, b"newer")
+    restore_backup(new, backup_of(home))
+    assert {(new / name).read_bytes() for name in ("policies.jsonl", "agents/main/log.key")} == {b"newer"}
+    assert sorted(path.name for path in (new / "credentials").iterdir()) == ["ab.held", "cd.held"]
+    assert not (new / "agents" / "main" / "anchors").exists()  # they would not fit the agent that is there
+
+
+def test_a_folder_on_another_disk_is_kept(home: Path) -> None:
+    (home / "node" / "blobs").rename(other := home.with_name("disk"))
+    (home / "node" / "blobs").symlink_to(other)
+    (other / "circle").symlink_to(home)
+    restore_backup(home.with_name("new"), backup_of(home))
+    assert [path.name for path in home.with_name("new").glob("node/blobs/*/*")] == ["c" * 62]
+
+
+def test_the_backup_of_a_later_release_is_refused_by_name(home: Path) -> None:
+    with zipfile.ZipFile(file := home.with_name("backup"), "w", zipfile.ZIP_DEFLATED) as archive:
+        archive.writestr("format", "format 4\nrelease 0.9.1\n")
+    with pytest.raises(OtherVersion, match=r"the backup is of release 0\.9\.1"):
+        restore_backup(home.with_name("new"), file)
+    assert not home.with_name("new").exists()
+
+
+@pytest.mark.parametrize("name", [STORE, "agents/main/store.db", "client/witness/ab/store.db", "here/book.sqlite"])
+async def test_a_backup_has_no_part_of_a_save(home: Path, name: str) -> None:
+    (home / name).parent.mkdir(exist_ok=True, parents=True)
+    store = SqliteStore(home / name)
 
     async def save() -> None:
         value = os.urandom(8_000)
@@ -108,7 +138,7 @@ async def test_a_backup_has_no_part_of_a_save(home: Path) -> None:
         await save()
     await store.close()
     await asyncio.to_thread(restore_backup, home.with_name("new"), written.result())
-    values = rows_of(home.with_name("new") / STORE, "job")
+    values = rows_of(home.with_name("new") / name, "job")
     assert (len(values), len(set(values))) == (100, 1)
 
 
@@ -131,7 +161,13 @@ def test_a_cut_or_altered_backup_is_refused_or_means_the_same(home: Path) -> Non
             shutil.rmtree(new)
 
 
-@pytest.mark.parametrize("name", ["../out", "/out", "client/jobs/..", "authority.key", "node/store.db-wal", "warm/x"])
+@pytest.mark.parametrize(
+    "name",
+    [
+        *("../out", "/out", "client/jobs/..", "./authority.key", "node//store.db-wal", "a\n/../../out", "warm/x"),
+        *("authority.key", "node/store.db-wal", "sequencer/store.db", "validator/consensus.signed"),
+    ],
+)
 def test_a_name_that_is_no_file_of_a_node_is_refused(home: Path, name: str) -> None:
     with home.with_name("backup").open("wb") as out:
         write_archive(out, [(name, home / "authority.pem")])

@@ -157,14 +157,16 @@ def restore(
     """
     from quorate.node.config import home_folder
     from quorate.node.site import control
-    from quorate.node.site.backup import restore_backup
+    from quorate.node.site.backup import lacks_of, restore_backup
 
     render.note("checking the file, and that the old node has stopped")
     made = restore_backup(home_folder(), file, listen, old_node_is_gone=old_node_is_gone)
     foreground.on_interruption("interrupted; the node is restored: quorate node start")
     render.note(f"restored {render.plural(made.files, 'file')}; starting the node")
+    if lacks := lacks_of(file):
+        render.note(lacks)
     render.note("its tokens and grants have ended, and its tenants are paused: quorate tenant list")
-    control.start(home_folder())
+    control.start(home_folder(), say=render.note)
     if made.has_validator:
         control.await_service(home_folder(), render.note, control.SEAT_S)
     return _show_node(output)

@@ -11,14 +11,14 @@ import contextlib
 import os
 import re
 import tempfile
+import zipfile
 from collections.abc import Iterator
 from pathlib import Path
-from typing import NamedTuple
+from typing import IO, NamedTuple
 
 from msgspec.structs import replace
 
 from quorate.adapters.files import create_private_file, sync_folder, world_error
-from quorate.attestation.rules import RULES_FILE
 from quorate.errors import (
     AlreadyJoined,
     InvalidField,
@@ -27,12 +27,15 @@ from quorate.errors import (
     PolicyRefused,
     UnreadableFile,
     UserError,
+    WorldError,
 )
 from quorate.model.leaving import bad_backup
 from quorate.node.addresses import in_a_row, require_free
 from quorate.node.config import load_config, load_genesis
-from quorate.node.home import is_local
+from quorate.node.formats import FORMAT_BYTES_MAX, SECOND, format_in, format_of
+from quorate.node.home import AGENTS, FORMAT_FILE, is_local
 from quorate.node.serving import BACKUP_MARKS
+from quorate.node.site.backup_files import KEPT, is_database, kept_files
 from quorate.node.site.configs import save_config
 from quorate.node.site.control import alone, is_up
 from quorate.node.site.migration import convert
@@ -42,22 +45,10 @@ from quorate.node.site.staged import stage
 from quorate.node.wiring import backup_tools
 
 STORE, CONFIG, GENESIS = "node/store.db", "node/config.json", "network.cbor"
-_NAME = r"\w[\w.-]{0,79}"
-_USER = rf"client/(as/{_NAME}/)?((tickets|notes)/{_NAME}/)?"
-KEPT = re.compile(
-    r"network\.cbor|authority\.pem|artefact\.key|enclaves\.toml|node/store\.db|functions/[a-z][a-z0-9_-]{0,39}"
-    r"|(node|validator)/((config|addresses)\.json|tls\.pem|(identity|seal|tls|bucket|consensus|draw)\.key)"
-    r"|node/blobs/[0-9a-f]{2}/[0-9a-f]{62,64}|node/data/[0-9a-f]{64}/[0-9]{1,12}"
-    rf"|{_USER}((identity|vault|vault-[0-9]+|ticket|order|note)\.key|door\.json)"
-    rf"|{_USER}(shown|redeemed|closed|named|refused|node|seen|used)"
-    r"|node/notes/[0-9a-f]+/(note\.key|closed|named|refused|seen)"
-    rf"|{_USER}(jobs|names|data|submitted|plans|places|shunned|models|tails|splits|budgets/{_NAME})/{_NAME}"
-    rf"|{_USER}proposals/[0-9a-f]{{64}}\.{_NAME}"
-)
-"""The files of a backup. Logs, locks, compiled programs and unfinished downloads are left out."""
+_ANCHOR = re.compile(r"agents/[^/]+/anchors/.*")
 _PAPERS, _SEAT = ("config.json", "identity.key", "tls.pem", "tls.key"), ("consensus.key", "draw.key")
 _NEEDED = (GENESIS, "authority.pem", *(f"node/{name}" for name in _PAPERS))
-_SURVIVORS = (GENESIS, "authority.pem", "artefact.key", "validator")
+_OF_NETWORK = (GENESIS, "authority.pem", "artefact.key", "validator")
 _NEEDED_BY = {
     "provider": (STORE, "node/seal.key", "artefact.key"),
     "requester": (STORE, "client/identity.key"),
@@ -81,17 +72,15 @@ def write_backup(home: Path, target: Path) -> Backup:
     """Writes a file of mode 0600 that has the node's keys. It never replaces a file, and never leaves half of one."""
     load_genesis(home)
     roles, tools = _roles(home), backup_tools()
+    if "validator" not in roles and not (home / STORE).exists():
+        raise WorldError(f"{home / STORE} is missing", field="store", fix="quorate node start, then the backup again")
     if os.path.lexists(target):
         raise InvalidField(f"{target} exists", field="file", fix="name a new file")
     try:
         with tempfile.TemporaryDirectory(prefix=".backup-", dir=target.parent) as folder:
-            store, whole = Path(folder, "store.db"), Path(folder, "backup")
-            # The store comes first: blobs and keys of jobs are on disk before the rows that name them.
-            if "validator" not in roles:
-                tools.copy_store(home / STORE, store)
-                asyncio.run(_mark(store))
+            whole = Path(folder, "backup")
             with os.fdopen(create_private_file(whole), "wb") as out:
-                files = tools.write_archive(out, _files(home, store))
+                files = tools.write_archive(out, _files(home, Path(folder, "copy"), has_ledger="validator" in roles))
                 out.flush()
                 os.fsync(out.fileno())
             whole.rename(target)
@@ -101,12 +90,22 @@ def write_backup(home: Path, target: Path) -> Backup:
     return _described(home, files, target)
 
 
-def _files(home: Path, store: Path) -> Iterator[tuple[str, Path]]:
-    of_node = ("node/*", "node/blobs/*/*", "node/data/*/*", "node/notes/*/*")
-    for pattern in ("*", "functions/*", *of_node, "client/**/*", "validator/*"):
-        for path in home.glob(pattern):
-            if KEPT.fullmatch(name := path.relative_to(home).as_posix()) and (name != STORE or store.exists()):
-                yield name, store if name == STORE else path
+def _files(home: Path, copy: Path, *, has_ledger: bool) -> Iterator[tuple[str, Path]]:
+    """The order fits them together while processes write: an agent's anchors tell of entries in its store, these tell
+    of jobs in the node's store, and blobs and keys are on disk before the rows that name them. `copy` is used again
+    for each file that is made here."""
+    copy.write_bytes(format_of(home).text())
+    yield FORMAT_FILE, copy
+    yield from ((name, home / name) for name in kept_files(home, f"{AGENTS}/") if _ANCHOR.fullmatch(name))
+    for name in sorted(name for name in kept_files(home) if is_database(home, name)):
+        if not (name == STORE and has_ledger):
+            backup_tools().copy_store(home / name, copy)
+            if name == STORE:
+                asyncio.run(_mark(copy))
+            yield name, copy
+    for name in kept_files(home):
+        if not (name == FORMAT_FILE or _ANCHOR.fullmatch(name) or is_database(home, name)):
+            yield name, home / name
 
 
 def _roles(home: Path) -> tuple[str, ...]:
@@ -154,11 +153,9 @@ def restore_backup(home: Path, source: Path, listen: str | None = None, *, old_n
             tempfile.TemporaryDirectory(prefix=".restore-", dir=home) as folder,
         ):
             _require_no_node(home)
-            files = backup_tools().read_archive(file, Path(folder), KEPT)
-            _check(Path(folder))
+            files = _unpack(file, Path(folder))
             require_stopped(Path(folder), is_promised=old_node_is_gone)
             _require_rest(Path(folder), home)
-            convert(Path(folder))
             _place(Path(folder), listen)
             _move_in(Path(folder), home)
     except OSError as fault:
@@ -170,11 +167,40 @@ def restore_backup(home: Path, source: Path, listen: str | None = None, *, old_n
     return _described(home, files, source)
 
 
+def _unpack(file: IO[bytes], folder: Path) -> int:
+    """Leaves a home of today's format in `folder`, and returns the number of files. The format is read first, because a
+    later release may keep other files."""
+    if (text := _format_entry(file)) is not None:
+        format_in(text, "the backup", "backup")
+    files = backup_tools().read_archive(file, folder, KEPT)
+    _require_files(folder, _NEEDED)
+    convert(folder)
+    _check(folder)
+    return files
+
+
+def _format_entry(file: IO[bytes]) -> bytes | None:
+    """None if there is none. Damage is left to the reading of the whole file, which names it."""
+    with contextlib.suppress(Exception), zipfile.ZipFile(file) as archive, archive.open(FORMAT_FILE) as entry:
+        return entry.read(FORMAT_BYTES_MAX)
+    return None
+
+
+def lacks_of(source: Path) -> str:
+    """What the release that wrote this backup has left out of it. Empty if nothing."""
+    with source.open("rb") as file:
+        if _format_entry(file) is not None:
+            return ""
+    return (
+        f"release {SECOND.release} wrote this backup, so it lacks agents (cases, log, key), policies.jsonl, "
+        "credentials and their issuer's keys, witnesses, covers and client/contracts; copy them from the old home"
+    )
+
+
 def rehearse_restore(source: Path) -> None:
     """Raises what a restore would raise about this file. Nothing is left afterwards."""
     with source.open("rb") as file, tempfile.TemporaryDirectory(prefix=".restore-", dir=source.parent) as folder:
-        backup_tools().read_archive(file, Path(folder), KEPT)
-        _check(Path(folder))
+        _unpack(file, Path(folder))
 
 
 def stage_restore(home: Path, source: Path) -> None:
@@ -182,8 +208,7 @@ def stage_restore(home: Path, source: Path) -> None:
     stay as they are, because they may be newer."""
     with source.open("rb") as file, tempfile.TemporaryDirectory(prefix=".restore-", dir=home) as name:
         folder = Path(name)
-        backup_tools().read_archive(file, folder, KEPT)
-        _check(folder)
+        _unpack(file, folder)
         if (identity_under(folder).node_id, load_genesis(folder)) != (identity_under(home).node_id, load_genesis(home)):
             raise bad_backup("it is that of another node")
         _require_files(folder, (STORE,))
@@ -231,7 +256,6 @@ def _place(folder: Path, listen: str | None) -> None:
 
 def _check(folder: Path) -> None:
     """Raises unless a node can start from these files."""
-    _require_files(folder, _NEEDED)
     try:
         identity_under(folder)
         genesis, config = load_genesis(folder), load_config(folder / CONFIG)
@@ -256,13 +280,20 @@ def _require_files(folder: Path, names: tuple[str, ...]) -> None:
 
 
 def _move_in(folder: Path, home: Path) -> None:
-    """The genesis comes last, because nothing starts without it. A validator that has survived stays as it is."""
+    """The genesis comes last, because nothing starts without it."""
     with contextlib.ExitStack() as undo:
-        for path in sorted(folder.iterdir(), key=lambda path: path.name == GENESIS):
-            if path.name in _SURVIVORS and (home / GENESIS).exists() and (home / path.name).exists():
-                continue
-            if path.name == RULES_FILE and (home / RULES_FILE).exists():  # these rules may be newer
-                continue
-            undo.callback(path.rename(home / path.name).rename, path)
-            sync_folder(home)
+        for path in sorted(_missing(folder, home), key=lambda path: path == folder / GENESIS):
+            target = home / path.relative_to(folder)
+            undo.callback(path.rename(target).rename, path)
+            sync_folder(target.parent)
         undo.pop_all()
+
+
+def _missing(folder: Path, home: Path) -> Iterator[Path]:
+    """What has survived in the home stays, because it may be newer: a validator, an agent, a file of rules."""
+    for path in folder.iterdir():
+        there = home / path.name
+        if not os.path.lexists(there) or (path.name in _OF_NETWORK and not (home / GENESIS).exists()):
+            yield path
+        elif path.is_dir() and path.name not in _OF_NETWORK:
+            yield from (inner for inner in path.iterdir() if not os.path.lexists(there / inner.name))

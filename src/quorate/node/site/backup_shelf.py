@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import shutil
 import threading
 from collections.abc import Callable
@@ -90,13 +89,14 @@ class BackupShelf:
 
     def _write(self) -> Path:
         from quorate.node.site.backup import kept_apart, write_backup
+        from quorate.node.site.backup_files import kept_bytes
 
         kept_apart(self._home)  # refuses a node that has no backup
         if len(self._files()) >= BACKUPS_MAX:
             fix = f"move the files of {self._folder} to another machine"
             raise PolicyRefused("there are too many", field="backups", limit=str(BACKUPS_MAX), fix=fix)
         self._folder.mkdir(mode=0o700, exist_ok=True)
-        self._require_room(2 * _size_bytes(self._config.folder))  # the store is copied before it is packed
+        self._require_room(2 * kept_bytes(self._home))  # a store is copied before it is packed
         path = self._folder / f"{datetime.now(UTC):%Y%m%d-%H%M%S-%f}.zip"
         write_backup(self._home, path)
         return path
@@ -120,11 +120,3 @@ class BackupShelf:
 
         found = path.stat()
         return BackupView(path.stem, str(path), found.st_mtime_ns // 10**6, found.st_size, kept_apart(self._home))
-
-
-def _size_bytes(folder: Path) -> int:
-    size = 0
-    for path in folder.rglob("*"):
-        with contextlib.suppress(FileNotFoundError):
-            size += path.lstat().st_size
-    return size

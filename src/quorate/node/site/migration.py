@@ -19,7 +19,7 @@ from typing import NamedTuple
 from quorate.adapters.files import FOLDER_MODE, sync_folder, world_error
 from quorate.errors import DiskFull, NetworkRunning, PolicyRefused
 from quorate.model.units import MIB
-from quorate.node.formats import CARRIED, FIRST, TODAY, Format, format_of, write_format
+from quorate.node.formats import CARRIED, FIRST, TODAY, Format, format_of, require_usable, write_format
 from quorate.node.home import FORMAT_FILE, stop_command
 
 STEPS: dict[int, Callable[[Path], None]] = {
@@ -70,6 +70,7 @@ def migrate(home: Path, carry_over: CarryOver | None = None) -> Migrated | None:
 
 def convert(home: Path) -> None:
     """Keeps no copy. That suits an unpacked backup."""
+    require_usable(home)
     for number in range(format_of(home).number, TODAY.number):
         STEPS[number](home)
     write_format(home)
@@ -102,11 +103,25 @@ def _built(home: Path, target: Path) -> Iterator[Path]:
     folder.mkdir(FOLDER_MODE)
     try:
         yield folder
-        os.sync()  # far cheaper than a sync of each file
+        _sync_disk(folder)
         folder.rename(target)
     finally:
         shutil.rmtree(folder, ignore_errors=True)
     sync_folder(home)
+
+
+def _sync_disk(folder: Path) -> None:
+    """syncfs(2) is far cheaper than a sync of each file. Unlike sync(2) it reports errors, and spares other disks."""
+    import ctypes
+
+    if not (syncfs := getattr(ctypes.CDLL(None, use_errno=True), "syncfs", None)):
+        return os.sync()
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        if syncfs(descriptor):
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    finally:
+        os.close(descriptor)
 
 
 def _entries(home: Path, inside: str = "") -> Iterator[tuple[str, os.DirEntry[str]]]:
