@@ -1,0 +1,229 @@
+"""A migration keeps a copy and survives a kill, and a home of another format is refused untouched."""
+
+from __future__ import annotations
+
+import itertools
+import os
+import resource
+import signal
+import subprocess
+import sys
+import tarfile
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from tests.support.commands import is_refused, quorate
+from tests.support.sites import answer, homes
+
+from quorate import __version__, connect
+from quorate.adapters.keys import write_secret
+from quorate.errors import DiskFull, OtherVersion, QuorateError, WorldError
+from quorate.node.config import home_folder
+from quorate.node.formats import FIRST, SECOND, TODAY, format_of
+from quorate.node.site import control, migration
+from quorate.node.site.configs import AS_BEFORE, first_config, save_config
+from quorate.node.site.founding import FOUNDING, create_whole
+from quorate.node.site.processes import Process, record, start_time
+
+RELEASES = Path(__file__).parent
+BLOB = f"node/blobs/ab/{'c' * 62}"
+OWN = {"node/store.db": b"rows", "client/identity.key": b"key", BLOB: b"blob", "notes.txt": b"the user's"}
+NEW = {"network.cbor": b"new genesis", "node/store.db": b"new rows", "client/vault.key": b"new key"}
+CHANGES = ("open", "os.mkdir", "os.rename", "os.link", "os.remove", "os.rmdir", "os.chmod", "os.utime", "ctypes.dlopen")
+KILLED = f"""
+import os, signal, sys
+from pathlib import Path
+from quorate.node.site import control
+def carry_over(old, new):
+    for name, content in {NEW}.items():
+        (new / name).parent.mkdir(exist_ok=True)
+        (new / name).write_bytes(content)
+def count(event, _, seen=[]):
+    if event in {CHANGES} and (seen.append(event) or len(seen) > int(steps)):
+        os.kill(os.getpid(), signal.SIGKILL)
+for line in sys.stdin:
+    steps, home = line.split()
+    if not (child := os.fork()):
+        sys.addaudithook(count)
+        control.migrate_home(Path(home), carry_over)
+        os._exit(0)
+    print(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]), flush=True)
+"""
+"""For each line, a fork migrates a home, and is killed after so many calls that open or change a file."""
+
+
+@pytest.fixture
+def folder() -> Iterator[Path]:
+    with homes() as made:
+        yield made
+
+
+def files_of(home: Path) -> dict[str, bytes]:
+    return {str(path.relative_to(home)): path.read_bytes() for path in home.rglob("*") if path.is_file()}
+
+
+def state_of(home: Path) -> object:
+    return files_of(home), sorted(home.rglob("*"))
+
+
+def filled(home: Path, files: dict[str, bytes]) -> Path:
+    for name, content in files.items():
+        write_secret(home / name, content, len(content))
+    return home
+
+
+def carry_over(old: Path, new: Path) -> None:
+    filled(new, NEW)
+
+
+def first_file(name: str) -> bytes:
+    with tarfile.open(RELEASES / "0.1.0" / "home.tar.xz") as archive:
+        entry = next(entry for entry in archive if entry.name.endswith(name))
+        return archive.extractfile(entry).read()  # type: ignore[union-attr]
+
+
+def under(prefix: str, files: dict[str, bytes]) -> dict[str, bytes]:
+    return {f"{prefix}/{name}": content for name, content in files.items()}
+
+
+@pytest.mark.parametrize("was", [FIRST, SECOND], ids=lambda was: was.release)
+def test_a_kill_at_any_step_loses_nothing(folder: Path, was: object) -> None:
+    old = OWN | ({"network.cbor": first_file("network.cbor")} if was == FIRST else {})
+    if was == FIRST:
+        moved = {name: content for name, content in old.items() if name != "notes.txt"}
+        right = NEW | under("copy-of-0.1.0", moved) | {"notes.txt": OWN["notes.txt"]}
+    else:
+        right = old | under("copy-of-0.2.0", old)
+    right |= {"format": TODAY.text()}
+    with subprocess.Popen([sys.executable, "-c", KILLED], stdin=-1, stdout=-1, text=True, bufsize=1) as killer:
+        assert killer.stdin is not None
+        assert killer.stdout is not None
+        for steps in itertools.count():
+            home = filled(folder / str(steps), old)
+            print(steps, home, file=killer.stdin)
+            code = int(killer.stdout.readline())
+            assert format_of(home) == was or files_of(home) == right  # nobody takes half of it for a whole home
+            control.migrate_home(home, carry_over)
+            assert files_of(home) == right
+            if code != -signal.SIGKILL:
+                break
+    assert (code, steps > 20) == (0, True)
+
+
+def test_the_copy_is_as_private_as_the_keys_and_blobs_need_no_room(folder: Path) -> None:
+    home = filled(folder / "h", OWN)
+    (home / "node").rename(folder / "other disk")
+    (home / "node").symlink_to(filled(folder / "other disk", {"identity.key": b"key"}))
+    done = control.migrate_home(home, carry_over)
+    assert done is not None
+    assert not any(path.lstat().st_mode & 0o077 for path in (done.copy, *done.copy.rglob("*")))
+    assert (done.copy / BLOB).samefile(home / BLOB)
+    assert not (done.copy / "node" / "store.db").samefile(home / "node" / "store.db")
+    control.down(home)
+    control.remove_site(home)
+    assert not [*home.glob("copy-of-*"), *home.glob("format")]
+
+
+def test_of_two_migrations_at_once_one_does_the_work(folder: Path) -> None:
+    home = filled(folder / "h", OWN | {f"client/jobs/{number}.key": b"key" for number in range(100)})
+    before = files_of(home)
+    with ThreadPoolExecutor(4) as pool:
+        done = list(pool.map(lambda _: control.migrate_home(home, carry_over), range(4)))
+    assert done.count(None) == 3
+    assert files_of(home) == before | under("copy-of-0.2.0", before) | {"format": TODAY.text()}
+    assert answer(home, "node", "migrate")["migrated"] is False
+
+
+def test_without_room_nothing_changes(folder: Path) -> None:
+    home, disk = filled(folder / "h", OWN), os.statvfs(folder)
+    with (home / "node" / "large").open("wb") as file:
+        file.truncate(2 * disk.f_bavail * disk.f_frsize)  # a hole, which its copy would fill
+    before = sorted(home.rglob("*"))
+    is_refused(quorate(home, "node", "migrate"), "DiskFull", "too little for the copy", "fix: free some space")
+    assert sorted(home.rglob("*")) == before
+
+
+def test_a_disk_that_fills_meanwhile_leaves_no_half_of_a_copy(folder: Path) -> None:
+    home = filled(folder / "h", OWN | {"node/large": bytes(20_000)})
+    before, limits = state_of(home), resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (10_000, limits[1]))
+    try:
+        with pytest.raises((DiskFull, WorldError), match="migrating"):
+            control.migrate_home(home, carry_over)
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+    assert state_of(home) == before
+
+
+def test_a_home_of_the_first_release_stays_if_it_cannot_be_carried_over(folder: Path) -> None:
+    def fails(old: Path, new: Path) -> None:
+        filled(new, NEW)
+        raise WorldError("damaged")
+
+    home = filled(folder / "h", OWN | {"network.cbor": first_file("network.cbor")})
+    before = state_of(home)
+    with pytest.raises(WorldError, match="damaged"):
+        control.migrate_home(home, fails)
+    assert state_of(home) == before
+
+
+def test_nothing_is_copied_under_a_running_process(folder: Path) -> None:
+    home = filled(folder / "h", OWN | {"node/store.db.lock": b"1"})
+    save_config(first_config(home, "node"))
+    holds = "import fcntl, sys; fcntl.lockf(one := open(sys.argv[1], 'r+'), fcntl.LOCK_EX); print(flush=True); input()"
+    with subprocess.Popen([sys.executable, "-c", holds, home / "node/store.db.lock"], stdin=-1, stdout=-1) as node:
+        assert node.stdout is not None
+        node.stdout.readline()
+        is_refused(quorate(home, "node", "migrate"), "NetworkRunning", "a process still uses")
+        record(home, [Process("node", "requester", 0, node.pid, start_time(node.pid))])
+        is_refused(quorate(home, "node", "migrate"), "NetworkRunning", "release 0.2.0 is still running")
+        said: list[str] = []
+        control.prepare(home, AS_BEFORE, said.append)
+        node.communicate(b"\n")
+    restart = "quorate localnet down, then quorate localnet up"
+    assert said == [f"release 0.2.0 is still running; to run {__version__}: {restart}"]
+    assert format_of(home) == SECOND
+    assert not list(home.glob(f"{migration.COPY}*"))
+
+
+def test_a_new_home_has_the_format(folder: Path) -> None:
+    create_whole(folder / "h", ["sequencer", "node"], FOUNDING)
+    assert (folder / "h" / "format").read_text() == f"format 3\nrelease {__version__}\n"
+
+
+COMMANDS = (
+    *("node start", "node status", "node backup b.zip", "localnet up", "list", "account", "key new x", "key list"),
+    *("run examples/guests/answer.wasm", "network create --listen 127.0.0.1:1", "agent up", "doctor"),
+)
+
+
+@pytest.mark.parametrize(
+    ("files", "words", "more"),
+    [
+        (lambda: {"format": b"format 4\nrelease 0.9.1\nmore"}, "is of release 0.9.1", ("node stop --purge --yes",)),
+        (lambda: {"format": b"\xff"}, "does not know", ("localnet down --purge", "node migrate")),
+        (lambda: {"network.cbor": first_file("network.cbor")}, "release 0.1.0; fix: quorate node migrate", ()),
+        (lambda: {"client/identity.key": first_file("client/identity.key")}, "is of release 0.1.0", ()),
+    ],
+    ids=["newer", "unknown", "first", "keys of first"],
+)
+def test_another_format_is_refused_untouched(
+    folder: Path, files: Callable[[], dict[str, bytes]], words: str, more: tuple[str, ...]
+) -> None:
+    home = filled(folder / "h", OWN | {"node/door.sock": b"warm commands look for it"} | files())
+    before = state_of(home)
+    for command in (*more, *(COMMANDS if "0.9.1" in words else COMMANDS[:5:2])):
+        is_refused(done := quorate(home, *command.split()), "OtherVersion", words)
+        assert done.stderr.count("\n") == 1
+    for use in (connect, lambda home: home_folder(str(home)), control.start):
+        with pytest.raises(OtherVersion, match=words):
+            use(home)
+    assert state_of(home) == before
+
+
+def test_a_damaged_genesis_is_not_called_old(folder: Path) -> None:
+    with pytest.raises(QuorateError) as raised:
+        connect(filled(folder / "h", {"network.cbor": first_file("network.cbor")[:-9]}))
+    assert "0.1.0" not in str(raised.value)
