@@ -36,22 +36,24 @@ def migrate(*, output: OutputOptions = PLAIN) -> int:
     from quorate.node.formats import format_of
     from quorate.node.site import control
 
+    def carry(old: Path, new: Path) -> None:
+        from quorate.legacy.home import carry_over
+
+        carried.extend(carry_over(old, new))
+
+    carried: list[str] = []
     home = home_of_any_age()
     on_interruption("interrupted; nothing is lost: run quorate node migrate again")
-    done, now = control.migrate_home(home, _carry_over), format_of(home)
+    done, now = control.migrate_home(home, carry), format_of(home)
     if output.json:
         before = {"from_release": done.was.release if done else None, "copy": str(done.copy) if done else None}
-        render.say_json({"home": str(home), "format": now.number, "migrated": done is not None, **before})
+        render.say_json({"home": str(home), "format": now.number, "migrated": bool(done), **before, "notes": carried})
     elif done:
         render.say(str(done))
+        for line in carried:
+            render.note(line)
         if (home / "node").is_dir():
             render.note_field("next", start_command(home))
     else:
         render.say(f"{home} has format {now.number}, so there is nothing to migrate")
     return 0
-
-
-def _carry_over(old: Path, new: Path) -> None:
-    from quorate.legacy.home import carry_over
-
-    carry_over(old, new)
