@@ -184,11 +184,7 @@ def second_chance() -> int:
         print(f"no second chance: no load explains {', '.join(without) or 'a run without a failed test'}", flush=True)
         return FAILED
     # Without their parameters: some are drawn anew in each run. Not so the guides, which take minutes together.
-    # Of the third run whole files: some tests there look at what the ones before them have left.
-    functions = dict.fromkeys(
-        test if test.startswith("tests/docs/") else test.partition("::" if test.startswith(ALONE) else "[")[0]
-        for test in failed
-    )
+    functions = dict.fromkeys(test if test.startswith("tests/docs/") else test.partition("[")[0] for test in failed)
     return subprocess.run([*PYTEST, *functions], cwd=ROOT).returncode
 
 

@@ -10,7 +10,7 @@ import gc
 import os
 import random
 import signal
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
 from functools import lru_cache
 from typing import Any
 
@@ -26,6 +26,8 @@ MARKERS = (
     "e2e: starts separate processes that talk over loopback",
     "slow: takes more than ten seconds",
     "guests: needs the compilers of `make guests`",
+    "fresh: needs the fixtures of its module as no other test has used them, so they are made anew",
+    "spoils: leaves the fixtures of its module unfit for other tests, so they are made anew after it",
 )
 
 settings.register_profile("user", max_examples=50, deadline=None, print_blob=True)
@@ -77,6 +79,36 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 def pytest_collection_finish() -> None:
     gc.freeze()  # thousands of collected tests are no garbage, so the collector need not search them again and again
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    if item.get_closest_marker("fresh"):
+        _end_fixtures_of_the_module(item)
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> None:
+    """The cases of one function must bear each other."""
+    is_last_case = nextitem is None or nextitem.nodeid.partition("[")[0] != item.nodeid.partition("[")[0]
+    if item.get_closest_marker("spoils") and is_last_case:
+        _end_fixtures_of_the_module(item)
+
+
+def _end_fixtures_of_the_module(item: pytest.Item) -> None:
+    """As at the end of a file. pytest has no public way to do this."""
+    item.session._setupstate.teardown_exact(item.session)
+
+
+@pytest.fixture(autouse=True)
+def _options_of_commands_are_forgotten() -> Iterator[None]:
+    """A command that runs in this process keeps its `--home` and `--as` in the environment."""
+    before = {name: os.environ.get(name) for name in ("QUORATE_HOME", "QUORATE_AS")}
+    yield
+    for name, value in before.items():
+        os.environ.pop(name, None)
+        if value is not None:
+            os.environ[name] = value
 
 
 def pytest_report_header() -> str:

@@ -25,6 +25,17 @@ ASK = "import signal; print(signal.getsignal(signal.SIGINT) is signal.default_in
 def test_it():
     assert subprocess.run([sys.executable, "-c", ASK], capture_output=True, text=True).stdout == "True\\n"
 """
+SHARED = """import pytest
+@pytest.fixture(scope="module")
+def used(): return []
+def test_first(used): assert "spoilt" not in used; used.append("first")
+@pytest.mark.spoils
+@pytest.mark.parametrize("case", "ab")
+def test_spoils(used, case): used.append("spoilt"); print("case", case, used.count("spoilt"))
+def test_between(used): assert "spoilt" not in used; used.append("between")
+@pytest.mark.fresh
+def test_fresh(used): assert used == []
+"""
 
 
 def run_tests(folder: Path, texts: dict[str, str], ci: str, background: bool = False) -> list[str]:
@@ -85,3 +96,13 @@ def test_processes_of_a_run_in_the_background_hear_ctrl_c(tmp_path: Path) -> Non
     """A shell starts background commands with SIGINT ignored, and every process that a test starts would inherit it."""
     done = run_tests(tmp_path, {"signal": HEARS}, ci="", background=True)
     assert done[0] == "0", "\n".join(done)
+
+
+@pytest.mark.parametrize(("order", "cases"), [("", ["case a 1", "case b 2"]), ("--reverse", ["case b 1", "case a 2"])])
+def test_shared_fixtures_are_made_anew_where_a_test_says_so(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, order: str, cases: list[str]
+) -> None:
+    monkeypatch.setenv("PYTEST_ADDOPTS", f"-rP {order}")
+    lines = run_tests(tmp_path, {"shared": SHARED}, ci="")
+    assert " 5 passed " in lines[-1], lines
+    assert [line for line in lines if line.startswith("case ")] == cases

@@ -84,10 +84,11 @@ def test_a_bad_submission_is_refused(
 
 def test_a_refused_submission_leaves_no_key_and_no_job(network: Network) -> None:
     folder = network.home / "client" / "names"
-    before = len(quorate(network.home, "compute", "list").stdout), set(folder.glob("*"))
+    client = network.client()
+    before = [view.job for view in client.list()], set(folder.glob("*"))
     done = quorate(network.home, "compute", "submit", *ANSWER, "--private", "--memory-mib", "5000")
     is_refused(done, "AboveCap")
-    assert before == (len(quorate(network.home, "compute", "list").stdout), set(folder.glob("*")))
+    assert before == ([view.job for view in client.list()], set(folder.glob("*")))
 
 
 @pytest.mark.parametrize("verb", ["status", "result", "logs", "cancel", "explain", "receipt"])

@@ -227,6 +227,7 @@ if LONG > 1:
             control.start(sites / "a")
 
 
+@pytest.mark.spoils
 def test_an_equivocating_validator_loses_stake_and_seat(sites: Path, client: Quorate) -> None:
     witness = files_of(sites / "b")
     assert account_of(client, "d").stake_micro == VOTING_STAKE_MICRO

@@ -80,6 +80,7 @@ def test_a_running_network_is_not_switched_in_silence(net: Network) -> None:
         localnet.up(net.home, switches=Switches(containers=False))
 
 
+@pytest.mark.spoils
 def test_nothing_is_left_running_when_the_providers_die(net: Network, image: Path) -> None:
     word, client = uuid.uuid4().hex, net.client()
     request = RunRequest(program=image, container=True, arguments=["sh", "-c", f"(sleep 300; : {word}) & wait"])

@@ -579,8 +579,10 @@ async def test_a_page_outlasts_its_node(board: Dashboard, network: Network, jobs
     finally:
         await asyncio.to_thread(network.respawn, "node")
     await tab.wait_for_selector("body:not(.stale)")
+    await asyncio.to_thread(network.await_standing)
 
 
+@pytest.mark.spoils
 def test_a_silent_provider_is_the_first_sentence(board: Dashboard, network: Network) -> None:
     until(lambda: board.read("/").startswith("The network is healthy"), PATIENCE_S, 0.5)
     network.kill("provider-4")

@@ -43,6 +43,7 @@ def enclaves_of(network: Network, name: str) -> list[int]:
     return [pid for pid in network.workers(name) if b"quorate.enclave" in Path(f"/proc/{pid}/cmdline").read_bytes()]
 
 
+@pytest.mark.fresh
 def test_at_the_prompt_it_is_refused_or_called_simulated(network: Network, tmp_path: Path) -> None:
     assert not any(enclaves_of(network, name) for name in network.providers), "none runs before the first job"
     (given := tmp_path / "x").write_text("hello")
@@ -174,6 +175,7 @@ def test_the_dashboard_asks_for_the_allowance_and_marks_the_job(network: Network
     assert "simulated: sim-enclave" in quoted
 
 
+@pytest.mark.spoils
 def test_enclave_and_workers_die_with_their_provider(network: Network, client: Quorate) -> None:
     builder = Job.builder().wasm(REVERSE).private_input(b"abc").with_ownership_proof().replication(3)
     draft = builder.privacy("enclave").allow("sim-enclave").build()

@@ -44,8 +44,10 @@ def test_the_same_key_is_the_same_job(network: Network, client: Quorate) -> None
 
 def test_another_key_is_another_job(client: Quorate) -> None:
     draft = guests.private(guests.REVERSE, b"abc")
-    assert client.submit(draft, "one") != client.submit(draft, "two")
-    assert client.submit(draft) != client.submit(draft), "without a key each submission is a job"
+    with_keys, without = [client.submit(draft, key) for key in ("one", "two")], [client.submit(draft) for _ in range(2)]
+    assert len(set(with_keys)) == 2
+    assert len(set(without)) == 2, "without a key each submission is a job"
+    client.wait_all([*with_keys, *without])  # another test counts the escrows that are opened while it runs
 
 
 @pytest.mark.parametrize("changed", ["input", "program", "replicas"])

@@ -89,6 +89,7 @@ def test_a_network_comes_back_after_its_certificates_have_expired(network: Netwo
     assert not any(process.ends for process in control.status(home))
 
 
+@pytest.mark.spoils
 def test_a_start_with_the_certificate_of_another_network_is_refused(network: Network) -> None:
     path, other = network.home / "node" / "tls.pem", Authority.create("other", lifetime(), os.urandom)
     control.down(network.home)

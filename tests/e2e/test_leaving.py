@@ -137,6 +137,7 @@ def test_a_provider_that_is_stopped_says_goodbye(sites: Path) -> None:
     control.start(sites / "p")
 
 
+@pytest.mark.spoils
 def test_an_operator_exports_leaves_and_goes_on_alone(sites: Path) -> None:
     home = sites / "r"
     answer(home, "node", "drain", "--wait")

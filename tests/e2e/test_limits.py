@@ -123,8 +123,5 @@ def test_the_node_answers_beside_32_hostile_guests(network: Network, client: Quo
         assert how in ENDINGS[kind], f"{kind} ended as {how}"
     assert client.wait(client.submit(guests.private(guests.REVERSE, b"abc")), 30).decrypt() == b"cba"
     assert all(network.alive(name) for name in network.ids if name != "client"), "no process of the network died"
-
-
-def test_every_provider_still_offers(network: Network, client: Quorate) -> None:
     assert client.network().standing_offers == len(network.providers)
     assert not network.book().slashes()

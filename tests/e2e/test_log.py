@@ -171,6 +171,7 @@ def test_an_export_from_the_door_is_verified_on_a_machine_without_a_network(offi
     is_refused(quorate(fresh, "verify", str(file), *pins), "BadExport", "../x")
 
 
+@pytest.mark.spoils
 def test_a_step_with_clock_and_dice_is_repeated_also_from_an_export(office: Office, tmp_path: Path) -> None:
     case, closed, shown = office.case[:8], tmp_path / "closed.zip", tmp_path / "shown.zip"
     view = office.client.audit.rerun(case, "roll")

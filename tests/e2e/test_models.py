@@ -55,6 +55,7 @@ def model_workers(network: Network) -> list[int]:
     return [pid for pid in network.workers(PROVIDER) if b"models.process" in Path(f"/proc/{pid}/cmdline").read_bytes()]
 
 
+@pytest.mark.fresh
 def test_a_model_runs_sealed_is_checked_and_finds_its_worker_again(network: Network, client: Quorate) -> None:
     assert model_workers(network) == []
     draft = Job.builder().model("topics.onnx", ROW, one_in=1).build()

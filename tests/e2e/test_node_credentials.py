@@ -86,6 +86,7 @@ def test_a_model_passes_its_check_in_the_runtime(client: Quorate, name: str) -> 
     assert json.loads(result.decrypt())["passed"] is True
 
 
+@pytest.mark.spoils
 def test_only_a_provider_that_proves_its_region_gets_restricted_data(network: Network, client: Quorate, tmp_path):
     cabinet, nodes = Cabinet(network.home), {name: did_of(node) for name, node in network.ids.items()}
     made = answer(network, "issue", "node", "provider-1", "--claim", "region=TG", "--claim", "owner=Lome")
@@ -113,6 +114,7 @@ def test_only_a_provider_that_proves_its_region_gets_restricted_data(network: Ne
     is_refused(command(network.home, "credential", "show", made["id"]), "RevokedCredential", "revoked")
 
 
+@pytest.mark.spoils
 def test_a_wrong_answer_to_an_audit_suspends_the_credential(network: Network) -> None:
     cabinet, way = Cabinet(network.home), network.home / "provider-2" / rogue_provider.WAY
     made = cabinet.issue("node", did_of(network.ids["provider-2"]), {"audited": "yes"})

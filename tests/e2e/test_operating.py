@@ -134,6 +134,7 @@ def test_a_local_network_has_no_backup(client: Quorate) -> None:
     assert client.backups() == ()
 
 
+@pytest.mark.spoils
 def test_a_bundle_has_no_secret_even_if_a_log_has(network: Network, client: Quorate, job: str, tmp_path: Path) -> None:
     home, file, keys = network.home, tmp_path / "report.json", secrets_under(network.home)
     token = client.access.new_token("probe", ["metrics:read"], 1).token

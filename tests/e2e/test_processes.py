@@ -77,6 +77,7 @@ def test_it_stops_and_comes_back_with_all_it_knew(network: Network) -> None:
         assert client.status(job).settled
         assert network.book().balance_micro(network.ids["client"]) == balance
         assert client.wait(client.submit(guests.private(guests.REVERSE, b"xyz", NODES)), 30).decrypt() == b"zyx"
+    control.end_supervisor(network.home)
 
 
 def test_the_door_is_for_its_owner_alone(network: Network) -> None:

@@ -282,8 +282,9 @@ def test_those_who_stall_are_waited_for_no_longer_than_said(
         client.wait(impatient, 30)
 
 
+@pytest.mark.spoils
 def test_equivocation_costs_the_bond(network: Network, client: Quorate, set_ways: Callable[..., None]) -> None:
-    """The last test of the module: afterwards the rogue is never drawn again."""
+    """Afterwards the rogue is never drawn again."""
     stake = network.book().stake_micro(network.ids[ROGUE])
     set_ways("equivocation")
     view = drawn_first(network, client, private().build(), ROGUE)

@@ -60,6 +60,7 @@ def said(home: Path, *arguments: str) -> str:
     return done.stdout + done.stderr
 
 
+@pytest.mark.fresh
 def test_its_owner_runs_jobs_there_for_nothing(sites: Path) -> None:
     assert "here, free" in said(sites / "b", *RUN)
     with connect(sites / "b") as owner:
@@ -90,6 +91,7 @@ def test_the_node_answers_within_a_second_while_hostile_calls_run(sites: Path) -
 
 
 @full_run_only
+@pytest.mark.spoils
 def test_it_buys_from_another_provider_and_stakes_for_its_node(sites: Path) -> None:
     answer(sites / "p", "node", "join", invitation(sites / "a"), "--name", "p")
     until(lambda: len(answer(sites / "b", "market")["offers"]) == 2, COMMAND_S, 0.5)

@@ -64,6 +64,8 @@ def test_captured_traffic_holds_no_message_and_no_program(network: Network, tmp_
     services.stop("quiet", remove=True)
 
 
+@pytest.mark.fresh
+@pytest.mark.spoils
 def test_a_service_from_its_first_version_to_its_end(
     network: Network, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

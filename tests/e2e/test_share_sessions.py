@@ -71,6 +71,7 @@ def memory_of(pid: int) -> Iterator[bytes]:
                     yield os.pread(memory.fileno(), end - start, start)
 
 
+@pytest.mark.fresh
 def test_a_party_is_started_by_the_first_job_in_the_jail_and_stays(network: Network, client: Quorate) -> None:
     assert parties_of(network, "provider-1") == []
     assert answer_of(client.run(small_job())) == ANSWER
@@ -190,6 +191,7 @@ def test_a_rogue_gets_no_wrong_answer_accepted_and_no_other_blamed(network: Netw
 
 @pytest.mark.parametrize("moment", MOMENTS if LONG > 1 else (MOMENTS[6], "delivery"))
 @full_run_only
+@pytest.mark.spoils
 def test_a_provider_is_killed(moment: str | int, network: Network, client: Quorate) -> None:
     back_at_work(network, client)
     misbehave(network, moment)

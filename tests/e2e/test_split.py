@@ -197,8 +197,10 @@ def test_at_the_prompt_and_on_the_dashboard(network: Network, monkeypatch: pytes
     with dashboard(network.home) as site:
         page = site.read(f"/jobs/{submitted}")
     assert all(said in page for said in ("topic: health", "epsilon 400", "its providers read activations"))
+    shutil.rmtree(network.home / "client/budgets")
 
 
+@pytest.mark.spoils
 def test_a_consumer_below_gateway_is_refused_and_spends_nothing(network: Network) -> None:
     config = network.home / "node/config.json"
     network.kill("node")

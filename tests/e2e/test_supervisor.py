@@ -76,6 +76,7 @@ def test_every_process_that_is_killed_comes_back_and_status_says_why(network: Ne
     assert "provider-1 ended once" in quorate(network.home, "doctor").stdout
 
 
+@pytest.mark.spoils
 def test_a_network_goes_on_without_its_supervisor_and_gets_a_new_one(network: Network) -> None:
     before = {process.name: process.pid for process in recorded(network.home)}
     os.kill(supervisor(network.home), signal.SIGKILL)
@@ -91,6 +92,7 @@ def test_a_network_goes_on_without_its_supervisor_and_gets_a_new_one(network: Ne
     until(lambda: network.alive("provider-2"), 20)
 
 
+@pytest.mark.spoils
 def test_what_is_stopped_on_purpose_stays_down(network: Network) -> None:
     pids = [process.pid for process in recorded(network.home)]
     os.kill(pids[-1], signal.SIGKILL)  # `down` may come while a process is about to be started again

@@ -266,6 +266,7 @@ def test_a_running_node_refuses_another_door(site: Site) -> None:
     assert not (site.folder / "new" / "network.cbor").exists()
 
 
+@pytest.mark.spoils
 def test_generated_requests_meet_nothing_undocumented(site: Site) -> None:
     pytest.importorskip("schemathesis", reason="make guests installs schemathesis")
     from tests.support.generated_requests import Prober

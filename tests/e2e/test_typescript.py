@@ -235,6 +235,7 @@ def test_chromium_seals_the_same_bytes_verifies_and_runs_a_job(network: Network,
         assert client.wait(told["id"]).decrypt() == b"from a page"
 
 
+@pytest.mark.spoils
 def test_a_client_goes_on_when_the_node_is_back(network: Network, tenant: Given, tmp_path: Path) -> None:
     """It signs in at the socket, because the TCP door comes back at another port."""
     address = shutil.copytree(tenant["home"] / "client", tmp_path / "client") / "door.json"

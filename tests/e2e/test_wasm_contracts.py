@@ -155,6 +155,7 @@ def refusals(client: Quorate, job: str) -> set[str]:
     return said if len(members) == 4 and not any(member.holds for member in members) else set()
 
 
+@pytest.mark.spoils
 def test_a_minimal_device_runs_bytecode_and_is_never_drawn_for_wasm(
     network: Network, parties: tuple[Quorate, ...]
 ) -> None:
