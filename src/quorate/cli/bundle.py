@@ -23,7 +23,7 @@ from quorate.client.courier import Courier
 from quorate.doors import verbs
 from quorate.errors import QuorateError
 from quorate.node.config import BUCKET_KEY, load_config
-from quorate.node.site.control import SUPERVISOR_LOG
+from quorate.node.site.processes import SUPERVISOR_LOG
 
 LOG_BYTES = 64 << 10
 ANSWER_S = 20
