@@ -1,7 +1,7 @@
 """Writes the generated files of the TypeScript and Go SDKs. `make vectors` runs it.
 
 Types come from docs/spec/values.json. The fixed words and numbers that a reader of receipts must reproduce come from
-the Python code, so that a changed sentence reaches all three languages at once.
+the Python code. `carried` is the frozen table of `model/sentences.py`; `sentences` are only shown.
 """
 
 from __future__ import annotations
@@ -16,16 +16,15 @@ from quorate.attestation import simulated, snp
 from quorate.doors.problems import TABLE
 from quorate.errors import QuorateError
 from quorate.execute.kinds import KINDS
-from quorate.execute.kinds.contract import LEDGER_SAYS
 from quorate.execute.runtimes.published import published
 from quorate.execute.wasm.wasi.abi import CALL_NEEDS
-from quorate.model import cause, split
-from quorate.model.offer import RAY_WEAKENS
 from quorate.model.protocols import NEWEST
+from quorate.model.sentences import SENTENCES
 from quorate.model.trap import VOTABLE
+from quorate.model.wording import CARRIED
 from quorate.mpc.plans import cost, schedule
 from quorate.privacy.tiers import TIERS
-from quorate.receipt import channel, service, trust
+from quorate.receipt import channel, service
 from quorate.receipt.settlement import PENDING
 from quorate.receipt.verify import UNPINNED
 
@@ -38,32 +37,32 @@ Form = dict[str, Any]
 
 
 def words() -> Form:
-    sentences = {
-        name.lower(): getattr(trust, name)
-        for name in ("OPERATORS", "WEIGHTS", "AUCTION", "TLS", "USAGE", "KEEPER", "RESOURCES")
-    }
-    others = {"ray_weakens": RAY_WEAKENS, "ledger_says": LEDGER_SAYS, "pending": PENDING, "unpinned": UNPINNED}
-    others |= _picked(channel, "CHOSE", "CHOSEN", "FINAL", "UNPAID", "VOUCHED")
-    others |= _picked(cause, "STARTED", "ALLOWED")
-    of_services = _picked(service, "ALONE", "HISTORY", "PROGRAM", "VISITOR", "KEYS")
-    others |= {f"service_{name}": sentence for name, sentence in of_services.items()}
+    shown = {"pending": PENDING, "unpinned": UNPINNED, "service_alone": service.ALONE}
+    roots = {"amd": snp.ROOTS, "simulated": simulated.ROOTS}
     return {
         "protocol_version": NEWEST,
-        "sentences": sentences | others | split.SENTENCES,
-        "roots": {"amd": snp.ROOTS, "simulated": simulated.ROOTS},
+        "carried": SENTENCES,
+        "sentences": shown | _picked(channel, "CHOSE", "FINAL", "UNPAID"),
+        "roots": {family: {key: CARRIED[f"root.{key[:16]}"] for key in keys} for family, keys in roots.items()},
         "votable": sorted(VOTABLE),
         "tiers": [
             _picked(tier, "name", "level", "privacy", "wraps_keys", "results", "enclave")
-            | _picked(tier.words, "who_sees", "asked", "dispute", "caveats", "split")
+            | _carried(f"tier.{tier.name}", "who_sees", "asked", "dispute", "split")
             for tier in TIERS
         ],
         "kinds": [
-            _picked(kind, "word", "profiles", "any_engine", "runs_in_enclave", "other_engines", "caveats")
+            _picked(kind, "word", "profiles", "any_engine", "runs_in_enclave")
+            | _carried(f"kind.{kind.word}", "other_engines")
             for kind in KINDS
         ],
         "plan_cost": _picked(cost, *(name for name in vars(cost) if name.startswith("FUEL_OF_")))
         | _picked(schedule, "ELEMENT_BYTES", "COIN_ELEMENTS", "FOLD", "UNFOLDED_MAX", "BLOCK", "COMPARED_BITS_MIN"),
     }
+
+
+def _carried(dial: str, *names: str) -> Form:
+    caveats = CARRIED[f"{dial}.caveats"].splitlines()
+    return {name: CARRIED.get(f"{dial}.{name}", "") for name in names} | {"caveats": caveats}
 
 
 def _picked(source: object, *names: str) -> Form:

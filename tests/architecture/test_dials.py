@@ -107,7 +107,7 @@ class Pair(Method):
     replicas = 2
     rule = "pair: 2 equal claims"
 
-    def trusted(self, verdict):
+    def trusted(self, verdict, wording=None):
         return "Proof pair: the result is right, unless both members lie."
 
 METHOD = Pair

@@ -57,6 +57,5 @@ func (e *exam) rootLine(found values.MemberEvidence) string {
 	)
 	must.Hold(bytes.Equal(measured.ReportData, bound), "evidence binds another nonce, claim, key or program")
 	must.Hold(bytes.Equal(measured.Measurement, core.Demands.EnclaveCode), "an enclave was started with other code")
-	const line = `The root "%s" (%.16s) vouches that the enclaves ran the code %.8x.`
-	return fmt.Sprintf(line, measured.Root, measured.RootKey, measured.Measurement)
+	return carried("root", "name", measured.Root, "key", first(16, measured.RootKey), "code", fmt.Sprintf("%.8x", measured.Measurement))
 }

@@ -1,6 +1,7 @@
 package receipt
 
 import (
+	"fmt"
 	"slices"
 
 	"quorate/internal/crypto"
@@ -37,6 +38,11 @@ type exam struct {
 	settled     *values.Settlement
 	vouched     bool
 }
+
+var carried = values.Carried
+
+// first is the beginning of a text or a digest.
+func first(letters int, item any) string { return fmt.Sprintf("%.*s", letters, item) }
 
 func sentence(name string) string { return values.Words().Sentences[name] }
 

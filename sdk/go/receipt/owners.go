@@ -1,7 +1,7 @@
 package receipt
 
 import (
-	"fmt"
+	"cmp"
 	"slices"
 
 	"quorate/internal/crypto"
@@ -59,21 +59,17 @@ func (e *exam) ownersLines() []string {
 		return nil
 	}
 	proposal, wraps := e.gathering.Proposal, e.ownerKeys()
-	states := slices.Repeat([]string{"has not joined"}, len(proposal.Owners))
+	states := slices.Repeat([]string{"owner_absent"}, len(proposal.Owners))
 	for at, signed := range e.gathering.Consents {
 		lacks := func(keys values.OwnerKeys) bool { return at >= len(keys.Owners) || len(keys.Owners[at]) == 0 }
 		gave := len(wraps) > 0 && !slices.ContainsFunc(wraps, lacks)
-		states[signed.Consent.Owner] = "signed the proposal" + when(gave, " and gave its keys")
+		states[signed.Consent.Owner] = cmp.Or(when(gave, "owner_gave"), "owner_signed")
 	}
 	proposer, each := "", []string{}
 	for at, owner := range proposal.Owners {
 		proposer += when(owner.Account == proposal.Proposer, owner.Name+", ")
-		each = append(each, fmt.Sprintf("Owner %s (key %x) %s.", owner.Name, owner.Account[:8], states[at]))
+		each = append(each, carried(states[at], "name", owner.Name, "key", first(16, owner.Account)))
 	}
-	const first = "The data has %d owners, of which at least %d must give their keys. Only the proposer (%skey %x) " +
-		"learns the answer."
-	const last = "The proposer chose these names. Nothing proves that different keys are different people, or that an " +
-		"owner's numbers are true and within their range."
-	head := fmt.Sprintf(first, len(each), proposal.Least, proposer, proposal.Proposer[:8])
-	return slices.Concat([]string{head}, each, []string{last})
+	head := carried("owners", "count", len(each), "least", proposal.Least, "name", proposer, "key", first(16, proposal.Proposer))
+	return slices.Concat([]string{head}, each, []string{carried("owners_named")})
 }

@@ -148,19 +148,15 @@ func (e *answerExam) checkAnswer() {
 
 func (e *answerExam) checkTrust() {
 	operators := strings.Join(operatorsOf(e.record.Seats), ", ")
-	members := fmt.Sprintf("Only %s runs this service. It can sign any answer that it likes.", operators)
-	if e.needed() > 1 {
-		members = fmt.Sprintf("At most one of %s lies. Two together could make the service give two answers.", operators)
-	}
-	ledger := fmt.Sprintf("One sequencer orders the ledger of network %.32s. It could have seated members of its choice.",
-		e.Genesis.Name)
+	members := carried(cmp.Or(when(e.needed() > 1, "service_members"), "service_member"), "operators", operators)
+	network := first(32, e.Genesis.Name)
+	ledger := carried("service_sequencer", "network", network)
 	if len(e.Genesis.Validators) > 0 {
-		ledger = fmt.Sprintf("Validators order the ledger of network %.32s. %s Those with over a third of the stake, of "+
-			"this or any earlier era, could sign other seats.", e.Genesis.Name, tolerance(e.validators))
+		ledger = carried("service_validators", "network", network, "tolerance", tolerance(e.validators))
 	}
 	due := []string{
-		members, sentence("operators"), ledger,
-		sentence("service_history"), sentence("service_program"), sentence("service_visitor"), sentence("service_keys"),
+		members, carried("operators"), ledger,
+		carried("service_history"), carried("service_program"), carried("service_visitor"), carried("service_keys"),
 	}
 	must.Hold(slices.Equal(e.Trust, due), "the trust list is not what the receipt rests on")
 }

@@ -63,7 +63,7 @@ func ratio(amount *big.Int, by int64) float64 {
 }
 
 func timesTheMost(amounts []int64) string {
-	return fmt.Sprintf("%.1f times", ratio(terms.Sum(amounts...), max(1, slices.Max(amounts))))
+	return fmt.Sprintf("%.1f", ratio(terms.Sum(amounts...), max(1, slices.Max(amounts))))
 }
 
 func (e *exam) sessionLines() []string {
@@ -71,25 +71,23 @@ func (e *exam) sessionLines() []string {
 		return nil
 	}
 	names, sizes := lists.Map(e.drawn, terms.OperatorOf), e.partSizes()
-	all := strings.Join(names[:len(names)-1], ", ") + " and " + names[len(names)-1]
+	all := carried("session_operators", "first", strings.Join(names[:len(names)-1], ", "), "last", names[len(names)-1])
 	lines := []string{
 		strings.Replace(terms.TierOf(&e.job.Core).Split, "{operators}", all, 1),
-		fmt.Sprintf("By the plan, each operator sends %s bytes to the others in %d round(s).",
-			grouped(e.session.SentBytes), e.session.Rounds),
-		fmt.Sprintf("The client sent them %s bytes, %s the largest part.",
-			strings.Join(lists.Map(sizes, grouped), " + "), timesTheMost(sizes)),
+		carried("session_plan", "size", grouped(e.session.SentBytes), "rounds", e.session.Rounds),
+		carried("session_parts", "sizes", strings.Join(lists.Map(sizes, grouped), " + "), "times", timesTheMost(sizes)),
 	}
 	var times []int64
 	for _, record := range e.Rounds {
 		for _, item := range record.Openings {
 			name, body := names[slices.Index(e.members, item.Member)], item.Body
 			times = append(times, body.CpuBucketMs)
-			lines = append(lines, fmt.Sprintf("%s reports %s bytes sent, and up to %.6g s of CPU.",
-				name, grouped(body.OutBucketBytes), ratio(big.NewInt(body.CpuBucketMs), 1000)))
+			seconds := fmt.Sprintf("%.6g", ratio(big.NewInt(body.CpuBucketMs), 1000))
+			lines = append(lines, carried("session_report", "name", name, "size", grouped(body.OutBucketBytes), "seconds", seconds))
 		}
 	}
 	if terms.Sum(times...).Sign() > 0 {
-		lines = append(lines, fmt.Sprintf("Together they report %s the CPU of the busiest one.", timesTheMost(times)))
+		lines = append(lines, carried("session_cpu", "times", timesTheMost(times)))
 	}
 	return slices.Concat(e.ownersLines(), lines, []string{e.collusion()})
 }
@@ -97,7 +95,7 @@ func (e *exam) sessionLines() []string {
 func (e *exam) collusion() string {
 	pool, named := terms.Neighbourhoods(e.Roster), len(e.job.Core.Demands.Operators) > 0
 	if named && pool == sessionParts {
-		return "You named the operators. Your data stays secret as long as they do not work together."
+		return carried("session_named")
 	}
 	choose := func(from, count int64) int64 { return new(big.Int).Binomial(from, count).Int64() }
 	colluders, ways := max(sessionResults, (pool*colludersPerMille+999)/1000), int64(0)
@@ -105,7 +103,6 @@ func (e *exam) collusion() string {
 		ways += choose(colluders, bad) * choose(pool-colluders, sessionParts-bad)
 	}
 	perBillion := terms.Ceil(terms.Product(ways, 1e9), big.NewInt(choose(pool, sessionParts)))
-	const odds = "If %d of these %d neighbourhoods collude, they can read the data of %.1f %% of such jobs, at equal weights."
-	advice := when(!named, " Name operators that you know to be independent: --operators a,b,c.")
-	return fmt.Sprintf(odds, colluders, pool, ratio(perBillion, 1e7)) + advice
+	percent, advice := fmt.Sprintf("%.1f", ratio(perBillion, 1e7)), when(!named, carried("session_advice"))
+	return carried("session_odds", "colluders", colluders, "pool", pool, "percent", percent) + advice
 }

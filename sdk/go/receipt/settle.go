@@ -150,7 +150,7 @@ func (e *exam) judge(rounds []ballot, payCommits bool) (ruled judgement) {
 			return ruled
 		}
 	}
-	verdict.Reason = "no outcome reached the threshold"
+	verdict.Reason = carried("no_outcome")
 	return ruled
 }
 

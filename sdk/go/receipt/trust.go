@@ -27,30 +27,29 @@ func (e *exam) checkTrust() {
 	core := &e.job.Core
 	tier, kind := terms.TierOf(core), terms.KindOf(core.Program)
 	counts := strings.NewReplacer("{asked}", strconv.Itoa(len(e.asked)), "{drawn}", strconv.Itoa(len(e.members)))
-	engine := fmt.Sprintf("All members say that they ran %s. If this engine has a fault, all of them have it.", e.agreed.Engine)
-	runtime := fmt.Sprintf("The runtime %s (%.16s) computes as it should. All members ran the same one.",
-		pythonASCII(fmt.Sprintf("%.40s", core.Program.Entry)), core.Program.Digest)
+	engine := carried("engine", "engine", e.agreed.Engine)
+	runtime := carried("runtime", "entry", pythonASCII(first(40, core.Program.Entry)), "digest", first(16, core.Program.Digest))
 	lines := slices.Concat([]string{e.ledgerTrusted()}, e.sessionLines(), []string{tier.WhoSees}, splitLines(core.Split), []string{
 		counts.Replace(tier.Asked),
 		e.method.Trusted(e.Verdict.Reexecuted),
 	}, e.roots, []string{
 		tier.Dispute,
-		sentence("operators"),
-		sentence(cmp.Or(when(e.hasChannel(), "chosen"), when(core.Buy != nil && core.Buy.Way == "auction", "auction"), "weights")),
-		when(e.hasChannel(), sentence("vouched")),
+		carried("operators"),
+		carried(cmp.Or(when(e.hasChannel(), "chosen"), when(core.Buy != nil && core.Buy.Way == "auction", "auction"), "weights")),
+		when(e.hasChannel(), carried("vouched")),
 		cmp.Or(when(e.agreed.Engine != "", engine), kind.OtherEngines),
 		e.jail(),
 		e.clusters(),
-		when(core.Resources != values.Resources{CpuCores: 1}, sentence("resources")),
+		when(core.Resources != values.Resources{CpuCores: 1}, carried("resources")),
 		dataSets(core.Data),
 		causeLine(core.Cause),
-		sentence("usage"),
+		carried("usage"),
 		e.suites(),
-		sentence("tls"),
+		carried("tls"),
 	}, tier.Caveats, kind.Caveats, []string{
-		when(core.Call != nil, sentence("ledger_says")),
+		when(core.Call != nil, carried("contract")),
 		when(kind.Word == "runtime", runtime),
-		sentence("keeper"),
+		carried("keeper"),
 	})
 	must.Hold(slices.Equal(e.Trust, lists.Without(lines, []string{""})), "the trust list is not what the receipt rests on")
 }
@@ -66,23 +65,19 @@ func (e *exam) checkSimulated() {
 
 func (e *exam) ledgerTrusted() string {
 	allowed := slices.Contains(e.job.Core.Demands.Allow, terms.OwnSequencer)
-	own := when(allowed, " It belongs to the requester's side, which the job allowed.")
+	own, network := when(allowed, carried("own_ledger")), first(32, e.Genesis.Name)
 	if len(e.Genesis.Validators) == 0 {
-		return fmt.Sprintf("One sequencer, %.16s, orders the ledger of network %.32s and sets its time. It could refuse "+
-			"transactions, influence the draw, or show two histories. Two different signed checkpoints would prove the "+
-			"latter.%s", e.agreed.LedgerTrust.Signers[0], e.Genesis.Name, own)
+		return carried("sequencer", "signer", first(16, e.agreed.LedgerTrust.Signers[0]), "network", network) + own
 	}
-	return fmt.Sprintf("Validators order the ledger of network %.32s and set its time. %s Those with over a third of "+
-		"the stake could steer the draw. Such a group, of this or any earlier era, could sign a false history; the "+
-		"genesis names %d.%s", e.Genesis.Name, tolerance(e.lineage[e.escrowPoint.Era]), len(e.Genesis.Ledger), own)
+	survived := tolerance(e.lineage[e.escrowPoint.Era])
+	return carried("validators", "network", network, "tolerance", survived, "founders", len(e.Genesis.Ledger)) + own
 }
 
 func tolerance(seats crypto.Seats) string {
 	if faults := seats.FaultsTolerated(); faults > 0 {
-		return fmt.Sprintf("Any %d of the %d validators may fail or lie.", faults, len(seats))
+		return carried("tolerates", "faults", faults, "count", len(seats))
 	}
-	return fmt.Sprintf("With %d validator%s, no fault is tolerated: that takes four or more, each with less than "+
-		"a third of the stake.", len(seats), when(len(seats) > 1, "s"))
+	return carried("tolerates_none", "count", len(seats), "s", when(len(seats) > 1, "s"))
 }
 
 func (e *exam) jail() string {
@@ -94,25 +89,23 @@ func (e *exam) jail() string {
 	for _, item := range agreed {
 		layers = lists.Among(layers, item.Body.Isolation)
 	}
-	held := cmp.Or(strings.Join(layers, ", "), "none")
-	return fmt.Sprintf("Jail layers that every agreeing member reports: %.256s. Nothing proves this to others.", held)
+	held := cmp.Or(strings.Join(layers, ", "), carried("jail_none"))
+	return carried("jail", "layers", first(256, held))
 }
 
 func (e *exam) clusters() string {
 	onRay := func(member id) bool { return slices.Contains(e.offers[member].Capabilities, terms.OnRay) }
 	count := len(lists.Filter(e.members, onRay))
-	return when(count > 0, fmt.Sprintf("Guests of %d of the providers run on a Ray cluster. %s", count, sentence("ray_weakens")))
+	return when(count > 0, carried("ray", "count", count))
 }
 
 func causeLine(cause *values.Cause) string {
 	if cause == nil {
 		return ""
 	}
-	allowed := strings.NewReplacer("{policy}", cause.Policy, "{rule}", pythonASCII(cause.Rule)).Replace(sentence("allowed"))
-	return strings.NewReplacer(
-		"{clause}", cause.Clause, "{signed}", fmt.Sprint(cause.Signed), "{authorities}", fmt.Sprint(cause.Authorities),
-		"{case}", fmt.Sprintf("%.16s", cause.Case), "{step}", cause.Step, "{allowed}", when(cause.Policy != "", allowed),
-	).Replace(sentence("started"))
+	allowed := when(cause.Policy != "", carried("allowed", "policy", cause.Policy, "rule", pythonASCII(cause.Rule)))
+	return carried("started", "clause", cause.Clause, "signed", cause.Signed, "authorities", cause.Authorities,
+		"case", first(16, cause.Case), "step", cause.Step, "allowed", allowed)
 }
 
 func splitLines(split *values.SplitTerms) []string {
@@ -130,20 +123,20 @@ func splitLines(split *values.SplitTerms) []string {
 	if len(split.Follows) > 0 {
 		names = append(names, "follows")
 	}
-	return lists.Map(names, func(name string) string { return places.Replace(sentence("split_" + name)) })
+	return lists.Map(names, func(name string) string { return places.Replace(carried("split_" + name)) })
 }
 
 func dataSets(uses []values.DataUse) string {
-	named := lists.Map(uses, func(use values.DataUse) string { return fmt.Sprintf("%.16s (%d bytes)", use.Digest, use.SizeBytes) })
-	const said = "Data sets: %s. Whoever could read the input can read them. Others can see that jobs share a set."
-	return when(len(uses) > 0, fmt.Sprintf(said, strings.Join(named, ", ")))
+	named := lists.Map(uses, func(use values.DataUse) string {
+		return carried("data_set", "digest", first(16, use.Digest), "size", use.SizeBytes)
+	})
+	return when(len(uses) > 0, carried("data_sets", "sets", strings.Join(named, ", ")))
 }
 
 func (e *exam) suites() string {
 	suites := sortedSet(lists.Map(e.Bundles, func(bundle values.KeyBundle) string { return bundle.Suite }))
 	classical := len(lists.Filter(e.Bundles, terms.PostQuantum)) < len(e.Bundles)
-	weak := when(classical, " If somebody breaks a classical one, they can forge signatures.")
-	return fmt.Sprintf("Signatures are %s.%s", strings.Join(suites, ", "), weak)
+	return carried("suites", "suites", strings.Join(suites, ", ")) + when(classical, carried("suites_classical"))
 }
 
 // pythonASCII quotes a text as Python's ascii() does.

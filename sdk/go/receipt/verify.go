@@ -89,7 +89,7 @@ const doubted = "consistent, unauthenticated: %s; it says: %s"
 
 // Verify checks all 15 steps of a job's receipt with nothing but the pins.
 func Verify(receipt *values.Receipt, pins Pins) Report {
-	if receipt.Verdict.Rule == terms.OwnRule {
+	if receipt.Verdict.Rule == carried("rule_own") {
 		return Report{Outcome: Unauthenticated, Step: -1, Line: terms.OwnRun}
 	}
 	e, report := &exam{Receipt: receipt, pins: pins}, Report{Outcome: Valid, Step: -1}

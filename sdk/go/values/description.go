@@ -7,8 +7,10 @@ import (
 	_ "embed"
 	"encoding/hex"
 	"encoding/json"
+	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"sync"
 
 	"quorate/fault"
@@ -69,14 +71,15 @@ type ProgramKind struct {
 // Fixed has the words and numbers that all implementations share.
 type Fixed struct {
 	ProtocolVersion int64 `json:"protocol_version"`
-	Sentences       map[string]string
-	Runtimes        map[string]string
-	Roots           struct{ Amd, Simulated map[string]string }
-	Votable         []string
-	Tiers           []Tier
-	Kinds           []ProgramKind
-	PlanCost        map[string]int64  `json:"plan_cost"`
-	CallNeeds       map[string]string `json:"call_needs"`
+	// Carried are the frozen sentences that a check compares. Sentences are only shown.
+	Carried, Sentences map[string]string
+	Runtimes           map[string]string
+	Roots              struct{ Amd, Simulated map[string]string }
+	Votable            []string
+	Tiers              []Tier
+	Kinds              []ProgramKind
+	PlanCost           map[string]int64  `json:"plan_cost"`
+	CallNeeds          map[string]string `json:"call_needs"`
 }
 
 func lazily[T any](data []byte) func() *T {
@@ -90,6 +93,17 @@ var described = lazily[description](descriptionJSON)
 
 // Words returns the fixed words and numbers. Do not change them.
 var Words = lazily[Fixed](wordsJSON)
+
+// Carried returns a frozen sentence. places are pairs of a name and what stands for it.
+func Carried(name string, places ...any) string {
+	text, known := Words().Carried[name]
+	must.Hold(known, "a bug: no sentence %s", name)
+	var pairs []string
+	for pair := range slices.Chunk(places, 2) {
+		pairs = append(pairs, fmt.Sprintf("{%s}", pair[0]), fmt.Sprint(pair[1]))
+	}
+	return strings.NewReplacer(pairs...).Replace(text)
+}
 
 // VerbNamed finds a verb of the door.
 func VerbNamed(name string) (Verb, bool) {

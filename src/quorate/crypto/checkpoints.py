@@ -17,6 +17,7 @@ from quorate.model.evidence import Proven, Signed
 from quorate.model.network import Checkpoint, Genesis
 from quorate.model.units import NodeId
 from quorate.model.validators import EVM_KEY_BYTES, Handover, ValidatorSeat, ValidatorSet
+from quorate.model.wording import SHOWN, Wording
 
 HANDOVER_DOMAIN = "validator handover"
 POWER_MICRO = 1_000
@@ -47,13 +48,10 @@ def faults_tolerated(validators: ValidatorSet) -> int:
     return sum(validators.carried_by(strongest[gone:]) for gone in range(1, len(strongest)))
 
 
-def tolerance(validators: ValidatorSet) -> str:
+def tolerance(validators: ValidatorSet, wording: Wording = SHOWN) -> str:
     """One sentence about what these validators survive."""
     count, faults = len(validators.seats), faults_tolerated(validators)
-    if faults:
-        return f"Any {faults} of the {count} validators may fail or lie."
-    needs = "four or more, each with less than a third of the stake"
-    return f"With {count} validator{'s' * (count > 1)}, no fault is tolerated: that takes {needs}."
+    return wording.say("tolerates" if faults else "tolerates_none", faults=faults, count=count, s="s" * (count > 1))
 
 
 def last_era(proofs: Iterable[Proven | None]) -> int:

@@ -21,6 +21,7 @@ from quorate.model.output import ArrayInput, ElementOutcome
 from quorate.model.program import Program
 from quorate.model.resources import Resources
 from quorate.model.units import MIB, Digest
+from quorate.model.wording import Wording
 from quorate.model.workspace import NO_WORKSPACE, RUN_INPUT, RunInput, Workspace
 from quorate.mpc.frames import Trio
 
@@ -127,7 +128,7 @@ class ProgramKind(ABC):
         parts = (name for name in known.__struct_fields__ if getattr(given, name) != getattr(known, name))
         return next((f"the two runs differ in their {name.replace('_', ' ')}" for name in parts), "")
 
-    def trusted(self, program: Program) -> tuple[str, ...]:
+    def trusted(self, program: Program, wording: Wording) -> tuple[str, ...]:
         """What the reader of a receipt has to trust because of this kind."""
         return ()
 

@@ -9,15 +9,11 @@ import msgspec
 from quorate.errors import InvalidField
 from quorate.model.codec import Part
 from quorate.model.units import Bytes32, Count, Job32, Word
+from quorate.model.wording import SHOWN, Wording
 
 PARENTS_MAX = 64
 LABEL_CHARACTERS_MAX = 128
 _PLAIN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._@-]*")
-STARTED = (
-    "The requester says: started by {clause} ({signed} of {authorities} authorities), case {case}, step {step}{allowed}"
-    ". Only the check of the whole case can prove it."
-)
-ALLOWED = "; allowed by {policy}, rule {rule}"
 
 
 class Cause(Part, frozen=True):
@@ -46,9 +42,12 @@ class Cause(Part, frozen=True):
 
     @property
     def line(self) -> str:
+        return self.worded(SHOWN)
+
+    def worded(self, wording: Wording) -> str:
         """What a receipt says about it."""
-        allowed = ALLOWED.format(policy=self.policy, rule=ascii(self.rule)) if self.policy else ""
-        return STARTED.format_map(msgspec.structs.asdict(self) | {"case": self.case[:16], "allowed": allowed})
+        allowed = wording.say("allowed", policy=self.policy, rule=ascii(self.rule)) if self.policy else ""
+        return wording.say("started", **msgspec.structs.asdict(self) | {"case": self.case[:16], "allowed": allowed})
 
 
 class JobLabels(Part, frozen=True):

@@ -7,32 +7,13 @@ import msgspec
 from quorate.errors import InvalidField
 from quorate.model.codec import Part
 from quorate.model.units import DIGEST_BYTES, Small
+from quorate.model.wording import SHOWN, Wording
 
 READABLE = "readable-activations"
 """A job with this word in `demands.allow` may send activations from which the input can be recovered."""
 RECOVERED_PERCENT_MAX = 20
 BOTTLENECK_VALUES_MAX = 16
 WEAK_EPSILON_MILLI = 10_000
-
-SENTENCES = {
-    "split_cut": (
-        "The requester states the terms of the split, and nobody has checked them: the model was cut after layers "
-        "{first} and {second} of {layers}."
-    ),
-    "split_tested": (
-        "One attack, tried on {samples} samples, recovered {recovered} % of the input from what was sent. A better "
-        "attack may recover more: a low figure proves nothing."
-    ),
-    "split_untested": "The attack was too weak to test this cut, so the input counts as readable.",
-    "split_obfuscate": "Mode obfuscate adds no noise and guarantees nothing. Who has the model can check any guess.",
-    "split_bottleneck": (
-        "Mode bottleneck sent at most 16 clipped values with Gaussian noise: epsilon {epsilon}, delta {delta} in 10^9, "
-        "for this job alone. An epsilon above 10 is weak. Further jobs on the same input add to it."
-    ),
-    "split_follows": (
-        "The first layers ran on shares, in job {follows}. Any two of its operators together could read the input."
-    ),
-}
 
 
 class SplitTerms(Part, frozen=True):
@@ -62,7 +43,7 @@ def epsilon_text(milli: int) -> str:
     return f"{milli // 1000}.{milli % 1000:03d}".rstrip("0").rstrip(".")
 
 
-def split_lines(terms: SplitTerms | None) -> tuple[str, ...]:
+def split_lines(terms: SplitTerms | None, wording: Wording = SHOWN) -> tuple[str, ...]:
     """Empty for a job that is no split."""
     if terms is None:
         return ()
@@ -73,4 +54,4 @@ def split_lines(terms: SplitTerms | None) -> tuple[str, ...]:
         "delta": terms.delta_ppb,
         "follows": terms.follows.hex(),
     }
-    return tuple(SENTENCES[f"split_{name}"].format(**places) for name in names)
+    return tuple(wording.say(f"split_{name}", **places) for name in names)

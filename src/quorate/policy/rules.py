@@ -9,11 +9,12 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from quorate.errors import PolicyRefused
+from quorate.model.wording import CARRIED, SHOWN, Wording
 from quorate.policy.facts import BESIDE_JOB, AskedAt, Fields, Question, proven_by
 from quorate.policy.read import Policy, RulesAt
 from quorate.texts.cel import Fault
 
-SILENCE = "no rule allows it"
+SILENCE = CARRIED["policy_silence"]
 
 
 class Decision(NamedTuple):
@@ -26,12 +27,19 @@ class Decision(NamedTuple):
 
     @property
     def reason(self) -> str:
-        rule = SILENCE if self.rule == SILENCE else f'rule "{self.rule}"'
-        return f"{self.policy}, {rule}" + (f", which fails: {self.fault}" if self.fault else "")
+        return self.reason_in(SHOWN)
 
     @property
     def line(self) -> str:
-        return f"{'allowed' if self.allowed else 'refused'} by {self.reason}" if self.policy else "no policy stands"
+        return self.worded(SHOWN)
+
+    def reason_in(self, wording: Wording) -> str:
+        rule = wording.say("policy_silence" if self.rule == SILENCE else "policy_rule", rule=self.rule)
+        return f"{self.policy}, {rule}" + (wording.say("policy_fails", fault=self.fault) if self.fault else "")
+
+    def worded(self, wording: Wording) -> str:
+        name = "policy_none" if not self.policy else "policy_allowed" if self.allowed else "policy_refused"
+        return wording.say(name, reason=self.reason_in(wording))
 
     def require(self, what: str, fix: str = "quorate policy try shows what the policy allows") -> None:
         if not self.allowed:

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from quorate.errors import QuotaReached
+from quorate.model.wording import CARRIED, SHOWN, Wording
 from quorate.policy.facts import JobQuestion, Question
 from quorate.policy.read import Policy
 from quorate.policy.rulebook import Rulebook
@@ -38,18 +39,21 @@ class JobRuling(NamedTuple):
 
     @property
     def line(self) -> str:
-        return "; ".join((self.start.line, *(self._removals() if self.start.allowed else ())))
+        return self.worded(SHOWN)
+
+    def worded(self, wording: Wording) -> str:
+        return "; ".join((self.start.worded(wording), *(self._removals(wording) if self.start.allowed else ())))
 
     def lack(self, places: int) -> str:
         """What an allowed job with so many places has to wait for, if anything."""
         if self.is_full:
             return f"for room under {self.start.reason}"
         is_short = self.start.allowed and self.left_out and self.providers < places
-        return "; ".join((f"it needs {places}", *self._removals())) if is_short else ""
+        return "; ".join((f"it needs {places}", *self._removals(SHOWN))) if is_short else ""
 
-    def _removals(self) -> list[str]:
-        gone = Counter(one.reason for one in self.offers if not one.allowed)
-        return [f"{count} of {len(self.offers)} providers left out by {why}" for why, count in sorted(gone.items())]
+    def _removals(self, wording: Wording) -> list[str]:
+        gone = sorted(Counter(one.reason_in(wording) for one in self.offers if not one.allowed).items())
+        return [wording.say("policy_left_out", count=count, offers=len(self.offers), reason=why) for why, count in gone]
 
     def require(self) -> None:
         """Raises PolicyRefused, or QuotaReached with a time to come back."""
@@ -70,8 +74,8 @@ def judged(book: Rulebook, question: JobQuestion, at_ms: int, policies: Sequence
 
 
 def shadow_lines(book: Rulebook, question: JobQuestion, at_ms: int) -> tuple[str, ...]:
-    """What each shadow policy would have done."""
-    return tuple(judged(book, question, at_ms, [policy]).line for policy in book.shadows)
+    """What each shadow policy would have done, as a log records it."""
+    return tuple(judged(book, question, at_ms, [policy]).worded(CARRIED) for policy in book.shadows)
 
 
 def _start(book: Rulebook, policy: Policy, question: JobQuestion, at_ms: int) -> JobRuling:
@@ -83,6 +87,7 @@ def _start(book: Rulebook, policy: Policy, question: JobQuestion, at_ms: int) ->
     if job["drawn_by_ledger"] and not (anybody := decide([policy], Question("offer", job, None))).allowed:
         return JobRuling(anybody._replace(fault=anybody.fault and NOT_CHOSEN))
     if question.open >= limit:
-        rule = f"quota of {job['region'][:32] or 'no region'}: {limit:,} at once" + (f" under {order}" if order else "")
+        rule = CARRIED.say("policy_quota", region=job["region"][:32] or CARRIED["policy_no_region"], limit=f"{limit:,}")
+        rule += CARRIED.say("policy_order", order=order) if order else ""
         return JobRuling(Decision(False, policy.id, rule), is_full=True)
     return JobRuling(start)

@@ -28,6 +28,7 @@ from quorate.model.outcome import Outcome
 from quorate.model.output import Output
 from quorate.model.units import Digest, JobId, NodeId
 from quorate.model.views import SessionQuote
+from quorate.model.wording import SHOWN, Wording
 
 OutputPart = Literal["result", "log"]
 OpenCopy = Callable[[OutputPart, NodeId, bytes], tuple[bytes, Digest]]
@@ -198,7 +199,9 @@ class PublicSide(Protocol):
         the job, or if they cannot run it."""
         return None
 
-    def owners(self, core: JobCore, program: bytes, wraps: Sequence[bytes] = ()) -> tuple[str, ...]:
+    def owners(
+        self, core: JobCore, program: bytes, wraps: Sequence[bytes] = (), wording: Wording = SHOWN
+    ) -> tuple[str, ...]:
         """Who owns the data and who learns the answer, if there are several owners. The members got `wraps`."""
         return ()
 
@@ -221,8 +224,7 @@ class TierCells(NamedTuple):
 
 
 class TierWords(NamedTuple):
-    """What people are told. A receipt has `who_sees`, `asked`, `dispute` and `caveats`, so a change of these makes
-    older receipts invalid."""
+    """What people are told. A receipt carries frozen copies of some (`model/sentences.py`), so all may be reworded."""
 
     summary: str
     """For lists of all tiers."""

@@ -13,14 +13,6 @@ from quorate.receipt.exam import Exam, require, short
 FINAL = "final when the channel ends"
 CHOSE = f"the requester's node chose the provider; {FINAL}"
 UNPAID = "no voucher pays for this job in full"
-CHOSEN = (
-    "The requester's node chose the provider, among those to which the requester had opened a channel. Nobody drew it, "
-    "and it has no bond at stake. Only that node says who its operator is."
-)
-VOUCHED = (
-    "A voucher paid for the job, and the payment is final when the channel ends. The ledger has not seen the job. "
-    "Nothing shows when it ran, or that the channel and the offer were still valid then."
-)
 
 
 def check_opening(exam: Exam, opened: ChannelOpened, checkpoint: Checkpoint) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from quorate.errors import EvidenceRefused
+from quorate.model.wording import Wording
 from quorate.privacy.vouching import vouched_body
 from quorate.receipt.exam import Exam, StepFailed, require
 
@@ -30,11 +31,12 @@ def check_evidence(exam: Exam) -> str:
         raise StepFailed(f"evidence is refused: {fault.message}") from None
 
 
-def root_lines(exam: Exam) -> tuple[str, ...]:
+def root_lines(exam: Exam, wording: Wording) -> tuple[str, ...]:
     """For the trust list."""
     code = exam.job.core.demands.enclave_code.hex()[:16]
-    roots = sorted({(found.root, found.root_key[:16]) for found in exam.measured})
-    return tuple(f'The root "{name}" ({key}) vouches that the enclaves ran the code {code}.' for name, key in roots)
+    named = {found.root_key[:16]: found.root for found in exam.measured}
+    roots = sorted((wording.get(f"root.{key}", name), key) for key, name in named.items())
+    return tuple(wording.say("root", name=name, key=key, code=code) for name, key in roots)
 
 
 def advisories(exam: Exam) -> tuple[str, ...]:

@@ -12,11 +12,6 @@ from quorate.market.juries import repayments, with_first_requester_harmed
 from quorate.model.settlement import ReputationEvent, Settlement
 from quorate.receipt.exam import Exam, require, short
 
-LEDGER_SAYS = (
-    "Only the ledger says that this job is a true copy of the disputed one, who had agreed on that one and on what, "
-    "and that no juror's operator had a part in it."
-)
-
 
 def without_refutation(exam: Exam, settlement: Settlement) -> Settlement:
     """Checks the lost bonds and scores. Returns the rest, which is the settlement of an ordinary job."""

@@ -29,19 +29,12 @@ from quorate.model.service import ServiceChanged, ServiceRecord
 from quorate.model.service_receipt import SERVICE_FORMAT, MemberWord, RecordProof, ServiceReceipt
 from quorate.model.slot import MessageAnswered
 from quorate.model.units import Digest
+from quorate.model.wording import CARRIED, SHOWN, Wording
 from quorate.receipt.events import recorded
 from quorate.receipt.exam import StepFailed, require, short
-from quorate.receipt.trust import OPERATORS
 from quorate.receipt.verify import UNPINNED, Finding, StepResult
 
 ALONE = "the word of one member proves nothing"
-HISTORY = (
-    "The members sign what their history has. The receipt does not show the state or the messages before, nor when "
-    "these members had their seats. A member that came later has taken the history from the others."
-)
-PROGRAM = "The owner chose the program. The receipt names it by its digest, and does not show what it does."
-VISITOR = "Nobody has signed the request, so the receipt does not say who sent it. The time is that of the members."
-KEYS = "Nobody has stolen the keys of a member. A reader without a node cannot see whether one was removed since."
 
 
 def proven_record(genesis: Genesis, proof: RecordProof) -> ServiceRecord:
@@ -61,23 +54,18 @@ def said_in(word: MemberWord, kind: type[V], genesis: Genesis) -> V:
     return decode(signed.body, kind)
 
 
-def service_trust(genesis: Genesis, proof: RecordProof, record: ServiceRecord) -> tuple[str, ...]:
+def service_trust(
+    genesis: Genesis, proof: RecordProof, record: ServiceRecord, wording: Wording = CARRIED
+) -> tuple[str, ...]:
     """Every assumption that a receipt rests on, in a fixed order."""
     operators = ", ".join(sorted(seat.operator for seat in record.seats))
-    if record.needed > 1:
-        members = f"At most one of {operators} lies. Two together could make the service give two answers."
-    else:
-        members = f"Only {operators} runs this service. It can sign any answer that it likes."
-    ledger = (
-        f"One sequencer orders the ledger of network {genesis.name[:32]}. It could have seated members of its choice."
-    )
+    members = wording.say("service_members" if record.needed > 1 else "service_member", operators=operators)
+    ledger = wording.say("service_sequencer", network=genesis.name[:32])
     if genesis.validators:
-        validators = Lineage(genesis, proof.handovers).of(last_era([proof.proven]))
-        ledger = (
-            f"Validators order the ledger of network {genesis.name[:32]}. {tolerance(validators)} Those with over a "
-            "third of the stake, of this or any earlier era, could sign other seats."
-        )
-    return members, OPERATORS, ledger, HISTORY, PROGRAM, VISITOR, KEYS
+        survived = tolerance(Lineage(genesis, proof.handovers).of(last_era([proof.proven])), wording)
+        ledger = wording.say("service_validators", network=genesis.name[:32], tolerance=survived)
+    fixed = (wording[f"service_{name}"] for name in ("history", "program", "visitor", "keys"))
+    return members, wording["operators"], ledger, *fixed
 
 
 class AnswerCheck(msgspec.Struct, frozen=True, kw_only=True):
@@ -185,7 +173,7 @@ def check_service_receipt(data: bytes, network: Digest | None) -> AnswerCheck:
         request_body=receipt.request.body.decode(errors="replace"),
         status=receipt.reply.status,
         reply_body=receipt.reply.body.decode(errors="replace"),
-        trust=receipt.trust,
+        trust=service_trust(receipt.genesis, receipt.seats, record, SHOWN),
     )
 
 

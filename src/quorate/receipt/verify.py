@@ -40,6 +40,7 @@ from quorate.model.network import Checkpoint
 from quorate.model.outcome import Receipt
 from quorate.model.protocols import require_spoken
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, Millis
+from quorate.model.wording import CARRIED, SHOWN
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.channel import CHOSE, UNPAID, is_paid
 from quorate.receipt.enclaves import advisories
@@ -59,7 +60,7 @@ from quorate.receipt.terms import (
     check_roster,
     check_signatures,
 )
-from quorate.receipt.trust import simulated_list, trust_list
+from quorate.receipt.trust import simulated_list, trust_lines
 from quorate.verify.methods import OWN, method_of
 
 Finding = Literal["valid", "valid_simulated", "unauthenticated", "invalid"]
@@ -225,9 +226,9 @@ def _consistent(exam: Exam, pins: Pins, steps: tuple[StepResult, ...], now_ms: M
         settled=settled,
         height=decode(proven.checkpoints[0].body, Checkpoint).height,
         given=exam.job.core.program.given,
-        session=session_lines(exam),
+        session=session_lines(exam, SHOWN),
         simulated=simulated,
-        trust=exam.receipt.trust,
+        trust=trust_lines(exam, SHOWN),
         seal=SEAL if proof and not lacks_proof else "",
         proof=proof.hex() if proof else "",
         builds=tuple(sorted({offer.build.hex() for member, offer in exam.offers.items() if member in exam.asked})),
@@ -254,7 +255,7 @@ def _notes(exam: Exam, now_ms: Millis | None) -> tuple[str, ...]:
 
 
 def _check_trust(exam: Exam) -> str:
-    require(exam.receipt.trust == trust_list(exam.receipt), "the trust list is not what the receipt rests on")
+    require(exam.receipt.trust == trust_lines(exam, CARRIED), "the trust list is not what the receipt rests on")
     return f"{len(exam.receipt.trust)} assumptions, all named"
 
 

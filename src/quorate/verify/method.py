@@ -1,24 +1,27 @@
 """A proof method says who has to agree on a result, and what that is worth. Each one is a file in `verify/methods/`.
 
 `Method` describes the plainest method: all members run the job, and all must agree. A method overrides what differs,
-and brings its own words. Matching, rounds, ledger, quote and receipt ask this object. They never ask for its name.
+and has its sentences in `model/sentences.py`. Matching, rounds, ledger, quote and receipt ask this object. They never
+ask for its name.
 """
 
 from __future__ import annotations
 
-from abc import ABC, abstractmethod
 from typing import ClassVar, Literal
+
+from msgspec.structs import asdict
 
 from quorate.model.demands import Proof
 from quorate.model.job import JobCore
 from quorate.model.network import Genesis
 from quorate.model.verdict import Verdict
+from quorate.model.wording import CARRIED, SHOWN, Wording
 from quorate.verify.odds import Odds, odds
 
 ProofOption = Literal["replication", "threshold", "one_in"]
 
 
-class Method(ABC):
+class Method:
     """One method, with the numbers of one job. Get it from `method_of`."""
 
     summary: ClassVar[str]
@@ -103,13 +106,16 @@ class Method(ABC):
     # Words
 
     @property
-    @abstractmethod
     def rule(self) -> str:
         """The rule with its numbers, as the verdict states it. The ledger hashes this text."""
+        return self._said("rule", CARRIED)
 
-    @abstractmethod
-    def trusted(self, verdict: Verdict) -> str:
+    def trusted(self, verdict: Verdict, wording: Wording = SHOWN) -> str:
         """What the reader of a receipt still has to trust."""
+        return self._said("proof", wording)
+
+    def _said(self, about: str, wording: Wording) -> str:
+        return wording.say(f"{about}_{self.proof.method}", **asdict(self.proof))
 
     @property
     def meaning(self) -> str:

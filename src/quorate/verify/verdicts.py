@@ -18,6 +18,7 @@ from quorate.model.demands import Proof
 from quorate.model.trap import is_votable
 from quorate.model.units import Digest, NodeId
 from quorate.model.verdict import Tally, Verdict
+from quorate.model.wording import CARRIED
 from quorate.verify.methods import method_of
 
 Choice = TypeVar("Choice", bound=Hashable)
@@ -101,7 +102,7 @@ def verdict_of(
         accepted=vote is not None,
         vote=vote,
         rule=method_of(agreement.proof).rule,
-        reason="" if vote is not None else "no outcome reached the threshold",
+        reason="" if vote is not None else CARRIED["no_outcome"],
         reexecuted=reexecuted,
         rounds=tuple(tallies),
     )

@@ -3,7 +3,6 @@
 package terms
 
 import (
-	"fmt"
 	"math/big"
 
 	"quorate/internal/crypto"
@@ -16,9 +15,6 @@ const RoundsMax = 3
 
 // OwnRun is all that the receipt of a job with proof "own" says.
 const OwnRun = "ran on the requester's own node: proves nothing to others"
-
-// OwnRule marks such a receipt.
-const OwnRule = "own: 1 run on the requester's own node"
 
 // NoVerifier is why this module neither sends nor opens a job with proof "stark", and does not judge its receipt.
 const NoVerifier = "this package cannot check a proof stark"
@@ -69,36 +65,16 @@ func (m Method) Needed(width int64) int64 {
 func (m Method) Least() int64 { return m.Needed(m.WidthAtStart(1)) }
 
 // Rule is the sentence in a verdict.
-func (m Method) Rule() string {
-	switch m.Method {
-	case "quorum":
-		return fmt.Sprintf("quorum: %d of %d equal claims", m.Threshold, m.Replicas)
-	case "attestation":
-		return "attestation: 1 claim with the evidence of its enclave"
-	case "spot":
-		return fmt.Sprintf("spot: 1 claim, 1 in %d compared with a known answer", m.OneIn)
-	case "rerun":
-		return fmt.Sprintf("rerun: 1 claim, 1 in %d re-executed", m.OneIn)
-	}
-	return "trust: 1 signed claim"
-}
+func (m Method) Rule() string { return m.said("rule_" + m.Method) }
 
 // Trusted is the sentence in a trust list.
 func (m Method) Trusted(reexecuted bool) string {
-	const rerun = "Proof re-run, 1 job in %d: this one %s re-executed by a second operator (R13)."
-	switch {
-	case m.Method == "quorum":
-		const quorum = "Proof quorum: the result is right, unless %d of the %d members agreed on a wrong one."
-		return fmt.Sprintf(quorum, m.Threshold, m.Replicas)
-	case m.Method == "attestation":
-		return "Proof attestation: one enclave vouches for the result. Whoever holds the key of its root can vouch for any result."
-	case m.Method == "spot":
-		const spot = "Proof spot: one provider says that the result is right. The requester may check 1 job in %d in secret, so this receipt does not show any check."
-		return fmt.Sprintf(spot, m.OneIn)
-	case m.Method == "rerun" && reexecuted:
-		return fmt.Sprintf(rerun, m.OneIn, "was")
-	case m.Method == "rerun":
-		return fmt.Sprintf(rerun, m.OneIn, "was not")
+	if m.MayReexecute() && reexecuted {
+		return m.said("proof_rerun_done")
 	}
-	return "Proof trust: one provider says that the result is right, and nobody checked it."
+	return m.said("proof_" + m.Method)
+}
+
+func (m Method) said(name string) string {
+	return values.Carried(name, "one_in", m.OneIn, "threshold", m.Threshold, "replicas", m.Replicas)
 }

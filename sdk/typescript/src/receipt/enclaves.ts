@@ -5,6 +5,7 @@ import { digest, valueDigest } from "../crypto/digests.js";
 import type { MemberEvidence } from "../generated/values.js";
 import { allDiffer, compare, distinct, hex, joined, same, short } from "../model/bytes.js";
 import { encode } from "../model/codec.js";
+import { carried } from "../model/sentences.js";
 import { need } from "../rules/need.js";
 import type { Exam } from "./exam.js";
 
@@ -44,7 +45,7 @@ export function rootLine(exam: Exam, { agreement, member, nonce, claim, key, att
   ]);
   need(same(reportData, bound), "evidence binds another nonce, claim, key or program");
   need(same(measurement, demands.enclave_code), "an enclave was started with other code");
-  return `The root "${root}" (${rootKey.slice(0, 16)}) vouches that the enclaves ran the code ${short(measurement)}.`;
+  return carried("root", { name: root, key: rootKey.slice(0, 16), code: short(measurement) });
 }
 
 export const trustedRoots = (exam: Exam): string[] => distinct(exam.rootLines()).sort(compare);

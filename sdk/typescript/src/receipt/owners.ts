@@ -8,6 +8,7 @@ import type { Gathering, OwnersProposal } from "../generated/values.js";
 import { WORDS } from "../generated/words.js";
 import { type Bytes, same, short } from "../model/bytes.js";
 import { decode } from "../model/codec.js";
+import { carried } from "../model/sentences.js";
 import { type Circuit, isMasked } from "../plans/checker.js";
 import { costOf } from "../plans/cost.js";
 import { sizeOf } from "../plans/shapes.js";
@@ -67,15 +68,13 @@ export function ownersLines(exam: Exam): string[] {
   const [{ owners, least, proposer }, wraps] = [gathering.proposal, ownerWraps(exam)];
   const stateOf = (owner: number) => {
     const at = gathering.consents.findIndex(({ consent }) => consent.owner === BigInt(owner));
-    if (at < 0) return "has not joined";
-    return `signed the proposal${wraps.length && wraps.every((keys) => keys[at]?.length) ? " and gave its keys" : ""}`;
+    if (at < 0) return "owner_absent";
+    return wraps.length && wraps.every((keys) => keys[at]?.length) ? "owner_gave" : "owner_signed";
   };
   const own = owners.find(({ account }) => same(account, proposer));
   return [
-    `The data has ${owners.length} owners, of which at least ${least} must give their keys. Only the proposer ` +
-      `(${own ? `${own.name}, ` : ""}key ${short(proposer)}) learns the answer.`,
-    ...owners.map(({ name, account }, at) => `Owner ${name} (key ${short(account)}) ${stateOf(at)}.`),
-    "The proposer chose these names. Nothing proves that different keys are different people, or that an owner's " +
-      "numbers are true and within their range.",
+    carried("owners", { count: owners.length, least, name: own ? `${own.name}, ` : "", key: short(proposer) }),
+    ...owners.map(({ name, account }, at) => carried(stateOf(at), { name, key: short(account) })),
+    carried("owners_named"),
   ];
 }

@@ -6,6 +6,7 @@ import type * as v from "../generated/values.js";
 import { WORDS } from "../generated/words.js";
 import { type Bytes, among, compare, hex, same, short } from "../model/bytes.js";
 import { decode, encode } from "../model/codec.js";
+import { carried } from "../model/sentences.js";
 import { need } from "../rules/need.js";
 import { once, requireOneLog } from "./exam.js";
 import { readServiceReceipt, requireSpoken } from "./file.js";
@@ -93,24 +94,18 @@ function checkAnswer(exam: AnswerExam): string {
 
 function checkTrust(exam: AnswerExam): string {
   const operators = operatorsOf(exam.record().seats).join(", ");
-  const members =
-    neededOf(exam.record()) > 1
-      ? `At most one of ${operators} lies. Two together could make the service give two answers.`
-      : `Only ${operators} runs this service. It can sign any answer that it likes.`;
-  const fixed = [SAID.service_history, SAID.service_program, SAID.service_visitor, SAID.service_keys];
-  const due = [members, SAID.operators, ledgerLine(exam), ...fixed];
+  const members = carried(neededOf(exam.record()) > 1 ? "service_members" : "service_member", { operators });
+  const fixed = (["history", "program", "visitor", "keys"] as const).map((name) => carried(`service_${name}`));
+  const due = [members, carried("operators"), ledgerLine(exam), ...fixed];
   need(same(exam.receipt.trust, due), "the trust list is not what the receipt rests on");
   return `${due.length} assumptions, all named`;
 }
 
 function ledgerLine(exam: AnswerExam): string {
   const { name, validators } = exam.receipt.genesis;
-  const ledger = `the ledger of network ${beginning(name, 32)}`;
-  if (!validators.length) return `One sequencer orders ${ledger}. It could have seated members of its choice.`;
-  return (
-    `Validators order ${ledger}. ${tolerance(exam.eras()[Number(exam.checkpoint().era)])} Those with over a ` +
-    "third of the stake, of this or any earlier era, could sign other seats."
-  );
+  const network = beginning(name, 32);
+  if (!validators.length) return carried("service_sequencer", { network });
+  return carried("service_validators", { network, tolerance: tolerance(exam.eras()[Number(exam.checkpoint().era)]) });
 }
 
 const STEPS = Object.entries({

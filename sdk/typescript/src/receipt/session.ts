@@ -2,12 +2,13 @@
 import { blobDigest, digest } from "../crypto/digests.js";
 import { bitLength, dividedUp, max, sum } from "../model/amounts.js";
 import { allDiffer, eightBytes, hex, joined, same } from "../model/bytes.js";
+import { carried, filled } from "../model/sentences.js";
 import { tierOf } from "../rules/dials.js";
 import { need } from "../rules/need.js";
 import { neighbourhoodsIn } from "../rules/selection.js";
 import type { Exam } from "./exam.js";
 import { checkGathering, ownersLines } from "./owners.js";
-import { filled, general, grouped, oneDecimal } from "./wording.js";
+import { general, grouped, oneDecimal } from "./wording.js";
 
 export function checkSession(exam: Exam): void {
   const [{ core, parts, input_digest, input_bytes }, plan] = [exam.job(), exam.receipt.program];
@@ -40,32 +41,29 @@ export function sessionLines(exam: Exam): string[] {
   const [operators, { sentBytes, rounds }] = [[...names.values()], exam.planCost()];
   const sizes = exam.job().parts.map((part) => part.size_bytes);
   const cpu = exam.openings().map(({ body }) => body.cpu_bucket_ms);
-  const times = (amounts: bigint[]) => `${oneDecimal(Number(sum(amounts)) / Number(max(1n, ...amounts)))} times`;
+  const times = (amounts: bigint[]) => oneDecimal(Number(sum(amounts)) / Number(max(1n, ...amounts)));
   const reports = exam.openings().map(({ member, body }) => {
     const [sent, seconds] = [grouped(body.out_bucket_bytes), general(Number(body.cpu_bucket_ms) / 1000)];
-    return `${names.get(hex(member))} reports ${sent} bytes sent, and up to ${seconds} s of CPU.`;
+    return carried("session_report", { name: names.get(hex(member)), size: sent, seconds });
   });
   return [
     ...ownersLines(exam),
-    filled(tier.split, { operators: `${operators.slice(0, -1).join(", ")} and ${operators.at(-1)}` }),
-    `By the plan, each operator sends ${grouped(sentBytes)} bytes to the others in ${rounds} round(s).`,
-    `The client sent them ${sizes.map(grouped).join(" + ")} bytes, ${times(sizes)} the largest part.`,
+    filled(tier.split, {
+      operators: carried("session_operators", { first: operators.slice(0, -1).join(", "), last: operators.at(-1) }),
+    }),
+    carried("session_plan", { size: grouped(sentBytes), rounds }),
+    carried("session_parts", { sizes: sizes.map(grouped).join(" + "), times: times(sizes) }),
     ...reports,
-    ...(sum(cpu) ? [`Together they report ${times(cpu)} the CPU of the busiest one.`] : []),
+    ...(sum(cpu) ? [carried("session_cpu", { times: times(cpu) })] : []),
     collusion(BigInt(neighbourhoodsIn(exam.receipt.roster)), exam.job().core.demands.operators.length > 0),
   ];
 }
 
 /** The odds that two or three of the three members are among a tenth of the pool. */
 function collusion(pool: bigint, named: boolean): string {
-  if (named && pool === 3n)
-    return "You named the operators. Your data stays secret as long as they do not work together.";
+  if (named && pool === 3n) return carried("session_named");
   const bad = max(2n, dividedUp(pool, 10n));
   const ways = 3n * bad * (bad - 1n) * (pool - bad) + bad * (bad - 1n) * (bad - 2n);
   const percent = oneDecimal(Number(dividedUp(ways * 10n ** 9n, pool * (pool - 1n) * (pool - 2n))) / 1e7);
-  const advice = named ? "" : " Name operators that you know to be independent: --operators a,b,c.";
-  return (
-    `If ${bad} of these ${pool} neighbourhoods collude, they can read the data of ${percent} % of ` +
-    `such jobs, at equal weights.${advice}`
-  );
+  return carried("session_odds", { colluders: bad, pool, percent }) + (named ? "" : carried("session_advice"));
 }

@@ -6,15 +6,16 @@ import { WORDS } from "../generated/words.js";
 import { ascending } from "../model/amounts.js";
 import { among, compare, distinct, hex, same, short } from "../model/bytes.js";
 import { PLAIN } from "../model/rules.js";
+import { carried, filled } from "../model/sentences.js";
 import { kindOf, methodOf, tierOf } from "../rules/dials.js";
 import { ON_RAY, OWN_SEQUENCER } from "../rules/fitting.js";
 import { need } from "../rules/need.js";
 import { trustedRoots } from "./enclaves.js";
 import type { Exam } from "./exam.js";
 import { sessionLines } from "./session.js";
-import { ascii, beginning, filled } from "./wording.js";
+import { ascii, beginning } from "./wording.js";
 
-const SAID = WORDS.sentences;
+const SAID = WORDS.carried;
 
 export function checkTrust(exam: Exam): string {
   need(same(exam.receipt.trust, trustList(exam)), "the trust list is not what the receipt rests on");
@@ -34,8 +35,7 @@ function trustList(exam: Exam): string[] {
   const [tier, kind] = [tierOf(core), kindOf(core.program)];
   const onRay = exam.offers().filter(({ capabilities }) => capabilities.includes(ON_RAY)).length;
   return [
-    ledger(exam) +
-      (core.demands.allow.includes(OWN_SEQUENCER) ? " It belongs to the requester's side, which the job allowed." : ""),
+    ledger(exam) + (core.demands.allow.includes(OWN_SEQUENCER) ? SAID.own_ledger : ""),
     ...sessionLines(exam),
     tier.who_sees,
     ...splitLines(core),
@@ -45,11 +45,9 @@ function trustList(exam: Exam): string[] {
     tier.dispute,
     SAID.operators,
     ...(channel.length ? [SAID.chosen, SAID.vouched] : [core.buy?.way === "auction" ? SAID.auction : SAID.weights]),
-    engine
-      ? `All members say that they ran ${engine}. If this engine has a fault, all of them have it.`
-      : kind.other_engines,
+    engine ? carried("engine", { engine }) : kind.other_engines,
     jail(exam),
-    onRay ? `Guests of ${onRay} of the providers run on a Ray cluster. ${SAID.ray_weakens}` : "",
+    onRay ? carried("ray", { count: onRay }) : "",
     same(core.resources, PLAIN) ? "" : SAID.resources,
     dataSets(core),
     causeLine(core),
@@ -83,28 +81,18 @@ function splitLines({ split }: JobCore): string[] {
 
 function ledger(exam: Exam): string {
   const { genesis, escrow } = exam.receipt;
-  const name = `the ledger of network ${beginning(genesis.name, 32)}`;
-  if (genesis.validators.length) {
-    const seats = exam.eras()[Number(exam.checkpointOf(escrow).era)];
-    return (
-      `Validators order ${name} and set its time. ${tolerance(seats)} Those with over a third of the stake could ` +
-      "steer the draw. Such a group, of this or any earlier era, could sign a false history; " +
-      `the genesis names ${genesis.ledger.length}.`
-    );
-  }
-  return (
-    `One sequencer, ${short(exam.agreement().ledger_trust.signers[0])}, orders ${name} and sets its time. It could ` +
-    "refuse transactions, influence the draw, or show two histories. Two different signed checkpoints would prove " +
-    "the latter."
-  );
+  const network = beginning(genesis.name, 32);
+  if (!genesis.validators.length)
+    return carried("sequencer", { signer: short(exam.agreement().ledger_trust.signers[0]), network });
+  const seats = exam.eras()[Number(exam.checkpointOf(escrow).era)];
+  return carried("validators", { network, tolerance: tolerance(seats), founders: genesis.ledger.length });
 }
 
 export function tolerance(seats: Seats): string {
   const strongest = accountsOf(seats.toSorted((one, other) => ascending(other.power, one.power)));
   const faults = strongest.filter((_, gone) => gone && exceedThirds(strongest.slice(gone), seats, 2n)).length;
-  if (faults) return `Any ${faults} of the ${seats.length} validators may fail or lie.`;
-  const needs = "four or more, each with less than a third of the stake";
-  return `With ${seats.length} validator${seats.length > 1 ? "s" : ""}, no fault is tolerated: that takes ${needs}.`;
+  const count = seats.length;
+  return carried(faults ? "tolerates" : "tolerates_none", { faults, count, s: count > 1 ? "s" : "" });
 }
 
 function jail(exam: Exam): string {
@@ -112,25 +100,21 @@ function jail(exam: Exam): string {
   const claims = exam.openings().flatMap(({ member, body }) => (among(agreed, member) ? [body.isolation] : []));
   if (!claims.length) return "";
   const common = distinct(claims[0]).filter((layer) => claims.every((layers) => layers.includes(layer)));
-  const held = beginning(common.sort(compare).join(", ") || "none", 256);
-  return `Jail layers that every agreeing member reports: ${held}. Nothing proves this to others.`;
+  const held = beginning(common.sort(compare).join(", ") || SAID.jail_none, 256);
+  return carried("jail", { layers: held });
 }
 
 function dataSets({ data }: JobCore): string {
-  const named = data.map((use) => `${short(use.digest)} (${use.size_bytes} bytes)`).join(", ");
-  return (
-    named && `Data sets: ${named}. Whoever could read the input can read them. Others can see that jobs share a set.`
-  );
+  const sets = data.map((use) => carried("data_set", { digest: short(use.digest), size: use.size_bytes })).join(", ");
+  return sets && carried("data_sets", { sets });
 }
 
 function suites(bundles: readonly KeyBundle[]): string {
   const names = distinct(bundles.map(({ suite }) => suite)).sort();
-  const weak = bundles.every(isPostQuantum) ? "" : " If somebody breaks a classical one, they can forge signatures.";
-  return `Signatures are ${names.join(", ")}.${weak}`;
+  return carried("suites", { suites: names.join(", ") }) + (bundles.every(isPostQuantum) ? "" : SAID.suites_classical);
 }
 
 function ofProgram({ kind, profile, entry, digest }: Program): string {
-  if (kind !== "runtime") return profile === "contract" ? SAID.ledger_says : "";
-  const which = `${ascii(beginning(entry, 40))} (${short(digest)})`;
-  return `The runtime ${which} computes as it should. All members ran the same one.`;
+  if (kind !== "runtime") return profile === "contract" ? SAID.contract : "";
+  return carried("runtime", { entry: ascii(beginning(entry, 40)), digest: short(digest) });
 }

@@ -32,7 +32,3 @@ export function ascii(text: string): string {
   });
   return quote + letters.join("") + quote;
 }
-
-/** `text.format(...)` */
-export const filled = (text: string, places: Record<string, unknown>): string =>
-  text.replace(/\{(\w+)\}/g, (_, name) => `${places[name]}`);

@@ -5,6 +5,7 @@ import type { Genesis, JobCore, Program, Proof, RoundClose, Verdict } from "../g
 import { WORDS } from "../generated/words.js";
 import { dividedUp } from "../model/amounts.js";
 import { same } from "../model/bytes.js";
+import { carried } from "../model/sentences.js";
 import { need } from "./need.js";
 
 export interface Method {
@@ -20,27 +21,26 @@ export interface Method {
   trusted(verdict: Verdict): string;
 }
 
-export const OWN_RULE = "own: 1 run on the requester's own node";
-export const OWN_RUN = "ran on the requester's own node: proves nothing to others";
+export const OWN_RULE = carried("rule_own");
+export const OWN_RUN = carried("proof_own");
 export const NO_VERIFIER = "this package cannot check a proof stark";
 
 const METHODS: Record<Proof["method"], (proof: Proof) => Method> = {
   trust: () => ({
     places: 1,
     least: 1,
-    rule: "trust: 1 signed claim",
+    rule: carried("rule_trust"),
     width: () => 1,
     needed: () => 1,
-    trusted: () => "Proof trust: one provider says that the result is right, and nobody checked it.",
+    trusted: () => carried("proof_trust"),
   }),
   spot: ({ one_in }) => ({
     places: 1,
     least: 1,
-    rule: `spot: 1 claim, 1 in ${one_in} compared with a known answer`,
+    rule: carried("rule_spot", { one_in }),
     width: () => 1,
     needed: () => 1,
-    trusted: () =>
-      `Proof spot: one provider says that the result is right. The requester may check 1 job in ${one_in} in secret, so this receipt does not show any check.`,
+    trusted: () => carried("proof_spot", { one_in }),
   }),
   own: () => {
     throw new Error(OWN_RUN); // `agreedProof` refuses it
@@ -51,32 +51,29 @@ const METHODS: Record<Proof["method"], (proof: Proof) => Method> = {
   attestation: () => ({
     places: 1,
     least: 1,
-    rule: "attestation: 1 claim with the evidence of its enclave",
+    rule: carried("rule_attestation"),
     width: () => 1,
     needed: () => 1,
-    trusted: () =>
-      "Proof attestation: one enclave vouches for the result. Whoever holds the key of its root can vouch for any result.",
+    trusted: () => carried("proof_attestation"),
   }),
   rerun: ({ one_in }) => ({
     places: 2,
     least: 1,
-    rule: `rerun: 1 claim, 1 in ${one_in} re-executed`,
+    rule: carried("rule_rerun", { one_in }),
     width(round, close) {
       const lot = close && bytesToNumberBE(digest("audit", close.audit_seed, close.commits[0])) % BigInt(one_in);
       return round > 1n || lot === 0n ? 2 : 1;
     },
     needed: (width) => width,
-    trusted: ({ reexecuted }) =>
-      `Proof re-run, 1 job in ${one_in}: this one was ${reexecuted ? "" : "not "}re-executed by a second operator (R13).`,
+    trusted: ({ reexecuted }) => carried(reexecuted ? "proof_rerun_done" : "proof_rerun", { one_in }),
   }),
   quorum: ({ replicas, threshold }) => ({
     places: replicas,
     least: threshold,
-    rule: `quorum: ${threshold} of ${replicas} equal claims`,
+    rule: carried("rule_quorum", { threshold, replicas }),
     width: () => replicas,
     needed: () => threshold,
-    trusted: () =>
-      `Proof quorum: the result is right, unless ${threshold} of the ${replicas} members agreed on a wrong one.`,
+    trusted: () => carried("proof_quorum", { threshold, replicas }),
   }),
 };
 

@@ -78,7 +78,7 @@ export function judged(terms: Terms, ballots: readonly Ballot[], cancelled = fal
       break;
     }
   }
-  const found = { accepted: !!vote, vote, reason: vote ? "" : "no outcome reached the threshold", reexecuted, rounds };
+  const found = { accepted: !!vote, vote, reason: vote ? "" : WORDS.carried.no_outcome, reexecuted, rounds };
   return {
     verdict: { type: "verdict", network: agreement.network, agreement: id, rule: method.rule, ...found },
     paid,

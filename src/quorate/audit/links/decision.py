@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+import re
+from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
 from quorate.audit.links.claims import HeldCredentials, check_credentials
@@ -21,6 +22,8 @@ from quorate.texts.strict import read_json, time_text, typed
 QUESTION_BYTES_MAX = 8 << 20
 JUDGING_MS = 10_000
 """An entry has the time at which the decision was recorded. An order may have ended while it was made."""
+_FAULT = re.compile(r"(?<=, which fails:).*?(?=; [0-9]{1,9} of [0-9]{1,9} providers left out by |\Z)", re.DOTALL)
+"""Finds the place {fault} of the frozen sentence `policy_fails`."""
 
 
 class Permit(NamedTuple):
@@ -80,9 +83,15 @@ def check_decision(story: Story, step: Step, entry: StepJudged, books: Collectio
     counted = (entry.providers, entry.left_out) == (again.providers, again.left_out)
     named = (entry.policy, entry.rule) == (again.start.policy, again.start.rule or "-")
     require(counted and named, f"the entry differs from the policy's answer: {again.line}")
-    require(entry.shadow == shadow_lines(book, question, at_ms), "the shadow policies answer otherwise")
+    shadows = _without_faults(shadow_lines(book, question, at_ms))
+    require(_without_faults(entry.shadow) == shadows, "the shadow policies answer otherwise")
     story.found(again.line)
     return Permit(book, question.open, at_ms, again.start, vouched) if again.start.allowed else None
+
+
+def _without_faults(lines: Iterable[str]) -> list[str]:
+    """That a rule failed is compared, but not why: those are the words of the CEL library of that day."""
+    return [_FAULT.sub("", line) for line in lines]
 
 
 def _standing(entry: StepJudged, books: Collection[Rulebook]) -> tuple[Rulebook, int]:

@@ -21,14 +21,11 @@ from quorate.model.job import JobCore
 from quorate.model.program import Program
 from quorate.model.trap import RunStatus
 from quorate.model.units import Digest, MicroCredits
+from quorate.model.wording import Wording
 from quorate.model.workspace import RUN_INPUT
 
 CALL_OUTPUT_BYTES_MIN = 1024
 """The least output limit of a call: enough to say how it failed."""
-LEDGER_SAYS = (
-    "Only the ledger says that the call ran on the latest state of the contract, that no other call was settled first, "
-    "and which epoch and balances the contract saw. The contract's state is public."
-)
 
 # (module (memory (export "memory") 1) (func (export "run") (result i64) i64.const 42)), and the section in which it
 # declares tier light, one page of memory, 1000 cycles, 64 bytes of state and the function run without parameters
@@ -76,8 +73,8 @@ class ContractKind(ProgramKind):
     def is_bare(self, program: Program) -> bool:
         return True
 
-    def trusted(self, program: Program) -> tuple[str, ...]:
-        return (LEDGER_SAYS,)
+    def trusted(self, program: Program, wording: Wording) -> tuple[str, ...]:
+        return (wording["contract"],)
 
     def self_tests(self) -> tuple[KnownProgram, ...]:
         word = f"{self.word}:{CONTRACT}"

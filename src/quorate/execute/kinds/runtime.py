@@ -13,6 +13,7 @@ from quorate.execute.kind import Guest, KnownProgram, ProgramKind
 from quorate.execute.runtimes.published import SCRIPT_ENTRY, runtime_of
 from quorate.model.job import JobCore
 from quorate.model.program import GIVEN, RUNTIME, Program
+from quorate.model.wording import Wording
 from quorate.model.workspace import RUN_INPUT
 
 
@@ -33,9 +34,8 @@ class RuntimeKind(ProgramKind):
         self.require_options(core)  # the requester's node may have left this out
         return msgspec.structs.replace(super().task(key, core, guest), module=b"", entry=SCRIPT_ENTRY)
 
-    def trusted(self, program: Program) -> tuple[str, ...]:
-        which = f"{program.entry[:40]!a} ({program.digest.hex()[:16]})"
-        return (f"The runtime {which} computes as it should. All members ran the same one.",)
+    def trusted(self, program: Program, wording: Wording) -> tuple[str, ...]:
+        return (wording.say("runtime", entry=ascii(program.entry[:40]), digest=program.digest.hex()[:16]),)
 
     def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
         known = runtime_of(program.digest)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from quorate.model.verdict import Verdict
 from quorate.verify.method import Method
 
 
@@ -12,13 +11,6 @@ class Own(Method):
 
     def unfit_for_contracts(self) -> str:
         return "it proves nothing to others"
-
-    @property
-    def rule(self) -> str:
-        return "own: 1 run on the requester's own node"
-
-    def trusted(self, verdict: Verdict) -> str:
-        return "ran on the requester's own node: proves nothing to others"
 
 
 METHOD = Own

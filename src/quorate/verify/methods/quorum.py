@@ -7,7 +7,6 @@ import msgspec
 from quorate.errors import InvalidField
 from quorate.model.demands import Proof
 from quorate.model.network import Genesis
-from quorate.model.verdict import Verdict
 from quorate.verify.method import Method
 
 CONTRACT_REPLICAS_MIN = 3
@@ -30,16 +29,6 @@ class Quorum(Method):
         if not self.proof.threshold:
             raise InvalidField("0 in an agreement", field="threshold", fix="state how many members must agree")
         return self.proof.threshold
-
-    @property
-    def rule(self) -> str:
-        return f"quorum: {self.proof.threshold} of {self.places} equal claims"
-
-    def trusted(self, verdict: Verdict) -> str:
-        return (
-            f"Proof quorum: the result is right, unless {self.least} of the {self.places} members agreed on a wrong "
-            "one."
-        )
 
     @property
     def meaning(self) -> str:

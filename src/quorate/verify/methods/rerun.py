@@ -11,6 +11,7 @@ from math import ceil
 
 from quorate.crypto.digests import digest
 from quorate.model.verdict import Verdict
+from quorate.model.wording import SHOWN, Wording
 from quorate.verify.method import Method
 from quorate.verify.odds import Odds
 
@@ -39,13 +40,8 @@ class Rerun(Method):
         alone_ppb = Fraction(colluders, pool) * 10**9
         return Odds(ceil((alone_ppb * (one_in - 1) + pair.wrong_ppb) / one_in), ceil(Fraction(pair.stall_ppb, one_in)))
 
-    @property
-    def rule(self) -> str:
-        return f"rerun: 1 claim, 1 in {self.proof.one_in} re-executed"
-
-    def trusted(self, verdict: Verdict) -> str:
-        done = "was re-executed" if verdict.reexecuted else "was not re-executed"
-        return f"Proof re-run, 1 job in {self.proof.one_in}: this one {done} by a second operator (R13)."
+    def trusted(self, verdict: Verdict, wording: Wording = SHOWN) -> str:
+        return wording.say("proof_rerun_done" if verdict.reexecuted else "proof_rerun", one_in=self.proof.one_in)
 
     @property
     def meaning(self) -> str:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from math import ceil, log
 
-from quorate.model.verdict import Verdict
 from quorate.verify.method import Method
 
 LIE_IN, CERTAINTY = 10, 0.95
@@ -22,16 +21,6 @@ class Spot(Method):
 
     def unfit_for_contracts(self) -> str:
         return "only the caller would check it"
-
-    @property
-    def rule(self) -> str:
-        return f"spot: 1 claim, 1 in {self.proof.one_in} compared with a known answer"
-
-    def trusted(self, verdict: Verdict) -> str:
-        return (
-            f"Proof spot: one provider says that the result is right. The requester may check 1 job in "
-            f"{self.proof.one_in} in secret, so this receipt does not show any check."
-        )
 
     @property
     def meaning(self) -> str:

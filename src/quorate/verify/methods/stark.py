@@ -14,6 +14,7 @@ from quorate.model.program import BYTECODE
 from quorate.model.stark import CYCLES_MAX
 from quorate.model.trap import RunStatus
 from quorate.model.verdict import Verdict
+from quorate.model.wording import SHOWN, Wording
 from quorate.verify.method import Method
 from quorate.verify.odds import Odds, odds
 
@@ -47,17 +48,9 @@ class Stark(Method):
         """A liar can only waste its round."""
         return Odds(wrong_ppb=0, stall_ppb=odds(pool, colluders, rounds, rounds, 1).wrong_ppb)
 
-    @property
-    def rule(self) -> str:
-        return "stark: 1 claim with a proof of its run"
-
-    def trusted(self, verdict: Verdict) -> str:
-        if verdict.vote and verdict.vote.status == RunStatus.PROOF_TOO_LONG:
-            return "Proof stark: the run is longer than the largest table, so it has no proof and no result."
-        return (
-            "Proof stark: one provider ran it, and its proof shows the result to whoever checks the proof's file. "
-            "Beta: the proof system has not been audited."
-        )
+    def trusted(self, verdict: Verdict, wording: Wording = SHOWN) -> str:
+        is_too_long = verdict.vote and verdict.vote.status == RunStatus.PROOF_TOO_LONG
+        return wording.say("proof_stark_too_long" if is_too_long else "proof_stark")
 
 
 METHOD = Stark

@@ -24,6 +24,7 @@ from quorate.model.offer import Offer
 from quorate.model.owners import CONSENT_DOMAIN, Gathering, OwnerKeys, OwnersProposal, SignedConsent
 from quorate.model.plan import Plan
 from quorate.model.units import Digest, NodeId
+from quorate.model.wording import Wording
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.owned import PRESENT, require_closed
 from quorate.mpc.plans.schedule import ELEMENT_BYTES
@@ -85,23 +86,22 @@ def checked_gathering(core: JobCore, program: bytes) -> Gathering:
     return gathering
 
 
-def owners_lines(gathering: Gathering, wraps: Sequence[bytes]) -> tuple[str, ...]:
+def owners_lines(gathering: Gathering, wraps: Sequence[bytes], wording: Wording) -> tuple[str, ...]:
     """For quote and receipt. The members were sent `wraps`. They compute only if these are of the same owners."""
     proposal, joined = gathering.proposal, [signed.consent.owner for signed in gathering.consents]
-    states = dict.fromkeys(joined, "signed the proposal")
+    states = dict.fromkeys(joined, "owner_signed")
     with contextlib.suppress(MalformedBytes):  # with such a wrap, a member has computed nothing
         keys = zip(joined, *(decode(one, OwnerKeys).owners for one in wraps), strict=False)
-        states |= {at: "signed the proposal and gave its keys" for at, *given in keys if given and all(given)}
+        states |= {at: "owner_gave" for at, *given in keys if given and all(given)}
     proposer = next((f"{one.name}, " for one in proposal.owners if one.account == proposal.proposer), "")
+    key = proposal.proposer.hex()[:16]
     return (
-        f"The data has {len(proposal.owners)} owners, of which at least {proposal.least} must give their keys. Only "
-        f"the proposer ({proposer}key {proposal.proposer.hex()[:16]}) learns the answer.",
+        wording.say("owners", count=len(proposal.owners), least=proposal.least, name=proposer, key=key),
         *(
-            f"Owner {one.name} (key {one.account.hex()[:16]}) {states.get(at, 'has not joined')}."
+            wording.say(states.get(at, "owner_absent"), name=one.name, key=one.account.hex()[:16])
             for at, one in enumerate(proposal.owners)
         ),
-        "The proposer chose these names. Nothing proves that different keys are different people, or that an owner's "
-        "numbers are true and within their range.",
+        wording["owners_named"],
     )
 
 

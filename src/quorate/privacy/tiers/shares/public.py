@@ -13,6 +13,7 @@ from quorate.model.owners import has_owners, plan_in
 from quorate.model.plan import Plan
 from quorate.model.units import Digest
 from quorate.model.views import SessionQuote
+from quorate.model.wording import SHOWN, Wording
 from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket
 from quorate.privacy.tiers.sealed import SealedPublic
 from quorate.privacy.tiers.shares.parts import parts_digest
@@ -54,13 +55,15 @@ class SharesPublic(SealedPublic):
         first_bytes = part_bytes if self.owners(core, program) else sealed_bytes(KEY_BYTES)
         return SessionQuote(cost.rounds, cost.sent_bytes, first_bytes + 2 * part_bytes)
 
-    def owners(self, core: JobCore, program: bytes, wraps: Sequence[bytes] = ()) -> tuple[str, ...]:
+    def owners(
+        self, core: JobCore, program: bytes, wraps: Sequence[bytes] = (), wording: Wording = SHOWN
+    ) -> tuple[str, ...]:
         """Raises a QuorateError unless each owner that is said to have signed has done so."""
         if not has_owners(core):
             return ()
         from quorate.privacy.tiers.shares.owners import checked_gathering, owners_lines
 
-        return owners_lines(checked_gathering(core, program), wraps)
+        return owners_lines(checked_gathering(core, program), wraps, wording)
 
     def result_tag(self, job: Job, agreement: Digest, output: bytes, disclosed: bytes) -> Digest:
         raise InvalidField("no operator saw it, so none has voted on it", field="output", fix="leave it out")

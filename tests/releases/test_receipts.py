@@ -1,0 +1,64 @@
+"""What release 0.2.0 wrote gets the verdict that 0.2.0 gave, whatever people are told today."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from hashlib import sha256
+from pathlib import Path
+
+from tests.support.frozen_receipts import RELEASE, changed_verdicts
+from tests.support.local_evm import local_evm
+from tests.support.repository import ROOT
+
+from quorate.execute.kinds import KINDS
+from quorate.model.sentences import OF_DIALS, SENTENCES
+from quorate.privacy.tiers import TIERS
+from quorate.verify.methods import METHODS
+
+SENT = ("constructor", "calldata")
+
+
+def test_the_files_are_those_that_the_release_wrote() -> None:
+    folders = ("receipts", "service_receipts", "verified", "evm")
+    paths = sorted(path for name in folders for path in (RELEASE / name).iterdir() if path.suffix != ".md")
+    listed = "".join(f"{path.relative_to(RELEASE)} {sha256(path.read_bytes()).hexdigest()}\n" for path in paths)
+    assert sha256(listed.encode()).hexdigest() == "75b300fd619a51d1625d1c23bcf692b3767bf602290b862625639f8f60cfd51d"
+
+
+def test_the_sentences_of_protocol_9_never_change() -> None:
+    table = json.dumps(SENTENCES | OF_DIALS, sort_keys=True)
+    assert sha256(table.encode()).hexdigest() == "2dd0b398571ea3676d42c6bfd8f0da47755d5e3546b033dc863101b43549e0e7"
+
+
+def test_no_tier_kind_or_method_puts_its_own_words_into_a_receipt() -> None:
+    due = {f"tier.{tier.name}.who_sees" for tier in TIERS} | {f"kind.{kind.word}.caveats" for kind in KINDS}
+    assert due | {f"proof.{name}.penalty" for name in METHODS} <= OF_DIALS.keys()
+
+
+def test_every_verdict_stands(tmp_path: Path) -> None:
+    assert changed_verdicts(tmp_path) == []
+
+
+def test_every_verdict_stands_if_all_other_english_is_reworded(tmp_path: Path) -> None:
+    command = [sys.executable, "-m", "tests.support.reworded", tmp_path]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=600)
+    assert done.returncode == 0, done.stderr
+    found = json.loads(done.stdout)
+    assert found["changed"] == []
+    assert len(found["carried"]) == len(found["shown"]) > 10
+    assert set(found["carried"]).isdisjoint(found["shown"])
+
+
+def test_the_contract_of_today_takes_what_the_release_wrote_for_an_evm() -> None:
+    paid, refuted, validators = (
+        {key: bytes.fromhex(text[2:]) for key, text in json.loads(path.read_text()).items() if key in SENT}
+        for path in sorted((RELEASE / "evm").iterdir())
+    )
+    with local_evm() as evm:
+        contract, other = evm.deploy(paid["constructor"]), evm.deploy(validators["constructor"])
+        assert [evm.accepts(contract, one["calldata"]) for one in (paid, validators)] == [True, False]
+        assert evm.accepts(other, validators["calldata"])
+        evm.send(contract, refuted["calldata"])
+        assert not evm.accepts(contract, paid["calldata"])
