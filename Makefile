@@ -1,4 +1,4 @@
-# Every target prepares .venv by itself; nothing but python3 (3.11 or newer) and make is needed.
+# Every target prepares .venv by itself; nothing but python3 (3.11 to 3.14) and make is needed.
 # ARGS="..." is handed on: make test ARGS="-k receipt", make demo ARGS="--json"
 .POSIX:
 .PHONY: help setup demo test check bench sim vectors docs guests proofs prover lock clean

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 import sys
 import zipfile
 from pathlib import Path
 
 import pytest
+from tests.support.long_mode import full_run_only
 from tests.support.patience import HUNG_S
 from tests.support.repository import ROOT, SOURCE, repository_files
 
@@ -53,6 +55,23 @@ def test_licence_and_command_are_in(names: set[str]) -> None:
 def test_the_wheel_and_the_manifest_name_the_release_of_the_package(names: set[str]) -> None:
     assert f"quorate-{__version__}.dist-info/METADATA" in names
     assert f"image: localhost/quorate:{__version__} " in (ROOT / "deploy" / "kubernetes.yaml").read_text()
+
+
+def test_the_readme_installs_the_wheel_of_this_release() -> None:
+    named = set(re.findall(r"quorate-(\S+)-py3-none-any\.whl", (ROOT / "README.md").read_text()))
+    assert named == {__version__}
+
+
+@full_run_only
+def test_a_git_url_gives_the_command_and_all_data(names: set[str], tmp_path: Path) -> None:
+    """An ignored file would be in the wheel of this checkout, and lack there. It sees only what is committed."""
+    if not (ROOT / ".git").exists():
+        pytest.skip("this checkout is no clone")
+    pip = [sys.executable, "-m", "pip", "wheel", "--no-index", "--no-deps", "--no-build-isolation", "--no-cache-dir"]
+    subprocess.run([*pip, f"git+{ROOT.as_uri()}"], cwd=tmp_path, check=True, timeout=HUNG_S)
+    (wheel,) = tmp_path.glob("*.whl")
+    with zipfile.ZipFile(wheel) as archive:
+        assert {name for name in names if not name.endswith(".py")} <= set(archive.namelist())
 
 
 def test_nothing_else_is_in(names: set[str]) -> None:

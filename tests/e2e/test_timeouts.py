@@ -183,7 +183,7 @@ def test_a_clock_that_ran_out_is_no_result_and_costs_no_price(
     """The ledger leaves members some seconds before it settles. So this takes the jobs of other tests, if some ran."""
     keyless = Job.builder().wasm(guests.REVERSE).private_input(b"abc").with_ownership_proof().timeouts(transfer_ms=1000)
     while len(ran_out) < 10:
-        ran_out += [client.submit(endless(400).build()), submitted_without_wraps(client, keyless.build())]
+        ran_out.extend([client.submit(endless(400).build()), submitted_without_wraps(client, keyless.build())])
         until(lambda: all(client.status(job).ended for job in ran_out[-2:]), 30)
     views = client.wait_all(ran_out)
     assert {view.state for view in views} == {"timed_out"}

@@ -211,8 +211,8 @@ def path_with(folder: Path, python: str | None) -> str:
         ("exit 127", 1, "Python 3.11 or newer is needed"),
         (
             'case $1 in -c) echo new;; --version) echo "Python 3.19.0";; esac',
-            0,
-            "Python 3.19.0 is newer than the tested versions",
+            1,
+            "Python 3.11 to 3.14 is needed; Python 3.19.0 is too new",
         ),
     ],
 )
