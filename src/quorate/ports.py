@@ -22,6 +22,15 @@ class Clock(Protocol):
     def monotonic_ms(self) -> Millis: ...
 
 
+class KernelTime(NamedTuple):
+    """What the kernel knows of time. `boot` names this start of the machine, or is empty. `up_ms` is the time since,
+    sleep included. `served_ms` is civil time if a time server sets the clock, and else 0."""
+
+    boot: bytes
+    up_ms: int
+    served_ms: int
+
+
 class Entropy(Protocol):
     """Randomness that is fit for keys. Only simulations may make it deterministic; production refuses that."""
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from statistics import median_low
 
 from tests.world.checks import must
 
@@ -110,7 +111,8 @@ class WorldEngine:
         waiting = [entry for entry in shared.waiting if not await own.check(entry)]
         entries = tuple(await own.prepare(waiting, shared.votes, 1 << 23))
         block = digest("block of the world", b"%d" % height)
-        proposal = Proposal(height, self.node.ports.clock.now_ms(), block, entries, tuple(shared.evidence))
+        time_ms = median_low(engine.node.ports.clock.now_ms() for engine in voters)
+        proposal = Proposal(height, time_ms, block, entries, tuple(shared.evidence))
         votes = []
         for engine in voters:
             must(await engine.application.process(proposal), "an honest proposal is accepted")

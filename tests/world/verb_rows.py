@@ -296,6 +296,7 @@ ROWS = {
     "remove_member": Row("node:operate", lambda scene: RemovalOrder("late")),
     **dict.fromkeys(("back_up", "backups", "leave"), not_here()),
     **dict.fromkeys(("own_price", "set_price", "open_gateway"), not_here()),
+    "confirm_clock": plain("node:operate"),
     "check_backup": not_here(name="one"),
     "restore": not_here(name="one")._replace(scope="owner"),
     **dict.fromkeys(("invitations", "drain", "resume"), plain("node:operate")),

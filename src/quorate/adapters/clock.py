@@ -5,8 +5,10 @@ from __future__ import annotations
 import time
 
 from quorate.model.units import Millis
+from quorate.ports import KernelTime
 
 _NANOS_PER_MILLI = 1_000_000
+_TIME_ERROR = 5
 
 
 class SystemClock:
@@ -17,3 +19,21 @@ class SystemClock:
 
     def monotonic_ms(self) -> Millis:
         return Millis(time.monotonic_ns() // _NANOS_PER_MILLI)
+
+
+def kernel_time() -> KernelTime:
+    """Only Linux says all of it."""
+    try:
+        with open("/proc/sys/kernel/random/boot_id", "rb") as file:
+            boot = file.read().strip()
+        return KernelTime(boot, time.clock_gettime_ns(time.CLOCK_BOOTTIME) // _NANOS_PER_MILLI, _served_ms())
+    except (OSError, AttributeError):
+        return KernelTime(b"", 0, 0)
+
+
+def _served_ms() -> int:
+    """See ntp_gettime(3). The kernel takes back its word that the clock is synchronised when anybody sets it."""
+    import ctypes
+
+    ask, answer = getattr(ctypes.CDLL(None), "ntp_gettime", None), (ctypes.c_long * 16)()
+    return 1000 * int(answer[0]) if ask and 0 <= ask(answer) < _TIME_ERROR else 0

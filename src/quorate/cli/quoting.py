@@ -59,9 +59,18 @@ async def _fitted(client: Client, draft: Draft) -> Fitted:
     """Refuses a job that no provider can take now. Otherwise its user would wait until the match clock runs out."""
     fitted = await client.fit(draft)
     if error := refusal(fitted.quote):
+        await _require_ledger(client)
         error.fix = error.fix or "quorate quote shows which providers were left out, and why"
         raise error
     return fitted
+
+
+async def _require_ledger(client: Client) -> None:
+    """A ledger with a wrong clock lists no offers, and more providers would not help."""
+    from quorate.jobs.refusals import is_about_clock, not_now
+
+    if is_about_clock(halted := (await client.ledger_state()).halted):
+        raise not_now(halted)
 
 
 async def unused_channel(client: Client, fitted: Fitted) -> str:

@@ -20,6 +20,7 @@ from quorate.cli.options import CLOCKS, WHAT, JobOptions, per_mille
 from quorate.cli.quoting import fitted_soon, print_quote_of, unused_channel
 from quorate.cli.results import Out
 from quorate.cli.watching import Teller, ending, follow, passing_teller
+from quorate.client.wording.ends import blame_hold
 from quorate.node.home import has_no_user, home_path
 
 if TYPE_CHECKING:
@@ -129,7 +130,12 @@ def run(
         shown = passing_teller(sys.stderr)
         log = LiveLog(("stdout", "stderr") if sys.stdout.isatty() and not where.stdout else ("stderr",), shown.note)
         view = await finished(client, job, output, shown, log)
-        return await hand_out(client, view, where, output, ran=True, live=log)
+        try:
+            return await hand_out(client, view, where, output, ran=True, live=log)
+        except errors.JobFailed as error:
+            if sent.hold == "shrunk" and view.outcome == "out_of_fuel":
+                blame_hold(error, "--budget")
+            raise
 
     return _asking(work, draft, options, output, key)
 
@@ -216,6 +222,9 @@ async def submitted(client: Client, draft: Draft, key: str, output: OutputOption
         draft, quoted = fitted = await fitted_soon(client, draft)
         if not output.json:
             announce(draft, quoted)
+            if draft.hold == "shrunk":
+                free = f"only {(await client.account()).balance_micro:,} are free"
+                render.note_field("credits", f"{free}, so the job holds less and may run less long; --budget sets that")
             if why := await unused_channel(client, fitted):
                 render.note_field("channel", why)
     foreground.on_interruption("interrupted while submitting; quorate list shows whether the job was taken")

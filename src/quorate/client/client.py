@@ -7,6 +7,8 @@ the same verbs.
 
 Keys never leave the client's files: the client seals jobs, verifies draws and opens results itself. The node belongs to
 the user, but it learns only what it needs.
+
+Longer than 500 lines because it lists every verb of the client, each with its documentation.
 """
 
 from __future__ import annotations
@@ -24,6 +26,7 @@ from quorate.client.access import Access
 from quorate.client.address import courier_for
 from quorate.client.answers import head_of, node_behind, require_job, status_of
 from quorate.client.audits import Audits
+from quorate.client.balances import affordable, may_shrink
 from quorate.client.channels import Channels
 from quorate.client.clauses import Clauses
 from quorate.client.courier import Courier
@@ -462,6 +465,12 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
     async def fit(self, draft: Draft) -> Fitted:
         """Fits what the draft leaves open to this network: see `client/drafting/defaults.py`. Raises CohortTooLarge."""
         (draft,) = await self.placer.placed([draft])
+        fitting = self._fit_to_offers(draft)
+        return await (
+            affordable(self._courier, self.parties.requester, fitting, self.quote) if may_shrink(draft) else fitting
+        )
+
+    async def _fit_to_offers(self, draft: Draft) -> Fitted:
         if not draft.is_here and (draft.left_open or draft.choices):
             draft = within_caps(await self._submitter.within_quota(draft), self.genesis.caps.limits)
             quotes = [(each, await self.quote(least_demanding(each))) for each in draft.variants]

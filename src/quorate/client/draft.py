@@ -4,6 +4,7 @@ makes it."""
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
+from typing import Literal
 
 import msgspec
 
@@ -132,6 +133,8 @@ class Draft:
     """Whether `client/placing.py` has decided between here and away."""
     started_ms: Millis | None = None
     """Where the guest's clock begins, if not at the sealing."""
+    hold: Literal["named", "usual", "shrunk"] = "named"
+    """Whether the user named the budget. If not, `Client.fit` may lower the fuel until the free credits cover it."""
 
     def __post_init__(self) -> None:
         self.require_protections()
@@ -197,7 +200,8 @@ class Draft:
         rest = {
             name: getattr(self, name)
             for name in self.__dataclass_fields__
-            if name not in ("module", "dependencies", "input", "protections", "name", "listed_name", *self.left_open)
+            if name
+            not in ("module", "dependencies", "input", "protections", "name", "listed_name", "hold", *self.left_open)
         }
         if rest.pop("is_placed") and self.usual_proof and "proof" in rest:
             rest["proof"] = self.usual_proof

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from quorate import errors
 from quorate.crypto.checkpoints import last_era
+from quorate.jobs.refusals import refusal_error
 from quorate.ledger.call import read_transaction
 from quorate.ledger.status import Status
 from quorate.mail.postbox import Letter, Outgoing
@@ -11,7 +12,7 @@ from quorate.model.anchor import LOGS_MAX, Anchor, Anchored, AnchorNews, AnchorP
 from quorate.model.codec import decode, encode, noun, noun_in
 from quorate.model.evidence import Proven
 from quorate.model.money import MoneyOrder
-from quorate.model.transaction import NOT_NOW, Answer
+from quorate.model.transaction import Answer
 from quorate.model.units import DIGEST_BYTES, Digest, NodeId
 from quorate.node.purse import Purse
 from quorate.node.shell import Shell
@@ -86,5 +87,4 @@ def _refusal(answer: Answer) -> errors.QuorateError:
     if answer.status == Status.TOO_MANY_LOGS:
         limit, fix = f"{LOGS_MAX} for each account", "go on with one of its logs, or use another account"
         return errors.QuotaReached("no further log can be anchored", field="log", limit=limit, fix=fix)
-    kind = errors.DiskFull if answer.status == NOT_NOW else errors.PolicyRefused
-    return kind(f"the ledger refused: {answer.status} {answer.detail}".rstrip(), field="anchor")
+    return refusal_error(answer.status, answer.detail, "anchor")

@@ -5,9 +5,12 @@ from __future__ import annotations
 import time
 
 from quorate.crypto.checkpoints import faults_tolerated, tolerance
-from quorate.errors import LedgerHalted, QuorateError
+from quorate.errors import LedgerHalted, PolicyRefused, QuorateError
+from quorate.jobs.refusals import is_about_clock
 from quorate.model.views import LedgerView, NodeView, ValidatorView
+from quorate.node.roles.ledger.leaps import LeapWatch
 from quorate.node.shell import Shell
+from quorate.node.turn import in_turn
 
 
 def condition_of(node: Shell) -> NodeView:
@@ -59,6 +62,8 @@ def metrics_of(node: Shell) -> str:
 def _awaited(node: Shell) -> str:
     if node.disk.lack:
         return f"room: {node.disk.lack}"
+    if is_about_clock(node.transactions.lack):
+        return f"the ledger: {node.transactions.lack}"
     reached = filter(None, map(node.members.get, node.peers() | {node.node_id}))
     if not any(one.role in ("sequencer", "validator") for one in reached):
         return "a connection to the ledger"
@@ -67,9 +72,22 @@ def _awaited(node: Shell) -> str:
     return ""
 
 
+async def confirm_clock(node: Shell) -> None:
+    """Lets the ledger of this node go on with the time of its clock."""
+    watch = next((role.leaps for role in node.roles if hasattr(role, "leaps")), None)
+    if not isinstance(watch, LeapWatch):
+        fix = "run it on the machine of the sequencer or of a validator"
+        raise PolicyRefused("this node does not keep the ledger", field="node", fix=fix)
+    if watch.leap_ms:
+        await in_turn(node.put, watch.confirm)
+
+
 def ledger_of(node: Shell) -> LedgerView:
+    halted = node.transactions.lack if is_about_clock(node.transactions.lack) else ""
     if not node.genesis.validators:
-        return LedgerView("sequencer", 0, (), 0, "One sequencer orders this ledger, and everybody trusts it.", "", 0)
+        return LedgerView(
+            "sequencer", 0, (), 0, "One sequencer orders this ledger, and everybody trusts it.", halted, 0
+        )
     newest, reached = node.lineage.newest, node.peers() | {node.node_id}
     admitted = {one.account: one for one in node.members.all() if one.role == "validator"}
     seats = {key: (one.operator, 0) for key, one in admitted.items() if not one.removed_ms}
@@ -78,9 +96,9 @@ def ledger_of(node: Shell) -> LedgerView:
         ValidatorView(key.hex(), admitted[key].name if key in admitted else "", *seat, key in reached)
         for key, seat in seats.items()
     )
-    halted, height = "", max(role.condition().height for role in node.roles)
+    height = max(role.condition().height for role in node.roles)
     try:
         node.voices.require_quorum()
     except LedgerHalted as halt:
-        halted = str(halt)
+        halted = halted or str(halt)
     return LedgerView("validators", newest.era, validators, faults_tolerated(newest), tolerance(newest), halted, height)

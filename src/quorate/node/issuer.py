@@ -12,6 +12,7 @@ from quorate import errors
 from quorate.crypto import blind_rsa
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.sealing import open_chunks, seal_chunks
+from quorate.jobs.refusals import SET_CLOCK, refusal_error
 from quorate.ledger.call import read_transaction
 from quorate.ledger.status import Status
 from quorate.ledger.tickets import ticket_message
@@ -36,7 +37,6 @@ from quorate.model.ticket import (
     TicketsSold,
     valid_until_ms,
 )
-from quorate.model.transaction import NOT_NOW
 from quorate.model.units import CLOCK_SKEW_MS_MAX, DIGEST_BYTES, Digest, MicroCredits
 from quorate.node.access.holders import HOLDERS_AN_HOUR, HolderGate, Hourly
 from quorate.node.admission.puzzle import solves, ticket_puzzle
@@ -146,7 +146,7 @@ class Issuer:
             if self.holders.has(tx.signer):
                 self._renewals.take(tx.signer + tx.id, node.now())
         key = await self._own_key(tx.value)
-        await self._post(order)
+        await self._post(order, price_micro=key.amount_micro)
         prime = open_chunks(self._seal_key(key.modulus), key.sealed_prime, key.modulus)
         signature = await asyncio.to_thread(blind_rsa.sign_blindly, key.modulus, prime, tx.value.blinded, self._draw)
         signed = SignTicket(node.network, tx.signer, Digest(tx.id), signature)
@@ -166,10 +166,12 @@ class Issuer:
         await self.holders.let_in(MoneyOrder(asked.registration, asked.stamp, asked.bundle))
         await self._post(MoneyOrder(asked.ticket, asked.stamp, asked.bundle))
 
-    async def _post(self, order: MoneyOrder, also_good: str = Status.OK) -> None:
+    async def _post(self, order: MoneyOrder, also_good: str = Status.OK, price_micro: int = 0) -> None:
         answer = await self._purse.post(order)
         if answer is None:
             raise _no_ledger()
+        if answer.status == Status.BALANCE_TOO_LOW:
+            raise await self._purse.too_few_credits(answer.account, price_micro, "ticket")
         if answer.status not in (Status.OK, also_good):
             raise _refusal(answer.status, answer.detail)
         if answer.status == Status.OK and answer.account == self._node.node_id:
@@ -192,10 +194,10 @@ def _refusal(status: str, detail: str = "") -> errors.QuorateError:
             other,
         ),
         Status.TICKET_FUND_EMPTY: (errors.PolicyRefused, "its node has signed more tickets than it sold", "leave it"),
-        Status.BALANCE_TOO_LOW: (errors.TooFewCredits, "costs more than is free", "quorate account"),
-        Status.TOO_LATE: (errors.ClockSkew, "the order has expired, and nothing was paid", "set your clock"),
-        Status.TERM_TOO_LONG: (errors.ClockSkew, "by the ledger's clock the order is not valid now", "set your clock"),
-        NOT_NOW: (errors.DiskFull, f"the ledger takes no new work: {detail}", "try later"),
+        Status.TOO_LATE: (errors.ClockSkew, "the order has expired, and nothing was paid", SET_CLOCK),
+        Status.TERM_TOO_LONG: (errors.ClockSkew, "by the ledger's clock the order is not valid now", SET_CLOCK),
     }
-    kind, said, fix = known.get(status) or (errors.PolicyRefused, f"the ledger refused: {status} {detail}".rstrip(), "")
+    if status not in known:
+        return refusal_error(status, detail, "ticket")
+    kind, said, fix = known[status]
     return kind(said, field="ticket", fix=fix)

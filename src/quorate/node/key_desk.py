@@ -8,6 +8,7 @@ import contextlib
 from quorate import errors
 from quorate.crypto.batch import Verifier
 from quorate.crypto.checkpoints import last_era
+from quorate.jobs.refusals import refusal_error
 from quorate.ledger.call import read_transaction
 from quorate.ledger.keys import check_order
 from quorate.ledger.status import Refusal, Status
@@ -28,7 +29,6 @@ from quorate.model.recovery import (
     NameRecovery,
     ReplaceKeys,
 )
-from quorate.model.transaction import NOT_NOW
 from quorate.model.units import DIGEST_BYTES, NodeId
 from quorate.node.purse import ANSWER_S, Purse
 from quorate.node.shell import Shell
@@ -134,5 +134,4 @@ def _silent() -> errors.NoNetwork:
 
 
 def _refusal(status: str, detail: str) -> errors.QuorateError:
-    kind = errors.DiskFull if status == NOT_NOW else errors.PolicyRefused
-    return kind(f"the ledger refuses: {status} {detail}".rstrip(), field="keys")
+    return refusal_error(status, detail, "keys")

@@ -14,6 +14,7 @@ from quorate import errors
 from quorate.access.caller import OWNER, Caller
 from quorate.crypto.checkpoints import last_era
 from quorate.crypto.digests import body_digest, value_digest
+from quorate.jobs.refusals import SET_CLOCK, refusal_error
 from quorate.ledger.call import read_transaction
 from quorate.ledger.status import Status
 from quorate.mail.orders import signed_order
@@ -22,6 +23,7 @@ from quorate.model.codec import decode, noun, noun_in
 from quorate.model.evidence import Proven
 from quorate.model.money import MoneyOrder
 from quorate.model.note import (
+    NOTE_FEE_MICRO,
     AddNote,
     AskNotes,
     NoteAdded,
@@ -35,7 +37,6 @@ from quorate.model.note import (
 )
 from quorate.model.service_receipt import RecordProof
 from quorate.model.ticket import TicketTerms
-from quorate.model.transaction import NOT_NOW
 from quorate.model.units import DIGEST_BYTES, NodeId
 from quorate.node.access.holders import HolderGate
 from quorate.node.admission.puzzle import solves, ticket_puzzle
@@ -74,7 +75,7 @@ class NoteDesk:
         if job and not (holders and holders.signer_of(body_digest("job", job)) == tx.signer):
             said, fix = "this node knows no such job of yours", "add its note at the node that has run it"
             raise errors.UnknownJob(said, field="job", fix=fix)
-        await self._post(order)
+        await self._post(order, tx.value.kind.amount_micro + NOTE_FEE_MICRO)
 
     async def spend(self, asked: NoteSpending, caller: Caller) -> RecordProof:
         """The proof of the ledger's event. For a note that was spent before, it is the event of that spend."""
@@ -168,11 +169,13 @@ class NoteDesk:
             if len(self._proofs) > PROOFS_MAX:
                 self._proofs.popitem(last=False)
 
-    async def _post(self, order: MoneyOrder) -> None:
+    async def _post(self, order: MoneyOrder, price_micro: int = 0) -> None:
         """Another node may have been faster with the same spend. Its event says who has got the note."""
         answer = await self._purse.post(order)
         if answer is None:
             raise _no_ledger()
+        if answer.status == Status.BALANCE_TOO_LOW:
+            raise await self._purse.too_few_credits(answer.account, price_micro, "note")
         if answer.status not in (Status.OK, Status.NOTE_SPENT):
             raise _refusal(answer.status, answer.detail)
 
@@ -191,10 +194,10 @@ def _refusal(status: str, detail: str = "") -> errors.QuorateError:
             "wait until the job is settled, or run it again",
         ),
         Status.RESULT_NOTED: (errors.TicketSpent, "this job has its note already", "quorate note list"),
-        Status.BALANCE_TOO_LOW: (errors.TooFewCredits, "amount and fee are more than is free", "quorate account"),
-        Status.TOO_LATE: (errors.ClockSkew, "the order has expired", "set your clock"),
-        Status.TERM_TOO_LONG: (errors.ClockSkew, "by the ledger's clock the order is not valid now", "set your clock"),
-        NOT_NOW: (errors.DiskFull, f"the ledger takes no new work: {detail}", "try later"),
+        Status.TOO_LATE: (errors.ClockSkew, "the order has expired", SET_CLOCK),
+        Status.TERM_TOO_LONG: (errors.ClockSkew, "by the ledger's clock the order is not valid now", SET_CLOCK),
     }
-    kind, said, fix = known.get(status) or (errors.PolicyRefused, f"the ledger refused: {status} {detail}".rstrip(), "")
+    if status not in known:
+        return refusal_error(status, detail, "note")
+    kind, said, fix = known[status]
     return kind(said, field="note", fix=fix)

@@ -10,6 +10,7 @@ import re
 from typing import TypeVar
 
 from quorate import errors
+from quorate.jobs.refusals import SET_CLOCK, more_credits, refusal_error
 from quorate.ledger.call import read_transaction
 from quorate.ledger.status import Status
 from quorate.mail.postbox import Letter, Outgoing
@@ -100,7 +101,7 @@ class Purse:
         if answer is None:
             raise errors.NoNetwork("the ledger does not answer", field="ledger", fix="try again")
         if answer.status not in (Status.OK, Status.ALREADY_REGISTERED):
-            raise errors.PolicyRefused(f"the ledger refused: {answer.status} {answer.detail}".rstrip(), field="account")
+            raise refusal_error(answer.status, answer.detail, "account")
 
     async def post(self, order: MoneyOrder) -> Answer | None:
         """The ledger's answer to any transaction. None if it stays silent."""
@@ -108,6 +109,14 @@ class Purse:
         tx = read_transaction(order.transaction)
         letter = Outgoing(self._node.ports.chain.address, tx.value, signed=tx.signed)
         return await self.ask(letter, tx.signer + tx.id, Answer)
+
+    async def too_few_credits(
+        self, account: NodeId, needed_micro: int, field: str, kind: type[errors.UserError] = errors.TooFewCredits
+    ) -> errors.UserError:
+        """The error for something that the ledger has refused because of its price."""
+        has = await self.holdings(account)
+        said, limit = f"at {needed_micro:,} it costs more than is free", f"{has.balance_micro:,} micro-credits"
+        return kind(said, field=field, limit=limit, fix=more_credits(has.name or account.hex()))
 
     def verify(self, order: MoneyOrder) -> None:
         self._node.postbox.directory.bring(order.bundle)
@@ -161,7 +170,7 @@ def refusal_of_move(
     answer: Answer, move: Move | OpenChannel | OpenService | ChangeService, has: Holdings, bond_micro: int
 ) -> errors.QuorateError:
     """The ledger's refusal, with the amount that it would have taken."""
-    earn = "wait for your leaving stake" if has.leaving else f"let somebody send to {has.name or 'your id'}"
+    earn = "wait for your leaving stake" if has.leaving else more_credits(has.name or has.account.hex())
     own_micro = max(0, has.stake_micro - has.lent_micro)
     too_much: dict[str, tuple[type[errors.UserError], str, int, str]] = {
         Status.BALANCE_TOO_LOW: (
@@ -187,14 +196,13 @@ def refusal_of_move(
     if answer.status in too_much:
         kind, why, most_micro, fix = too_much[answer.status]
         return kind(f"{move.amount_micro:,} {why}", field="amount", limit=f"{most_micro:,} micro-credits", fix=fix)
-    skew = errors.ClockSkew("by the ledger's clock the order is not valid now", field="clock", fix="set your clock")
+    skew = errors.ClockSkew("by the ledger's clock the order is not valid now", field="clock", fix=SET_CLOCK)
     others: dict[str, errors.QuorateError] = {
         Status.TOO_LATE: skew,
         Status.TERM_TOO_LONG: skew,
         Status.ACCOUNT_UNKNOWN: _unknown(answer.detail),
         Status.TO_ITSELF: errors.InvalidField("your own account", field="to", fix="name another one"),
         Status.REMOVED: errors.NotAMember("a former member has no stake", field="account", fix="join with new keys"),
-        NOT_NOW: errors.DiskFull(f"the ledger takes no new work: {answer.detail}", field="ledger", fix="try later"),
+        NOT_NOW: refusal_error(NOT_NOW, answer.detail, "ledger"),
     }
-    said = f"the ledger refused: {answer.status} {answer.detail}".rstrip()
-    return others.get(answer.status) or errors.PolicyRefused(said, field="transaction")
+    return others.get(answer.status) or refusal_error(answer.status, answer.detail, "transaction")

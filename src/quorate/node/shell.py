@@ -46,6 +46,7 @@ from quorate.node.membership import Membership
 from quorate.node.outbox import Outbox
 from quorate.node.own_ports import Ports
 from quorate.node.pacing import TURN_ITEMS_MAX, TURN_ITEMS_MIN, TURN_MS, Pacing
+from quorate.node.peer_clocks import PeerClocks
 from quorate.node.policies import NodePolicies
 from quorate.node.presence import Presence
 from quorate.node.retention.blobs import DatedBlobs
@@ -100,6 +101,7 @@ class Shell:
         self.fetcher = Fetcher(self.ports.blobs, ports.transport, genesis.caps.blob_bytes)
         self.heard: dict[NodeId, Millis] = {}
         self.skewed: dict[NodeId, int] = {}
+        self.clocks = PeerClocks(ports.clock)
         pinned = [*genesis.ledger, *(account.bundle for account in genesis.accounts), identity.bundle]
         self.kept = KeptEvidence(self.calendar, pinned)
         self.stamps = self.kept.stamps
@@ -424,7 +426,11 @@ class Shell:
         return self.contacts.to_tell(peers, self.heard)
 
     def _watch_peers(self) -> None:
-        if fresh := self.presence.look(self.now()):
+        fresh = self.presence.look(self.now())
+        if self.clocks.has_leapt():  # all compare their clocks anew
+            self.skewed.clear()
+            fresh = self.peers()
+        if fresh:
             self.put(lambda turn: self._greet(self.to_tell(fresh), turn))
 
     def _greet(self, peers: Iterable[NodeId], turn: Turn) -> None:
@@ -480,10 +486,12 @@ class Shell:
     def _greeted(self, letter: Letter, turn: Turn) -> None:
         """Checks the clock of a peer. Offers and jobs have dates, so the clocks of nodes must roughly agree."""
         said = decode(letter.body, Hello)
-        self.presence.hello(letter.sender, said.now_ms, said.service)
+        self.presence.hello(letter.sender, self._dated(said.now_ms), said.service)
         skew = said.now_ms - self.ports.clock.now_ms()
-        if abs(skew) > CLOCK_SKEW_MS_MAX and letter.sender not in self.skewed:
+        is_news = abs(skew) > CLOCK_SKEW_MS_MAX and letter.sender not in self.skewed
+        if is_news:
             log.warning("the clock of %s differs by %d ms: set the clocks", letter.sender.hex()[:8], skew)
+        if self.clocks.heard(letter.sender, said.now_ms) or is_news:
             # A peer that has started again between two looks got no greeting, and would never know.
             turn.send(letter.sender, self.hello(), after_save=False)
         if abs(skew) > CLOCK_SKEW_MS_MAX:
@@ -491,8 +499,13 @@ class Shell:
         else:
             self.skewed.pop(letter.sender, None)
 
+    def _dated(self, said_ms: int) -> int:
+        """A peer's date far ahead would make all that it says later, with a right clock, look older."""
+        now_ms = self.ports.clock.now_ms()
+        return now_ms if said_ms > now_ms + CLOCK_SKEW_MS_MAX else said_ms
+
     def _parted(self, letter: Letter, turn: Turn) -> None:
-        if self.presence.goodbye(letter.sender, decode(letter.body, Goodbye).now_ms, self.now()):
+        if self.presence.goodbye(letter.sender, self._dated(decode(letter.body, Goodbye).now_ms), self.now()):
             for role in self.roles:
                 role.parted(letter.sender, turn)
 

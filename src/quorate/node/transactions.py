@@ -10,7 +10,8 @@ import msgspec
 
 from quorate.crypto.checkpoints import Lineage
 from quorate.crypto.digests import body_digest
-from quorate.errors import DiskFull, QuorateError
+from quorate.errors import QuorateError
+from quorate.jobs.refusals import not_now
 from quorate.mail.postbox import Letter, Outgoing, Postbox
 from quorate.model.codec import Value, decode, encode
 from quorate.model.effects import Post
@@ -28,7 +29,6 @@ log = logging.getLogger("quorate.node")
 
 RESEND_MS = 1_500
 QUEUED_MS, RESEND_MS_MAX = 30, 15_000
-FREE_SPACE = "free some space on the machine of the sequencer, then try again"
 
 
 class Pending(NamedTuple):
@@ -63,10 +63,15 @@ class Transactions:
         self._again = again
         self._lack, self._lack_ms = "", Millis(0)
 
+    @property
+    def lack(self) -> str:
+        """Why the ledger takes no new work, or an empty text."""
+        return self._lack if self._now() < self._lack_ms + 2 * self._patience_ms() else ""
+
     def require_room(self) -> None:
-        """Raises DiskFull while the ledger takes no new work."""
-        if self._lack and self._now() < self._lack_ms + 2 * self._patience_ms():
-            raise DiskFull(f"the ledger takes no new work: {self._lack}", field="ledger", fix=FREE_SPACE)
+        """Raises DiskFull or ClockSkew while the ledger takes no new work."""
+        if self.lack:
+            raise not_now(self._lack)
 
     def post(self, asker: Asker, key: bytes, post: Post, turn: Turn) -> None:
         """Posts a transaction. It is signed with everything else of this turn, sent after the save, and repeated until

@@ -15,7 +15,7 @@ from quorate.adapters.blobs import FileBlobs
 from quorate.adapters.chain.sequencer import SequencerChain
 from quorate.adapters.chain.validators import ValidatorsChain
 from quorate.adapters.chunk_folder import ChunkFolder
-from quorate.adapters.clock import SystemClock
+from quorate.adapters.clock import SystemClock, kernel_time
 from quorate.adapters.copies.copied import CopiedBlobs
 from quorate.adapters.copies.s3 import Bucket
 from quorate.adapters.entropy import SystemEntropy
@@ -252,7 +252,8 @@ def _validator(config: NodeConfig, node: Shell) -> Role:
     )
     engine = CometEngine(settings, link)
     link.answer_with(engine.answer)
-    return Validator(node, engine, read_secret(config.folder / "draw.key"), USUAL_PACE.keeping(config.keep_days))
+    pace = USUAL_PACE.keeping(config.keep_days)
+    return Validator(node, engine, read_secret(config.folder / "draw.key"), pace, kernel_time)
 
 
 def _engine_address(config: NodeConfig) -> str:
@@ -294,7 +295,7 @@ ROLES: Mapping[str, Callable[[NodeConfig, Shell], Role]] = {
     "authority": _authority,
     "provider": lambda config, node: Provider(node, _duty(config, node)),
     "requester": _requester,
-    "sequencer": lambda config, node: Sequencer(node, USUAL_PACE.keeping(config.keep_days)),
+    "sequencer": lambda config, node: Sequencer(node, USUAL_PACE.keeping(config.keep_days), kernel_time),
     "validator": _validator,
 }
 """The registry of roles: how each one is made."""

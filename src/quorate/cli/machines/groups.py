@@ -53,3 +53,4 @@ ledger = App(
 ledger.command("quorate.cli.machines.ledger:invite_app", name="invite", help="Print a line for one more validator.")
 ledger.command("quorate.cli.machines.ledger:join_app", name="join", help="Become a validator with this machine.")
 ledger.command("quorate.cli.machines.ledger:status_app", name="status", help="Show who orders the ledger.")
+ledger.command("quorate.cli.machines.ledger:confirm_app", name="confirm-clock", help="Go on after a leap of the clock.")

@@ -1,4 +1,4 @@
-"""`quorate ledger invite | join | status`."""
+"""`quorate ledger invite | join | status | confirm-clock`."""
 
 from __future__ import annotations
 
@@ -32,6 +32,9 @@ join_app = App(
     ),
 )
 status_app = App(name="status", help_epilogue=epilogue("quorate ledger status", errors.LedgerHalted, *WORLD))
+confirm_app = App(
+    name="confirm-clock", help_epilogue=epilogue("quorate ledger confirm-clock", errors.PolicyRefused, *WORLD)
+)
 
 
 @invite_app.default
@@ -105,6 +108,26 @@ def status(*, output: OutputOptions = PLAIN) -> int:
     _say(view, output)
     if view.halted and not output.json:
         raise errors.LedgerHalted(view.halted)
+    return 0
+
+
+@confirm_app.default
+def confirm_clock(*, output: OutputOptions = PLAIN) -> int:
+    """Say that the clock of this machine is right, so that its ledger goes on after a leap.
+
+    Look at the date first: the time of the ledger never goes back.
+    """
+    import time
+
+    from quorate.doors import verbs
+    from quorate.node.config import home_folder
+
+    keeper = next((name for name in ("sequencer", "validator") if (home_folder() / name).is_dir()), "")
+    foreground.ask(verbs.confirm_clock, None, process=keeper)
+    if output.json:
+        render.say_json({"confirmed_ms": time.time_ns() // 1_000_000})
+    else:
+        render.say(f"the ledger believes this clock: {time.strftime('%Y-%m-%d %H:%M %Z')}")
     return 0
 
 

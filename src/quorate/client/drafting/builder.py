@@ -452,6 +452,7 @@ class Builder:
         kind_of(program).require_use(resources, stored_bytes)
         timeouts = self._clocks(limits, given.elements)
         if self._asked is not None:
+            rest["hold"] = "named" if "budget_micro" in rest else "usual"
             rest.setdefault("budget_micro", self._asked.budget_micro(limits.fuel * given.elements))
         wish = self._proof.for_way(rest.get("buy"))
         proof, left_open = wish.decided(program, rest, is_everyday=self._asked is not None)

@@ -39,6 +39,8 @@ FUEL_PER_MS_FAST, FUEL_PER_MS_SLOW = 10**7, 3 * 10**6
 BUDGET_PER_MEGA_FUEL_MICRO = 50
 """The default budget of a job that asks for more time or fuel grows at this rate: a little more than four providers of
 a local network ask."""
+SMALL_HOLD_MICRO, HOLDS_AT_ONCE = 100_000, 4
+"""A hold that shrinks leaves room for so many jobs, unless it would get smaller than this."""
 PADDED_LIMITS = {"fuel": 1 << 34, "output_bytes": 64 * KIB}
 """A padded job pays for all of its fuel, and each member sends all of its output."""
 
@@ -122,6 +124,17 @@ def within_offers(draft: Draft, offers: Sequence[OfferLine], removed: Sequence[s
         away = out_of_reach(sum(line.startswith(f"rule {UNREACHABLE} ") for line in removed))
         draft = dataclasses.replace(draft, proof=usual_quorum(_operators(offers), f"the job{away}", fix))
     return _lowered(draft, fuel=_fuel_bought(draft, offers))
+
+
+def within_balance(fitted: Fitted, free_micro: int) -> Draft:
+    """The draft with less fuel, so that free credits cover its hold. The budget stays: it is part of the fingerprint,
+    and the balance may be another when the user asks again under the same key."""
+    draft, quote = fitted
+    hold_micro = max(free_micro // HOLDS_AT_ONCE, min(free_micro, SMALL_HOLD_MICRO)) - quote.bond_micro
+    if hold_micro < quote.least_micro + quote.attempts_micro:  # it can only wait for the credits of other jobs
+        hold_micro = SMALL_HOLD_MICRO
+    fuel = _fuel_bought(dataclasses.replace(draft, budget_micro=MicroCredits(hold_micro)), quote.offers)
+    return dataclasses.replace(_lowered(draft, fuel=fuel), hold="shrunk") if fuel < draft.limits.fuel else draft
 
 
 def usual_quorum(operators: int, what: str, fix: str) -> Proof:

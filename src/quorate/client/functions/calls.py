@@ -15,6 +15,7 @@ from quorate.client.functions.options import FunctionOptions
 from quorate.client.functions.returns import FunctionEnd, FunctionFailed, end_of_call
 from quorate.client.here import run_here
 from quorate.client.result_files import save_files
+from quorate.client.wording.ends import blame_hold
 from quorate.doors.problems import error_named
 from quorate.errors import InvalidField, JobError
 from quorate.model.outcome import Receipt
@@ -37,6 +38,7 @@ class FunctionCalls(Generic[R]):
         self._name, self._inputs, self._options, self._draft_of = name, inputs, options, draft_of
         self._ends: dict[int, FunctionEnd] = {}
         self._awaited: Sequence[int] = ()
+        self._is_shrunk = False
         self._start(range(len(inputs)))
 
     @property
@@ -112,6 +114,7 @@ class FunctionCalls(Generic[R]):
             if quote.error:
                 raise error_named(quote.error, quote.detail)
             self.jobs.append(compute.submit(draft))
+            self._is_shrunk = draft.hold == "shrunk"
         self._awaited = places
 
     def _wait(self, timeout_s: float | None = None) -> None:
@@ -134,6 +137,8 @@ class FunctionCalls(Generic[R]):
             sys.stderr.write(end.logged)
             if end.error is not None:
                 end.error.calls = self
+                if self._is_shrunk and element.status == "out_of_fuel":
+                    blame_hold(end.error, "budget=")
         self._awaited = ()
         self._save(self._files_of(places))
 

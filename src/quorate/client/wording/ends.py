@@ -22,6 +22,7 @@ IN_A_FOLDER = ", and open it by a relative path; a new file needs os.makedirs fo
 AT_THE_CAP = "do the work in parts: this network allows no more"
 
 
+
 class RunTerms(Protocol):
     """What a run was allowed, as a `JobView` says it. A run on this machine has an empty `job`."""
 
@@ -116,6 +117,14 @@ def _more_fuel(view: RunTerms, caps: JobLimits) -> str:
     needed_ms = min(fuel // FUEL_PER_MS_SLOW, caps.run_ms)
     time = f" {_time_option(needed_ms)}" if needed_ms > view.run_ms_max else ""
     return f"--fuel {_brief(fuel)}{time}" + (", the most that this network allows" if fuel == caps.fuel else "")
+
+
+def blame_hold(error: errors.JobFailed, budget: str) -> None:
+    """For a program that ran out of the fuel of a shrunken hold. `budget` is how its user names one."""
+    from quorate.jobs.refusals import more_credits
+
+    error.message += ": its hold and its fuel were lowered to fit your free credits"
+    error.fix = f"name a {budget} that they cover, or {more_credits('YOUR_NAME')}"
 
 
 def out_of_stack() -> errors.JobFailed:

@@ -85,7 +85,7 @@ from quorate.doors.verbs.operating import (
     readiness,
     restore,
 )
-from quorate.doors.verbs.overview import genesis, ledger_state, network, node_state, problems
+from quorate.doors.verbs.overview import confirm_clock, genesis, ledger_state, network, node_state, problems
 from quorate.doors.verbs.prices import own_price, set_price
 from quorate.doors.verbs.table import EVERY_NODE, OWNER, VERBS, Caller, Scope, Verb, digest_named
 from quorate.doors.verbs.upgrades import releases, upgrade_network
@@ -137,6 +137,7 @@ __all__ = [
     "check_chunk",
     "clauses",
     "close_channel",
+    "confirm_clock",
     "contract",
     "counts",
     "credentials",

@@ -41,6 +41,14 @@ async def ledger_state(desk: Shell, caller: Caller, ask: None) -> LedgerView:
     return ledger_of(desk)
 
 
+@verb("POST", "/v1/ledger/clock", Scope.NODE_OPERATE, status=204, role=EVERY_NODE)
+async def confirm_clock(desk: Shell, caller: Caller, ask: None) -> None:
+    """Lets the ledger that this node keeps go on after a leap of its clock. Its time never goes back."""
+    from quorate.node import condition
+
+    await condition.confirm_clock(desk)
+
+
 @verb("GET", "/v1/genesis", Scope.PUBLIC, role=EVERY_NODE)
 async def genesis(desk: Shell, caller: Caller, ask: None) -> Genesis:
     """The genesis, whose digest is the network id."""

@@ -16,6 +16,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from quorate.jobs.events import Received, Settled, TransactionRefused
+from quorate.jobs.refusals import refusal_words
 from quorate.jobs.requester import stops, vouchers
 from quorate.jobs.requester.clocks import JOINT_PATIENCE_MS, STOP_SILENCE_MS, phase_deadline, running_clock
 from quorate.jobs.requester.state import (
@@ -377,4 +378,5 @@ def refused(state: JobState, event: object, now: Millis) -> JobStep:
         return _forgotten(state, now), ()
     if event.noun == "close_forced" or event.status == "window_open":
         return state, ()
-    return note(state, now, f"ledger refused {event.noun}: {event.status} {event.detail}".rstrip()), ()
+    why, _ = refusal_words(event.status, event.detail)
+    return note(state, now, f"ledger refused {event.noun.replace('_', ' ')}: {why}"), ()

@@ -22,6 +22,7 @@ from collections.abc import Callable
 from typing import TypeAlias
 
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
+from quorate.jobs.refusals import FIX, refusal_line, refusal_words
 from quorate.jobs.requester import attesting, endings, goodbyes, here, proofs, rounds, stops, vouchers
 from quorate.jobs.requester.clocks import phase_deadline
 from quorate.jobs.requester.state import (
@@ -200,11 +201,12 @@ def _refused(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     if event.status in RETRY_STATUSES:
         # Do not match again at once: until the ledger has listed the valid offers, the same ones would be chosen.
         state = replace(state, stage="matching", stage_ms=now, agreement=b"", roster=None)
-        return note(state, now, f"ledger: {event.status}; matching again"), ()
+        return note(state, now, f"ledger: {refusal_words(event.status)[0]}; matching again"), ()
     error = REFUSALS.get(event.status, "PolicyRefused")
     # The ledger holds no money, so the job ends as if it had never been matched.
     state = replace(state, stage="matching")
-    return endings.give_up(state, now, "failed", error, f"{event.status} {event.detail}".strip())
+    said = event.detail if FIX in event.detail else f"the ledger refused: {refusal_line(event.status, event.detail)}"
+    return endings.give_up(state, now, "failed", error, said)
 
 
 def _wrapped(state: JobState, event: JobEvent, now: Millis) -> JobStep:
@@ -342,7 +344,11 @@ REFUSALS = {
     "too_late": "DisputeTooLate",
 }
 ANSWER_REFUSALS = frozenset({"offer_expired", "offer_changed", "offer_used"})
-RETRY_STATUSES = frozenset({"offer_not_standing", "offer_expired", "agreement_expired", "price_below_offer"})
+CREDITS_BACK = "credits_are_free_again"
+"""The node's own word for a refusal that no longer holds (`node/roles/requester/shortfalls.py`)."""
+RETRY_STATUSES = frozenset(
+    {"offer_not_standing", "offer_expired", "agreement_expired", "price_below_offer", CREDITS_BACK}
+)
 
 TABLE: dict[tuple[Stage, type[JobEvent]], JobHandler] = {
     ("matching", Matched): _matched,

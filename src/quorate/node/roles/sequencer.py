@@ -1,14 +1,16 @@
 """The sequencer orders the embedded ledger, with its own clock and randomness. It makes a block from the transactions
-of each turn, saves it, and only then answers. So nothing is lost with a block that cannot be saved."""
+of each turn, saves it, and only then answers. So nothing is lost with a block that cannot be saved. After a
+leap of its clock it makes none (`ledger/leaps.py`)."""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 
 from quorate.errors import BadSignature
 from quorate.ledger.blocks import (
+    Overdue,
     batches,
     next_context,
     produce,
@@ -17,11 +19,15 @@ from quorate.ledger.call import AuthenticatedTx, read_transaction
 from quorate.ledger.state import State
 from quorate.model.codec import Value
 from quorate.model.evidence import Signed
+from quorate.model.transaction import NOT_NOW
 from quorate.model.units import NodeId
-from quorate.node.roles.ledger.keeper import Brought, LedgerKeeper
+from quorate.node.role import RoleCondition
+from quorate.node.roles.ledger.keeper import Brought, LedgerKeeper, answer_to
+from quorate.node.roles.ledger.leaps import LeapWatch, silent_kernel
 from quorate.node.roles.ledger.pace import USUAL_PACE, HistoryPace
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
+from quorate.ports import KernelTime
 
 
 class Sequencer(LedgerKeeper):
@@ -29,8 +35,11 @@ class Sequencer(LedgerKeeper):
 
     name = "sequencer"
 
-    def __init__(self, node: Shell, pace: HistoryPace = USUAL_PACE) -> None:
+    def __init__(
+        self, node: Shell, pace: HistoryPace = USUAL_PACE, kernel: Callable[[], KernelTime] = silent_kernel
+    ) -> None:
         super().__init__(node, pace)
+        self.leaps = LeapWatch(node, lambda: self.state.time_ms, kernel)
         self._next = Brought([], {}, defaultdict(set))
 
     def _order(self, tx: AuthenticatedTx, courier: NodeId, turn: Turn) -> None:
@@ -56,27 +65,49 @@ class Sequencer(LedgerKeeper):
         account = self.state.accounts.get(signer)
         return bool(account and account.key_record.replaced > len(self.node.members.replacements(signer)))
 
+    def met(self, peer: NodeId, turn: Turn) -> None:
+        super().met(peer, turn)
+        self.leaps.met(peer, turn)
+
+    def condition(self) -> RoleCondition:
+        return RoleCondition(waits_for=self.leaps.trouble and f"the ledger: {self.leaps.trouble}")
+
     def end_of_turn(self, turn: Turn) -> None:
-        self._snapshot_if_due(turn)  # a period ends before the first block of the next one
-        only_draws: list[list[AuthenticatedTx]] = [[]] if self.state.awaits_block else []
-        for batch in [*batches(self._next.transactions)] or only_draws:
-            if not self.node.attempt(self.node.node_id, partial(self._make_block, batch), turn):
-                self._one_by_one(batch, turn)
+        was_held = self.leaps.leap_ms
+        if (now_ms := self.leaps.look(turn)) is None:
+            self._put_off(turn)
+        else:
+            self._make_blocks(now_ms, turn)
+        if was_held and now_ms is not None:  # the closings that were put off are due again, or never were
+            self.overdue = Overdue(self.state)
+            self._schedule()
         self._next = Brought([], {}, defaultdict(set))
         super().end_of_turn(turn)
 
-    def _one_by_one(self, batch: list[AuthenticatedTx], turn: Turn) -> None:
+    def _put_off(self, turn: Turn) -> None:
+        for tx in self._next.transactions:
+            for courier in sorted(self._next.couriers[tx.signer + tx.id]):
+                turn.send(courier, answer_to(tx, NOT_NOW, self.leaps.trouble), after_save=False)
+
+    def _make_blocks(self, now_ms: int, turn: Turn) -> None:
+        self._snapshot_if_due(turn)  # a period ends before the first block of the next one
+        only_draws: list[list[AuthenticatedTx]] = [[]] if self.state.awaits_block else []
+        for batch in [*batches(self._next.transactions)] or only_draws:
+            if not self.node.attempt(self.node.node_id, partial(self._make_block, batch, now_ms), turn):
+                self._one_by_one(batch, now_ms, turn)
+
+    def _one_by_one(self, batch: list[AuthenticatedTx], now_ms: int, turn: Turn) -> None:
         """Applies the transactions one by one, because one of them caused an unforeseen error. That one is refused."""
         for tx in batch:
-            if not self.node.attempt(tx.signer, partial(self._make_block, [tx]), turn):
+            if not self.node.attempt(tx.signer, partial(self._make_block, [tx], now_ms), turn):
                 self.refuse_unforeseen(tx, self._next, turn)
 
-    def _make_block(self, batch: list[AuthenticatedTx], turn: Turn) -> None:
+    def _make_block(self, batch: list[AuthenticatedTx], now_ms: int, turn: Turn) -> None:
         turn.undoing.append(
             partial(self._go_back, self.state, self._checkpoint, len(self.journal), self.snapshots.work)
         )
         batch = [tx for tx in batch if not self._has_new_keys(tx.signer)]  # their couriers repeat them
-        now_ms = max(self.node.ports.clock.now_ms(), self.records.marks.floor_ms)
+        now_ms = max(now_ms, self.records.marks.floor_ms)
         context = next_context(self.state, now_ms, self.node.ports.entropy.draw(32))
         self.record(produce(self.state, self.journal, batch, context, self._verify), batch, self._next, turn)
         if self.state.awaits_block:

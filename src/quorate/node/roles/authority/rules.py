@@ -20,6 +20,7 @@ from quorate.errors import (
     PolicyRefused,
     UserError,
 )
+from quorate.jobs.refusals import refusal_words
 from quorate.ledger.status import Status
 from quorate.model.admission import JoinRequest, RenewRequest
 from quorate.model.admission_views import MACHINES_MAX, MINUTES_MAX, InvitationOrder, InvitationState, shown_role
@@ -194,7 +195,8 @@ def ledger_refusal(answer: Answer) -> UserError:
     if answer.status == Status.TREASURY_EMPTY:
         fix = "ask the founder to send it credits (quorate account send), then use the same invitation"
         return PolicyRefused(f"cannot pay for a newcomer: {answer.detail}", field="treasury", fix=fix)
-    return PolicyRefused(f"refuses it: {answer.status} {answer.detail}", field="ledger", fix="tell the founder")
+    why, _ = refusal_words(answer.status, answer.detail)
+    return PolicyRefused(f"refuses it: {why}", field="ledger", fix="tell the founder")
 
 
 def irremovable() -> PolicyRefused:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import msgspec
 
 from quorate.crypto.digests import value_digest
+from quorate.jobs.refusals import refusal_line
 from quorate.mail.postbox import Letter
 from quorate.market.finding import card_of, subjects_of
 from quorate.model.agreement import Roster
@@ -95,7 +96,7 @@ class Promise:
         """What keeps the offer from standing, if it should stand."""
         if self.status == "ok" or not self._node.service.takes_work:
             return ""
-        refused = f" (refused: {self.status})" if self.status else ""
+        refused = f" (refused: {refusal_line(self.status)})" if self.status else ""
         return NO_STAKE if self.status == "stake_too_low" else f"the ledger to take its offer{refused}"
 
     def is_in(self, roster: Roster) -> bool:

@@ -17,11 +17,13 @@ from quorate.crypto.digests import blob_digest, body_digest
 from quorate.crypto.sealing import public_result_tag
 from quorate.errors import InvalidField, NoNetwork, PolicyRefused, QuorateError, StateUnresolved, UnknownContract
 from quorate.execute.contracts.outcomes import next_state
+from quorate.jobs.refusals import refusal_error
 from quorate.jobs.requester.state import JobState
 from quorate.language.state import EMPTY_STATE, ContractState
 from quorate.ledger.contracts import succeeded
 from quorate.ledger.status import Status
 from quorate.mail.postbox import Letter
+from quorate.market.pricing import storage_price
 from quorate.model.codec import Value, decode
 from quorate.model.contract import Deployment
 from quorate.model.effects import Post
@@ -30,6 +32,7 @@ from quorate.model.offer import Prices
 from quorate.model.submission import DeployOrder
 from quorate.model.transaction import Answer, AskContract, ContractHead, Deploy, DrawPanel, Panel, Settle
 from quorate.model.units import Digest
+from quorate.node.purse import Purse
 from quorate.node.retention.heads import hold_head
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
@@ -151,10 +154,11 @@ class ContractDesk:
         """Returns once the ledger has the contract."""
         transaction = Deploy(network=self._shell.network, deployment=signed)
         answer = await self._answer_to(key, transaction)
+        if answer.status == Status.BALANCE_TOO_LOW:
+            price_micro, purse = storage_price(self._shell.genesis, len(signed.body)), self._shell.part(Purse)
+            raise await purse.too_few_credits(signed.signer, price_micro, "contract", PolicyRefused)
         if answer.status not in DEPLOYED:
-            raise PolicyRefused(
-                f"the ledger refused the deployment: {answer.status} {answer.detail}".rstrip(), field="contract"
-            )
+            raise refusal_error(answer.status, answer.detail, "contract")
 
     async def _answer_to(self, key: bytes, transaction: Deploy | DrawPanel) -> Answer:
         """Posts `transaction` under `key` and returns the ledger's answer. If several callers wait for it, it is still

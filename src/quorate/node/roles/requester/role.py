@@ -42,7 +42,7 @@ from quorate.model.leaving import Obligations
 from quorate.model.live import LogPart, Pulse
 from quorate.model.offer import DeviceClass, Offer
 from quorate.model.settlement import Settlement
-from quorate.model.transaction import Answer, AskContract, Cancel, ContractHead, Standing
+from quorate.model.transaction import Answer, AskContract, Cancel, ContractHead, OpenEscrow, Standing
 from quorate.model.units import Digest, JobId, NodeId
 from quorate.node.bandwidth import cap_of_results
 from quorate.node.fetching import Allowance
@@ -71,6 +71,7 @@ from quorate.node.roles.requester.lending import Lending
 from quorate.node.roles.requester.live import LiveJobs
 from quorate.node.roles.requester.parcels import Parcels
 from quorate.node.roles.requester.policing import Policing
+from quorate.node.roles.requester.shortfalls import Shortfalls
 from quorate.node.roles.requester.verifying import Verifying
 from quorate.node.roles.requester.waiting import Waiting
 from quorate.node.shell import Shell
@@ -125,6 +126,7 @@ class Requester(Role):
         self.paying = Paying(node, self.trade, lambda: self.jobs, self.offers.follow)
         self.asks = Asks(node, self._match_again)  # before the jobs, so that it is restored before them
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
+        self._shortfalls = Shortfalls(node, self.jobs.live, self.jobs.step)
         self.here = OwnWorkers(node, self.jobs, device_class)
         self.verifying = Verifying(node, self.jobs.step, self.jobs.live.__contains__)
         self.marks = SpotMarks(node, self.experience)
@@ -384,7 +386,9 @@ class Requester(Role):
         self._agreements[key] = beside
 
     def answered(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
-        if answer.status not in ("ok", "already_settled", "already_open"):
+        if answer.status == "balance_too_low" and isinstance(transaction, OpenEscrow):
+            self._shortfalls.refused(key, transaction, answer)
+        elif answer.status not in ("ok", "already_settled", "already_open"):
             self.contracts.note_prices(answer)
             self.asks.refused(JobId(key), answer, turn)
             self.offers.ask_soon()

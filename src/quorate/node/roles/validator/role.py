@@ -7,7 +7,7 @@ import asyncio
 import contextlib
 import logging
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 
 from quorate.crypto.checkpoints import HANDOVER_DOMAIN
@@ -15,6 +15,7 @@ from quorate.crypto.coin import public_key
 from quorate.crypto.digests import value_digest
 from quorate.crypto.secp256k1 import EvmKey
 from quorate.errors import InvalidField, MalformedBytes
+from quorate.jobs.refusals import refusal_line
 from quorate.ledger.blocks import Overdue, Produced
 from quorate.ledger.call import AuthenticatedTx, read_transaction
 from quorate.ledger.entries import entry_of
@@ -23,18 +24,19 @@ from quorate.ledger.status import Status
 from quorate.model.codec import Value
 from quorate.model.effects import Post
 from quorate.model.evidence import quoted
-from quorate.model.transaction import Answer
+from quorate.model.transaction import NOT_NOW, Answer
 from quorate.model.units import Millis, NodeId
 from quorate.model.upgrade import Upgrade
 from quorate.model.validators import ENTRY_TRANSACTIONS_MAX, Endorse, SeatKeys, TakeSeat, ValidatorPulse
 from quorate.node.role import RoleCondition
 from quorate.node.roles.ledger.keeper import ROLL_AGAIN_MS, Brought, LedgerKeeper, answer_to
+from quorate.node.roles.ledger.leaps import LeapWatch, silent_kernel
 from quorate.node.roles.ledger.pace import USUAL_PACE, HistoryPace
 from quorate.node.roles.validator.application import LedgerApplication
 from quorate.node.roles.validator.budget import WasteBudget
 from quorate.node.shell import Shell
 from quorate.node.turn import Turn
-from quorate.ports import Consensus
+from quorate.ports import Consensus, KernelTime
 
 log = logging.getLogger("quorate.node")
 
@@ -55,11 +57,22 @@ class Validator(LedgerKeeper):
 
     name = "validator"
 
-    def __init__(self, node: Shell, consensus: Consensus, draw_seed: bytes, pace: HistoryPace = USUAL_PACE) -> None:
+    def __init__(
+        self,
+        node: Shell,
+        consensus: Consensus,
+        draw_seed: bytes,
+        pace: HistoryPace = USUAL_PACE,
+        kernel: Callable[[], KernelTime] = silent_kernel,
+    ) -> None:
         if not node.genesis.validators:
             raise InvalidField("validator", field="roles", fix="a sequencer orders this ledger: take another role")
         super().__init__(node, pace)
         self.consensus = consensus
+        self.leaps = LeapWatch(node, lambda: self.state.time_ms, kernel)
+        # The time of a block is the median of over two thirds of the votes. A third of them cannot choose it.
+        seats = {seat.account: seat.power for seat in node.lineage.newest.seats}
+        self.leaps.holds = 3 * seats.get(node.node_id, 0) > sum(seats.values())
         self.application = LedgerApplication(self, draw_seed, self._committed)
         self.refusal = ""
         self.has_caught_up = False
@@ -77,6 +90,14 @@ class Validator(LedgerKeeper):
     def restore(self, turn: Turn) -> None:
         super().restore(turn)
         self._next_pulse.set(self.node.now())
+        self.leaps.look(turn)
+        self.node.spawn(self._run_engine())
+
+    async def _run_engine(self) -> None:
+        """The engine reads the clock itself, so only its start can be held."""
+        while self.leaps.leap_ms:
+            await asyncio.sleep(CAUGHT_UP_S)
+        self.leaps.holds = False
         self.node.spawn(self.consensus.run(self.application))
         self.node.spawn(self._catch_up())
 
@@ -86,6 +107,9 @@ class Validator(LedgerKeeper):
         """Transactions under one stamp make one entry, so all validators make the same entry of an envelope.
 
         A repetition has a new stamp. If the engine got each one, slow blocks would make ever more work."""
+        if self.leaps.leap_ms:
+            turn.send(courier, answer_to(tx, NOT_NOW, self.leaps.trouble), after_save=False)
+            return
         if (key := courier + tx.signer + tx.id) in self._under_way:
             return
         if courier != self.node.node_id and self._budget.is_spent(courier):
@@ -100,6 +124,7 @@ class Validator(LedgerKeeper):
             turn.send(courier, answer_to(tx, Status.BAD_SIGNATURE, "a stamp is missing"), after_save=False)
 
     def end_of_turn(self, turn: Turn) -> None:
+        self.leaps.look(turn)
         waiting, self._waiting = self._waiting, defaultdict(list)
         for (courier, _), batch in waiting.items():
             self.node.attempt(courier, partial(self._broadcast, courier, batch), turn)
@@ -168,6 +193,7 @@ class Validator(LedgerKeeper):
     def met(self, peer: NodeId, turn: Turn) -> None:
         if peer != self.node.ports.chain.address:
             turn.send(peer, self._own_pulse(), after_save=False)
+            self.leaps.met(peer, turn)
 
     def _pulse(self, key: bytes, turn: Turn) -> None:
         pulse = self._own_pulse()
@@ -189,6 +215,8 @@ class Validator(LedgerKeeper):
     def _awaited(self) -> str:
         if self.node.node_id in self.state.council.banned:
             return "its removal: it has voted twice or dealt a wrong share, and has lost its seat and its stake"
+        if self.leaps.trouble:
+            return f"the ledger: {self.leaps.trouble}"
         if not self.has_caught_up:
             return "the newest blocks" if self.application.height else "a snapshot or the first block"
         if self.node.node_id not in self.node.lineage.newest.accounts:
@@ -207,7 +235,7 @@ class Validator(LedgerKeeper):
 
     def answered(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
         if isinstance(transaction, TakeSeat):
-            self.refusal = "" if answer.status == Status.OK else f"{answer.status}: {answer.detail}"
+            self.refusal = "" if answer.status == Status.OK else refusal_line(answer.status, answer.detail)
             if self.refusal:
                 log.error("this validator gets no seat (%s); see quorate ledger status", self.refusal)
                 self._next_ask.set(Millis(self.node.now() + ASK_AGAIN_MS))

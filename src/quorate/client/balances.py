@@ -1,0 +1,59 @@
+"""Fits the hold of a job to the free credits of its user, if the user has named neither a budget nor fuel."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
+
+from quorate.client.courier import Courier
+from quorate.client.draft import Draft
+from quorate.client.drafting.defaults import Fitted, within_balance
+from quorate.doors import verbs
+from quorate.errors import QuorateError
+from quorate.model.units import NodeId
+from quorate.model.views import Quote
+
+PATIENCE_S = 5
+"""A channel pays without the ledger, so a job does not wait for it long."""
+
+
+def may_shrink(draft: Draft) -> bool:
+    """Padded jobs must look alike, and the balance pays for neither a favour nor a reserved machine."""
+    is_paid_now = not draft.is_here and (draft.buy is None or draft.buy.way not in ("friend", "reserved"))
+    return draft.hold != "named" and "fuel" in draft.left_open and not draft.tier.step_ms and is_paid_now
+
+
+async def affordable(
+    courier: Courier, user: NodeId, fitting: Awaitable[Fitted], quote: Callable[[Draft], Awaitable[Quote]]
+) -> Fitted:
+    """The balance is asked for beside `fitting`, so that it costs no time."""
+    asking = asyncio.ensure_future(_free_micro(courier, user))
+    try:
+        fitted = await fitting
+        if fitted.quote.error or await _has_channel(courier, user, fitted):
+            return fitted
+        free_micro = await asking
+    finally:
+        asking.cancel()
+    if free_micro is None or fitted.quote.escrow_micro <= free_micro:
+        return fitted
+    draft = within_balance(fitted, free_micro)
+    return Fitted(draft, await quote(draft))
+
+
+async def _free_micro(courier: Courier, user: NodeId) -> int | None:
+    with contextlib.suppress(QuorateError, TimeoutError):
+        async with asyncio.timeout(PATIENCE_S):
+            return (await courier.ask(verbs.account, verbs.AccountName(user.hex()))).balance_micro
+    return None
+
+
+async def _has_channel(courier: Courier, user: NodeId, fitted: Fitted) -> bool:
+    """Whether an open channel can pay for the job as it is."""
+    needs = {one.provider: one.most_micro + one.attempt_micro for one in fitted.quote.offers}
+    with contextlib.suppress(QuorateError):
+        if fitted.draft.proof.replicas == 1:
+            own = (one for one in (await courier.ask(verbs.channels, None)).channels if one.payer == user.hex())
+            return any(one.stage == "open" and one.left_micro >= needs[one.payee] for one in own if one.payee in needs)
+    return False
