@@ -31,6 +31,7 @@ from quorate.model.codec import decode
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import DAY_MS
 from quorate.node.retention import calendar
+from quorate.node.condition import confirm_clock
 from quorate.node.roles.ledger.pace import HistoryPace
 from quorate.node.roles.ledger.records import BLOCK, HEAD, MARKS, PART, height_key
 from quorate.node.roles.sequencer import Sequencer
@@ -256,6 +257,8 @@ def test_nodes_that_were_away_for_a_month_come_to_an_end() -> None:
             for computer in world.computers.values():
                 computer.clock.ahead_ms = days * DAY_MS
             await restart(ledger)
+            await asyncio.sleep(0.1)
+            await confirm_clock(ledger.node)
             await asyncio.sleep(2)
         assert (len(world.money.settlements), history_rows(ledger)) == (1, 0)
 

@@ -624,6 +624,7 @@ export const DESCRIBED: unknown = {
   "post_keys": {"method":"POST","path":"/v1/keys","status":204,"scope":"jobs:submit","role":"keys","parameters":{},"takes":{"as":"value","of":{"form":"map","type":"MoneyOrder"}},"gives":null},
   "account_keys": {"method":"GET","path":"/v1/keys/{account}","status":200,"scope":"signed-in","role":"keys","parameters":{"account":{"form":"text","length_min":0,"length_max":null,"pattern":"^[0-9a-f]{64}$","in":"path"}},"takes":null,"gives":{"as":"value","of":{"form":"map","type":"AccountKeys"}}},
   "ledger_state": {"method":"GET","path":"/v1/ledger","status":200,"scope":"signed-in","role":"node","parameters":{},"takes":null,"gives":{"as":"json","of":{"form":"map","type":"LedgerView"}}},
+  "confirm_clock": {"method":"POST","path":"/v1/ledger/clock","status":204,"scope":"node:operate","role":"node","parameters":{},"takes":null,"gives":null},
   "log_state": {"method":"GET","path":"/v1/log","status":200,"scope":"public","role":"agent log","parameters":{},"takes":null,"gives":{"as":"json","of":{"form":"map","type":"LogView"}}},
   "log_checkpoint": {"method":"GET","path":"/v1/log/checkpoint","status":200,"scope":"public","role":"agent log","parameters":{},"takes":null,"gives":{"as":"text"}},
   "log_file": {"method":"GET","path":"/v1/log/files/{digest}","status":200,"scope":"public","role":"agent log","parameters":{"digest":{"form":"text","length_min":0,"length_max":null,"pattern":"^[0-9a-f]{64}$","in":"path"}},"takes":null,"gives":{"as":"bytes"}},

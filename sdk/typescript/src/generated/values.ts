@@ -6971,6 +6971,10 @@ export interface Verbs {
    */
   ledger_state: { takes: {  }; gives: LedgerView };
   /**
+   * Lets the ledger that this node keeps go on after a leap of its clock. Its time never goes back.
+   */
+  confirm_clock: { takes: {  }; gives: void };
+  /**
    * The key, the owner and the size of the agent's log.
    */
   log_state: { takes: {  }; gives: LogView };
