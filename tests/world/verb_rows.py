@@ -160,7 +160,7 @@ def above_tenants(ask: Callable[[Scene], Any]) -> Row:
 
 
 def not_here(**fields: str) -> Row:
-    """The check of the caller passes. But a founder cannot leave, and a world has no folder for backups."""
+    """The check of the caller passes. But a founder cannot leave, and its node has no ledger and no backups."""
     return Row("node:operate", lambda scene: fields, "PolicyRefused", "PolicyRefused", owner="PolicyRefused")
 
 
@@ -296,7 +296,7 @@ ROWS = {
     "remove_member": Row("node:operate", lambda scene: RemovalOrder("late")),
     **dict.fromkeys(("back_up", "backups", "leave"), not_here()),
     **dict.fromkeys(("own_price", "set_price", "open_gateway"), not_here()),
-    "confirm_clock": plain("node:operate"),
+    "confirm_clock": not_here(),
     "check_backup": not_here(name="one"),
     "restore": not_here(name="one")._replace(scope="owner"),
     **dict.fromkeys(("invitations", "drain", "resume"), plain("node:operate")),
