@@ -15,7 +15,8 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from typing import NamedTuple
+
+import msgspec
 
 from quorate.jobs.refusals import clock_behind, clock_leapt
 from quorate.model.transaction import NOT_NOW, Answer
@@ -35,7 +36,7 @@ TELL_MS = 1_000
 _ROW = ("clock_mark", b"time")
 
 
-class _Mark(NamedTuple):
+class _Mark(msgspec.Struct, frozen=True):
     """A time that was believed, and what the kernel said then."""
 
     time_ms: int
