@@ -43,6 +43,7 @@ def supervisor(home: Path) -> int:
     return int(json.loads((home / control.SUPERVISOR).read_bytes())["pid"])
 
 
+@pytest.mark.fresh
 def test_each_process_has_its_own_name_folder_session_and_log(network: Network) -> None:
     for one in recorded(network.home):
         place, folder = Path(f"/proc/{one.pid}"), network.home / one.name

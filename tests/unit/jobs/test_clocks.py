@@ -20,13 +20,13 @@ from quorate.model.effects import Send
 from quorate.model.units import Millis, NodeId
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def three() -> Town:
     """As many providers as members: nobody can take a place over, so that the clocks alone decide."""
     return Town(providers=3)
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def four() -> Town:
     """One reserve."""
     return Town(providers=4)

@@ -20,7 +20,7 @@ from quorate.model.settlement import Settlement
 from quorate.receipt.verify import check
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def ended(town: Town) -> JobState:
     return town.run(town.job(quorum(3)), {1: "silent"})
 

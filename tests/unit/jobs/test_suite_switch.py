@@ -197,6 +197,7 @@ def ed25519_alone(who: Identity, stamp: Stamp) -> Stamp:
 
 
 @pytest.mark.parametrize(("place", "accepted"), [(0, True), (-1, False)], ids=["classical", "hybrid"])
+@pytest.mark.spoils
 def test_an_ed25519_signature_is_enough_for_a_classical_identity_and_never_for_a_hybrid(
     switched: Switched, place: int, accepted: bool
 ) -> None:
