@@ -23,6 +23,7 @@ from tests.support.byte_surgery import (
     Edit,
     Entry,
     Span,
+    canonical,
     head,
     integer,
     text,
@@ -30,6 +31,7 @@ from tests.support.byte_surgery import (
 from tests.support.value_types import Field, fields_of, least, most, solid
 
 from quorate.model.codec import DEPTH_MAX, Value, encode, noun
+from quorate.model.layout import later_fields
 from quorate.model.units import AMOUNT_MAX
 
 ENCODING = "encoding"
@@ -62,7 +64,7 @@ def _first_seen(fault: Fault, size: int, size_max: int) -> str:
 def _all(anatomy: Anatomy, value: Value) -> Iterator[Fault]:
     plain: dict[str, Any] = msgspec.to_builtins(value, builtin_types=(bytes,))
     yield from _of_the_whole(anatomy, type(value))
-    yield from _of_map(anatomy, (), noun(value))
+    yield from _of_map(anatomy, (), noun(value), type(value))
     yield from _of_version(anatomy)
     yield from _of_noun(anatomy, ())
     for field in fields_of(type(value), plain):
@@ -111,7 +113,7 @@ def _of_the_whole(anatomy: Anatomy, kind: type[Value]) -> Iterator[Fault]:
     yield Fault("too_deep", _instead(second.item, b"\x81" * DEPTH_MAX + b"\x80"), ENCODING)
 
 
-def _of_map(anatomy: Anatomy, path: tuple[str | int, ...], owner: str) -> Iterator[Fault]:
+def _of_map(anatomy: Anatomy, path: tuple[str | int, ...], owner: str, kind: type[msgspec.Struct]) -> Iterator[Fault]:
     """Faults of a map: of the whole value, or of a part of it (`owner` is then its path)."""
     span, entries = anatomy.items[path], anatomy.entries[path]
     prefix = f"{owner}." if path else ""
@@ -129,7 +131,10 @@ def _of_map(anatomy: Anatomy, path: tuple[str | int, ...], owner: str) -> Iterat
     yield Fault("unknown_field", (more, Edit(span.end, 0, text(unknown) + NULL)), f"{prefix}{unknown}")
     for entry in entries:
         name = anatomy.data[entry.key.body : entry.key.end].decode()
-        if name not in ("v", "type"):
+        if name in later_fields(kind):
+            default = next(field.default for field in msgspec.structs.fields(kind) if field.name == name)
+            yield Fault(f"default_of_{name}", _instead(entry.item, canonical(default)), name)
+        elif name not in ("v", "type"):
             gone = Edit(entry.key.start, entry.item.end - entry.key.start, b"")
             yield Fault(f"missing_field_{name}", (fewer, gone), f"{prefix}{name}")
 
@@ -271,7 +276,7 @@ def _of_struct(anatomy: Anatomy, info: inspect.StructType, field: Field) -> Iter
     span = anatomy.items[field.path]
     yield Fault("array_for_map", _instead(span, head(ARRAY, 0)), field.dotted)
     if info.tag is None:
-        yield from _of_map(anatomy, field.path, field.dotted)
+        yield from _of_map(anatomy, field.path, field.dotted, info.cls)
         return
     yield from _of_noun(anatomy, field.path, f"{field.dotted}.")
     more = _new_head(span, head(MAP, span.number + 1))

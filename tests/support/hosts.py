@@ -46,11 +46,13 @@ def lacking() -> str:
 
 
 class Host:
-    """`home` is its QUORATE_HOME. All hosts see the same files, so a test can open the door of each."""
+    """`home` is its QUORATE_HOME. All hosts see the same files, so a test can open the door of each.
+    `python` has the release that is installed on it."""
 
     def __init__(self, name: str, folder: Path) -> None:
         self.name, self.home = name, folder / name
         self.address = self.address6 = ""
+        self.python = sys.executable
         first = 'hostname "$0" && mount --bind "$1" /etc/hosts && ip link set lo up && echo up && read'
         command = [*UNSHARE, "bash", "-c", first, name, str(folder / "hosts")]
         self._keeper = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
@@ -67,7 +69,7 @@ class Host:
 
     def tries(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         """A command of Quorate that may fail."""
-        return self.run(sys.executable, "-m", "quorate", *arguments)
+        return self.run(self.python, "-m", "quorate", *arguments)
 
     def quorate(self, *arguments: str) -> str:
         """What a command of Quorate prints. It has to succeed."""

@@ -155,6 +155,7 @@ class World:
         draw_blocks: int = 0,
         fee_per_mille: int = 0,
         verifier: Digest | None = None,
+        protocol: int = NEWEST,
     ) -> None:
         self.sequencer, self.requester = seeded("sequencer"), seeded("requester")
         self.node, self.stranger = seeded("node"), seeded("stranger")
@@ -167,7 +168,7 @@ class World:
         ]
         self.genesis = made(
             Genesis,
-            version=NEWEST,
+            version=protocol,
             epoch_ms=3_600_000,
             channel_window_ms=900_000,
             name="test",
@@ -265,6 +266,7 @@ class World:
             slots=1,
             issued_ms=self.now,
             expires_ms=self.now + 10_000_000,
+            protocol=self.state.protocol,
         )
         return msgspec.structs.replace(offer, **changes)
 

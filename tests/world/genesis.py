@@ -36,14 +36,16 @@ WINDOW_MS = 60_000
 LIMITS = JobLimits(memory_bytes=256 * MIB, fuel=Fuel(10**13), run_ms=Millis(DAY_MS), output_bytes=4 * MIB)
 
 
-def genesis_of(identities: Mapping[str, Identity], operators: Mapping[str, str], draw_blocks: int) -> Genesis:
+def genesis_of(
+    identities: Mapping[str, Identity], operators: Mapping[str, str], draw_blocks: int, protocol: int = NEWEST
+) -> Genesis:
     """Roles by name: `sequencer`, `node0`, `p00`, `customer0`; `operators` of those that offer to run jobs."""
     founder = identities[FOUNDER].node_id
     validators = {name: name for name in identities if name.startswith("v")}
     operators = {**operators, **validators}
     return made(
         Genesis,
-        version=NEWEST,
+        version=protocol,
         channel_window_ms=CHANNEL_WINDOW_MS,
         epoch_ms=3_600_000,
         name="world",

@@ -24,6 +24,7 @@ from quorate.crypto.signing import Identity
 from quorate.crypto.wrapping import SealKey
 from quorate.execute.engine import Engine
 from quorate.model.offer import Offer
+from quorate.model.protocols import NEWEST
 from quorate.model.units import NodeId
 from quorate.node.own_ports import Ports
 from quorate.node.releases import Releases
@@ -42,7 +43,7 @@ from quorate.verify.stark.system import shipped
 class Cast:
     """`members` and `requesters` say how many are liars of which kind (`liars.KINDS`, `cheats.KINDS`); the others are
     honest. Every `shared`-th provider has the operator of the one before it (0: none). `strangers` have an account
-    and a certificate, and no node. `draw_blocks` is a rule of the genesis. The first `both` nodes of requesters are
+    and a certificate, and no node. `draw_blocks` and `protocol` are in the genesis. The first `both` nodes are
     providers too. `pace` is that of the sequencer. `roles` gives nodes one more role, by their names. With
     `validators`, the genesis names so many (`v0`) in place of the sequencer. With `shares`, providers run plans. With
     `enclaves`, they have simulated enclaves, whose code is in `packages` by their names, or else the installed one.
@@ -57,6 +58,7 @@ class Cast:
     shared: int = 0
     strangers: int = 0
     draw_blocks: int = 0
+    protocol: int = NEWEST
     puzzle_bits: int = 0
     validators: int = 0
     shares: bool = False
@@ -99,7 +101,7 @@ class Town:
         self.strangers = [f"customer{cast.nodes + number}" for number in range(cast.strangers)]
         self.identities = {name: identity_of(name) for name in (*self.names, *self.customers, *self.strangers)}
         operators = {name: self._operator(number) for number, name in enumerate(self.offering)}
-        self.genesis = genesis_of(self.identities, operators, cast.draw_blocks)
+        self.genesis = genesis_of(self.identities, operators, cast.draw_blocks, cast.protocol)
         self.genesis = replace(self.genesis, joining=replace(self.genesis.joining, puzzle_bits=cast.puzzle_bits))
         self.genesis = replace(self.genesis, verifier=shipped().digest if cast.proofs else None)
         self.provers: dict[str, WorldProver] = {}

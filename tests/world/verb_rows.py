@@ -42,6 +42,7 @@ from quorate.model.recovery import HoldShares, RecoveryPlan, ReplaceKeys
 from quorate.model.submission import Await, JobIds
 from quorate.model.ticket import TicketTerms
 from quorate.model.units import HOUR_MS
+from quorate.model.upgrade_views import UpgradeOrder
 from quorate.model.views import Ids
 
 CONTRACT = assemble(".memory 64\n.cycles 100\n.state 64\n.func one() -> 1\n PUSH 1\n RET\n")
@@ -290,6 +291,8 @@ ROWS = {
     "add_friend": Row("node:operate", lambda scene: FriendOrder("p00", vouch=True)),
     "remove_friend": Row("node:operate", Scene.spare_friend),
     "note_repayment": Row("node:operate", lambda scene: Repayment("p01", 1), *["InvalidField"] * 4),
+    "releases": plain("node:operate"),
+    "upgrade_network": Row("owner", lambda scene: UpgradeOrder()),
     "metrics": plain("metrics:read"),
     "invite": Row("node:operate", lambda scene: InvitationOrder()),
     "revoke_invitation": Row("node:operate", lambda scene: {"invitation": scene.invitation.id}),

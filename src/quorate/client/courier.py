@@ -11,6 +11,7 @@ import contextlib
 import ssl
 import time
 from collections.abc import AsyncGenerator, AsyncIterator
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 from urllib.parse import quote
@@ -24,7 +25,17 @@ from quorate.doors import verbs
 from quorate.doors.forms import BODY, JobChanges, Parameters, form_of
 from quorate.doors.problems import error_of
 from quorate.doors.verbs import BlobName, Verb
-from quorate.errors import MalformedBytes, NoNetwork, NotSignedIn, QuorateError, TooFast, WorldError, WrongNetwork
+from quorate.errors import (
+    MalformedBytes,
+    NoNetwork,
+    NotSignedIn,
+    OtherVersion,
+    QuorateError,
+    TooFast,
+    UserError,
+    WorldError,
+    WrongNetwork,
+)
 from quorate.model.access import DoorAddress, SignIn, SignInOrder
 from quorate.model.units import Digest
 from quorate.model.views import JobView
@@ -104,7 +115,13 @@ class Courier:
         """The node's answer to a verb. `wait_ms` is how long the question asks the node to wait."""
         assert verb.gives is not bool, "its answer has no body to read"
         path, body = request_of(verb, question)
-        answer: A = _read(verb.gives, await self.send(verb.method, path, body, wait_ms))
+        try:
+            answer: A = _read(verb.gives, await self.send(verb.method, path, body, wait_ms))
+        except UserError as refusal:
+            if refusal.field == "path" and refusal.message.startswith(f"{HTTPStatus.NOT_FOUND.phrase}: "):
+                fix = "on its machine, install this release, then: quorate node stop, quorate node start"
+                raise OtherVersion(f"runs an older release, which lacks {verb.name}", field="node", fix=fix) from None
+            raise
         return answer
 
     async def changes(self, verb: Verb[Q, JobChanges], question: Q) -> AsyncGenerator[JobChange, None]:

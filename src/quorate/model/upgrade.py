@@ -1,4 +1,4 @@
-"""How a network goes on to a newer protocol (docs/adr/0047).
+"""How a network goes on to a newer protocol (docs/adr/0149).
 
     AskRelease ──▶ ReleaseReport, of every member ──▶ Upgrade, by the authority ──▶ Upgraded, to every member
 

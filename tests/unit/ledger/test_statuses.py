@@ -43,6 +43,7 @@ from quorate.model.evidence import Signed
 from quorate.model.identity import KeyBundle, Suite
 from quorate.model.members import UNINVITED
 from quorate.model.network import TERM_MS_MAX
+from quorate.model.protocols import NEWEST
 from quorate.model.service import SERVICES_MAX
 from quorate.model.transaction import (
     CloseForced,
@@ -55,6 +56,7 @@ from quorate.model.transaction import (
     WithdrawOffer,
 )
 from quorate.model.units import Digest
+from quorate.model.upgrade import Upgrade
 from quorate.model.validators import SeatKeys, TakeSeat
 
 Case = Callable[[], tuple[World, Identity, Value]]
@@ -1041,6 +1043,26 @@ def second_seat_of_an_operator() -> tuple[World, Identity, Value]:
 def _change_of_no_service() -> tuple[World, Identity, Value]:
     book = Hosted(hosts(4))
     return book.world, book.owner, msgspec.structs.replace(book.change(), service=NONCE)
+
+
+@case(Status.NOT_READY)
+def _protocol_that_the_sequencer_lacks() -> tuple[World, Identity, Value]:
+    world = World()
+    return world, world.node, Upgrade(world.network, NEWEST + 1, ())
+
+
+@case(Status.NOT_IN_FORCE)
+def _later_field_before_its_height() -> tuple[World, Identity, Value]:
+    world = World(protocol=9)
+    bundle = msgspec.structs.replace(seeded("new").bundle, dateless=True, created_ms=0)
+    return world, world.node, made(Register, network=world.network, bundle=bundle, role="requester")
+
+
+@case(Status.PROTOCOL_TOO_OLD)
+def _offer_of_an_older_release() -> tuple[World, Identity, Value]:
+    world = World()
+    who = world.providers[0]
+    return world, who, PostOffer(world.network, world.signatures.sign(who, world.offer(who, protocol=9)))
 
 
 @case(Status.TERM_OVER)

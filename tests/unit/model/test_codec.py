@@ -24,8 +24,10 @@ from quorate.model.agreement import EscrowOpened, Roster
 from quorate.model.codec import DEPTH_MAX, ITEMS_MAX, Value, decode, encode, noun, noun_in
 from quorate.model.identity import KeyBundle
 from quorate.model.job import JobCore, JobLimits
+from quorate.model.layout import later_fields
 from quorate.model.network import Genesis
 from quorate.model.output import Output
+from quorate.model.protocols import NEWEST, OLDEST
 from quorate.model.submission import JobIds, Submission
 from quorate.model.units import AMOUNT_MAX, MIB, Word
 
@@ -50,11 +52,13 @@ def read_or_refused(data: bytes, kind: type[Value]) -> Value | None:
 
 
 @pytest.mark.parametrize("kind", TYPES, ids=noun)
-def test_no_field_has_a_default(kind: type[Value]) -> None:
-    """Else a value would have two forms: with the field and without."""
+def test_only_a_field_of_a_later_protocol_has_a_default(kind: type[Value]) -> None:
     info = inspect.type_info(kind)
     parts = [item for _, item in every_type(info, noun(kind)) if isinstance(item, inspect.StructType)]
-    assert [field.name for part in parts for field in part.fields if not field.required] == []
+    for part in parts:
+        later = later_fields(part.cls)
+        assert [field.name for field in part.fields if not field.required] == list(later)
+        assert all(OLDEST < since <= NEWEST for since in later.values())
 
 
 @pytest.mark.parametrize("kind", TYPES, ids=noun)

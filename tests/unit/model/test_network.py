@@ -52,7 +52,7 @@ def test_a_network_of_another_version_is_refused_by_name() -> None:
     with pytest.raises(OtherVersion) as caught:
         read_genesis(newer)
     assert str(caught.value) == (
-        f"version: this network speaks version {NEWEST + 1}, this program version {NEWEST}; "
+        f"version: this network speaks version {NEWEST + 1}, this program versions 9 to {NEWEST}; "
         f"fix: install a Quorate that speaks version {NEWEST + 1}"
     )
     assert read_genesis(encode(GENESIS)) == GENESIS

@@ -21,6 +21,7 @@ from tests.support.value_types import from_json, samples, to_json, value_types
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.errors import MalformedBytes
 from quorate.model.codec import VERSION, Value, decode, encode, noun
+from quorate.model.layout import later_fields
 
 FOLDER = Path(__file__).parents[2] / "vectors" / "values"
 TYPES = {noun(kind): kind for kind in value_types()}
@@ -129,8 +130,8 @@ def test_every_fault_is_tried_on_every_type(word: str) -> None:
     names = [vector["fault"] for vector in on_file(word)["refused"]]
     assert len(set(names)) == len(names)
     assert not REFUSED_EVERYWHERE - set(names)
-    fields = set(TYPES[word].__struct_fields__)
-    assert {f"missing_field_{name}" for name in fields} <= set(names)
+    fields, later = TYPES[word].__struct_fields__, later_fields(TYPES[word])
+    assert {f"default_of_{name}" if name in later else f"missing_field_{name}" for name in fields} <= set(names)
 
 
 def test_every_fault_is_tried_somewhere() -> None:

@@ -1,0 +1,207 @@
+"""Hosts that run the real release 0.2.0 are upgraded one at a time, and then their network, while jobs go on."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import shutil
+import subprocess
+import sys
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from tests.support.apps import COUNTER
+from tests.support.book import read_book
+from tests.support.cometbft import require_engine
+from tests.support.commands import is_refused
+from tests.support.hosts import Host, Lan, bridged, lacking
+from tests.support.long_mode import full_run_only
+from tests.support.network import until
+from tests.support.older_release import SECOND, has_commit, python_of
+from tests.support.repository import ROOT
+from tests.support.runtimes import runtimes_visible
+from tests.support.spread import PATIENCE_S, await_providers, invitation, join
+
+import quorate
+from quorate.model.codec import decode
+from quorate.model.network import Checkpoint
+from quorate.receipt.verify import check
+
+pytestmark = [
+    pytest.mark.skipif(bool(lacking()), reason=lacking()),
+    pytest.mark.skipif(not has_commit(SECOND), reason="needs the whole history: git fetch --unshallow"),
+    full_run_only,
+]
+
+SCRIPT = 'import pandas\nprint(pandas.read_csv("sales.csv").groupby("region").amount.sum().round(2).to_csv())\n'
+
+
+@pytest.fixture(scope="module")
+def older(tmp_path_factory: pytest.TempPathFactory) -> str:
+    return python_of(SECOND, tmp_path_factory.mktemp("older") / SECOND)
+
+
+@pytest.fixture
+def lan() -> Iterator[Lan]:
+    with runtimes_visible("python"), bridged() as made:
+        (made.folder / "sums.py").write_text(SCRIPT)
+        shutil.copy(ROOT / "examples/sales/sales.csv", made.folder)
+        try:
+            yield made
+        finally:
+            print(made.logs())
+
+
+class Buyer:
+    """Sends `quorate run` again and again. A run may fail only while its own node is `away`."""
+
+    def __init__(self, host: Host) -> None:
+        self.host, self.right, self.absences = host, 0, 0
+        self.answer = subprocess.check_output([sys.executable, "sums.py"], cwd=host.home.parent, text=True)
+        self._stop = threading.Event()
+
+    @contextlib.contextmanager
+    def working(self) -> Iterator[None]:
+        with ThreadPoolExecutor(1) as beside:
+            self._loop = beside.submit(self._run)
+            try:
+                yield
+            finally:
+                self._stop.set()
+            self._loop.result()
+
+    def _run(self) -> None:
+        while not self._stop.wait(0.5):
+            absences = self.absences
+            done = self.host.tries("run", "sums.py", "--file", "sales.csv")
+            if done.returncode == 0:
+                assert done.stdout == self.answer
+                self.right += 1
+            else:
+                assert absences % 2 or absences != self.absences, done.stderr
+
+    @contextlib.contextmanager
+    def away(self) -> Iterator[None]:
+        self.absences += 1
+        yield
+        self.absences += 1
+
+    def goes_on(self) -> None:
+        """Waits for the right answer of a run that has begun after this call."""
+        wanted = self.right + 2
+        until(lambda: self.right >= wanted or (self._loop.done() and self._loop.result()), PATIENCE_S, 0.1)
+
+
+class Network:
+    def __init__(self, founder: Host, providers: list[Host]) -> None:
+        self.founder, self.providers, self.buyer = founder, providers, Buyer(founder)
+        self.steps = 0
+        (founder.home.parent / "count.wat").write_text(COUNTER)
+        founder.quorate("serve", "count.wat", "--name", "book", "--days", "2", "--spend-day", "100000")
+        founder.quorate("contract", "assemble", str(ROOT / "examples/contracts/counter.mha"), "--out", "counter.mhb")
+        self.contract = founder.quorate("contract", "deploy", "counter.mhb").strip()
+
+    def serves(self) -> None:
+        """The jobs go on, and the service and the contract each count one further."""
+        self.steps += 1
+        await_providers(self.founder, *(host.name for host in self.providers))
+        self.buyer.goes_on()
+        counted = self.founder.quorate("contract", "call", self.contract, "add", "--arg", "amount=1")
+        assert f"results   {self.steps}\n" in counted
+        assert int(self.founder.asks("service", "send", "book", "more")["body"]) == self.steps
+
+    def install(self, host: Host, python: str) -> str:
+        """What its start prints."""
+        with self.buyer.away() if host is self.founder else contextlib.nullcontext():
+            host.python = python
+            host.quorate("node", "stop")
+            done = host.tries("node", "start")
+            assert done.returncode == 0, done.stderr
+            await_providers(self.founder, *(one.name for one in self.providers))
+        self.serves()
+        return done.stdout + done.stderr
+
+    def releases(self) -> dict[str, str | None]:
+        return {one["name"]: one["release"] for one in self.founder.asks("network", "members")["members"]}
+
+    def upgrade(self) -> int:
+        """Returns the height."""
+        done = self.founder.asks("network", "upgrade")
+        assert (done["before"], done["protocol"]) == (9, 10)
+        assert set(self.releases().values()) == {quorate.__version__}
+        self.serves()
+        return int(done["height"])
+
+    def adds_up(self, ledger: Path, height: int) -> None:
+        """The whole ledger is replayed, which also checks that no money was made or lost."""
+        with quorate.connect(self.founder.home) as client:
+            jobs = [view.job for view in client.list(limit=1000)]
+            assert {client.wait_settled(job).state for job in jobs} == {"completed"}
+            receipts = [client.receipt(job) for job in jobs]
+            book = read_book(ledger / "store.db", client.genesis)
+            assert {check(receipt, network=client.parties.network).outcome for receipt in receipts} == {"valid"}
+        assert sorted(event.job.hex() for event in book.opened) == sorted(jobs), "no job is lost"
+        assert [len(book.settlements_of(job)) for job in jobs] == [1] * len(jobs), "or paid twice"
+        assert (book.slashes(), len(jobs) >= self.buyer.right + self.steps) == ([], True)
+        checkpoints = [decode(receipt.settlement.checkpoints[0].body, Checkpoint) for receipt in receipts]
+        assert {(one.height >= height, one.protocol) for one in checkpoints} == {(False, 9), (True, 10)}
+        naming = {offer.provider for offer in book.state.offers.values() if offer.protocol == 10}
+        assert len(naming) == len(self.providers), "each offers with the later field"
+
+
+def founded(lan: Lan, python: str, *options: str) -> tuple[Host, list[Host]]:
+    founder, *providers = hosts = [lan.host(name) for name in "apqrs"]
+    for host in hosts:
+        host.python = python
+    founder.quorate("network", "create", "--listen", f"{founder.address}:7700", *options)
+    for host in providers:
+        join(host, invitation(founder))
+    await_providers(founder, *"pqrs")
+    return founder, providers
+
+
+def test_five_hosts_under_a_sequencer(lan: Lan, older: str) -> None:
+    founder, (p, q, r, s) = founded(lan, older)
+    network = Network(founder, [p, q, r, s])
+    job = json.loads(founder.quorate("run", "sums.py", "--file", "sales.csv", "--json"))["job"]
+    founder.quorate("receipt", job, "--out", "before.json")
+    with network.buyer.working():
+        network.serves()
+        assert "migrated" in network.install(p, sys.executable)
+        founder.python = sys.executable
+        network.serves()  # the new command, at the old node
+        is_refused(founder.tries("network", "upgrade"), "OtherVersion", "quorate node stop")
+        network.install(founder, sys.executable)
+        assert [network.releases()[name] for name in "pq"] == [quorate.__version__, None]
+        is_refused(founder.tries("network", "upgrade"), "OtherVersion", "q runs 0.2.0", "s runs 0.2.0")
+        network.install(founder, older)  # the way back, with all that has happened since
+        for host in (q, r, founder, s):
+            network.install(host, sys.executable)
+        height = network.upgrade()
+        network.install(founder, sys.executable)  # its ledger has blocks of both protocols
+    assert founder.quorate("verify", "before.json").startswith("valid")
+    network.adds_up(founder.home / "sequencer", height)
+    late = lan.host("late")
+    late.python = older
+    is_refused(late.tries("node", "join", invitation(founder)), "OtherVersion")
+
+
+def test_four_validators(lan: Lan, older: str) -> None:
+    require_engine()
+    founder, providers = founded(lan, older, "--ledger", "cometbft")
+    b, c, d = validators = [lan.host(name) for name in "bcd"]
+    for host in validators:
+        host.python = older
+        host.quorate("ledger", "join", founder.asks("ledger", "invite", "--operator", f"org-{host.name}")["line"])
+    until(lambda: founder.asks("ledger", "status")["faults_tolerated"] == 1, PATIENCE_S, 1)
+    network = Network(founder, providers)
+    with network.buyer.working():
+        for host in (b, founder, *providers, c):
+            network.install(host, sys.executable)
+        is_refused(founder.tries("network", "upgrade"), "OtherVersion", "d runs 0.2.0")
+        network.install(d, sys.executable)
+        height = network.upgrade()
+    network.adds_up(c.home / "node", height)

@@ -1,0 +1,27 @@
+"""Each value of protocol 9 has the form that release 0.2.0 published, but for later fields."""
+
+from __future__ import annotations
+
+import json
+import lzma
+from pathlib import Path
+from typing import Any
+
+from tests.support.value_types import value_types
+
+from quorate.doors.description import whole_description
+
+RELEASED = json.loads(lzma.decompress((Path(__file__).parent / "0.2.0" / "values.json.xz").read_bytes()))
+
+
+def in_protocol_9(described: dict[str, Any]) -> dict[str, Any]:
+    """Without the sentences, which may be reworded."""
+    fields = {name: form for name, form in described["fields"].items() if "since" not in form}
+    return {"noun": described.get("noun"), "size_max": described.get("size_max"), "fields": fields}
+
+
+def test_no_field_was_removed_or_retyped_and_none_added_without_its_protocol() -> None:
+    """A wider bound or a further word counts too: a ledger would take what it has refused in an old block."""
+    today = whole_description(value_types())["types"]
+    changed = [name for name, was in RELEASED.items() if in_protocol_9(today[name]) != in_protocol_9(was)]
+    assert (len(RELEASED) > 200, changed) == (True, [])

@@ -1,0 +1,126 @@
+"""The protocol in force is state of the ledger, and each block is replayed by its own."""
+
+from __future__ import annotations
+
+from random import Random
+
+import msgspec
+import pytest
+from tests.support.ledger_world import World, seeded
+from tests.support.values import made
+from tests.world.genesis import FOUNDER, genesis_of
+
+from quorate.crypto.batch import sign_bodies
+from quorate.crypto.digests import value_digest
+from quorate.crypto.signing import Identity
+from quorate.errors import BadSignature, MalformedBytes, OtherVersion
+from quorate.ledger.apply import Applied, apply
+from quorate.ledger.blocks import checkpoint_of, next_context
+from quorate.ledger.call import read_transaction
+from quorate.ledger.entries import EntryReader, entry_of
+from quorate.ledger.snapshot import packed
+from quorate.ledger.state import genesis_state
+from quorate.mail.postbox import body_of
+from quorate.model.codec import Value, decode, encode, noun
+from quorate.model.evidence import Signed
+from quorate.model.identity import Suite
+from quorate.model.protocols import NEWEST, RULES, Rules
+from quorate.model.transaction import PostOffer, Register, TransferCredits
+from quorate.model.upgrade import REPORT_AGE_MS_MAX, ReleaseReport, Upgrade, Upgraded
+
+
+def offering(world: World, protocol: int) -> str:
+    who = world.providers[0]
+    world.wait(1)
+    return world.status(who, PostOffer(world.network, world.signatures.sign(who, world.offer(who, protocol=protocol))))
+
+
+def test_the_rules_of_a_released_protocol_never_change() -> None:
+    """A new rule gets a field here, with the value that says what these protocols did."""
+    assert RULES[9] == Rules(offers_name_protocol=False)
+
+
+@pytest.mark.parametrize("archived", [False, True])
+def test_blocks_from_both_sides_of_the_height_are_replayed(archived: bool) -> None:
+    world = World(protocol=9, archived=archived)
+    assert (offering(world, 9), offering(world, 10)) == ("ok", "malformed")
+    assert b"protocol" not in encode(checkpoint_of(world.state, world.journal))
+    assert b"upgraded_to" not in packed(world.state, world.journal.edge())
+    (event,) = world.post(world.node, Upgrade(world.network, 10, ())).events
+    assert decode(event.event, Upgraded) == Upgraded(world.network, 1, 10, 3, world.now)
+    assert checkpoint_of(world.state, world.journal).protocol == 10
+    assert (offering(world, 9), offering(world, 10)) == ("protocol_too_old", "ok")
+    assert len(world.rows) == 5, "the refusals are in blocks too"
+    world.crash()
+    assert (world.state.protocol, len(world.state.offers)) == (10, 2)
+
+
+def test_no_block_has_an_upgrade_that_failed_or_was_not_needed() -> None:
+    """Release 0.2.0 could not replay it."""
+    world = World(protocol=9)
+    assert world.status(world.requester, Upgrade(world.network, 10, ())) == "not_authorised"
+    assert world.status(world.node, Upgrade(bytes(32), 10, ())) == "wrong_network"
+    assert world.status(world.node, Upgrade(world.network, 10, (made(Signed, noun="offer"),))) == "malformed"
+    assert world.status(world.node, Upgrade(world.network, NEWEST + 1, ())) == "not_ready"
+    assert [world.status(world.node, Upgrade(world.network, older, ())) for older in (1, 9)] == ["ok", "ok"]
+    assert (world.rows, world.state.protocol) == ([], 9)
+
+
+FOUR = ("v0", "v1", "v2", "v3")
+WHO = {name: Identity.generate(Suite.ED25519, Random(name).randbytes) for name in (FOUNDER, *FOUR)}
+GENESIS = genesis_of(WHO, {}, 1, protocol=9)
+NETWORK, START = value_digest(GENESIS), genesis_state(GENESIS)
+
+
+def said(name: str, value: Value) -> Signed:
+    return made(Signed, noun=noun(value), body=encode(value), signer=WHO[name].node_id)
+
+
+def report(name: str, protocol: int = 10, age_ms: int = 0, network: bytes = NETWORK) -> Signed:
+    return said(name, ReleaseReport(network, "0.3.0", protocol, START.time_ms - age_ms))
+
+
+def upgraded(*reports: Signed, protocol: int = 10, forger: str = "") -> Applied:
+    def verify(signed: Signed) -> None:
+        if forger and signed.signer == WHO[forger].node_id:
+            raise BadSignature("forged", field="signature")
+
+    tx = read_transaction(said(FOUNDER, Upgrade(NETWORK, protocol, reports)))
+    return apply(START, tx, next_context(START, START.time_ms, bytes(32)), verify)
+
+
+def test_an_upgrade_needs_fresh_reports_of_more_than_two_thirds_of_the_validators() -> None:
+    two = report("v0"), report("v1")
+    assert upgraded(*two, report("v2")).state.protocol == 10
+    for third, status in (
+        (report("v1"), "not_ready"),
+        (report(FOUNDER), "not_ready"),
+        (report("v2", protocol=9), "not_ready"),
+        (report("v2", age_ms=REPORT_AGE_MS_MAX + 1), "not_ready"),
+        (report("v2", age_ms=-REPORT_AGE_MS_MAX - 1), "not_ready"),
+        (report("v2", network=bytes(32)), "other_network"),
+    ):
+        refused = upgraded(*two, third)
+        assert (refused.status, refused.fresh, refused.state) == (status, False, START)
+    assert upgraded(*two, report("v2"), forger="v2").status == "bad_signature"
+
+
+def test_a_validator_that_is_too_old_does_not_decide_the_block() -> None:
+    with pytest.raises(OtherVersion):
+        upgraded(*(report(name, NEWEST + 1) for name in FOUR[:3]), protocol=NEWEST + 1)
+    assert upgraded(report("v0", NEWEST + 1), protocol=NEWEST + 1).status == "not_ready"
+
+
+def entry(*values: Value) -> bytes:
+    signed, stamp = sign_bodies(WHO[FOUNDER], NETWORK, [body_of(value) for value in values], [bytes(16)] * len(values))
+    return entry_of(WHO[FOUNDER].node_id, signed, [stamp])
+
+
+def test_validators_drop_whole_the_entries_that_those_of_0_2_0_cannot_read() -> None:
+    transfer, upgrade = made(TransferCredits, network=NETWORK), Upgrade(NETWORK, 10, ())
+    bundle = msgspec.structs.replace(seeded("new").bundle, dateless=True, created_ms=0)
+    for readable in (transfer, upgrade):
+        assert EntryReader(NETWORK).take(START, entry(readable)).transactions[0].value == readable
+    for unreadable in (upgrade, made(Register, network=NETWORK, bundle=bundle)):
+        with pytest.raises(MalformedBytes):
+            EntryReader(NETWORK).take(START, entry(transfer, unreadable))

@@ -1,0 +1,98 @@
+"""A network goes from protocol 9 to 10 while its jobs run. `tests/releases/test_rolling.py` has real older nodes."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from tests.world.genesis import FOUNDER
+from tests.world.test_validators import private_job, until
+from tests.world.world import World, play
+
+from quorate import __version__
+from quorate.errors import InvalidField, OtherVersion, PolicyRefused
+from quorate.model.codec import decode
+from quorate.model.network import Checkpoint
+from quorate.model.outcome import Receipt
+from quorate.model.upgrade_views import UpgradeOrder
+from quorate.node.releases import Releases
+
+LEDGERS = pytest.mark.parametrize("validators", [0, 4], ids=["sequencer", "validators"])
+
+
+def releases(world: World, name: str = FOUNDER) -> Releases:
+    return world.computers[name].node.part(Releases)
+
+
+def protocol_in(receipt: Receipt) -> int:
+    return decode(receipt.settlement.checkpoints[0].body, Checkpoint).protocol
+
+
+def offered(world: World, name: str) -> set[int]:
+    offers = world.money.state.offers.values()
+    return {offer.protocol for offer in offers if offer.provider == world.computers[name].node_id}
+
+
+@LEDGERS
+def test_jobs_go_on_through_an_upgrade(validators: int) -> None:
+    async def story(world: World) -> None:
+        assert protocol_in(await private_job(world)) == 9
+        view = await releases(world, "p00").view()
+        assert (view.protocol, {(one.release, one.protocol) for one in view.members}) == (9, {(__version__, 10)})
+        working = asyncio.ensure_future(world.work(20))
+        await until(lambda: len(world.submitted) > 8 and world.money.open)
+        done = await releases(world).upgrade(UpgradeOrder())
+        assert (done.before, done.protocol, done.skipped) == (9, 10, ())
+        await working
+        assert protocol_in(await private_job(world)) == 10
+        assert offered(world, "p00") == {9, 10}
+        for computer in world.computers.values():
+            await computer.kill()
+            await computer.start()
+            assert computer.node.members.upgrades == {9: 0, 10: done.height}
+        again = await releases(world).upgrade(UpgradeOrder())
+        assert (again.before, again.height) == (10, done.height)
+
+    world = play(story, protocol=9, validators=validators, providers=4)
+    assert set(world.ends()) == {"completed"}
+
+
+@LEDGERS
+def test_an_upgrade_waits_for_a_member_that_is_down_unless_told_otherwise(validators: int) -> None:
+    async def story(world: World) -> None:
+        await world.computers["p03"].kill()
+        await asyncio.sleep(15)
+        with pytest.raises(OtherVersion, match=r"p03 cannot be reached; fix: .* --skip-absent"):
+            await releases(world).upgrade(UpgradeOrder())
+        assert world.money.state.protocol == 9
+        assert (await releases(world).upgrade(UpgradeOrder(skip_absent=True))).skipped == ("p03",)
+        await world.computers["p03"].start()
+        await until(lambda: 10 in offered(world, "p03"))
+        await world.join("p04")
+        await until(lambda: offered(world, "p04") == {10})
+        await private_job(world)
+
+    play(story, protocol=9, validators=validators, providers=4)
+
+
+def test_a_validator_that_is_down_is_never_skipped() -> None:
+    async def story(world: World) -> None:
+        await world.computers["v3"].kill()
+        await asyncio.sleep(15)
+        with pytest.raises(OtherVersion, match="v3 cannot be reached; fix: on each of them: install"):
+            await releases(world).upgrade(UpgradeOrder(skip_absent=True))
+        await world.computers["v3"].start()
+
+    assert play(story, protocol=9, validators=4, providers=3).money.state.protocol == 9
+
+
+def test_only_the_founder_upgrades_and_only_forwards() -> None:
+    async def story(world: World) -> None:
+        with pytest.raises(PolicyRefused, match="only the founder"):
+            await releases(world, "p00").upgrade(UpgradeOrder())
+        with pytest.raises(InvalidField, match="never goes back"):
+            await releases(world).upgrade(UpgradeOrder(9))
+        with pytest.raises(InvalidField, match="install a newer release"):
+            await releases(world).upgrade(UpgradeOrder(99))
+
+    play(story, providers=3)
