@@ -2,27 +2,35 @@
 
 from __future__ import annotations
 
+import contextlib
 from typing import Any
 
 from quorate.client.address import courier_for
 from quorate.client.anonymous import client_of_job
 from quorate.doors import verbs
+from quorate.model.outcome import Delivered
 from quorate.node.config import home_folder
+from quorate.node.home import FIRST_JOBS
 
 
 async def sealed_copies(job: str) -> list[dict[str, Any]]:
     """The member, digest and size of each copy. Raises NotFinished, or the JobError that ended the job."""
+    if (folder := home_folder() / FIRST_JOBS).is_dir():
+        from quorate.legacy.archive import JobArchive
+        from quorate.legacy.job_rows import outcome_of
+
+        with contextlib.closing(JobArchive(folder)) as archive:
+            for old in archive.beginning(job):
+                copies = outcome_of(archive.row(old)).delivered
+                return [_described(copy, archive.blob(copy.result_digest) or b"") for copy in copies]
     anonymous = client_of_job(job)
     courier = anonymous.courier if anonymous else courier_for(home_folder())
     try:
         view = await courier.ask(verbs.result, verbs.JobName(job))
-        return [
-            {
-                "member": copy.member.hex(),
-                "blob": copy.result_digest.hex(),
-                "bytes": len(await courier.get(copy.result_digest)),
-            }
-            for copy in view.delivered
-        ]
+        return [_described(copy, await courier.get(copy.result_digest)) for copy in view.delivered]
     finally:
         await courier.close()
+
+
+def _described(copy: Delivered, blob: bytes) -> dict[str, Any]:
+    return {"member": copy.member.hex(), "blob": copy.result_digest.hex(), "bytes": len(blob)}

@@ -195,13 +195,26 @@ def _print_answer(report: AnswerCheck, source: str) -> None:
 
 def _verify_job(asked: VerifyQuestion) -> int:
     asked.refuse_demands()
-    pinned, source = pinned_network(asked.network_id)
+    pinned, source = _first_network(asked) or pinned_network(asked.network_id)
     report = _with_proof(check_data(asked.data, pinned), asked.data, pinned, asked.file, asked.demands.verifier)
     if asked.output.json:
         render.say_json({**report.to_dict(), "pinned_by": source})
     else:
         print_report(report, source)
     return CODES[report.outcome]
+
+
+def _first_network(asked: VerifyQuestion) -> tuple[Digest, str] | None:
+    """For a receipt of release 0.1.0: the id that the network of this home has, or had before its migration."""
+    from quorate.node.home import home_path
+    from quorate.receipt.verify import is_of_first_release
+
+    if asked.network_id or not is_of_first_release(asked.data):
+        return None
+    from quorate.legacy.receipts import network_under
+
+    network = network_under(Path(home_path()))
+    return (network, home_path()) if network else None
 
 
 def _is_proof_file(path: Path, demands: ProofDemands) -> bool:

@@ -25,10 +25,12 @@ async def status_of(courier: Courier, job: str) -> JobView:
     return view
 
 
-async def head_of(courier: Courier, ask: AskContract) -> ContractHead:
+async def head_of(courier: Courier, ask: AskContract, genesis: Genesis) -> ContractHead:
     """A call is built from this answer, and its deposit goes to the contract that the answer names."""
     told = await courier.ask(verbs.contract, ask)
-    if told.head is None or {told.contract, value_digest(told.head.deployment)} != {ask.contract}:
+    carried = next((value_digest(one.deployment) for one in genesis.contracts if one.contract == ask.contract), None)
+    deployment = told.head and value_digest(told.head.deployment)
+    if (told.contract, deployment) != (ask.contract, carried or ask.contract):
         raise _another("contract")
     return told
 

@@ -91,7 +91,7 @@ from quorate.model.views import (
 )
 from quorate.mpc.blame import Blame
 from quorate.node.config import home_folder, load_genesis
-from quorate.node.home import spans_machines
+from quorate.node.home import FIRST_JOBS, spans_machines
 from quorate.privacy.tier import JobKeys
 from quorate.verify.methods import method_of
 
@@ -121,9 +121,18 @@ async def aconnect(home: Home = None, user: str = USER) -> Client:
     except BaseException:
         await courier.close()
         raise
-    client = Client(Parties(notary.network, notary.identity.node_id, node), notary, keyring, courier, folder)
+    parties = Parties(notary.network, notary.identity.node_id, node)
+    client = _client_for(folder)(parties, notary, keyring, courier, folder)
     client.placer.may_ask = runs_jobs and not courier.signs_in
     return client
+
+
+def _client_for(home: Path) -> type[Client]:
+    if not (home / FIRST_JOBS).is_dir():
+        return Client
+    from quorate.legacy.client import CarriedClient
+
+    return CarriedClient
 
 
 class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watching):
@@ -383,7 +392,7 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
         ask = AskContract(
             network=self.parties.network, contract=digest_named(contract, "contract"), accounts=tuple(accounts)
         )
-        return await head_of(self._courier, ask)
+        return await head_of(self._courier, ask, self.genesis)
 
     async def contract_state(self, contract: str) -> dict[bytes, bytes]:
         """The entries of the contract's state, by key."""

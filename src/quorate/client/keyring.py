@@ -342,18 +342,23 @@ class Keyring:
     def submitted(self, key: str, fingerprint: Digest) -> JobId | None:
         """The job that was submitted under `key`; None if there is none. Raises IdempotencyConflict if `key` was used
         for another draft (R14)."""
-        path = self._reference(key)
-        if not path.exists():
-            return None
-        try:
-            found = decode(read_secret(path), Submitted)
-        except MalformedBytes:
-            raise WrongKey(f"{path} is damaged", field="key", fix="choose another client key") from None
-        if found.fingerprint != fingerprint:
+        found = self._noted_under(key)
+        if found and found.fingerprint != fingerprint:
             raise IdempotencyConflict(
                 "this client key was used for another job", field="key", fix="choose another client key"
             )
-        return found.job
+        return found.job if found else None
+
+    def job_under(self, key: str) -> JobId | None:
+        """The job that was submitted under `key`, whatever its draft was."""
+        return found.job if (found := self._noted_under(key)) else None
+
+    def _noted_under(self, key: str) -> Submitted | None:
+        path = self._reference(key)
+        try:
+            return decode(read_secret(path), Submitted) if path.exists() else None
+        except MalformedBytes:
+            raise WrongKey(f"{path} is damaged", field="key", fix="choose another client key") from None
 
     def remember(self, key: str, job: JobId, fingerprint: Digest) -> None:
         """Records that `key` stands for `job`. Raises IdempotencyConflict if another process took the key meanwhile."""

@@ -24,7 +24,7 @@ _DIGITS = {letter: value for value, letter in enumerate(_ALPHABET)}
 
 def did_key(bundle: KeyBundle) -> str:
     """The did:key of a bundle."""
-    code = BUNDLE_CODE if bundle.created_ms else _CODES.get(bundle.suite, BUNDLE_CODE)
+    code = BUNDLE_CODE if bundle.created_ms or bundle.dateless else _CODES.get(bundle.suite, BUNDLE_CODE)
     payload = encode(bundle) if code == BUNDLE_CODE else bundle.ed25519 or bundle.ml_dsa
     return PREFIX + _base58(_varint(code) + payload)
 

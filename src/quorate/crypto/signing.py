@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import lru_cache
 from hmac import compare_digest
+from typing import Annotated
 
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric import ed25519, mldsa
@@ -24,6 +25,7 @@ from quorate.crypto.digests import KEY_BYTES, digest, value_digest
 from quorate.errors import BadSignature, InvalidField, MalformedBytes, PolicyRefused
 from quorate.model.codec import Value, decode, encode, noun, noun_in
 from quorate.model.identity import PUBLIC_BYTES, SIGNATURE_BYTES, KeyBundle, Suite
+from quorate.model.protocols import Since
 from quorate.model.units import Digest, Hash, KeyBytes, Millis, Ms, Node, NodeId
 
 UNDATED_MS = Millis(0)
@@ -42,6 +44,9 @@ _ML_DSA: dict[Suite, tuple[Callable[[bytes], MlDsaPublic], Callable[[bytes], MlD
 }
 
 
+_DATELESS_ENTRIES = b"\x68dateless\xf5\x6acreated_ms\x00"
+
+
 class _SecretKeys(Value, frozen=True, tag="secret_keys"):
     """The content of an identity file: the seeds of the components and a digest over everything. Without the digest, a
     damaged seed would give a valid but different identity.
@@ -54,6 +59,7 @@ class _SecretKeys(Value, frozen=True, tag="secret_keys"):
     ed25519: KeyBytes
     ml_dsa: KeyBytes
     check: Hash
+    dateless: Annotated[bool, Since(10)] = False
 
     def __repr__(self) -> str:
         return f"_SecretKeys({self.suite})"
@@ -92,6 +98,9 @@ def check_bundle(bundle: KeyBundle) -> None:
 @lru_cache(maxsize=8192)
 def node_id(bundle: KeyBundle) -> NodeId:
     """The id of an account with these first keys: the digest of the bundle."""
+    if bundle.dateless and not bundle.created_ms:
+        # Release 0.1.0 wrote a map of five entries. The two others have the longest keys, so they come last.
+        return NodeId(digest(noun(bundle), b"\xa5" + encode(bundle)[1:].removesuffix(_DATELESS_ENTRIES)))
     return NodeId(value_digest(bundle))
 
 
@@ -114,7 +123,15 @@ class Identity:
 
     __slots__ = ("_classical", "_quantum", "_seeds", "bundle", "node_id")
 
-    def __init__(self, suite: Suite, ed25519_seed: bytes, ml_dsa_seed: bytes, created_ms: Millis = UNDATED_MS) -> None:
+    def __init__(
+        self,
+        suite: Suite,
+        ed25519_seed: bytes,
+        ml_dsa_seed: bytes,
+        created_ms: Millis = UNDATED_MS,
+        *,
+        dateless: bool = False,
+    ) -> None:
         sizes = tuple(KEY_BYTES if size else 0 for size in PUBLIC_BYTES[suite])
         if (len(ed25519_seed), len(ml_dsa_seed)) != sizes:
             raise _bad_key_file("a seed of the wrong size")
@@ -126,6 +143,7 @@ class Identity:
             created_ms=created_ms,
             ed25519=self._classical.public_key().public_bytes_raw() if self._classical else b"",
             ml_dsa=self._quantum.public_key().public_bytes_raw() if self._quantum else b"",
+            dateless=dateless,
         )
         self.node_id = node_id(self.bundle)
 
@@ -153,7 +171,7 @@ class Identity:
             secret.check, _seed_check(secret.suite, secret.created_ms, secret.ed25519, secret.ml_dsa)
         ):
             raise _bad_key_file("damaged")
-        return cls(secret.suite, secret.ed25519, secret.ml_dsa, secret.created_ms)
+        return cls(secret.suite, secret.ed25519, secret.ml_dsa, secret.created_ms, dateless=secret.dateless)
 
     @classmethod
     def _later(cls, file: _LaterKeys) -> Identity:
@@ -163,7 +181,7 @@ class Identity:
 
     def for_account(self, account: NodeId) -> Identity:
         """The same keys, signing for an account whose first keys they replace."""
-        later = Identity(self.bundle.suite, *self._seeds, self.bundle.created_ms)
+        later = Identity(self.bundle.suite, *self._seeds, self.bundle.created_ms, dateless=self.bundle.dateless)
         later.node_id = account
         return later
 
@@ -186,7 +204,7 @@ class Identity:
     def _seed_bytes(self) -> bytes:
         suite, created_ms, (classical, quantum) = self.bundle.suite, self.bundle.created_ms, self._seeds
         check = _seed_check(suite, created_ms, classical, quantum)
-        return encode(_SecretKeys(suite=suite, created_ms=created_ms, ed25519=classical, ml_dsa=quantum, check=check))
+        return encode(_SecretKeys(suite, created_ms, classical, quantum, check, self.bundle.dateless))
 
     def sign(self, domain: str, network: bytes, signed: Digest) -> bytes:
         """The signature over `signed` as a `domain` of `network`: the Ed25519 part, then the ML-DSA part."""

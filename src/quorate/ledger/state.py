@@ -430,6 +430,20 @@ def _founders(genesis: Genesis) -> tuple[Table[NodeId, Account], Table[bytes, No
     return accounts, components, ids
 
 
+def _first_contracts(
+    genesis: Genesis, ids: Table[bytes, bytes]
+) -> tuple[Table[Digest, ContractRecord], Table[bytes, bytes]]:
+    """The first `contracts`, and `ids` with theirs. The founder's node has their bytes."""
+    contracts: Table[Digest, ContractRecord] = Table()
+    for item in genesis.contracts:
+        if item.contract[:ID_BYTES] in ids:
+            raise InvalidField("its id is taken", field="contracts", fix="name each contract once")
+        holders = (genesis.joining.authority,)
+        record = ContractRecord(item.deployment, item.state, item.version, item.balance_micro, holders, storage_micro=0)
+        contracts, ids = contracts.put(item.contract, record), ids.put(item.contract[:ID_BYTES], item.contract)
+    return contracts, ids
+
+
 def genesis_state(genesis: Genesis, past: Past | None = None) -> State:
     """The state before the first block. Raises InvalidField or BadSignature for an invalid genesis."""
     network = value_digest(genesis)
@@ -437,7 +451,9 @@ def genesis_state(genesis: Genesis, past: Past | None = None) -> State:
     accounts, components, ids = _founders(genesis)
     if genesis.joining.authority in accounts and genesis.joining.treasury not in accounts:
         raise InvalidField("no account of the genesis", field="treasury", fix="name one, such as the authority's")
+    contracts, ids = _first_contracts(genesis, ids)
     supply = sum(item.balance_micro + item.stake_micro for item in genesis.accounts)
+    supply += sum(item.balance_micro for item in genesis.contracts)
     if supply > AMOUNT_MAX:
         raise InvalidField(str(supply), field="accounts", limit=f"{AMOUNT_MAX} micro-credits in all")
     return State(
@@ -451,7 +467,7 @@ def genesis_state(genesis: Genesis, past: Past | None = None) -> State:
         accounts=accounts,
         components=components,
         changes=Table(),
-        contracts=Table(),
+        contracts=contracts,
         ids=ids,
         offers=Table(),
         offers_version=0,

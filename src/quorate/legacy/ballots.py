@@ -233,7 +233,7 @@ class _Draft:
         return Ballots(rounds, received)
 
 
-def short(member: NodeId) -> str:
+def short(member: bytes) -> str:
     return member.hex()[:16]
 
 

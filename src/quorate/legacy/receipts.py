@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable
+from pathlib import Path
 from typing import NamedTuple
 
 import msgspec
 
+from quorate.crypto.digests import value_digest
 from quorate.crypto.sealing import check_out_key, public_result_tag, result_tag
 from quorate.errors import BadCommitment, MalformedBytes, QuorateError
 from quorate.legacy.exam import Case
@@ -35,6 +38,7 @@ from quorate.legacy.trust import (
 )
 from quorate.legacy.values import (
     Checkpoint,
+    Genesis,
     Receipt,
 )
 from quorate.model.codec import decode, encode
@@ -42,6 +46,7 @@ from quorate.model.units import (
     Digest,
     Millis,
 )
+from quorate.node.home import FIRST_JOBS
 from quorate.receipt.verify import Finding, ReceiptCheck, StepResult
 
 FORMAT = "quorate receipt 1"
@@ -223,3 +228,11 @@ def check_json(
     except MalformedBytes as fault:
         return _invalid(0, f"step 0, form: {fault}", (StepResult(0, "form", False, str(fault)),))
     return check(receipt, network=network, checkpoint=checkpoint, now_ms=now_ms)
+
+
+def network_under(home: Path) -> Digest | None:
+    """The id of the network of release 0.1.0 that `home` has, or had before its migration."""
+    for path in (home / FIRST_JOBS / "network.cbor", home / "network.cbor"):
+        with contextlib.suppress(OSError, MalformedBytes):
+            return value_digest(decode(path.read_bytes(), Genesis))
+    return None

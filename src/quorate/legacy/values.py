@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Literal
+from typing import Annotated, ClassVar, Literal
 
 import msgspec
 
@@ -50,7 +50,7 @@ class KeyBundle(Value, frozen=True, tag="key_bundle"):
 
     def today(self) -> identity.KeyBundle:
         """The same keys in today's form, with the same id."""
-        return identity.KeyBundle(self.suite, Millis(0), self.ed25519, self.ml_dsa)
+        return identity.KeyBundle(self.suite, Millis(0), self.ed25519, self.ml_dsa, dateless=True)
 
 
 def node_id(bundle: KeyBundle) -> NodeId:
@@ -369,6 +369,8 @@ class RoundRecord(Part, frozen=True):
 
 class Receipt(Value, frozen=True, tag="receipt"):
     size_max = 16 * MIB
+    proved: ClassVar[None] = None
+    """Readers of today's receipts ask this. Release 0.1.0 had no proofs of runs."""
     simulated: Annotated[tuple[Word, ...], Many]
     trust: Annotated[tuple[Annotated[str, msgspec.Meta(max_length=512)], ...], Many]
     genesis: Genesis

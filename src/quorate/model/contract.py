@@ -13,7 +13,7 @@ from quorate.errors import InvalidField
 from quorate.model.codec import Part, Value
 from quorate.model.demands import Proof
 from quorate.model.program import TIER_LIMITS, Program
-from quorate.model.units import AMOUNT_MAX, KIB, MIB, Bytes32, Count, Hash, Node, Word
+from quorate.model.units import AMOUNT_MAX, KIB, MIB, Bytes32, Count, Hash, Micro, Node, Word
 
 FUNCTIONS_MAX: Final = 64
 PARAMETERS_MAX: Final = 16
@@ -135,3 +135,14 @@ class Deployment(Value, frozen=True, tag="deployment"):
     contract: Contract
     proof: Proof
     nonce: Bytes32
+
+
+class GenesisContract(Part, frozen=True):
+    """A contract that a network takes over from one of release 0.1.0, with its head. It keeps the id `contract`, which
+    is not the digest of `deployment`: that release wrote no proof into a deployment."""
+
+    contract: Hash
+    deployment: Deployment
+    state: Hash
+    version: Count
+    balance_micro: Micro

@@ -6,9 +6,11 @@ sizes come from RFC 8032 (Ed25519) and FIPS 204 (ML-DSA).
 """
 
 from enum import StrEnum
+from typing import Annotated
 
 from quorate.errors import InvalidField
 from quorate.model.codec import Value
+from quorate.model.protocols import Since
 from quorate.model.units import KeyBytes, Ms
 
 
@@ -51,7 +53,8 @@ SIGNATURE_BYTES: dict[Suite, tuple[int, int]] = {
 
 class KeyBundle(Value, frozen=True, tag="key_bundle"):
     """All public keys of one identity. A component that the suite does not use is empty. `created_ms` distinguishes a
-    new bundle from an earlier one. The digest of an account's first bundle is its NodeId."""
+    new bundle from an earlier one. The digest of an account's first bundle is its NodeId. Keys from release 0.1.0
+    are `dateless`. Their NodeId is the digest of the bundle as that release wrote it, without these two fields."""
 
     size_max = 4096
 
@@ -59,6 +62,7 @@ class KeyBundle(Value, frozen=True, tag="key_bundle"):
     created_ms: Ms
     ed25519: KeyBytes
     ml_dsa: KeyBytes
+    dateless: Annotated[bool, Since(10)] = False
 
     def __post_init__(self) -> None:
         """Each key has the size of its algorithm in `suite`. It is empty if the suite does not use it."""

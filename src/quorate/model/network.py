@@ -8,6 +8,7 @@ import msgspec
 
 from quorate.errors import AboveCap, InvalidField, TooLarge
 from quorate.model.codec import Part, Value, decode, entry_in
+from quorate.model.contract import GenesisContract
 from quorate.model.identity import KeyBundle
 from quorate.model.job import Job, JobLimits
 from quorate.model.protocols import OLDEST, Since, require_spoken
@@ -112,7 +113,7 @@ class Genesis(Value, frozen=True, tag="genesis"):
     term of an agreement; stake takes a day longer to come back. With `hubs`, nodes talk through some public nodes, and
     not each with each. After a payer has closed a channel, the payee has `channel_window_ms` to show a higher
     voucher. `verifier` is the digest of the file with which the proofs of jobs are made and checked. A network without
-    one has no proof `stark`."""
+    one has no proof `stark`. `contracts` are there from the start."""
 
     version: Count
     name: Word
@@ -137,6 +138,7 @@ class Genesis(Value, frozen=True, tag="genesis"):
     epoch_ms: Annotated[int, msgspec.Meta(ge=1, le=31_536_000_000)]
     created_ms: Ms
     seed: Bytes32
+    contracts: Annotated[tuple[GenesisContract, ...], Since(10)] = ()
 
     def __post_init__(self) -> None:
         """The fraction `threshold` is more than a half and at most 1."""

@@ -6,6 +6,8 @@ import os
 
 DOOR = "node/door.sock"
 """The socket of the user's node under QUORATE_HOME."""
+FIRST_JOBS = "node/release-0.1.0"
+"""The finished jobs of a home that came from that release (`legacy/archive.py`)."""
 WARM = "warm"
 """The folder under QUORATE_HOME with the sockets and records of warm processes (`cli/warm/`)."""
 AGENTS, MAIN_AGENT, AGENT_SOCKET = "agents", "main", "agent.sock"

@@ -29,7 +29,7 @@ Registrations and revocations are those at the checkpoint that the report names.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import Any, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple, cast
 
 import msgspec
 
@@ -156,6 +156,8 @@ def check(
 ) -> ReceiptCheck:
     """The report on `receipt`. A bad receipt gives a report too, not an exception. Pass a `checkpoint` that you trust
     to detect a ledger with two histories. With `now_ms`, the report notes a receipt from the future."""
+    if not isinstance(receipt, Receipt):
+        return _first_release().check(receipt, network=network, checkpoint=checkpoint, now_ms=now_ms)
     if receipt.verdict.rule == (own := method_of(OWN)).rule:
         return ReceiptCheck(outcome="unauthenticated", step=-1, line=own.trusted(receipt.verdict), steps=(), network="")
     exam, pins, steps = Exam(receipt), Pins(network, checkpoint), []
@@ -269,6 +271,9 @@ def _check_simulated(exam: Exam) -> str:
 def check_result(receipt: Receipt, output: bytes, tag_key: bytes = b"") -> None:
     """Checks that `output` (the canonical bytes of an Output) is the accepted result. Call `verify` on the receipt
     first. A private job needs its disclosed result key K_out (R1). Raises BadCommitment or BadSeal."""
+    if not isinstance(receipt, Receipt):
+        _first_release().check_result(receipt, output, tag_key)
+        return
     exam = Exam(receipt)
     vote = receipt.verdict.vote
     if vote is None:
@@ -294,6 +299,8 @@ class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 def to_json(receipt: Receipt) -> bytes:
     """The receipt as a file: indented JSON, bytes in base64."""
+    if not isinstance(receipt, Receipt):
+        return _first_release().to_json(receipt)
     return msgspec.json.format(_plain_json(receipt), indent=1) + b"\n"
 
 
@@ -314,6 +321,8 @@ def from_json(data: bytes) -> Receipt:
     except MalformedBytes:
         raise
     except (msgspec.MsgspecError, QuorateError, RecursionError, ValueError) as fault:
+        if is_of_first_release(data):
+            return cast(Receipt, _first_release().from_json(data))
         raise _unreadable(data, fault) from None
     if plain.strip() != _plain_json(receipt) or file.format != FORMAT:
         raise MalformedBytes("not the one form of a receipt file", field="receipt", limit=FORMAT, evidence=data[:256])
@@ -360,6 +369,13 @@ class _FirstFile(msgspec.Struct, frozen=True):
     receipt: _FirstReceipt
 
 
+def _first_release() -> Any:
+    """The reader of release 0.1.0. Its receipts have a class of their own, which each function here hands on to it."""
+    from quorate.legacy import receipts
+
+    return receipts
+
+
 def is_of_first_release(data: bytes) -> bool:
     """Only a receipt of release 0.1.0 has a `delivery`, and a genesis without a version."""
     try:
@@ -381,9 +397,5 @@ def check_json(
     try:
         receipt = from_json(data)
     except MalformedBytes as fault:
-        if len(data) <= JSON_BYTES_MAX and is_of_first_release(data):
-            from quorate.legacy import receipts
-
-            return receipts.check_json(data, network=network, checkpoint=checkpoint, now_ms=now_ms)
         return _invalid(0, f"step 0, form: {fault}", (StepResult(0, "form", False, str(fault)),))
     return check(receipt, network=network, checkpoint=checkpoint, now_ms=now_ms, proof=proof)

@@ -20,7 +20,7 @@ from typing import Any, NamedTuple, NoReturn
 import msgspec
 
 from quorate import __version__
-from quorate.crypto.digests import value_digest
+from quorate.crypto.signing import node_id
 from quorate.errors import (
     DISK_FULL_CODES,
     ClockSkew,
@@ -405,5 +405,5 @@ def disk_errors(home: Path) -> Iterator[None]:
 def node_ids(home: Path) -> dict[str, str]:
     """The id of each process of a local network, by its name. `quorate explain` shows its beginning."""
     genesis = load_genesis(home)
-    names = {account.name: value_digest(account.bundle).hex() for account in genesis.accounts}
-    return {**names, "sequencer": value_digest(genesis.ledger[0]).hex()}
+    names = {account.name: node_id(account.bundle).hex() for account in genesis.accounts}
+    return {**names, "sequencer": node_id(genesis.ledger[0]).hex()}

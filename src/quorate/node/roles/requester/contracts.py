@@ -57,6 +57,8 @@ class ContractDesk:
         self._asking: defaultdict[Digest, list[asyncio.Future[ContractHead]]] = defaultdict(list)
         self._posting: dict[bytes, asyncio.Future[Answer]] = {}
         self._prices: OrderedDict[Digest, tuple[Prices, ...]] = OrderedDict()
+        for one in shell.genesis.contracts:  # no other node has their bytes yet
+            hold_head(shell.calendar, one.contract, one.version, one.deployment.contract.program, one.state)
 
     async def head(self, ask: AskContract) -> ContractHead:
         """The head of a contract. Its program and state are in the local store when this returns. Raises

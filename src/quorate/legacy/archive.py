@@ -1,0 +1,181 @@
+"""The jobs of release 0.1.0 in a home of today: a copy of the old node's folder, with a list of its jobs.
+
+Their ids are digests of values that today's node does not read, so they stay as they are. Nothing writes here again.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sqlite3
+from collections.abc import Iterator
+from itertools import islice
+from pathlib import Path
+
+import msgspec
+from msgspec.structs import replace
+
+from quorate.crypto.batch import draw_salts, sign_bodies
+from quorate.crypto.digests import body_digest, digest, value_digest
+from quorate.crypto.sealing import public_result_tag
+from quorate.errors import NotFinished
+from quorate.legacy.balances import Books
+from quorate.legacy.exam import Case, signed_parts
+from quorate.legacy.job_rows import JobOutline, JobRow, Round, paid_by
+from quorate.legacy.keys import identity_in
+from quorate.legacy.rules import drawn_members, verdict_of
+from quorate.legacy.stores import STORE, OldStore, damaged, reading
+from quorate.legacy.trust import simulated_list, trust_list
+from quorate.legacy.values import Assignment, DeliveryAck, Genesis, Receipt, RoundRecord, Signed, node_id
+from quorate.model.codec import Value, decode, encode, noun
+from quorate.model.listing import JobFilter
+from quorate.model.signature import Stamp
+from quorate.model.units import Digest
+
+_BACKWARDS = bytes(reversed(range(256)))
+_LIST = "CREATE TABLE listed (place BLOB, job BLOB, state TEXT, PRIMARY KEY (place, job)) WITHOUT ROWID"
+_PAID = "paid_unheard"
+
+
+def place_of(submitted_ms: int, job: bytes) -> bytes:
+    """The cursor behind a job, as today's node makes it. The newest job has the least."""
+    return (submitted_ms.to_bytes(6) + job[:8]).translate(_BACKWARDS)
+
+
+def make_list(folder: Path, books: Books) -> int:
+    """Adds the list to a copied store, and what was paid for jobs that it has as unsettled. Counts the jobs.
+    Raises WorldError if the node has heard of a settlement that the ledger lacks, such as an older copy of it."""
+    decoder, unsettled = msgspec.msgpack.Decoder(JobOutline), []
+
+    def listed(database: sqlite3.Connection) -> Iterator[tuple[bytes, bytes, str]]:
+        for (value,) in database.execute("SELECT value FROM rows WHERE kind = 'job'"):
+            job = decoder.decode(value)
+            if job.settlement and not books.has_settled(job.agreement_id):
+                raise damaged("the ledger", f"it lacks the settlement of job {job.job_id.hex()[:16]}")
+            if not job.settlement and (ruled := books.settlement(job.agreement_id)):
+                unsettled.append((_PAID, job.job_id, paid_by(ruled).to_bytes(8)))
+            yield place_of(job.submitted_ms, job.job_id), job.job_id, job.ending
+
+    with contextlib.closing(sqlite3.connect(folder / STORE)) as database, database:
+        database.execute(_LIST)
+        count = database.executemany("INSERT INTO listed VALUES (?, ?, ?)", listed(database)).rowcount
+        database.executemany("INSERT INTO rows VALUES (?, ?, ?)", unsettled)
+    return count
+
+
+class JobArchive:
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._store = OldStore(folder)
+
+    def close(self) -> None:
+        self._store.close()
+
+    def beginning(self, text: str) -> list[bytes]:
+        """Up to two ids that begin with these hexadecimal digits."""
+        ask = "SELECT key FROM rows WHERE kind = 'job' AND key BETWEEN ? AND ? LIMIT 2"
+        with reading(self._folder / STORE):
+            ends = [bytes.fromhex(text.ljust(64, digit)) for digit in "0f"]
+            return [key for (key,) in self._store.database.execute(ask, ends)]
+
+    def listed(self, wanted: JobFilter, after: bytes, limit: int) -> list[bytes]:
+        """The ids that follow the place `after`, newest first."""
+        ask = "SELECT job, state FROM listed WHERE place > ? AND place <= ? ORDER BY place"
+        with reading(self._folder / STORE):
+            rows = self._store.database.execute(
+                ask, (after, place_of(min(max(wanted.since_ms, 0), 2**48 - 1), bytes(8)))
+            )
+            return list(islice((job for job, state in rows if wanted.admits(state, "", job)), limit))
+
+    def row(self, job: bytes) -> JobRow:
+        with reading(self._folder / STORE):
+            row = msgspec.msgpack.decode(self._kept("job", job), type=JobRow)
+            if body_digest("job", row.job.body) != job:
+                raise damaged(self._folder / STORE, f"job {job.hex()[:16]} has the text of another")
+            return replace(row, paid_unheard_micro=int.from_bytes(self._store.load(_PAID, job) or b""))
+
+    def blob(self, named: bytes) -> bytes | None:
+        with reading(self._folder / STORE):
+            return self._store.blob(named)
+
+    def _kept(self, kind: str, key: bytes) -> bytes:
+        if (value := self._store.load(kind, key)) is None:
+            raise damaged(self._folder / STORE, f"it lacks {kind} {key.hex()[:16]}")
+        return value
+
+    def receipt(self, row: JobRow) -> Receipt:
+        """The receipt, as release 0.1.0 wrote it. Its node signed its own statements again each time."""
+        if not (row.agreement_signed and row.roster and row.escrow and row.terms and row.ended_ms):
+            said = "a receipt exists only if the job has ended, and if money was reserved for it"
+            raise NotFinished(said, field="job", fix="run the job again")
+        with reading(self._folder / STORE):
+            genesis = decode((self._folder / "network.cbor").read_bytes(), Genesis)
+            own, stamps = self._signed_again(row, value_digest(genesis))
+            named = {entry.provider: entry.offer for entry in row.roster.entries}
+            offers = [self._kept("offer", named[one]) for one in drawn_members(row.terms, row.roster, row.beacon)]
+            draft = Receipt(
+                simulated=(),
+                trust=(),
+                genesis=genesis,
+                job=row.job,
+                offers=tuple(msgspec.msgpack.decode(offer, type=Signed) for offer in offers),
+                roster=row.roster,
+                agreement=row.agreement_signed,
+                escrow=row.escrow,
+                rounds=tuple(_record(row, past, own) for past in row.rounds),
+                delivery=next((signed for signed in own.values() if signed.noun == "delivery_ack"), None),
+                verdict=verdict_of(row.terms, row.agreement_id, (), None, reexecuted=False),
+                outcome=self._agreed_output(row) if row.value.core.call else b"",
+                settlement=row.settlement,
+                bundles=(),
+                stamps=(),
+            )
+            draft = self._with_keys(replace(draft, verdict=Case(draft).ruling.verdict), stamps)
+        return replace(draft, trust=trust_list(draft), simulated=simulated_list(draft))
+
+    def _signed_again(self, row: JobRow, network: Digest) -> tuple[dict[Value, Signed], dict[Digest, Stamp]]:
+        said: list[Value] = [
+            one for past in row.rounds for one in (*_assignments(row, past), past.close, past.abort) if one
+        ]
+        if row.result_digest:
+            said.append(DeliveryAck(network, row.agreement_id, row.rounds[-1].number, Digest(row.result_digest)))
+        if not said:
+            return {}, {}
+        bodies = [(noun(one), value_digest(one), encode(one)) for one in said]
+        signed, stamp = sign_bodies(identity_in(self._folder), network, bodies, draw_salts(os.urandom, len(said)))
+        old = (Signed(it.noun, it.body, it.signer, it.stamp, it.index, it.salt, it.path) for it in signed)
+        return dict(zip(said, old, strict=True)), {value_digest(stamp): stamp}
+
+    def _agreed_output(self, row: JobRow) -> bytes:
+        vote = row.verdict.vote if row.verdict else None
+        copies = (self._store.blob(one.result_digest) for one in row.arrivals if one.stored)
+        return next((data for data in copies if data and vote and public_result_tag(data) == vote.tag), b"")
+
+    def _with_keys(self, draft: Receipt, own: dict[Digest, Stamp]) -> Receipt:
+        known = {node_id(one): one for one in (*draft.genesis.ledger, *(it.bundle for it in draft.genesis.accounts))}
+        signers, stamps = ({getattr(one, name) for one in signed_parts(draft)} for name in ("signer", "stamp"))
+        return replace(
+            draft,
+            bundles=tuple(known[key] for key in sorted(signers) if key in known),
+            stamps=tuple(own.get(key) or decode(self._kept("stamp", key), Stamp) for key in sorted(stamps)),
+        )
+
+
+def _assignments(row: JobRow, past: Round) -> list[Assignment]:
+    salt, wraps = digest("cohort-salt", row.secret, past.number.to_bytes(4)), {it.member: it.sealed for it in row.wraps}
+    cohort = digest("cohort", salt, *(slot.member for slot in past.slots[: past.drawn]))
+    place = row.value.core.network, row.agreement_id, past.number
+    return [Assignment(*place, slot.member, cohort, wraps.get(slot.member, b"")) for slot in past.slots]
+
+
+def _record(row: JobRow, past: Round, own: dict[Value, Signed]) -> RoundRecord:
+    opened = {slot.member: slot.opening for slot in past.slots if slot.opening}
+    return RoundRecord(
+        round=past.number,
+        assignments=tuple(own[one] for one in _assignments(row, past)),
+        acks=tuple(slot.ack for slot in past.slots if slot.ack),
+        commits=tuple(slot.commit for slot in past.slots if slot.commit),
+        close=own[past.close] if past.close else None,
+        abort=own[past.abort] if past.abort else None,
+        openings=tuple(opened[member] for member in (past.close.members if past.close else ()) if member in opened),
+    )
