@@ -33,6 +33,7 @@ from quorate.errors import (
     WorldError,
     WrongNetwork,
 )
+from quorate.jobs.refusals import is_about_clock, not_now
 from quorate.model.json_form import from_plain
 from quorate.model.views import NO_STAKE, NetworkView, NodeView
 from quorate.node.config import NodeConfig, check_socket_path, load_config, load_genesis
@@ -57,6 +58,7 @@ from quorate.node.site.processes import (
 )
 
 ENDS_MAX = 3
+CLOCKS_S = 10.0
 START_TIMEOUT_S = 50.0
 SEAT_S = 300.0
 """A validator takes a snapshot and catches up before it works."""
@@ -228,14 +230,16 @@ def await_service(home: Path, progress: Callable[[str], None], patience_s: float
     while True:
         view, waited_s = node_view(home), time.monotonic() - began
         trouble = trouble_of(home, view)
-        if trouble and (isinstance(trouble, NotAMember) or waited_s > patience_s):
+        # The clocks of members that are up vouch for the ledger's within moments.
+        until_s = min(patience_s, CLOCKS_S) if isinstance(trouble, ClockSkew) else patience_s
+        if trouble and (isinstance(trouble, NotAMember) or waited_s > until_s):
             raise trouble
         if view and view.waits_for == NO_STAKE:  # waiting does not bring one
             return view
         # Some providers may be away for long, so their offers are worth only a short wait.
         if view and not trouble and (not view.offers_missing or waited_s > QUIET_S):
             return view
-        if view and waited_s > QUIET_S and view.waits_for not in ("", said):
+        if view and waited_s > QUIET_S and view.waits_for not in ("", said) and not isinstance(trouble, ClockSkew):
             said = view.waits_for
             progress(f"waiting for {said}")
         time.sleep(0.05)
@@ -254,6 +258,8 @@ def trouble_of(home: Path, view: NodeView | None) -> QuorateError | None:
         return None
     if view.waits_for == NO_STAKE:
         return WorldError(f"runs, and waits for {NO_STAKE}", field="node")
+    if is_about_clock(cause := view.waits_for.removeprefix("the ledger: ")):
+        return not_now(cause)
     addresses = ", ".join(load_config(home / "node" / "config.json").connect)
     fix = (
         f"see {home / 'node' / 'log.txt'}"
