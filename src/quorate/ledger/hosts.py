@@ -30,7 +30,7 @@ def drawn_seats(state: State, needs: Sequence[str], beacon: Digest) -> list[Serv
     chosen: dict[str, NodeId] = {}
     for provider in panel_order(offers, digest("service node", beacon)):
         chosen.setdefault(state.accounts[provider].operator, provider)
-    fitting = _usual([offers[provider] for provider in chosen.values()])
+    fitting = _usual([offers[provider] for provider in chosen.values()], state.rules.engine_at_tie)
     busy = Counter(one for row in state.services.values() if row.is_live for one in row.record.members)
     seats = {
         offer.provider: ServiceSeat(offer.provider, state.accounts[offer.provider].operator, offer.seal_key, hosting)
@@ -63,11 +63,11 @@ def _standing(state: State, needs: Sequence[str]) -> dict[NodeId, Offer]:
     return found
 
 
-def _usual(offers: list[Offer]) -> list[Offer]:
+def _usual(offers: list[Offer], at_tie: str) -> list[Offer]:
     """Leaves out whoever is much too dear in any price, or counts fuel with another engine than most."""
     prices = {offer.provider: _prices(offer.hosting) for offer in offers if offer.hosting}
     limits = [dear_above(column) for column in zip(*prices.values(), strict=True)]
-    engine = common_engine([(offer.provider, offer.engine) for offer in offers], len(offers))
+    engine = common_engine([(offer.provider, offer.engine) for offer in offers], len(offers), at_tie)
     return [
         offer
         for offer in offers

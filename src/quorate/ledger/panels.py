@@ -54,7 +54,8 @@ def drawn_panel(state: State, key: Digest, block: BlockContext) -> Done:
     """Draws a panel with the entropy of `block`. Raises Refusal if there are not enough members."""
     record, now = state.contracts[key], block.time_ms
     beacon = digest("panel", block.entropy32, key)
-    offers, engine, cost_max = _eligible(_candidates(state, now, record.deployment.contract, beacon), record)
+    candidates = _candidates(state, now, record.deployment.contract, beacon)
+    offers, engine, cost_max = _eligible(candidates, record, state.rules.engine_at_tie)
     # Of more operators than the event has room for, the beacon decides who is in the draw.
     drawn = panel_order((offer.provider for offer in offers), beacon)[:ROSTER_MAX]
     panel = PanelRecord(drawn[:COHORT_MAX], beacon, len(drawn), engine, cost_max, now)
@@ -180,18 +181,18 @@ def _candidates(state: State, now: int, contract: Contract, beacon: Digest) -> l
     return list(chosen.values())
 
 
-def _eligible(offers: list[Offer], record: ContractRecord) -> tuple[list[Offer], str, int]:
+def _eligible(offers: list[Offer], record: ContractRecord, at_tie: str) -> tuple[list[Offer], str, int]:
     """The offers that may be drawn, their engine, and the highest price that is allowed from now on. `offers` has one
     of each operator. Removes offers that are much too expensive, so that one operator cannot make a contract too
     expensive to use, and those on another engine than most, because engines count cycles differently. What remains is
-    more than half of `offers`. Raises Refusal if these are too few, or if there is no common engine."""
+    at least half of `offers`. Raises Refusal if these are too few, or if there is no common engine."""
     contract, least = record.deployment.contract, least_of(record)
     cost_max = dear_above(call_cost(offer.prices, contract) for offer in offers) if offers else 0
     cost_max = min(cost_max, AMOUNT_MAX)  # nobody can pay more, and a snapshot has only 64 bits for a number
     cheap = [offer for offer in offers if call_cost(offer.prices, contract) <= cost_max]
     refuse_if(len(cheap) < least, Status.PANEL_TOO_SMALL, f"{len(cheap)} operators, {least} must agree")
     offered = [(offer.provider, agreed_engine(contract.kind, offer.engine)) for offer in cheap]
-    engine = common_engine(offered, len(offers))
+    engine = common_engine(offered, len(offers), at_tie)
     if engine is None:
         raise Refusal(Status.PANEL_TOO_SMALL, no_common_engine(offered, len(offers)))
     same = [offer for offer, (_, own) in zip(cheap, offered, strict=True) if own == engine]

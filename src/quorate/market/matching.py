@@ -182,7 +182,7 @@ def _match_call(
     least = method_of(method_of(core.proof).agreed(request.genesis)).least
     if len(request.panel) >= least:
         pool, others = _on_engine(request, fitting, core.call.engine)
-    else:  # The ledger has to draw a panel first. It will use the same rules.
+    else:  # The ledger has to draw a panel first. It will use the same rules; protocol 9 refuses a tie.
         pool, others, divided = _alike(request, fitting)
         if divided:
             return NoMatch("CohortTooLarge", divided, (*removed, *others))
@@ -322,8 +322,7 @@ def _alike(request: MatchRequest, listings: list[Listing]) -> _Alike:
     cheap, dear = _without_dear(request, listings)
     kind, count = request.job.core.program.kind, operators(listings)
     offered = [(item.operator, agreed_engine(kind, item.offer.engine)) for item in cheap]
-    # The ledger draws the members of a call, by the rule of its protocol.
-    engine = common_engine(offered, count, "" if request.job.core.call else RELEASED_ENGINE)
+    engine = common_engine(offered, count, RELEASED_ENGINE)
     if engine is None:
         return _Alike([], dear, no_common_engine(offered, count))
     same, others = _on_engine(request, cheap, engine)

@@ -26,14 +26,16 @@ class Since:
 
 
 class Rules(NamedTuple):
-    """With `offers_name_protocol`, the ledger takes only offers of providers that speak the protocol in force."""
+    """With `offers_name_protocol`, the ledger takes only offers of providers that speak the protocol in force.
+    Panels and seats are drawn on `engine_at_tie` if exactly half of the operators run it. It is empty for none."""
 
     offers_name_protocol: bool
+    engine_at_tie: str
 
 
 RULES: Mapping[int, Rules] = {
-    9: Rules(offers_name_protocol=False),
-    10: Rules(offers_name_protocol=True),
+    9: Rules(offers_name_protocol=False, engine_at_tie=""),
+    10: Rules(offers_name_protocol=True, engine_at_tie="wasmtime-50.0.1+c5d5de38c2ca6064"),
 }
 
 

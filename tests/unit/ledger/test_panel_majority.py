@@ -10,6 +10,7 @@ from tests.support.ledger_calls import QUORUM, Calls
 from tests.support.ledger_world import World
 from tests.support.values import TRUST, made
 
+from quorate.execute.engine import RELEASED_ENGINE
 from quorate.ledger.panels import panel_of
 from quorate.model.codec import decode
 from quorate.model.ledger_events import PanelDrawn
@@ -86,6 +87,17 @@ def test_a_third_does_not_get_the_panel_while_the_others_upgrade() -> None:
     event = drawn(calls, contract)
     assert event.engine == "engine 2"
     assert set(event.candidates) == {who.node_id for who in (*calls.world.providers[4:7], *calls.world.providers[8:])}
+
+
+@pytest.mark.parametrize(("version", "status"), [(9, "panel_too_small"), (10, "ok")])
+def test_from_protocol_10_the_released_engine_wins_a_tie(version: int, status: str) -> None:
+    world = World(providers=6, protocol=version)
+    for who, engine in zip(world.providers, [RELEASED_ENGINE, "unreleased-1"] * 3, strict=True):
+        world.stand(who, engine=engine, capabilities=("wasm:contract", "tier:light"))
+    calls = Calls(world)
+    contract = deployed(calls, **wasm(calls))
+    assert world.status(world.node, calls.drawing(contract)) == status
+    assert set(members(calls, contract)) == {who.node_id for who in world.providers[::2] if status == "ok"}
 
 
 def test_a_third_cannot_hold_up_the_others() -> None:

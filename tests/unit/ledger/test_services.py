@@ -10,6 +10,7 @@ from tests.support.ledger_members import removal, take
 from tests.support.ledger_services import MINUTE, TERMS, Hosted, host, hosts, opening, slot_named
 from tests.support.ledger_world import BALANCE, BOND, World
 
+from quorate.execute.engine import RELEASED_ENGINE
 from quorate.hosting.chain import first_head, milestone_of
 from quorate.ledger import invariants
 from quorate.ledger.obligations import obligations_of
@@ -69,6 +70,14 @@ def test_an_unfit_offer_is_not_drawn(unfit: dict[str, Any]) -> None:
     world = hosts(4)
     host(world, world.providers[0], **unfit)
     assert world.status(world.requester, opening(world, needs=("bytecode:contract",))) == "too_few_hosts"
+
+
+@pytest.mark.parametrize(("version", "status"), [(9, "too_few_hosts"), (10, "ok")])
+def test_from_protocol_10_the_released_engine_wins_a_tie(version: int, status: str) -> None:
+    world = hosts(8, protocol=version)
+    for who, engine in zip(world.providers, [RELEASED_ENGINE, "unreleased-1"] * 4, strict=True):
+        host(world, who, engine=engine)
+    assert world.status(world.requester, opening(world)) == status
 
 
 def test_an_operator_with_two_nodes_gets_one_seat() -> None:
