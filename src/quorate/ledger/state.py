@@ -38,6 +38,7 @@ from quorate.model.claim import Vote
 from quorate.model.contract import ID_BYTES, Deployment
 from quorate.model.dispute import Dispute
 from quorate.model.identity import KeyBundle
+from quorate.model.later import protocol_of
 from quorate.model.money import LeavingStake, Movement
 from quorate.model.network import Genesis
 from quorate.model.offer import Offer, Prices
@@ -448,6 +449,8 @@ def genesis_state(genesis: Genesis, past: Past | None = None) -> State:
     """The state before the first block. Raises InvalidField or BadSignature for an invalid genesis."""
     network = value_digest(genesis)
     require_spoken(genesis.version)
+    if (needed := protocol_of(genesis)) > genesis.version:
+        raise InvalidField(f"its fields need protocol {needed}", field="version", fix=f"found it with version {needed}")
     accounts, components, ids = _founders(genesis)
     if genesis.joining.authority in accounts and genesis.joining.treasury not in accounts:
         raise InvalidField("no account of the genesis", field="treasury", fix="name one, such as the authority's")

@@ -13,7 +13,7 @@ from tests.world.genesis import FOUNDER, genesis_of
 from quorate.crypto.batch import sign_bodies
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
-from quorate.errors import BadSignature, MalformedBytes, OtherVersion
+from quorate.errors import BadSignature, InvalidField, MalformedBytes, OtherVersion
 from quorate.ledger.apply import Applied, apply
 from quorate.ledger.blocks import checkpoint_of, next_context
 from quorate.ledger.call import read_transaction
@@ -22,6 +22,7 @@ from quorate.ledger.snapshot import packed
 from quorate.ledger.state import genesis_state
 from quorate.mail.postbox import body_of
 from quorate.model.codec import Value, decode, encode, noun
+from quorate.model.contract import GenesisContract
 from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
 from quorate.model.protocols import NEWEST, RULES, Rules
@@ -37,7 +38,7 @@ def offering(world: World, protocol: int) -> str:
 
 def test_the_rules_of_a_released_protocol_never_change() -> None:
     """A new rule gets a field here, with the value that says what these protocols did."""
-    assert RULES[9] == Rules(offers_name_protocol=False)
+    assert RULES[9] == Rules(offers_name_protocol=False, engine_at_tie="")
 
 
 @pytest.mark.parametrize("archived", [False, True])
@@ -64,6 +65,12 @@ def test_no_block_has_an_upgrade_that_failed_or_was_not_needed() -> None:
     assert world.status(world.node, Upgrade(world.network, NEWEST + 1, ())) == "not_ready"
     assert [world.status(world.node, Upgrade(world.network, older, ())) for older in (1, 9)] == ["ok", "ok"]
     assert (world.rows, world.state.protocol) == ([], 9)
+
+
+def test_a_genesis_has_no_field_of_a_later_protocol_than_its_own() -> None:
+    genesis = msgspec.structs.replace(World(protocol=9).genesis, contracts=(made(GenesisContract),))
+    with pytest.raises(InvalidField, match="need protocol 10"):
+        genesis_state(genesis)
 
 
 FOUR = ("v0", "v1", "v2", "v3")
