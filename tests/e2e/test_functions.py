@@ -155,3 +155,18 @@ def test_a_film_is_traced_again_where_the_fuel_ran_out(capsys) -> None:
         rest = rest[12 + size :]
     assert frames == [zlib.decompress(film["frame"].__wrapped__(moment, 16)) for moment in (0, 0.5)]
     assert frames[0] != frames[1]
+
+
+def test_with_few_credits_a_call_holds_less_and_says_so_if_that_ends_it(network, client) -> None:
+    @quorate.job
+    def count(to):
+        return sum(1 for _ in range(to))
+
+    spare_micro = client.account().balance_micro - 60_000
+    client.send(spare_micro, "node")
+    try:
+        assert count(3) == 3
+        with pytest.raises(quorate.errors.JobFailed, match="lowered to fit your free credits; fix: name a budget="):
+            count(10**9)
+    finally:
+        network.client("node").send(spare_micro, client.parties.requester.hex())

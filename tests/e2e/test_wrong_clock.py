@@ -1,0 +1,36 @@
+"""A founder without members starts with a clock that is two days ahead. Only its own processes see that clock."""
+
+from __future__ import annotations
+
+import pytest
+from tests.support.commands import is_refused, quorate
+from tests.support.network import until
+from tests.support.sites import COMMAND_S, answer, homes, unused_address
+
+AHEAD = """\
+import time
+true_ns = time.time_ns
+time.time_ns = lambda: true_ns() + 2 * 86_400 * 10**9
+time.time = lambda: time.time_ns() / 1e9
+"""
+
+
+def test_a_leap_is_confirmed_and_a_ledger_that_is_ahead_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+    send = ("account", "send", "1", "--to", "node")
+    monkeypatch.setenv("QUORATE_WARM_SECONDS", "0")
+    with homes() as folder:
+        home = folder / "a"
+        answer(home, "network", "create", "--listen", unused_address())
+        answer(home, "node", "stop")
+        (folder / "sitecustomize.py").write_text(AHEAD)
+        with monkeypatch.context() as ahead:
+            ahead.setenv("PYTHONPATH", str(folder), prepend=":")
+            started = quorate(home, "node", "start", timeout_s=COMMAND_S)
+            for done in (started, quorate(home, *send)):
+                is_refused(done, "ClockSkew", "has leapt 2 days ahead", "quorate ledger confirm-clock")
+            answer(home, "ledger", "confirm-clock")
+            until(lambda: not answer(home, "node", "status")["waits_for"], 20)
+            answer(home, *send)
+            answer(home, "node", "stop")
+        is_refused(quorate(home, "node", "start", timeout_s=COMMAND_S), "ClockSkew", "2 days behind its last block")
+        assert "the ledger was dated ahead" in quorate(home, "node", "status").stdout
