@@ -1562,31 +1562,33 @@ func (Gathering) ValueNoun() string { return "gathering" }
 // contracts. `seed` makes each genesis unique. `term_ms_max` is the longest term of an agreement; stake takes a day
 // longer to come back. With `hubs`, nodes talk through some public nodes, and not each with each. After a payer has
 // closed a channel, the payee has `channel_window_ms` to show a higher voucher. `verifier` is the digest of the file
-// with which the proofs of jobs are made and checked. A network without one has no proof `stark`.
+// with which the proofs of jobs are made and checked. A network without one has no proof `stark`. `contracts` are
+// there from the start.
 type Genesis struct {
-	Version         int64            `json:"version"`
-	Name            string           `json:"name"`
-	Ledger          []KeyBundle      `json:"ledger"`
-	Validators      []SeatKeys       `json:"validators"`
-	SequencerEvm    *[]byte          `json:"sequencer_evm"`
-	Suites          []string         `json:"suites"`
-	Caps            Caps             `json:"caps"`
-	Windows         Windows          `json:"windows"`
-	BondMicro       int64            `json:"bond_micro"`
-	KibibyteMicro   int64            `json:"kibibyte_micro"`
-	Threshold       [2]int64         `json:"threshold"`
-	ReputationGate  int64            `json:"reputation_gate"`
-	FeePerMille     int64            `json:"fee_per_mille"`
-	DrawBlocks      int64            `json:"draw_blocks"`
-	Accounts        []GenesisAccount `json:"accounts"`
-	Joining         Joining          `json:"joining"`
-	Hubs            bool             `json:"hubs"`
-	Verifier        *Digest          `json:"verifier"`
-	TermMsMax       int64            `json:"term_ms_max"`
-	ChannelWindowMs int64            `json:"channel_window_ms"`
-	EpochMs         int64            `json:"epoch_ms"`
-	CreatedMs       int64            `json:"created_ms"`
-	Seed            Digest           `json:"seed"`
+	Version         int64             `json:"version"`
+	Name            string            `json:"name"`
+	Ledger          []KeyBundle       `json:"ledger"`
+	Validators      []SeatKeys        `json:"validators"`
+	SequencerEvm    *[]byte           `json:"sequencer_evm"`
+	Suites          []string          `json:"suites"`
+	Caps            Caps              `json:"caps"`
+	Windows         Windows           `json:"windows"`
+	BondMicro       int64             `json:"bond_micro"`
+	KibibyteMicro   int64             `json:"kibibyte_micro"`
+	Threshold       [2]int64          `json:"threshold"`
+	ReputationGate  int64             `json:"reputation_gate"`
+	FeePerMille     int64             `json:"fee_per_mille"`
+	DrawBlocks      int64             `json:"draw_blocks"`
+	Accounts        []GenesisAccount  `json:"accounts"`
+	Joining         Joining           `json:"joining"`
+	Hubs            bool              `json:"hubs"`
+	Verifier        *Digest           `json:"verifier"`
+	TermMsMax       int64             `json:"term_ms_max"`
+	ChannelWindowMs int64             `json:"channel_window_ms"`
+	EpochMs         int64             `json:"epoch_ms"`
+	CreatedMs       int64             `json:"created_ms"`
+	Seed            Digest            `json:"seed"`
+	Contracts       []GenesisContract `json:"contracts"`
 }
 
 func (Genesis) ValueNoun() string { return "genesis" }
@@ -1601,6 +1603,16 @@ type GenesisAccount struct {
 	Neighbourhood string    `json:"neighbourhood"`
 	BalanceMicro  int64     `json:"balance_micro"`
 	StakeMicro    int64     `json:"stake_micro"`
+}
+
+// A contract that a network takes over from one of release 0.1.0, with its head. It keeps the id `contract`, which is
+// not the digest of `deployment`: that release wrote no proof into a deployment.
+type GenesisContract struct {
+	Contract     Digest     `json:"contract"`
+	Deployment   Deployment `json:"deployment"`
+	State        Digest     `json:"state"`
+	Version      int64      `json:"version"`
+	BalanceMicro int64      `json:"balance_micro"`
 }
 
 // The key of a service, wrapped for one member. The owner sends it, or another member.
@@ -1977,12 +1989,14 @@ type KeepMachines struct {
 func (KeepMachines) ValueNoun() string { return "keep_machines" }
 
 // All public keys of one identity. A component that the suite does not use is empty. `created_ms` distinguishes a new
-// bundle from an earlier one. The digest of an account's first bundle is its NodeId.
+// bundle from an earlier one. The digest of an account's first bundle is its NodeId. Keys from release 0.1.0 are
+// `dateless`. Their NodeId is the digest of the bundle as that release wrote it, without these two fields.
 type KeyBundle struct {
 	Suite     string `json:"suite"`
 	CreatedMs int64  `json:"created_ms"`
 	Ed25519   []byte `json:"ed25519"`
 	MlDsa     []byte `json:"ml_dsa"`
+	Dateless  bool   `json:"dateless"`
 }
 
 func (KeyBundle) ValueNoun() string { return "key_bundle" }
@@ -4241,6 +4255,7 @@ type SecretKeys struct {
 	Ed25519   []byte `json:"ed25519"`
 	MlDsa     []byte `json:"ml_dsa"`
 	Check     Digest `json:"check"`
+	Dateless  bool   `json:"dateless"`
 }
 
 func (SecretKeys) ValueNoun() string { return "secret_keys" }

@@ -1734,7 +1734,8 @@ export interface Gathering {
  * contracts. `seed` makes each genesis unique. `term_ms_max` is the longest term of an agreement; stake takes a day
  * longer to come back. With `hubs`, nodes talk through some public nodes, and not each with each. After a payer has
  * closed a channel, the payee has `channel_window_ms` to show a higher voucher. `verifier` is the digest of the file
- * with which the proofs of jobs are made and checked. A network without one has no proof `stark`.
+ * with which the proofs of jobs are made and checked. A network without one has no proof `stark`. `contracts` are
+ * there from the start.
  */
 export interface Genesis {
   readonly type: "genesis";
@@ -1761,6 +1762,7 @@ export interface Genesis {
   readonly epoch_ms: number;
   readonly created_ms: bigint;
   readonly seed: Uint8Array;
+  readonly contracts: ReadonlyArray<GenesisContract>;
 }
 
 /**
@@ -1775,6 +1777,18 @@ export interface GenesisAccount {
   readonly neighbourhood: string;
   readonly balance_micro: bigint;
   readonly stake_micro: bigint;
+}
+
+/**
+ * A contract that a network takes over from one of release 0.1.0, with its head. It keeps the id `contract`, which is
+ * not the digest of `deployment`: that release wrote no proof into a deployment.
+ */
+export interface GenesisContract {
+  readonly contract: Uint8Array;
+  readonly deployment: Deployment;
+  readonly state: Uint8Array;
+  readonly version: bigint;
+  readonly balance_micro: bigint;
 }
 
 /**
@@ -2194,7 +2208,8 @@ export interface KeepMachines {
 
 /**
  * All public keys of one identity. A component that the suite does not use is empty. `created_ms` distinguishes a new
- * bundle from an earlier one. The digest of an account's first bundle is its NodeId.
+ * bundle from an earlier one. The digest of an account's first bundle is its NodeId. Keys from release 0.1.0 are
+ * `dateless`. Their NodeId is the digest of the bundle as that release wrote it, without these two fields.
  */
 export interface KeyBundle {
   readonly type: "key_bundle";
@@ -2202,6 +2217,7 @@ export interface KeyBundle {
   readonly created_ms: bigint;
   readonly ed25519: Uint8Array;
   readonly ml_dsa: Uint8Array;
+  readonly dateless: boolean;
 }
 
 /**
@@ -4724,6 +4740,7 @@ export interface SecretKeys {
   readonly ed25519: Uint8Array;
   readonly ml_dsa: Uint8Array;
   readonly check: Uint8Array;
+  readonly dateless: boolean;
 }
 
 /**
