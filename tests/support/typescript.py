@@ -13,6 +13,8 @@ from pathlib import Path
 from threading import Thread
 from typing import Any
 
+import pytest
+
 SDK = Path(__file__).resolve().parents[2] / "sdk" / "typescript"
 TOOLS = SDK / "node_modules" / ".bin"
 POLICY = "default-src 'none'; connect-src http://127.0.0.1:*; script-src 'self'"
@@ -24,6 +26,8 @@ console.log(JSON.stringify((await (await import(`./test/${file}.js`))[name](give
 
 
 def run(*command: str | Path, given: str = "", folder: Path = SDK) -> str:
+    if not shutil.which("npm"):
+        pytest.skip("needs Node 20.19 or newer")
     done = subprocess.run(command, cwd=folder, input=given, capture_output=True, text=True, timeout=600, check=False)
     assert not done.returncode, (done.stdout + done.stderr)[-6000:]
     return done.stdout
