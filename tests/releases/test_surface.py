@@ -1,0 +1,140 @@
+"""The public surface of each release is still there. It may only grow."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from collections.abc import Iterable
+from functools import cache
+from pathlib import Path
+from typing import Annotated, Any, Literal
+
+import pytest
+from cyclopts import App, Parameter
+from tests.releases.surface import commands, names, replay, routes
+from tests.releases.surface.compare import RELEASES, contradicted, frozen, lost
+from tests.support.long_mode import full_run_only
+from tests.support.repository import ROOT
+
+from quorate.doors.graphql.schema import schema_text
+from quorate.doors.openapi import document
+
+FROZEN = ("0.1.0", "0.2.0")
+STEPS = ("run ", "step ")
+
+
+@cache
+def commands_and_routes() -> set[str]:
+    return {*commands.lines(), *routes.lines(document(), unfolded=3), *routes.graphql_lines(schema_text())}
+
+
+def require_kept(release: str, before: list[str], now: Iterable[str]) -> None:
+    """A contradiction that is none any more must go too, or it would hide the next loss."""
+    gone, excused = lost(before, now), contradicted(release).intersection(before)
+    missed, mended = [line for line in gone if line not in excused], sorted(excused.difference(gone))
+    assert not missed, "\n".join([f"programs of {release} rely on these:", *missed])
+    assert not mended, "\n".join(["these are there, so take them out of contradictions.toml:", *mended])
+
+
+@pytest.mark.parametrize("release", FROZEN)
+def test_no_name_flag_or_route_is_lost(release: str) -> None:
+    before = [line for line in frozen(release) if not line.startswith(STEPS)]
+    require_kept(release, before, {*names.lines_for(before), *commands_and_routes()})
+
+
+@pytest.mark.e2e
+@pytest.mark.slow
+@full_run_only
+@pytest.mark.parametrize("release", FROZEN)
+def test_its_command_lines_end_and_print_as_they_did(release: str) -> None:
+    before, now = [line for line in frozen(release) if line.startswith(STEPS)], set()
+    with replay.session(ROOT) as session:
+        for step in (line for line in before if line.startswith("run ")):
+            _, number, line = step.split(" ", 2)
+            code, documents, said = session.run(line)
+            assert f"step {number} exits with {code}" in before, f"{line}: {documents or said}"
+            now |= {step, *replay.lines(number, code, documents)}
+    require_kept(release, before, now)
+
+
+def test_every_frozen_surface_is_checked_and_only_the_first_has_contradictions() -> None:
+    assert sorted(path.parent.name for path in RELEASES.glob("*/surface.txt")) == sorted(FROZEN)
+    assert contradicted("0.1.0") <= set(frozen("0.1.0"))
+    assert [release for release in FROZEN if contradicted(release)] == ["0.1.0"]
+
+
+@pytest.mark.parametrize(
+    ("release", "said"),
+    [("0.2.0", "is frozen already"), ("next", "is no release"), ("99.0.0", "does not run the code")],
+)
+def test_the_freezer_refuses_and_writes_nothing(release: str, said: str, tmp_path: Path) -> None:
+    before = {path: path.read_bytes() for path in RELEASES.glob("*/surface.txt")}
+    command = [sys.executable, "-m", "tests.releases.surface", str(tmp_path), release]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=120)
+    assert (done.returncode, len(done.stderr.splitlines())) == (1, 1)
+    assert said in done.stderr
+    assert {path: path.read_bytes() for path in RELEASES.glob("*/surface.txt")} == before
+
+
+async def awaited(job: str, limit: int = 5) -> None: ...
+
+
+@pytest.mark.parametrize(
+    ("later", "is_kept"),
+    [
+        (lambda job, limit=5, *, more=1: None, True),
+        (lambda job="", limit=5: None, True),
+        (lambda job, limit=5, *, more: None, False),
+        (lambda job, more=1, limit=5: None, False),
+        (lambda job, *, limit=5: None, False),
+        (lambda name, limit=5: None, False),
+        (lambda job, limit=6: None, False),
+        (awaited, False),
+    ],
+)
+def test_a_function_may_only_take_more(later: Any, is_kept: bool) -> None:
+    assert (not lost(names.signature("f", lambda job, limit=5: None), names.signature("f", later))) == is_kept
+
+
+def first(job: str, *, by: Literal["price", "speed"] = "price") -> None: ...
+def grown(name: Annotated[str, Parameter(alias="--job")] = "", *, by: Literal["price", "speed", "age"] = "price"): ...
+def renamed(name: str, *, by: Literal["price", "speed"] = "price") -> None: ...
+def narrowed(job: str, *, by: Literal["price"] = "price") -> None: ...
+def demanding(job: str, *, by: Literal["price", "speed"] = "price", to: str) -> None: ...
+
+
+@pytest.mark.parametrize("later", [grown, renamed, narrowed, demanding])
+def test_a_command_may_only_take_more(later: Any) -> None:
+    before, now = (commands.arguments(App(default_command=function), "quorate x") for function in (first, later))
+    assert (not lost(before, now)) == (later is grown)
+
+
+def door(sent: dict[str, str], needed: list[str], given: dict[str, str]) -> Iterable[str]:
+    def body(name: str) -> dict[str, Any]:
+        return {"content": {"application/json": {"schema": {"$ref": routes.SCHEMAS + name}}}}
+
+    schemas = {
+        name: {"type": "object", "properties": {key: {"type": kind} for key, kind in fields.items()}, "required": must}
+        for name, fields, must in (("Asked", sent, needed), ("Told", given, list(given)))
+    }
+    operation = {"requestBody": body("Asked"), "responses": {"200": body("Told")}}
+    return routes.lines({"paths": {"/x": {"post": operation}}, "components": {"schemas": schemas}})
+
+
+@pytest.mark.parametrize(
+    ("later", "is_kept"),
+    [
+        (({"a": "string", "c": "string"}, ["a"], {"b": "integer", "d": "string"}), True),
+        (({"a": "string", "c": "string"}, ["a", "c"], {"b": "integer"}), False),
+        (({"a": "string"}, ["a"], {"b": "string"}), False),
+        (({"a": "string"}, ["a"], {"d": "integer"}), False),
+    ],
+)
+def test_a_route_may_only_take_and_give_more(later: Any, is_kept: bool) -> None:
+    assert (not lost(door({"a": "string"}, ["a"], {"b": "integer"}), door(*later))) == is_kept
+
+
+@pytest.mark.parametrize("later", [[{"paid": 2, "more": 1}], [{"paid": "2"}], [{"paid": None}], [{}], []])
+def test_json_may_only_have_more(later: list[Any]) -> None:
+    gone = lost(replay.lines("1", 0, [{"jobs": [{"paid": 1}]}]), replay.lines("1", 0, [{"jobs": later}]))
+    assert (not gone) == ("more" in str(later))
