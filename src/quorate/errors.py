@@ -851,6 +851,7 @@ class MissingExtra(QuorateError, ImportError):
     def __init__(self, package: str, extra: str) -> None:
         super().__init__(
             f"{package} is not installed",
-            fix=f"pip install 'quorate[{extra}]', or in a checkout: .venv/bin/python -m pip install -e '.[{extra}]'",
+            fix=f"pip install 'quorate[{extra}]', or in a checkout: .venv/bin/python -m pip install -e '.[{extra}]', "
+            f"or after uv tool install: uv pip install --python \"$(uv tool dir)/quorate\" 'quorate[{extra}]'",
         )
         self.extra = extra

@@ -124,6 +124,7 @@ def crawling(network: Network) -> Iterator[None]:
 
 @pytest.mark.timeout(300 * LONG)
 @full_run_only
+@pytest.mark.spoils
 def test_a_run_outlives_its_node_and_one_provider(network: Network, client: Quorate, tmp_path: Path) -> None:
     turns = turns_for(LONG, network, client, tmp_path) if LONG > 1 else TURNS
     assert quorate(network.home, *talker(tmp_path, b"", 1), "--threshold", "4", "--replication", "4").returncode == 0

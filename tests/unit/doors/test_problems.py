@@ -49,7 +49,11 @@ def test_a_missing_extra_survives_too() -> None:
     again = problems.error_of(msgspec.json.encode(problems.problem_of(MissingExtra("onnx", "ml"))), 501)
     assert isinstance(again, MissingExtra)
     assert again.extra == "ml"
-    assert again.fix == "pip install 'quorate[ml]', or in a checkout: .venv/bin/python -m pip install -e '.[ml]'"
+    assert again.fix.split(", or ") == [
+        "pip install 'quorate[ml]'",
+        "in a checkout: .venv/bin/python -m pip install -e '.[ml]'",
+        "after uv tool install: uv pip install --python \"$(uv tool dir)/quorate\" 'quorate[ml]'",
+    ]
 
 
 def test_a_class_that_is_not_in_the_table_is_its_nearest_parent() -> None:
