@@ -288,6 +288,7 @@ def _print_tests(found: dict[str, Any]) -> None:
 def self_tested(home: Path, *, models: bool) -> dict[str, Any]:
     """Runs the self-test that a provider runs when it starts, and that of each privacy tier."""
     from quorate.cli import foreground
+    from quorate.model.offer import SIM_ENCLAVE
     from quorate.node.roles.provider.selftest import tested_words
     from quorate.privacy.table import COMPARED
     from quorate.verify.methods import METHODS
@@ -305,6 +306,7 @@ def self_tested(home: Path, *, models: bool) -> dict[str, Any]:
             for word in tested_words()
         ],
         "self_test_failed": failed,
+        "simulated_parts": [SIM_ENCLAVE] if simulated == "simulated" else [],
         "guest_memory_bytes": shown.memory_bytes if shown else 0,
         "layers_held": shown.layers if shown else (),
         "privacy": [
