@@ -45,7 +45,7 @@ def test_the_old_import_paths_compile_and_run_a_contract() -> None:
     contract = load(compiled.container)
     assert [export.name for export in contract.container.exports] == ["double"]
     assert run(contract, Call("double", (21,)), State(), Context(bytes(16), bytes(16))).results == (42,)
-    assert Replica(compiled.container).call("double", 4).results == (8,)
+    assert Replica(compiled).call("double", 4).results == (8,)
 
 
 def test_defaults_that_are_none_now_have_their_old_values() -> None:
