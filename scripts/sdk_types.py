@@ -18,7 +18,7 @@ from quorate.errors import QuorateError
 from quorate.execute.kinds import KINDS
 from quorate.execute.runtimes.published import published
 from quorate.execute.wasm.wasi.abi import CALL_NEEDS
-from quorate.model.protocols import NEWEST
+from quorate.model.protocols import NEWEST, OLDEST
 from quorate.model.sentences import SENTENCES
 from quorate.model.trap import VOTABLE
 from quorate.model.wording import CARRIED
@@ -40,6 +40,7 @@ def words() -> Form:
     shown = {"pending": PENDING, "unpinned": UNPINNED, "service_alone": service.ALONE}
     roots = {"amd": snp.ROOTS, "simulated": simulated.ROOTS}
     return {
+        "protocol_oldest": OLDEST,
         "protocol_version": NEWEST,
         "carried": SENTENCES,
         "sentences": shown | _picked(channel, "CHOSE", "FINAL", "UNPAID"),
@@ -123,7 +124,8 @@ def typescript_values(description: Form) -> Iterator[str]:
         yield f"export interface {name} {{"
         if "noun" in entry:
             yield f'  readonly type: "{entry["noun"]}";'
-        yield from (f"  readonly {field}: {typescript_type(form)};" for field, form in entry["fields"].items())
+        for field, form in entry["fields"].items():  # a program that is older than a field does not set it
+            yield f"  readonly {field}{'?' * ('since' in form)}: {typescript_type(form)};"
         yield "}\n"
     yield "/** The values that stand alone, by their nouns. */\nexport interface Nouns {"
     yield from (f"  {entry['noun']}: {name};" for name, entry in _maps(description) if "noun" in entry)

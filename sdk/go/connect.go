@@ -116,8 +116,8 @@ func (c *Client) greet(ctx context.Context, options Options) (err error) {
 	c.Network, c.door.patience = crypto.ValueDigest(c.genesis), cmp.Or(options.Patience, time.Minute)
 	if c.Network != cmp.Or(options.Network, c.Network) {
 		return fault.WrongNetwork.In("network", "the node serves %.16s", c.Network).WithLimit("%.16s", options.Network)
-	} else if own := values.Words().ProtocolVersion; c.genesis.Version != own {
-		return fault.OtherVersion.In("version", "%d", c.genesis.Version).WithLimit("%d", own)
+	} else if err = values.Spoken(c.genesis.Version); err != nil {
+		return err
 	}
 	if c.door.signIn != nil { // at once, because the socket takes a caller without a session for its owner
 		if err = c.door.signIn(ctx); err != nil {

@@ -91,7 +91,8 @@ class Signers:
         """The event as the last of three in the log. `changes` are those of the checkpoint."""
         data = encode(event or self.changed())
         tree = merkle.levels([event_leaf(each) for each in (b"first", b"second", data)])
-        checkpoint = made(Checkpoint, **{"network": self.network, "size": 3, "root": tree[-1][0]} | changes)
+        usual = {"network": self.network, "size": 3, "root": tree[-1][0], "protocol": NEWEST}
+        checkpoint = made(Checkpoint, **usual | changes)
         words = [word_of(who, checkpoint, self.network) for who in by or self.ledger]
         proven = Proven(event=data, index=2, path=merkle.path(tree, 2), checkpoints=tuple(w.signed for w in words))
         return RecordProof(proven, (), tuple(word.stamp for word in words))
@@ -151,7 +152,7 @@ def _form(book: Signers) -> Forgeries:
     data, other = service_receipt_file(book.receipt()), "not the one form"
     yield "cut_short", "", data[:-20]
     yield "text_after_the_end", "", data + b"{}\n"
-    yield "another_format", other, data.replace(b"receipt 1", b"receipt 2")
+    yield "another_format", other, data.replace(b"receipt 1", b"receipt 0")
     yield "an_unknown_field", "", data.replace(b' "receipt": {', b' "reply": "yes",\n "receipt": {')
     yield "a_field_twice", other, data.replace(b'"status": 200', b'"status": 500, "status": 200')
     yield "a_letter_as_an_escape", other, data.replace(b'"POST"', b'"\\u0050OST"')

@@ -18,6 +18,8 @@ from quorate.receipt.service import check_service_receipt
 from quorate.receipt.verify import check_json
 
 RELEASE = ROOT / "tests" / "releases" / "0.2.0"
+NEWER = "another_format"
+"""It has the format number 2. Release 0.2.0 called that invalid, and it is OtherVersion."""
 
 
 def cases_in(folder: str) -> list[dict[str, Any]]:
@@ -36,7 +38,7 @@ def verified(home: Path, *words: str) -> tuple[int, dict[str, Any]]:
 def changed_verdicts(home: Path) -> list[str]:
     changed = []
     for folder in ("receipts", "service_receipts"):
-        for case in cases_in(folder):
+        for case in (one for one in cases_in(folder) if one["name"] != NEWER):
             data, network = file_of(case, RELEASE / folder), case["network"] and bytes.fromhex(case["network"])
             report = check_json(data, network=network) if folder == "receipts" else check_service_receipt(data, network)
             step = report.steps[-1].number if report.outcome == "invalid" else -1

@@ -47,13 +47,16 @@ def file_of(case: Case, folder: Path = FOLDER) -> bytes:
 
 
 def finding(data: bytes, network: str | None) -> Case:
-    report = check_json(data, network=network and bytes.fromhex(network))
+    try:
+        report = check_json(data, network=network and bytes.fromhex(network))
+    except OtherVersion:
+        return {"outcome": "other_version", "step": -1, "line": ""}
     return {"outcome": report.outcome, "step": report.step, "line": report.line if report.step < 0 else ""}
 
 
 def unpublished() -> set[str]:
     wanted = {"bottleneck", "function", "split_enclave", "owners_drop_out", *(cheat.__name__ for _, cheat in TABLE)}
-    wanted |= {"channel", "later_keys", "proof_spot", "proof_own"}
+    wanted |= {"channel", "later_keys", "proof_spot", "proof_own", "upgraded"}
     return wanted - {case["name"] for case in cases()}
 
 
@@ -74,7 +77,7 @@ def write(specimens: Iterable[Specimen], folder: Path) -> None:
         original = files[base] if base else files.setdefault(name, data)
         network = json.loads(original)["network"] if pinned else None
         found = finding(data, network)
-        assert expected in (None, found["outcome"], found["step"]), (name, check_json(data, network=None).line)
+        assert expected in (None, found["outcome"], found["step"]), (name, found)
         rows.append({"name": name, "base": base or name, "network": network, **found, "edits": edits(original, data)})
     write_files(files, rows, folder)
 
@@ -90,11 +93,12 @@ def write_files(files: dict[str, bytes], rows: list[Case], folder: Path) -> None
 def is_stale() -> bool:
     try:
         return bool(unpublished()) or any(case | finding(file_of(case), case["network"]) != case for case in cases())
-    except (OSError, OtherVersion):
+    except OSError:
         return True
 
 
 if __name__ == "__main__" and ("--anew" in sys.argv or is_stale()):
+    from tests.support.protocol_specimens import of_protocols
     from tests.support.receipt_specimens import specimens
 
-    write(specimens(), FOLDER)
+    write([*specimens(), *of_protocols()], FOLDER)

@@ -59,7 +59,7 @@ func VerifyService(receipt *values.ServiceReceipt, pins Pins) Report {
 	e, report := &answerExam{ServiceReceipt: receipt, pins: pins}, Report{Outcome: Valid, Step: -1}
 	for _, step := range answerSteps {
 		if err := must.Try(func() { step.check(e) }); err != nil {
-			return invalid(report.Held, step.name, err)
+			return refused(receipt, report.Held, step.name, err)
 		}
 		report.Held = append(report.Held, step.name)
 	}
@@ -100,7 +100,7 @@ func digestOf[V values.Value](part V) id {
 
 func (e *answerExam) checkForm() {
 	must.OK(values.Check(*e.ServiceReceipt))
-	must.OK(spoken(e.Genesis.Version))
+	must.OK(values.Spoken(e.Genesis.Version))
 }
 
 func (e *answerExam) checkNetwork() {
@@ -115,7 +115,7 @@ func (e *answerExam) checkSeats() {
 	for _, handover := range proof.Handovers {
 		keys = append(keys, handover.Bundles...)
 	}
-	checkpoint := e.pins.requireOneLog(lineage.Prove(&proof.Proven, crypto.NewVerifier(e.network, keys, proof.Stamps)))
+	checkpoint := e.pins.requireOneLog(lineage.Prove(&proof.Proven, &e.Genesis, crypto.NewVerifier(e.network, keys, proof.Stamps)))
 	e.validators = lineage[checkpoint.Era]
 	e.record = must.Get(values.Decode[values.ServiceChanged](proof.Proven.Event)).Record
 }
@@ -180,7 +180,9 @@ func ServiceToJSON(receipt *values.ServiceReceipt) []byte {
 
 // ServiceFromJSON reads a file of `quorate service receipt`. It may differ from the output of ServiceToJSON only in
 // white space.
-func ServiceFromJSON(data []byte) (*values.ServiceReceipt, error) {
+func ServiceFromJSON(data []byte) (*values.ServiceReceipt, error) { return readFile(data, serviceIn) }
+
+func serviceIn(data []byte) (*values.ServiceReceipt, error) {
 	var read serviceFile
 	if err := fitting(data, read.Receipt); err != nil {
 		return nil, err
@@ -194,5 +196,5 @@ func ServiceFromJSON(data []byte) (*values.ServiceReceipt, error) {
 	if err := values.Check(read.Receipt); err != nil {
 		return nil, err
 	}
-	return &read.Receipt, spoken(read.Receipt.Genesis.Version)
+	return &read.Receipt, values.Spoken(read.Receipt.Genesis.Version)
 }

@@ -83,7 +83,7 @@ func TestOtherHistoriesVersionsAndValuesOfAService(t *testing.T) {
 	if _, err := FromJSON(answerFile("plain")); !errors.Is(err, fault.MalformedBytes) || !strings.Contains(err.Error(), "ServiceFromJSON") {
 		t.Error(err)
 	}
-	plain.Genesis.Version++
+	plain.Genesis.Version = 999
 	if _, err := VerifyJSON(ServiceToJSON(plain), Pins{}); !errors.Is(err, fault.OtherVersion) {
 		t.Error(err)
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 func (e *exam) checkForm() {
-	must.OK(spoken(e.Genesis.Version))
+	must.OK(values.Spoken(e.Genesis.Version))
 	must.OK(values.Check(*e.Receipt))
 	must.Hold(lists.Rising(lists.Map(e.Stamps, crypto.ValueDigest), id.Compare), "its stamps are not a sorted set")
 	must.Hold(lists.Rising(lists.Map(e.Bundles, crypto.ValueDigest), id.Compare), "its key bundles are not a sorted set")
@@ -118,7 +118,7 @@ func (e *exam) checkRoster() {
 }
 
 func (e *exam) checkpointOf(proven *values.Proven) values.Checkpoint {
-	return e.pins.requireOneLog(e.lineage.Prove(proven, e.verifier))
+	return e.pins.requireOneLog(e.lineage.Prove(proven, &e.Genesis, e.verifier))
 }
 
 // checkLaterKeys checks that the ledger gave the keys that signed the job to its requester, before the escrow.
@@ -141,6 +141,10 @@ func (e *exam) checkEscrow() {
 	} else {
 		spend := terms.Sum(opened.EscrowMicro, -e.agreed.BondMicro, -e.deposit())
 		must.Hold(spend.Cmp(terms.SpendAtMost(e.agreed)) == 0, "the escrow holds another sum than the agreement asks for")
+		// Only an escrow comes after these. A channel may have been opened under an earlier protocol.
+		for _, signed := range append([]values.Signed{e.Job, e.Agreement}, e.Offers...) {
+			must.OK(values.DecodeAs(signed.Body, values.Nouns[signed.Noun](), e.escrowPoint.Protocol))
+		}
 	}
 	if needed := e.escrowPoint.Era; len(e.Handovers) > 0 {
 		for _, proven := range []*values.Proven{e.Settlement, e.Replaced} {

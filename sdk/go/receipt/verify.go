@@ -4,6 +4,7 @@ package receipt
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -27,6 +28,8 @@ const (
 	// has only one member.
 	Unauthenticated Finding = "unauthenticated"
 	Invalid         Finding = "invalid"
+	// OtherVersion: the receipt is of a newer release, and was not judged. VerifyJSON returns an error instead.
+	OtherVersion Finding = "other_version"
 )
 
 // Pins are what the reader knows from elsewhere. Without a Network, no receipt is Valid. A Checkpoint that the reader
@@ -95,7 +98,7 @@ func Verify(receipt *values.Receipt, pins Pins) Report {
 	e, report := &exam{Receipt: receipt, pins: pins}, Report{Outcome: Valid, Step: -1}
 	for _, step := range steps {
 		if err := must.Try(func() { step.check(e) }); err != nil {
-			return invalid(report.Held, step.name, err)
+			return refused(receipt, report.Held, step.name, err)
 		}
 		report.Held = append(report.Held, step.name)
 		if step.name == "job" && e.job.Core.Disputes != nil {
@@ -171,7 +174,17 @@ func isSameJSON(data, written []byte) bool {
 }
 
 // FromJSON reads the file of a job's receipt. It may differ from the output of ToJSON only in white space.
-func FromJSON(data []byte) (*values.Receipt, error) {
+func FromJSON(data []byte) (*values.Receipt, error) { return readFile(data, receiptIn) }
+
+func readFile[R any](data []byte, read func([]byte) (*R, error)) (*R, error) {
+	receipt, err := read(data)
+	if err != nil && fitting(data, values.Receipt{}) == nil {
+		return nil, cmp.Or(ofOtherRelease(data), err)
+	}
+	return receipt, err
+}
+
+func receiptIn(data []byte) (*values.Receipt, error) {
 	if isOfAService(data) {
 		return nil, fault.MalformedBytes.In("receipt", "it is of a service, not of a job").WithFix("use ServiceFromJSON")
 	}
@@ -179,25 +192,17 @@ func FromJSON(data []byte) (*values.Receipt, error) {
 	if err := fitting(data, read.Receipt); err != nil {
 		return nil, err
 	}
-	var ofAnyVersion struct {
-		Receipt struct{ Genesis struct{ Version *int64 } }
-	}
-	if json.Unmarshal(data, &ofAnyVersion) == nil && ofAnyVersion.Receipt.Genesis.Version != nil {
-		if err := spoken(*ofAnyVersion.Receipt.Genesis.Version); err != nil {
-			return nil, err
-		}
-	}
 	if err := values.FileJSON.Unmarshal(data, &read); err != nil {
 		return nil, err
 	}
 	if !isSameJSON(data, ToJSON(&read.Receipt)) {
 		return nil, fault.MalformedBytes.In("receipt", "not the one form of a receipt file")
 	}
-	return &read.Receipt, values.Check(read.Receipt)
+	return &read.Receipt, cmp.Or(values.Check(read.Receipt), values.Spoken(read.Receipt.Genesis.Version))
 }
 
 // VerifyJSON checks a receipt file, of a job or of a service. Bytes that are not a receipt fail step 0. The only error is
-// fault.OtherVersion, for a receipt that this SDK cannot judge.
+// fault.OtherVersion, for a receipt of a newer release, or of release 0.1.0.
 func VerifyJSON(data []byte, pins Pins) (Report, error) {
 	if isOfAService(data) {
 		return verifyFile(data, pins, ServiceFromJSON, VerifyService)
@@ -212,12 +217,8 @@ func verifyFile[R any](data []byte, pins Pins, read func([]byte) (R, error), ver
 	} else if err != nil {
 		return invalid(nil, "form", err), nil
 	}
-	return verify(receipt, pins), nil
-}
-
-func spoken(version int64) error {
-	if own := values.Words().ProtocolVersion; version != own {
-		return fault.OtherVersion.In("version", "%d", version).WithLimit("%d", own).WithFix("use an SDK of that version")
+	if report := verify(receipt, pins); report.Outcome != OtherVersion {
+		return report, nil
 	}
-	return nil
+	return Report{}, ofOtherRelease(data)
 }

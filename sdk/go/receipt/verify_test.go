@@ -17,17 +17,27 @@ import (
 
 func published(name string) []byte { return vectors.Vector("receipts/" + name + ".json") }
 
+type publishedCase struct {
+	Name, Base, Network, Line string
+	Outcome                   Finding
+	Step                      int
+	Edits                     [][]any
+}
+
+func (c publishedCase) judged(base []byte) Report {
+	data := vectors.Edited(base, c.Edits, func(rest []any) []byte { return []byte(rest[0].(string)) })
+	network, _ := values.ParseDigest(c.Network)
+	report, err := VerifyJSON(data, Pins{Network: network})
+	if errors.Is(err, fault.OtherVersion) {
+		return Report{Outcome: OtherVersion, Step: -1, Line: err.Error()}
+	}
+	return must.Get(report, err)
+}
+
 func TestPublishedReceipts(t *testing.T) {
 	failing := map[int]int{}
-	for _, each := range vectors.Read[[]struct {
-		Name, Base, Network, Line string
-		Outcome                   Finding
-		Step                      int
-		Edits                     [][]any
-	}]("receipts/cases.json") {
-		data := vectors.Edited(published(each.Base), each.Edits, func(rest []any) []byte { return []byte(rest[0].(string)) })
-		network, _ := values.ParseDigest(each.Network)
-		report := must.Get(VerifyJSON(data, Pins{Network: network}))
+	for _, each := range vectors.Read[[]publishedCase]("receipts/cases.json") {
+		report := each.judged(published(each.Base))
 		if report.Outcome != each.Outcome || report.Step != each.Step || each.Line != "" && report.Line != each.Line ||
 			strings.Contains(report.Line, "a bug") {
 			t.Errorf("%s: want %s at step %d, got %s", each.Name, each.Outcome, each.Step, report.Line)
@@ -71,7 +81,10 @@ func TestOtherHistoriesVersionsAndFiles(t *testing.T) {
 	if other.Root[0]++; Verify(plain, Pins{Checkpoint: &other}).Step != 7 {
 		t.Error("a second history was not noticed")
 	}
-	plain.Genesis.Version++
+	plain.Genesis.Version = 999
+	if report := Verify(plain, Pins{}); report.Outcome != OtherVersion {
+		t.Error(report.Line)
+	}
 	if _, err := VerifyJSON(ToJSON(plain), Pins{}); !errors.Is(err, fault.OtherVersion) {
 		t.Error(err)
 	}

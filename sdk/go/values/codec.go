@@ -44,12 +44,15 @@ func Decode[V Value](data []byte) (value V, err error) {
 }
 
 // DecodeInto is Decode into a pointer.
-func DecodeInto(data []byte, into Value) error {
+func DecodeInto(data []byte, into Value) error { return DecodeAs(data, into, math.MaxInt64) }
+
+// DecodeAs is DecodeInto, but refuses a field that came after this protocol.
+func DecodeAs(data []byte, into Value, protocol int64) error {
 	if most := SizeMax(into); len(data) > most {
 		return fault.MalformedBytes.In("size", "%d bytes", len(data)).WithLimit("%d bytes", most)
 	}
 	return must.Try(func() {
-		source := reader{left: data, items: described().ItemsMax, field: "encoding"}
+		source := reader{left: data, items: described().ItemsMax, field: "encoding", protocol: protocol}
 		source.readMap(reflect.ValueOf(into).Elem(), true)
 		must.Be(len(source.left) == 0, fault.MalformedBytes, "encoding", "bytes after the value")
 	})
@@ -66,6 +69,26 @@ func DecodeState(data []byte) (map[string][]byte, error) {
 		}
 		source.need(len(source.left) == 0, "bytes after the state")
 	})
+}
+
+// PeekNumber returns the integer under one key of a map with any fields, or 0.
+func PeekNumber(data []byte, key string) int64 { return peek(data, key, majorUnsigned) }
+
+// PeekLength is PeekNumber for the length of bytes.
+func PeekLength(data []byte, key string) int64 { return peek(data, key, majorBytes) }
+
+func peek(data []byte, key string, major byte) (found int64) {
+	_ = must.Try(func() {
+		source := reader{left: data, items: math.MaxInt}
+		for range source.head(majorMap) {
+			if source.text() == key {
+				found = source.head(major)
+				return
+			}
+			source.skip()
+		}
+	})
+	return found
 }
 
 func appendHead(out []byte, major byte, number uint64) []byte {
@@ -90,13 +113,16 @@ func appendText(out []byte, text string) []byte {
 // No field has a name of one letter, so the version always comes first.
 func appendMap(out []byte, item reflect.Value, outermost bool) []byte {
 	shape := layoutOf(item.Type())
+	entries := slices.DeleteFunc(slices.Clone(shape.entries), func(field entry) bool {
+		return field.form.isLater() && field.form.leavesOut(item.Field(field.index))
+	})
 	if outermost {
-		out = appendText(appendHead(out, majorMap, uint64(len(shape.entries)+1)), "v")
+		out = appendText(appendHead(out, majorMap, uint64(len(entries)+1)), "v")
 		out = appendHead(out, majorUnsigned, described().Version)
 	} else {
-		out = appendHead(out, majorMap, uint64(len(shape.entries)))
+		out = appendHead(out, majorMap, uint64(len(entries)))
 	}
-	for _, field := range shape.entries {
+	for _, field := range entries {
 		if out = appendText(out, field.name); field.form == nil {
 			out = appendText(out, shape.Noun)
 		} else {
@@ -150,9 +176,10 @@ func appendItem(out []byte, item reflect.Value) []byte {
 }
 
 type reader struct {
-	left  []byte
-	items int
-	field string
+	left     []byte
+	items    int
+	field    string
+	protocol int64
 }
 
 func (r *reader) need(holds bool, what string) {
@@ -196,6 +223,21 @@ func (r *reader) head(major byte) int64 {
 
 func (r *reader) text() string { return string(r.take(r.head(majorText))) }
 
+func (r *reader) skip() {
+	for left := int64(1); left > 0; left-- {
+		major := r.peek() >> 5
+		switch number := r.head(major); major {
+		case majorBytes, majorText:
+			r.take(number)
+		case majorList, majorMap:
+			r.need(number <= int64(len(r.left)), "cut short")
+			if left += number; major == majorMap {
+				left += number
+			}
+		}
+	}
+}
+
 func (r *reader) bounded(length int64, of *form) int64 {
 	r.need(length >= int64(of.LengthMin), "too short")
 	if of.LengthMax != nil && length > int64(*of.LengthMax) {
@@ -210,15 +252,22 @@ func (r *reader) readMap(into reflect.Value, outermost bool) {
 		size--
 		r.need(r.text() == "v" && uint64(r.head(majorUnsigned)) == described().Version, "another version")
 	}
-	r.need(size == int64(len(shape.entries)), "other fields")
 	for _, field := range shape.entries {
 		r.field = field.name
-		if r.need(r.text() == field.name, "missing, or out of order"); field.form == nil {
+		if field.form.isLater() && (size <= 0 || !bytes.HasPrefix(r.left, appendText(nil, field.name))) {
+			field.form.setDefault(into.Field(field.index))
+			continue
+		}
+		size--
+		if r.need(size >= 0 && r.text() == field.name, "missing, or out of order"); field.form == nil {
 			r.need(r.text() == shape.Noun, "another noun")
 		} else {
 			r.read(into.Field(field.index), field.form)
+			r.need(!field.form.leavesOut(into.Field(field.index)), "a default is written out")
+			r.need(field.form.Since <= r.protocol, "of a protocol that is not in force")
 		}
 	}
+	r.need(size == 0, "other fields")
 	if ruled, has := into.Addr().Interface().(interface{ rules() }); has {
 		ruled.rules()
 	}

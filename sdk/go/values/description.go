@@ -32,6 +32,9 @@ type form struct {
 	Words      []string
 	Of         *form
 	Items      []*form
+	// A later field has the protocol that brought it, and a default.
+	Since   int64
+	Default json.RawMessage
 }
 
 type mapForm struct {
@@ -70,6 +73,7 @@ type ProgramKind struct {
 
 // Fixed has the words and numbers that all implementations share.
 type Fixed struct {
+	ProtocolOldest  int64 `json:"protocol_oldest"`
 	ProtocolVersion int64 `json:"protocol_version"`
 	// Carried are the frozen sentences that a check compares. Sentences are only shown.
 	Carried, Sentences map[string]string
@@ -93,6 +97,17 @@ var described = lazily[description](descriptionJSON)
 
 // Words returns the fixed words and numbers. Do not change them.
 var Words = lazily[Fixed](wordsJSON)
+
+// Spoken returns a fault.OtherVersion unless this SDK speaks the protocol.
+func Spoken(protocol int64) error {
+	oldest, newest := Words().ProtocolOldest, Words().ProtocolVersion
+	if oldest <= protocol && protocol <= newest {
+		return nil
+	}
+	const said = "this network speaks version %d, this SDK versions %d to %d"
+	fix := fmt.Sprintf("install an SDK that speaks version %d", protocol)
+	return fault.OtherVersion.In("version", said, protocol, oldest, newest).WithFix(fix)
+}
 
 // Carried returns a frozen sentence. places are pairs of a name and what stands for it.
 func Carried(name string, places ...any) string {
@@ -130,8 +145,7 @@ func layoutOf(kind reflect.Type) *layout {
 	if known, found := layouts.Load(kind); found {
 		return known.(*layout)
 	}
-	types := described().Types
-	made := &layout{mapForm: cmp.Or(types[kind.Name()], types["_"+kind.Name()])}
+	made := &layout{mapForm: typeOf(kind)}
 	for index := range kind.NumField() {
 		name := kind.Field(index).Tag.Get("json")
 		made.entries = append(made.entries, entry{name, index, made.Fields[name]})
@@ -144,6 +158,34 @@ func layoutOf(kind reflect.Type) *layout {
 	})
 	layouts.Store(kind, made)
 	return made
+}
+
+// formOf is the form of a struct's field. It is nil in a view.
+func formOf(kind reflect.Type, name string) *form {
+	if known := typeOf(kind); known != nil {
+		return known.Fields[name]
+	}
+	return nil
+}
+
+func typeOf(kind reflect.Type) *mapForm {
+	return cmp.Or(described().Types[kind.Name()], described().Types["_"+kind.Name()])
+}
+
+func (f *form) isLater() bool { return f != nil && f.Since > 0 }
+
+func (f *form) setDefault(into reflect.Value) {
+	must.OK(DoorJSON.Unmarshal(f.Default, into.Addr().Interface()))
+}
+
+// leavesOut reports whether this is a later field at its default. Bytes and JSON then have no entry for it.
+func (f *form) leavesOut(item reflect.Value) bool {
+	if !f.isLater() {
+		return false
+	}
+	usual := reflect.New(item.Type()).Elem()
+	f.setDefault(usual)
+	return bytes.Equal(appendItem(nil, item), appendItem(nil, usual))
 }
 
 // SizeMax is the most bytes of an encoded value of this type.

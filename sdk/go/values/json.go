@@ -99,7 +99,9 @@ func (f JSONForm) write(out []byte, item reflect.Value) []byte {
 			out = f.writeEntry(out, "type", reflect.ValueOf(value.ValueNoun()))
 		}
 		for at := range item.NumField() {
-			out = f.writeEntry(out, item.Type().Field(at).Tag.Get("json"), item.Field(at))
+			if name := item.Type().Field(at).Tag.Get("json"); !formOf(item.Type(), name).leavesOut(item.Field(at)) {
+				out = f.writeEntry(out, name, item.Field(at))
+			}
 		}
 		return closed(out, '}')
 	}
@@ -153,6 +155,8 @@ func (f JSONForm) read(plain any, into reflect.Value, field string) {
 			name := into.Type().Field(at).Tag.Get("json")
 			if inner, has := entries[name]; has {
 				f.read(inner, into.Field(at), name)
+			} else if of := formOf(into.Type(), name); of.isLater() {
+				of.setDefault(into.Field(at))
 			}
 		}
 	default:

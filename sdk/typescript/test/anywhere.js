@@ -40,7 +40,15 @@ export async function replay(vector) {
 }
 
 export function findings(cases) {
-  return cases.map(([file, network]) => verify(file, { network })).map(({ outcome, step }) => [outcome, step]);
+  return cases.map(([file, network]) => {
+    try {
+      const { outcome, step } = verify(file, { network });
+      return [outcome, step];
+    } catch (fault) {
+      if (fault.name !== "OtherVersion") throw fault;
+      return ["other_version", -1];
+    }
+  });
 }
 
 /** A whole job through `fetch`, and the result of another one. */

@@ -12,6 +12,7 @@ const named = (name) => CASES.find((each) => each.name === name);
 
 for (const each of CASES) {
   test(`published: ${each.name}`, () => {
+    if (each.outcome === "other_version") return assert.throws(() => verify(fileOf(each), each), OtherVersion);
     const { outcome, step, line, steps } = verify(fileOf(each), each);
     assert.deepEqual([outcome, step, step < 0 ? line : ""], [each.outcome, each.step, each.line], line);
     assert.equal(steps.length, each.name === "proof_own" ? 0 : step + 1 || 15);
@@ -59,7 +60,8 @@ function drawOf(each, change = (receipt) => receipt) {
 }
 
 test("the client finds the members of a true draw", () => {
-  for (const name of ["private", "audited", "validators"]) assert.deepEqual(...drawOf(named(name)));
+  for (const name of ["private", "audited", "validators", "before_the_upgrade", "upgraded"])
+    assert.deepEqual(...drawOf(named(name)));
 });
 
 test("an enclave gets no key, because the client does not ask for its evidence", () => {
@@ -67,7 +69,11 @@ test("an enclave gets no key, because the client does not ask for its evidence",
 });
 
 test("no forged agreement, roster or escrow gets a key", () => {
-  const ofTheLedger = ["the_escrow_holds_less", "the_escrow_is_younger_than_its_checkpoint"]; // these choose nobody
+  const ofTheLedger = [
+    "the_escrow_holds_less",
+    "the_escrow_is_younger_than_its_checkpoint",
+    "a_field_before_its_protocol",
+  ]; // these choose nobody
   const drawn = CASES.filter(({ base }) => base !== "later_keys"); // a draw has no proof of the requester's keys
   for (const each of drawn.filter(({ step, name }) => step >= 5 && step <= 7 && !ofTheLedger.includes(name))) {
     assert.throws(() => drawOf(each), PeerError, each.name);

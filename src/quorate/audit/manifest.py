@@ -13,6 +13,7 @@ from quorate.audit.notes import NoteSigner, log_point
 from quorate.clauses.entries import FileName, file_name
 from quorate.errors import BadExport, BadText, QuorateError
 from quorate.model.units import MIB
+from quorate.receipt.newer import refuse_newer_file
 from quorate.texts.signed import read_signed, signers_of
 from quorate.texts.strict import json_bytes, read_json, typed
 
@@ -65,15 +66,17 @@ def with_manifest(
 
 
 def contents_of(files: Mapping[str, bytes | None]) -> Contents:
-    """Raises Changed, or BadExport if a file is missing or was added. The caller compares the key with its own."""
+    """Raises Changed, OtherVersion, or BadExport if a file is missing or was added. The caller compares the key."""
     try:
         key, digests = opened_envelope(_present(files, SIGNATURE), MANIFEST_TYPE)
         signed = typed(read_json(digests, SIGNATURE), dict[str, FileName], SIGNATURE)
     except BadExport:
         raise
     except QuorateError:
+        refuse_newer_file(files.get(MANIFEST) or b"")  # a newer format may be signed in another way
         raise Changed(SIGNATURE) from None
     text = _unchanged(files, MANIFEST, signed.get(MANIFEST, ""))
+    refuse_newer_file(text)
     manifest = typed(read_json(text, MANIFEST, BadExport, 8 * MIB), Manifest, MANIFEST, BadExport)
     due = {path: listed.sha256 for path, listed in manifest.files.items()} | {MANIFEST: file_name(text)}
     if manifest.archive_key:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import base64
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -27,12 +28,13 @@ from quorate.clauses.testimony import Cosigning, opened_testimony
 from quorate.credentials.checking import TrustFiles
 from quorate.credentials.dids import documents_of
 from quorate.crypto.digests import value_digest
-from quorate.errors import BadExport, MissingExtra, OtherVersion, QuorateError
+from quorate.errors import BadExport, MalformedBytes, MissingExtra, OtherVersion, QuorateError
 from quorate.model.anchor import AnchorProof
-from quorate.model.codec import decode
+from quorate.model.codec import decode, entry_in, noun_in
 from quorate.model.network import read_genesis
 from quorate.model.units import Digest
 from quorate.receipt.exam import StepFailed, require
+from quorate.receipt.newer import refuse_newer
 from quorate.texts.strict import time_text
 
 
@@ -58,10 +60,15 @@ def check_export(data: bytes, pins: ExportPins) -> CaseCheck:
         return invalid(str(changed), "this file was changed")
     try:
         report = reading.checked()
-    except (BadExport, OtherVersion, MissingExtra):
+    except (OtherVersion, MissingExtra):
+        raise
+    except BadExport:
+        reading.refuse_newer()
         raise
     except (StepFailed, QuorateError, ValueError, ArithmeticError) as fault:
-        return invalid(reading.path, str(fault), reading.case)
+        report = invalid(reading.path, str(fault), reading.case)
+    if report.outcome == "invalid":
+        reading.refuse_newer()
     lacking = [name for name, pin in (("network id", pins.network), ("log key", pins.log_key)) if not pin]
     if report.outcome == "invalid" or not lacking:
         return report
@@ -76,6 +83,17 @@ class _Reading:
         self._manifest, self._key, self._files = contents
         self._pins, self._unread = pins, set(self._files) - {MANIFEST}
         self.path, self.case = MANIFEST, self._manifest.case
+
+    def refuse_newer(self) -> None:
+        """Raises OtherVersion if the genesis, the anchor or a receipt is of a newer protocol."""
+        with suppress(MalformedBytes):
+            read_genesis(self._files.get(GENESIS, b""))
+        with suppress(MalformedBytes):
+            refuse_newer(entry_in(self._files.get(ANCHOR, b""), "anchored"))
+        for content in self._files.values():
+            with suppress(MalformedBytes):
+                if noun_in(content) == "receipt":
+                    refuse_newer([entry_in(content, name) for name in ("escrow", "settlement")])
 
     def _take(self, path: str) -> bytes:
         if path not in self._files:

@@ -65,6 +65,7 @@ class Lineage:
 
     def __init__(self, genesis: Genesis, handovers: Iterable[Handover] = ()) -> None:
         self.network = remembered_digest(genesis)
+        self.first_protocol = genesis.version
         self.keys = {node_id(bundle): bundle for bundle in genesis.ledger}
         self.handovers: list[Handover] = []
         self._eras = [first_validators(genesis)]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from quorate.crypto import merkle
 from quorate.crypto.batch import Verifier
@@ -12,9 +12,20 @@ from quorate.errors import BadSignature
 from quorate.ledger.journal import event_leaf
 from quorate.model.codec import V, decode
 from quorate.model.evidence import Proven, Signed
-from quorate.model.network import Genesis
+from quorate.model.network import Checkpoint, Genesis
+from quorate.model.protocols import require_spoken
 from quorate.model.service_receipt import RecordProof
 from quorate.model.signature import Stamp
+
+
+def proving_checkpoint(proven: Proven, lineage: Lineage, check: Callable[[Signed], None]) -> Checkpoint:
+    """The checkpoint under which the event is in the log. Raises PeerError, or OtherVersion for a newer protocol."""
+    checkpoint = agreed_checkpoint(proven.checkpoints, lineage, check)
+    if checkpoint.protocol < lineage.first_protocol:
+        raise BadSignature(f"of protocol {checkpoint.protocol}, below that of its genesis", field="checkpoint")
+    require_spoken(checkpoint.protocol)
+    merkle.verify(checkpoint.root, event_leaf(proven.event), proven.index, checkpoint.size, proven.path)
+    return checkpoint
 
 
 def event_in(proven: Proven, kind: type[V], lineage: Lineage, stamps: Iterable[Stamp]) -> V:
@@ -26,8 +37,7 @@ def event_in(proven: Proven, kind: type[V], lineage: Lineage, stamps: Iterable[S
             raise BadSignature("its stamp is missing", field="stamp")
         verifier.check_signed(signed, by_digest[signed.stamp])
 
-    checkpoint = agreed_checkpoint(proven.checkpoints, lineage, check)
-    merkle.verify(checkpoint.root, event_leaf(proven.event), proven.index, checkpoint.size, proven.path)
+    proving_checkpoint(proven, lineage, check)
     return decode(proven.event, kind)
 
 

@@ -13,6 +13,7 @@ from quorate.model.note import NOTE_FORMAT, NoteReceipt, NoteSpent
 from quorate.model.protocols import require_spoken
 from quorate.model.units import Digest
 from quorate.receipt.events import recorded
+from quorate.receipt.newer import refuse_newer_file
 from quorate.receipt.verify import UNPINNED, Finding
 
 LEDGER = "The ledger has checked the proof of this note. The receipt has the ledger's word for it, and not the proof."
@@ -54,6 +55,7 @@ def check_note_receipt(data: bytes, pinned: Digest | None) -> NoteCheck:
         receipt = decode(encode(msgspec.json.decode(data, type=_NoteFile).receipt), NoteReceipt)
         spent = recorded(receipt.genesis, receipt.spent, NoteSpent)
     except (msgspec.MsgspecError, QuorateError, RecursionError, ValueError) as fault:
+        refuse_newer_file(data)
         return NoteCheck(outcome="invalid", line=f"INVALID: {fault}")
     require_spoken(receipt.genesis.version)
     network, program = value_digest(receipt.genesis), (spent.kind.program or b"").hex()

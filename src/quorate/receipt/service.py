@@ -32,6 +32,7 @@ from quorate.model.units import Digest
 from quorate.model.wording import CARRIED, SHOWN, Wording
 from quorate.receipt.events import recorded
 from quorate.receipt.exam import StepFailed, require, short
+from quorate.receipt.newer import refuse_newer_file
 from quorate.receipt.verify import UNPINNED, Finding, StepResult
 
 ALONE = "the word of one member proves nothing"
@@ -148,6 +149,7 @@ def check_service_receipt(data: bytes, network: Digest | None) -> AnswerCheck:
     for number, step in enumerate((exam.form, exam.network, exam.seats, exam.members, exam.answer, exam.trust)):
         steps.append(last := StepResult(number, step.__name__, *_tried(step)))
         if not last.holds:
+            refuse_newer_file(data)
             line = f"INVALID: step {number}, {last.name}: {last.sentence}"
             return AnswerCheck(outcome="invalid", line=line, steps=tuple(steps))
         require_spoken(exam.receipt.genesis.version)

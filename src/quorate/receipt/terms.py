@@ -9,12 +9,10 @@ from __future__ import annotations
 from itertools import pairwise
 
 from quorate.cohort.selection import operators
-from quorate.crypto import merkle
-from quorate.crypto.checkpoints import agreed_checkpoint, last_era, trust_of
+from quorate.crypto.checkpoints import last_era, trust_of
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import check_bundle, node_id
 from quorate.execute.kinds import agreed_engine, kind_of
-from quorate.ledger.journal import event_leaf
 from quorate.market.fitting import broken_terms, misfit
 from quorate.market.pricing import escrow_micro, job_price_at_most, prices_for, spend_at_most
 from quorate.model.agreement import EscrowOpened, RosterEntry
@@ -22,22 +20,22 @@ from quorate.model.channel import ChannelOpened
 from quorate.model.codec import decode, encode
 from quorate.model.demands import OWN_SEQUENCER
 from quorate.model.evidence import Proven, Signed
+from quorate.model.later import protocol_of
 from quorate.model.network import Checkpoint, check_caps
 from quorate.model.offer import Offer
 from quorate.model.outcome import Receipt
-from quorate.model.protocols import require_spoken
 from quorate.model.recovery import KeysReplaced
 from quorate.model.units import ROUNDS_MAX, Digest
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.call import check_panel
 from quorate.receipt.channel import check_opening
+from quorate.receipt.events import proving_checkpoint
 from quorate.receipt.exam import Exam, StepFailed, body_of, require, short
 from quorate.verify.methods import method_of
 
 
 def check_form(exam: Exam) -> str:
     """Step 0. The receipt has the canonical form and an allowed size. Its lists are sorted and its rounds numbered."""
-    require_spoken(exam.receipt.genesis.version)
     data = encode(exam.receipt)
     require(decode(data, Receipt) == exam.receipt, "it does not decode to itself")
     stamps = [value_digest(stamp) for stamp in exam.receipt.stamps]
@@ -176,8 +174,7 @@ def _check_offer(exam: Exam, signed: Signed, entry: RosterEntry | None) -> None:
 
 def checkpoint_of(exam: Exam, proven: Proven, pinned: Checkpoint | None) -> Checkpoint:
     """The checkpoint that proves that an event is in the ledger's log. Raises if it does not."""
-    checkpoint = agreed_checkpoint(proven.checkpoints, exam.lineage, exam.verify)
-    merkle.verify(checkpoint.root, event_leaf(proven.event), proven.index, checkpoint.size, proven.path)
+    checkpoint = proving_checkpoint(proven, exam.lineage, exam.verify)
     if pinned is not None and pinned.size == checkpoint.size:
         require(pinned.root == checkpoint.root, f"the ledger has shown another log of {pinned.size} events")
     return checkpoint
@@ -201,6 +198,9 @@ def check_escrow(exam: Exam, pinned: Checkpoint | None) -> str:
         require(named == (exam.network, exam.agreement_id, exam.job_id), "the escrow is of another agreement")
         asked = escrow_micro(terms) + (call.deposit_micro if (call := exam.job.core.effective_call) else 0)
         require(opened.escrow_micro == asked, "the escrow holds another sum than the agreement asks for")
+        # Only an escrow comes after these. A channel may have been opened under an earlier protocol.
+        is_in_force = protocol_of((exam.job, terms, *exam.offers.values())) <= checkpoint.protocol
+        require(is_in_force, f"it has a field that protocol {checkpoint.protocol} of its checkpoint lacks")
     if exam.receipt.handovers:
         needed = last_era((exam.receipt.escrow, exam.receipt.settlement, exam.receipt.replaced))
         require(len(exam.receipt.handovers) == needed, f"its checkpoints need {needed} handover(s)")

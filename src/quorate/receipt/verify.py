@@ -23,6 +23,7 @@ The first step that fails ends the check, and the receipt is `invalid`. Without 
 the settlement, a receipt is at best `unauthenticated`: it is consistent, but nothing outside of it confirms its ledger.
 So is one whose proof is not at hand.
 The receipt of a job that ran on the requester's own node is `unauthenticated` too. No step is tried on it.
+A receipt of a newer release is never `invalid` (`newer.py`). One of release 0.1.0 goes to `quorate.legacy`.
 Registrations and revocations are those at the checkpoint that the report names.
 """
 
@@ -46,6 +47,7 @@ from quorate.receipt.channel import CHOSE, UNPAID, is_paid
 from quorate.receipt.enclaves import advisories
 from quorate.receipt.exam import Exam, StepFailed, require
 from quorate.receipt.jury import finding
+from quorate.receipt.newer import refuse_newer_file, refuse_newer_value
 from quorate.receipt.proofs import NOT_AT_HAND, SEAL, check_proof, proof_digest
 from quorate.receipt.rounds import check_ballots, check_delivery, check_members, check_verdict
 from quorate.receipt.session import session_lines
@@ -155,9 +157,11 @@ def check(
     proof: ProofAtHand = NO_PROOF,
 ) -> ReceiptCheck:
     """The report on `receipt`. A bad receipt gives a report too, not an exception. Pass a `checkpoint` that you trust
-    to detect a ledger with two histories. With `now_ms`, the report notes a receipt from the future."""
+    to detect a ledger with two histories. With `now_ms`, the report notes a receipt from the future.
+    Raises OtherVersion for a receipt of a newer release."""
     if not isinstance(receipt, Receipt):
         return _first_release().check(receipt, network=network, checkpoint=checkpoint, now_ms=now_ms)
+    require_spoken(receipt.genesis.version)
     if receipt.verdict.rule == (own := method_of(OWN)).rule:
         return ReceiptCheck(outcome="unauthenticated", step=-1, line=own.trusted(receipt.verdict), steps=(), network="")
     exam, pins, steps = Exam(receipt), Pins(network, checkpoint), []
@@ -165,6 +169,7 @@ def check(
         holds, sentence = _held(step, exam, pins)
         steps.append(StepResult(number, name, holds, sentence))
         if not holds:
+            refuse_newer_value(receipt)
             return _invalid(number, f"step {number}, {name}: {sentence}", tuple(steps), receipt.simulated)
     return _consistent(exam, pins, tuple(steps), now_ms)
 
@@ -313,7 +318,18 @@ def from_json(data: bytes) -> Receipt:
     OtherVersion if the receipt uses another version of the protocol."""
     if len(data) > JSON_BYTES_MAX:
         raise MalformedBytes(f"{len(data)} bytes", field="size", limit=f"{JSON_BYTES_MAX} bytes", evidence=data[:256])
-    _require_spoken(data)
+    try:
+        receipt = _read(data)
+    except MalformedBytes:
+        if is_of_first_release(data):
+            return cast(Receipt, _first_release().from_json(data))
+        refuse_newer_file(data)
+        raise
+    require_spoken(receipt.genesis.version)
+    return receipt
+
+
+def _read(data: bytes) -> Receipt:
     try:
         file = msgspec.json.decode(data, type=_File, strict=True)
         receipt = decode(encode(file.receipt), Receipt)
@@ -321,8 +337,6 @@ def from_json(data: bytes) -> Receipt:
     except MalformedBytes:
         raise
     except (msgspec.MsgspecError, QuorateError, RecursionError, ValueError) as fault:
-        if is_of_first_release(data):
-            return cast(Receipt, _first_release().from_json(data))
         raise _unreadable(data, fault) from None
     if plain.strip() != _plain_json(receipt) or file.format != FORMAT:
         raise MalformedBytes("not the one form of a receipt file", field="receipt", limit=FORMAT, evidence=data[:256])
@@ -334,30 +348,6 @@ def _unreadable(data: bytes, fault: Exception) -> MalformedBytes:
     start = data[:256]
     said = f"the file is damaged: {fault}" if FORMAT.encode() in start else "the file is not a receipt"
     return MalformedBytes(said, field="receipt", fix="quorate receipt JOB writes one", evidence=start)
-
-
-class _Versioned(msgspec.Struct, frozen=True):
-    version: int
-
-
-class _OfGenesis(msgspec.Struct, frozen=True):
-    genesis: _Versioned
-
-
-class _AnyFile(msgspec.Struct, frozen=True):
-    """A receipt of any version of the protocol. Only the version is read."""
-
-    receipt: _OfGenesis
-
-
-def _require_spoken(data: bytes) -> None:
-    """Raises OtherVersion. This check comes first, because another version may have other fields. A file without a
-    version is read as usual."""
-    try:
-        version = msgspec.json.decode(data, type=_AnyFile).receipt.genesis.version
-    except (msgspec.MsgspecError, RecursionError, ValueError):
-        return
-    require_spoken(version)
 
 
 class _FirstReceipt(msgspec.Struct, frozen=True):

@@ -105,7 +105,7 @@ func NewLineage(genesis *values.Genesis, handovers []values.Handover) Lineage {
 }
 
 // Prove checks that the event is in a log that the ledger has signed, and returns that checkpoint.
-func (l Lineage) Prove(proven *values.Proven, verifier *Verifier) values.Checkpoint {
+func (l Lineage) Prove(proven *values.Proven, genesis *values.Genesis, verifier *Verifier) values.Checkpoint {
 	need := func(holds bool, what string) { must.Be(holds, fault.BadSignature, "checkpoint", "%s", what) }
 	first := proven.Checkpoints[0]
 	checkpoint := BodyOf[values.Checkpoint](first)
@@ -120,6 +120,8 @@ func (l Lineage) Prove(proven *values.Proven, verifier *Verifier) values.Checkpo
 	for _, signed := range proven.Checkpoints {
 		verifier.Check(signed)
 	}
+	need(checkpoint.Protocol >= genesis.Version, "of a protocol below that of its genesis")
+	must.OK(values.Spoken(checkpoint.Protocol))
 	CheckPath(checkpoint.Root, Digest("ledger event", proven.Event), proven.Index, checkpoint.Size, proven.Path)
 	return checkpoint
 }

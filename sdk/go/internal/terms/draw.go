@@ -73,7 +73,7 @@ func CheckDraw(genesis *values.Genesis, job *values.Job, answer *values.Draws) (
 	draw, verifier := answer.Draws[0], crypto.NewVerifier(crypto.ValueDigest(genesis), answer.Bundles, answer.Stamps)
 	verifier.Check(draw.Agreement)
 	agreed := ReadAgreement(draw.Agreement, job, genesis)
-	crypto.NewLineage(genesis, answer.Handovers).Prove(&draw.Escrow, verifier)
+	crypto.NewLineage(genesis, answer.Handovers).Prove(&draw.Escrow, genesis, verifier)
 	opened := Funding(draw.Escrow.Event, agreed)
 	CheckEscrow(&opened, agreed)
 	roster, found := crypto.ByDigest(answer.Rosters)[agreed.Roster]

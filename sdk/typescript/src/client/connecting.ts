@@ -2,7 +2,7 @@
 import { valueDigest } from "../crypto/digests.js";
 import { InvalidField, WrongNetwork } from "../generated/errors.js";
 import { type Bytes, hex, idOf, same } from "../model/bytes.js";
-import { requireSpoken } from "../receipt/file.js";
+import { requireSpoken } from "../model/protocols.js";
 import { Client } from "./client.js";
 import { Door } from "./door.js";
 import { type IdentityFiles, Keyring } from "./keyring.js";

@@ -28,7 +28,7 @@ export function checkDraw(answer: Draws, job: Job, genesis: Genesis): Drawn {
   const verifier = new Verifier(valueDigest(genesis), [...known, ...answer.bundles], answer.stamps);
   verifier.check(draw.agreement);
   const terms = fittingAgreement(draw.agreement, job, genesis);
-  checkProven(draw.escrow, erasOf(genesis, answer.handovers), verifier);
+  checkProven(draw.escrow, genesis, erasOf(genesis, answer.handovers), verifier);
   const [opened, agreement] = [fundingOf(draw.escrow.event, terms), valueDigest(terms)];
   need(
     same([opened.network, opened.agreement, opened.job], [verifier.network, agreement, terms.job]),

@@ -1,8 +1,10 @@
 /** Whether an event is in the ledger's log: a sequencer says so, or validators with over a third of the power do. */
 import { BadSignature } from "../generated/errors.js";
 import type { Checkpoint, Genesis, Handover, LedgerTrust, Proven, ValidatorSeat } from "../generated/values.js";
+import { WORDS } from "../generated/words.js";
 import { max, sum } from "../model/amounts.js";
 import { type Bytes, allDiffer, among, compare, hex, same } from "../model/bytes.js";
+import { requireSpoken } from "../model/protocols.js";
 import { type Verifier, bodyOf, byDigest, checkPath } from "./batch.js";
 import { digest, valueDigest } from "./digests.js";
 import { checkBundle, checkSignature } from "./signing.js";
@@ -59,7 +61,7 @@ export function erasOf(genesis: Genesis, handovers: readonly Handover[]): Seats[
   return eras;
 }
 
-export function checkProven(proven: Proven, eras: readonly Seats[], verifier: Verifier): Checkpoint {
+export function checkProven(proven: Proven, genesis: Genesis, eras: readonly Seats[], verifier: Verifier): Checkpoint {
   const [first, field] = [proven.checkpoints[0], "checkpoint"];
   if (!proven.checkpoints.every(({ noun, body }) => noun === first.noun && same(body, first.body)))
     throw new BadSignature("the signatures are not over one checkpoint", { field });
@@ -71,6 +73,10 @@ export function checkProven(proven: Proven, eras: readonly Seats[], verifier: Ve
   requireEnough(signers, seats, field);
   for (const signed of proven.checkpoints) verifier.check(signed);
   if (!same(checkpoint.network, verifier.network)) throw new BadSignature("of another network", { field });
+  const protocol = checkpoint.protocol ?? WORDS.protocol_oldest;
+  if (protocol < genesis.version)
+    throw new BadSignature(`of protocol ${protocol}, below that of its genesis`, { field });
+  requireSpoken(protocol);
   checkPath(digest("ledger event", proven.event), proven, checkpoint);
   return checkpoint;
 }

@@ -1011,7 +1011,7 @@ export interface Checkpoint {
   readonly root: Uint8Array;
   readonly state: Uint8Array;
   readonly time_ms: bigint;
-  readonly protocol: number;
+  readonly protocol?: number;
 }
 
 /**
@@ -1762,7 +1762,7 @@ export interface Genesis {
   readonly epoch_ms: number;
   readonly created_ms: bigint;
   readonly seed: Uint8Array;
-  readonly contracts: ReadonlyArray<GenesisContract>;
+  readonly contracts?: ReadonlyArray<GenesisContract>;
 }
 
 /**
@@ -2217,7 +2217,7 @@ export interface KeyBundle {
   readonly created_ms: bigint;
   readonly ed25519: Uint8Array;
   readonly ml_dsa: Uint8Array;
-  readonly dateless: boolean;
+  readonly dateless?: boolean;
 }
 
 /**
@@ -2766,7 +2766,7 @@ export interface Offer {
   readonly hold: Hold;
   readonly issued_ms: bigint;
   readonly expires_ms: bigint;
-  readonly protocol: number;
+  readonly protocol?: number;
 }
 
 /**
@@ -4740,7 +4740,7 @@ export interface SecretKeys {
   readonly ed25519: Uint8Array;
   readonly ml_dsa: Uint8Array;
   readonly check: Uint8Array;
-  readonly dateless: boolean;
+  readonly dateless?: boolean;
 }
 
 /**

@@ -14,6 +14,7 @@ import {
   isWide,
   lawful,
 } from "./forms.js";
+import { fromJson, isLeftOut } from "./json.js";
 
 export type Noun = keyof Nouns;
 export type Value = Nouns[Noun];
@@ -46,11 +47,11 @@ export function encode(value: Value): Bytes {
   });
 }
 
-/** Throws MalformedBytes for anything but the one byte form of such a value. */
-export function decode<N extends Noun>(noun: N, data: Bytes): Nouns[N] {
+/** Throws MalformedBytes for anything but the one byte form of such a value, or for a field later than `protocol`. */
+export function decode<N extends Noun>(noun: N, data: Bytes, protocol = Infinity): Nouns[N] {
   if (data.length > sizeMax(noun))
     throw new MalformedBytes(`${data.length} bytes`, { field: "size", limit: `${sizeMax(noun)} bytes` });
-  const { v: _, ...value } = Reader.whole(noun, data, (reader) => reader.map(TYPES.get(noun)!, true));
+  const { v: _, ...value } = Reader.whole(noun, data, (reader) => reader.map(TYPES.get(noun)!, true), protocol);
   return value as never;
 }
 
@@ -61,6 +62,10 @@ export function decodeState(data: Bytes): [Bytes, Bytes][] {
     return Array.from({ length: reader.length(MAP) }, (): [Bytes, Bytes] => [next(), next()]);
   });
 }
+
+/** The integer, or the length of the bytes, under one key of a map with any fields. It is 0 without that key. */
+export const peek = (data: Bytes, key: string, form: "integer" | "bytes"): number =>
+  new Reader(data).peek(key, form === "bytes" ? BYTES : UNSIGNED);
 
 function layoutOf(type: string, outermost: boolean): Entry[] {
   const id = `${type} ${outermost}`;
@@ -81,8 +86,9 @@ function head(major: number, number: number | bigint): Bytes {
 
 function writeMap(pieces: Bytes[], type: string, item: Record<string, unknown>, outermost: boolean): void {
   const layout = layoutOf(type, outermost);
-  pieces.push(head(MAP, layout.length));
-  for (const { name, key, form } of layout) {
+  const written = layout.filter(({ name, form }) => !form.since || !inside(name, () => isLeftOut(form, item[name])));
+  pieces.push(head(MAP, written.length));
+  for (const { name, key, form } of written) {
     pieces.push(key);
     inside(name, () => write(pieces, form, item[name]));
   }
@@ -122,10 +128,13 @@ class Reader {
   private at = 0;
   private items = 1;
 
-  constructor(private readonly data: Bytes) {}
+  constructor(
+    private readonly data: Bytes,
+    private readonly protocol = Infinity,
+  ) {}
 
-  static whole<T>(name: string, data: Bytes, read: (reader: Reader) => T): T {
-    const reader = new Reader(data);
+  static whole<T>(name: string, data: Bytes, read: (reader: Reader) => T, protocol?: number): T {
+    const reader = new Reader(data, protocol);
     try {
       const found = read(reader);
       if (reader.at < data.length) throw new Misfit("more bytes after the value");
@@ -150,15 +159,44 @@ class Reader {
 
   map(type: string, outermost: boolean): Record<string, unknown> {
     const layout = layoutOf(type, outermost);
-    expect(this.length(MAP) === layout.length, `a map with the fields of ${type}`);
-    this.count(2 * layout.length);
+    let left = this.length(MAP);
+    expect(left <= layout.length, `a map with the fields of ${type}`);
+    this.count(2 * left);
     const item: Record<string, unknown> = {};
     for (const { name, key, form } of layout) {
-      const found = key.every((byte) => byte === this.data[this.at++]);
-      if (!found) throw new Misfit(`${name} is not in its place`);
-      item[name] = inside(name, () => this.read(form));
+      if (left && key.every((byte, at) => byte === this.data[this.at + at])) {
+        this.at += key.length;
+        left--;
+        item[name] = inside(name, () => (form.since ? this.later(form) : this.read(form)));
+      } else if (form.since) item[name] = fromJson(form, form.default);
+      else throw new Misfit(`${name} is not in its place`);
     }
+    expect(!left, `a map with the fields of ${type}`);
     return lawful(type, item);
+  }
+
+  peek(key: string, major: number): number {
+    for (let left = this.length(MAP); left; left--) {
+      if (this.text() === key) return Number(this.number(major));
+      this.skip();
+    }
+    return 0;
+  }
+
+  private skip(): void {
+    for (let left = 1; left; left--) {
+      const major = this.data[this.at] >> 5;
+      if (major === BYTES || major === TEXT) this.take(this.length(major));
+      else if (major === LIST || major === MAP) left += this.length(major) * (major === MAP ? 2 : 1);
+      else this.number(major);
+    }
+  }
+
+  private later(form: Form): unknown {
+    const item = this.read(form);
+    if (isLeftOut(form, item)) throw new Misfit("a default is written out");
+    if (form.since! > this.protocol) throw new Misfit(`of protocol ${form.since}`, `protocol ${this.protocol}`);
+    return item;
   }
 
   private count(items: number): void {

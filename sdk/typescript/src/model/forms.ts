@@ -4,7 +4,8 @@ import { RULES } from "./rules.js";
 
 type Lengths = { length_min: number; length_max: number | null };
 export type IntegerForm = { form: "integer"; least: string; most: string };
-export type Form = { default?: unknown } & (
+/** A field with `since` came with that protocol. */
+export type Form = { default?: unknown; since?: number } & (
   | { form: "boolean" }
   | IntegerForm
   | ({ form: "bytes" | "text" } & Lengths)

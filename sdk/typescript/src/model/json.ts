@@ -51,6 +51,10 @@ export function toJson(form: Form, item: unknown, dialect = OF_DOORS): string {
   return naming(InvalidField, () => write(form, item, dialect));
 }
 
+/** Whether this is a later field at its default. Bytes and JSON then have no entry for it. */
+export const isLeftOut = (form: Form, item: unknown): boolean =>
+  !!form.since && (item === undefined || write(form, item, OF_DOORS) === JSON.stringify(form.default));
+
 function naming<T>(Kind: typeof InvalidField, work: () => T): T {
   try {
     return work();
@@ -108,8 +112,10 @@ function write(form: Form, item: any, dialect: Dialect): string {
       return item === null ? "null" : write(form.of, item, dialect);
     case "table":
       return `{${Object.keys(item).map((key) => `${JSON.stringify(key)}:${inner(key, form.of)}`)}}`;
-    case "map":
-      return `{${fieldsOf(form.type).map(([name, of]) => `"${name}":${inner(name, of)}`)}}`;
+    case "map": {
+      const fields = fieldsOf(form.type).filter(([name, of]) => !inside(name, () => isLeftOut(of, item[name])));
+      return `{${fields.map(([name, of]) => `"${name}":${inner(name, of)}`)}}`;
+    }
     default:
       return JSON.stringify(item);
   }

@@ -80,7 +80,7 @@ export class Exam {
 
   /** The checkpoint that proves that an event is in the ledger's log. */
   checkpointOf(proven: v.Proven): v.Checkpoint {
-    return requireOneLog(checkProven(proven, this.eras(), this.verifier()), this.pinned);
+    return requireOneLog(checkProven(proven, this.receipt.genesis, this.eras(), this.verifier()), this.pinned);
   }
 }
 

@@ -1,23 +1,18 @@
 /** The files of `quorate receipt` and `quorate service receipt`. Each has one form, apart from white space. */
 import { valueDigest } from "../crypto/digests.js";
-import { MalformedBytes, OtherVersion } from "../generated/errors.js";
+import { MalformedBytes } from "../generated/errors.js";
 import type { Receipt, ServiceReceipt } from "../generated/values.js";
-import { WORDS } from "../generated/words.js";
 import { type Bytes, hex, textOf } from "../model/bytes.js";
 import { type Noun, sizeMax } from "../model/codec.js";
 import { OF_FILES, betweenStrings, fromJson, parseExactly, toJson } from "../model/json.js";
+import { requireSpoken } from "../model/protocols.js";
+import { refuseOtherRelease } from "./newer.js";
 
 const FORMAT = "quorate receipt 1";
 const SERVICE_FORMAT = "quorate service receipt 1";
 const OF_A_SERVICE = /^\s*\{\s*"format"\s*:\s*"quorate service receipt /;
 const RECEIPT = { form: "map", type: "Receipt" } as const;
 const SERVICE_RECEIPT = { form: "map", type: "ServiceReceipt" } as const;
-
-export function requireSpoken(version: number | bigint): void {
-  if (Number(version) === WORDS.protocol_version) return;
-  const detail = `this network speaks version ${version}, this package version ${WORDS.protocol_version}`;
-  throw new OtherVersion(detail, { field: "version", fix: `install a package that speaks version ${version}` });
-}
 
 /** The text of a file for `quorate verify`. */
 export function receiptFile(receipt: Receipt): string {
@@ -42,20 +37,36 @@ export function isOfAService(file: string | Bytes): boolean {
 export function readReceipt(file: string | Bytes): Receipt {
   if (isOfAService(file))
     throw new MalformedBytes("it is of a service, not of a job", { field: "receipt", fix: "use readServiceReceipt" });
-  const { text, plain } = parsed(file, "receipt", "quorate receipt JOB");
-  // Another version may have other fields, so this comes first.
-  if (Number.isInteger(plain?.genesis?.version)) requireSpoken(plain.genesis.version);
-  const receipt = fromJson(RECEIPT, plain, OF_FILES) as Receipt;
-  requireOneForm(text, receiptFile(receipt), FORMAT);
-  return receipt;
+  return read(file, "receipt", "quorate receipt JOB", (text, plain) => {
+    const receipt = fromJson(RECEIPT, plain, OF_FILES) as Receipt;
+    requireOneForm(text, receiptFile(receipt), FORMAT);
+    return receipt;
+  });
 }
 
 export function readServiceReceipt(file: string | Bytes): ServiceReceipt {
-  const { text, plain } = parsed(file, "service_receipt", "quorate service receipt NAME NUMBER");
-  const receipt = fromJson(SERVICE_RECEIPT, plain, OF_FILES) as ServiceReceipt;
-  requireOneForm(text, serviceReceiptFile(receipt), SERVICE_FORMAT);
-  requireSpoken(receipt.genesis.version);
-  return receipt;
+  return read(file, "service_receipt", "quorate service receipt NAME NUMBER", (text, plain) => {
+    const receipt = fromJson(SERVICE_RECEIPT, plain, OF_FILES) as ServiceReceipt;
+    requireOneForm(text, serviceReceiptFile(receipt), SERVICE_FORMAT);
+    return receipt;
+  });
+}
+
+function read<R extends Receipt | ServiceReceipt>(
+  file: string | Bytes,
+  noun: Noun,
+  command: string,
+  take: (text: string, plain: unknown) => R,
+): R {
+  const { text, plain } = parsed(file, noun, command);
+  try {
+    const receipt = take(text, plain);
+    requireSpoken(receipt.genesis.version);
+    return receipt;
+  } catch (fault) {
+    refuseOtherRelease(text);
+    throw fault;
+  }
 }
 
 function parsed(file: string | Bytes, noun: Noun, command: string): { text: string; plain: any } {

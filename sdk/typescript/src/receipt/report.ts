@@ -2,6 +2,7 @@
 import { QuorateError } from "../error.js";
 import { OtherVersion } from "../generated/errors.js";
 import type { WebReply, WebRequest } from "../generated/values.js";
+import { refuseOtherRelease } from "./newer.js";
 
 export interface StepResult {
   readonly number: number;
@@ -46,9 +47,10 @@ export interface ReceiptCheck {
 
 export const NOTHING = { job: "", accepted: false, settled: false, simulated: [], trust: [], answer: null } as const;
 
-/** The report if the step after `held` ends with `fault`. Throws a fault that is no verdict on the receipt. */
-export function invalid(held: readonly StepResult[], name: string, fault: unknown): ReceiptCheck {
+/** The report on `given` if the step after `held` ends with `fault`. Throws a fault that is no verdict on the receipt. */
+export function invalid(given: unknown, held: readonly StepResult[], name: string, fault: unknown): ReceiptCheck {
   if (!(fault instanceof QuorateError) || fault instanceof OtherVersion) throw fault;
+  refuseOtherRelease(given);
   const step = held.length;
   const steps = [...held, { number: step, name, holds: false, sentence: fault.message }];
   return { outcome: "invalid", step, line: `INVALID: step ${step}, ${name}: ${fault.message}`, steps, ...NOTHING };

@@ -6,10 +6,11 @@ import type * as v from "../generated/values.js";
 import { WORDS } from "../generated/words.js";
 import { type Bytes, among, compare, hex, same, short } from "../model/bytes.js";
 import { decode, encode } from "../model/codec.js";
+import { requireSpoken } from "../model/protocols.js";
 import { carried } from "../model/sentences.js";
 import { need } from "../rules/need.js";
 import { once, requireOneLog } from "./exam.js";
-import { readServiceReceipt, requireSpoken } from "./file.js";
+import { readServiceReceipt } from "./file.js";
 import { NOTHING, type ReceiptCheck, type StepResult, invalid } from "./report.js";
 import { tolerance } from "./trust.js";
 import { beginning } from "./wording.js";
@@ -33,7 +34,10 @@ class AnswerExam {
   readonly checkpoint = once(() => {
     const { proven, handovers, stamps } = this.receipt.seats;
     const keys = [...this.receipt.genesis.ledger, ...handovers.flatMap(({ bundles }) => bundles)];
-    return requireOneLog(checkProven(proven, this.eras(), new Verifier(this.network(), keys, stamps)), this.pinned);
+    return requireOneLog(
+      checkProven(proven, this.receipt.genesis, this.eras(), new Verifier(this.network(), keys, stamps)),
+      this.pinned,
+    );
   });
   readonly record = once(() => {
     this.checkpoint();
@@ -130,7 +134,7 @@ export function verifyAnswer(
     for (const [name, step] of STEPS) steps.push({ number: steps.length, name, holds: true, sentence: step(exam) });
     return consistent(exam, steps);
   } catch (fault) {
-    return invalid(steps, STEPS[steps.length][0], fault);
+    return invalid(given, steps, STEPS[steps.length][0], fault);
   }
 }
 

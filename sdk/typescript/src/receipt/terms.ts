@@ -5,7 +5,7 @@ import { checkBundle } from "../crypto/signing.js";
 import type { JobLimits, PanelMembers, Proven } from "../generated/values.js";
 import { max } from "../model/amounts.js";
 import { type Bytes, allDiffer, among, compare, distinct, hex, isSortedSet, same, short } from "../model/bytes.js";
-import { decode, encode } from "../model/codec.js";
+import { type Noun, decode, encode } from "../model/codec.js";
 import { checkChannel } from "../rules/channel.js";
 import { kindOf, methodOf, tierOf } from "../rules/dials.js";
 import { checkRosterFits, fittingAgreement, fittingOffer } from "../rules/fitting.js";
@@ -137,6 +137,10 @@ export function checkEscrow(exam: Exam): string {
   need(exam.isOurs(opened) && same(opened.job, exam.jobId()), "the escrow is of another agreement");
   const due = spendAtMost(terms) + terms.bond_micro + (core.call?.deposit_micro ?? 0n);
   need(opened.escrow_micro === due, "the escrow holds another sum than the agreement asks for");
+  // Only an escrow comes after these. A channel may have been opened under an earlier protocol.
+  const { job, agreement, offers } = exam.receipt;
+  for (const { noun, body } of terms.channel.length ? [] : [job, agreement, ...offers])
+    decode(noun as Noun, body, checkpoint.protocol);
   if (handovers.length) {
     const eraOf = (proven: Proven | null) => decode("checkpoint", (proven ?? escrow).checkpoints[0].body).era;
     const era = max(checkpoint.era, max(eraOf(settlement), eraOf(replaced)));

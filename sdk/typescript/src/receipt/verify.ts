@@ -2,10 +2,11 @@
 import type { Checkpoint, JobCore, Receipt, ServiceReceipt } from "../generated/values.js";
 import { WORDS } from "../generated/words.js";
 import { type Bytes, hex, idOf } from "../model/bytes.js";
+import { requireSpoken } from "../model/protocols.js";
 import { NO_VERIFIER, OWN_RULE, OWN_RUN } from "../rules/dials.js";
 import { isPaid } from "./channel.js";
 import { Exam } from "./exam.js";
-import { isOfAService, readReceipt, requireSpoken } from "./file.js";
+import { isOfAService, readReceipt } from "./file.js";
 import { NOTHING, type ReceiptCheck, type StepResult, invalid } from "./report.js";
 import * as rounds from "./rounds.js";
 import { verifyAnswer } from "./service.js";
@@ -47,7 +48,7 @@ const STEPS = Object.entries({
 
 /**
  * The report on the receipt of a job or of a service, or on the content of its file. A bad receipt gives a report too.
- * Throws OtherVersion for one that this package cannot judge.
+ * Throws OtherVersion for one of a newer release, or of release 0.1.0.
  */
 export function verify(
   given: Receipt | ServiceReceipt | string | Bytes,
@@ -75,7 +76,7 @@ function verifyJob(given: Receipt | string | Bytes, pinned?: Bytes, checkpoint?:
     }
     return consistent(exam, steps);
   } catch (fault) {
-    return invalid(steps, STEPS[steps.length][0], fault);
+    return invalid(given, steps, STEPS[steps.length][0], fault);
   }
 }
 

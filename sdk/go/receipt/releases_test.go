@@ -1,0 +1,63 @@
+package receipt
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"quorate/fault"
+	"quorate/internal/must"
+	"quorate/internal/vectors"
+	"quorate/values"
+)
+
+func frozen(name string) []byte { return vectors.File("tests/releases/0.2.0/" + name + ".json") }
+
+func TestEveryGoodReceiptOfRelease020KeepsItsVerdict(t *testing.T) {
+	for _, folder := range []string{"receipts/", "service_receipts/"} {
+		var cases []publishedCase
+		must.OK(json.Unmarshal(frozen(folder+"cases"), &cases))
+		for _, each := range cases {
+			if each.Outcome == Invalid {
+				continue
+			}
+			if report := each.judged(frozen(folder + each.Base)); report.Outcome != each.Outcome {
+				t.Errorf("%s: %s", each.Name, report.Line)
+			}
+		}
+	}
+	for name, want := range map[string]Finding{"script_at_auction": Valid, "jury": Unauthenticated, "stark": Unauthenticated} {
+		var head struct{ Network string }
+		must.OK(json.Unmarshal(frozen("verified/"+name), &head))
+		pins := Pins{Network: must.Get(values.ParseDigest(head.Network))}
+		if report := must.Get(VerifyJSON(frozen("verified/"+name), pins)); report.Outcome != want {
+			t.Errorf("%s: %s", name, report.Line)
+		}
+	}
+}
+
+func TestAReceiptOfRelease010IsLeftToTheCommand(t *testing.T) {
+	path := must.Get(filepath.Glob(vectors.Path("tests/releases/0.1.0/receipts/*.json")))[0]
+	_, err := VerifyJSON(must.Get(os.ReadFile(path)), Pins{})
+	if !errors.Is(err, fault.OtherVersion) || !strings.HasSuffix(err.Error(), "quorate verify") {
+		t.Error(err)
+	}
+}
+
+func TestANewerReceiptOfAServiceIsNotJudged(t *testing.T) {
+	data := frozen("service_receipts/plain")
+	newer := must.Get(ServiceFromJSON(data))
+	signed := &newer.Seats.Proven.Checkpoints[0]
+	checkpoint := must.Get(values.Decode[values.Checkpoint](signed.Body))
+	checkpoint.Protocol = values.Words().ProtocolVersion + 1
+	signed.Body = values.Encode(checkpoint)
+	for _, file := range [][]byte{ServiceToJSON(newer), bytes.Replace(data, []byte("receipt 1"), []byte("receipt 2"), 1)} {
+		if _, err := VerifyJSON(file, Pins{}); !errors.Is(err, fault.OtherVersion) {
+			t.Error(err)
+		}
+	}
+}
