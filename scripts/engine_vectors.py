@@ -131,12 +131,12 @@ def _operands(*, tame: bool) -> bytes:
         extremes = [0, 1, -1, 1 << bits - 1, (1 << bits - 1) - 1, bits + 1, 0x80, 0xFFFF, -77, 0x9E3779B97F4A7C15]
         numbers = [3 + 97 * at for at in range(OPERANDS)] if tame else extremes
         rows.append([(number % (1 << bits)).to_bytes(bits // 8, "little") for number in numbers])
-    for form, bits, nans in (
+    for form, raw, nans in (
         ("<f", "<I", (0x7FA00001, 0xFFC12345)),
         ("<d", "<Q", (0x7FF4 << 48 | 1, 0xFFF8 << 48 | 9)),
     ):
         plain = [0.5 + 1000.25 * at for at in range(OPERANDS)] if tame else [0, -0.0, float("inf"), 2.5, -1.1, 3e30, 1]
-        odd = [] if tame else [struct.pack(bits, one) for one in (*nans, 1)]
+        odd = [] if tame else [struct.pack(raw, one) for one in (*nans, 1)]
         rows.append([*(struct.pack(form, one) for one in plain), *odd])
     lanes = b"".join([*rows[2], *rows[2][1:3], *rows[3], *rows[0], *rows[0][2:4], *rows[1][2:4]])
     rows.append([lanes[at : at + 16] for at in range(0, len(lanes), 16)])
