@@ -43,7 +43,13 @@ func (c *Client) Contract(ctx context.Context, id string, accounts ...[]byte) (v
 	}
 	ask := values.AskContract{Network: c.Network, Contract: contract, Accounts: accounts}
 	told, err := Ask[values.ContractHead](ctx, c, "contract", nil, ask)
-	if err == nil && (told.Head == nil || told.Contract != contract || crypto.ValueDigest(told.Head.Deployment) != contract) {
+	deployment := contract
+	for _, carried := range c.genesis.Contracts {
+		if carried.Contract == contract {
+			deployment = crypto.ValueDigest(carried.Deployment)
+		}
+	}
+	if err == nil && (told.Head == nil || told.Contract != contract || crypto.ValueDigest(told.Head.Deployment) != deployment) {
 		err = another("contract")
 	}
 	return told, err

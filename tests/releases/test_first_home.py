@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import shutil
 import sqlite3
 import subprocess
 import sys
@@ -15,6 +16,9 @@ from hashlib import sha256
 from pathlib import Path
 
 import pytest
+from tests.support import typescript
+from tests.support.long_mode import full_run_only
+from tests.support.repository import ROOT
 
 import quorate
 from quorate import Job, Quorate, errors
@@ -32,7 +36,7 @@ FIRST = Path(__file__).with_name("0.1.0")
 SAID = json.loads((FIRST / "said.json").read_text())
 JOBS = {name: said["view"]["job"] for name, said in SAID["jobs"].items()}
 NETWORK = bytes.fromhex(SAID["network"])
-REVERSE = Path(__file__).parents[2] / "examples" / "guests" / "reverse.wasm"
+REVERSE = ROOT / "examples" / "guests" / "reverse.wasm"
 
 
 def unpacked(folder: Path) -> Path:
@@ -185,6 +189,41 @@ def test_the_commands_find_old_jobs(home: Path, client: Quorate, tmp_path: Path)
     assert command(home, "receipt", JOBS["sealed"], "--out", tmp_path / "receipt.json").returncode == 0
     assert command(home, "verify", tmp_path / "receipt.json").stdout.startswith("valid: success")
     assert "of release 0.1.0" in command(home, "receipt", JOBS["public"], "--evm", "--out", tmp_path / "evm").stderr
+
+
+IN_TYPESCRIPT = """
+import { readFileSync } from "node:fs";
+import { connect, job, verify } from "./dist/node/index.js";
+const [home, program, contract] = process.argv.slice(1);
+const q = await connect({ home });
+const id = await q.submit(job(readFileSync(program)).privateInput("live").replicas(3));
+const said = [(await q.wait(id)).text(), verify(await q.receipt(id), { network: q.network }).outcome];
+console.log(...said, (await q.contractState(contract)).length);
+"""
+IN_GO = """package main
+import ("context"; "fmt"; "os"; "quorate"; "quorate/receipt")
+func must[T any](value T, err error) T { if err != nil { panic(err) }; return value }
+func main() {
+    ctx := context.Background()
+    q := must(quorate.Connect(ctx, quorate.Options{Home: os.Args[1]}))
+    id := must(q.Submit(ctx, quorate.Job(must(os.ReadFile(os.Args[2]))).PrivateInput([]byte("live")).Replicas(3)))
+    text := must(q.Wait(ctx, id)).Text()
+    report := receipt.Verify(must(q.Receipt(ctx, id)), receipt.Pins{Network: q.Network})
+    fmt.Println(text, report.Outcome, len(must(q.ContractState(ctx, os.Args[3]))))
+}
+"""
+
+
+@full_run_only
+@pytest.mark.timeout(900)
+def test_the_sdks_know_carried_keys_and_contracts(home: Path, tmp_path: Path) -> None:
+    given = home, REVERSE, SAID["contracts"]["counter"]
+    typescript.build()
+    assert typescript.run("node", "--input-type=module", "--eval", IN_TYPESCRIPT, *given) == "evil valid 1\n"
+    if not shutil.which("go"):
+        pytest.skip("needs Go 1.26")
+    (tmp_path / "main.go").write_text(IN_GO)
+    assert typescript.run("go", "run", tmp_path / "main.go", *given, folder=ROOT / "sdk" / "go") == "evil valid 1\n"
 
 
 def test_an_altered_result_is_never_handed_out(home: Path, client: Quorate) -> None:

@@ -49,7 +49,12 @@ func Digest(domain string, parts ...[]byte) values.Digest {
 }
 
 func ValueDigest[V values.Value](value V) values.Digest {
-	return Digest(value.ValueNoun(), values.Encode(value))
+	data := values.Encode(value)
+	// The digest of a bundle is its id. Release 0.1.0 wrote a bundle without its last two entries, of 22 bytes.
+	if bundle, is := any(value).(values.KeyBundle); is && bundle.Dateless && bundle.CreatedMs == 0 {
+		data = append([]byte{0xa5}, data[1:len(data)-22]...)
+	}
+	return Digest(value.ValueNoun(), data)
 }
 
 func BlobDigest(data []byte) values.Digest { return blake3.Sum256(data) }

@@ -44,7 +44,7 @@ func ReadIdentity(file []byte) (*Identity, error) {
 		return nil, fault.InvalidField.In("identity key", "damaged").WithFix("restore the key file from a copy")
 	}
 	made := &Identity{grantSeed: Derive("grant key", file)}
-	made.Bundle = values.KeyBundle{Suite: keys.Suite, CreatedMs: keys.CreatedMs}
+	made.Bundle = values.KeyBundle{Suite: keys.Suite, CreatedMs: keys.CreatedMs, Dateless: keys.Dateless}
 	if len(keys.Ed25519) > 0 {
 		made.classical = ed25519.NewKeyFromSeed(keys.Ed25519)
 		made.Bundle.Ed25519 = made.classical.Public().(ed25519.PublicKey)

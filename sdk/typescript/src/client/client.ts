@@ -227,8 +227,10 @@ export class Client {
   async contract(id: string, ...accounts: Bytes[]): Promise<v.ContractHead> {
     const [network, contract] = [idOf(this.network, "network"), idOf(id, "contract")];
     const told = await this.door.ask("contract", { body: { type: "ask_contract", network, contract, accounts } });
+    const carried = this.genesis.contracts?.find((one) => same(one.contract, contract));
+    const deployment = carried ? valueDigest(carried.deployment) : contract;
     need(
-      told.head && same([told.contract, valueDigest(told.head.deployment)], [contract, contract]),
+      told.head && same([told.contract, valueDigest(told.head.deployment)], [contract, deployment]),
       "the node sent the head of another contract",
     );
     return told;

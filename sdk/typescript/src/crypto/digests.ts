@@ -12,5 +12,12 @@ export const xof = (domain: string, size: number, ...parts: Bytes[]): Bytes =>
 export const digest = (domain: string, ...parts: Bytes[]): Bytes => xof(domain, 32, ...parts);
 export const keyed = (key: Bytes, domain: string, ...parts: Bytes[]): Bytes =>
   blake3(framed([utf8(domain), ...parts]), 32, { key });
-export const valueDigest = (value: Value): Bytes => digest(value.type, encode(value));
+
+/** For a key bundle, this is its id. Release 0.1.0 wrote a bundle without its last two entries, of 22 bytes. */
+export function valueDigest(value: Value): Bytes {
+  const data = encode(value);
+  const isDateless = value.type === "key_bundle" && value.dateless && !value.created_ms;
+  return digest(value.type, isDateless ? Uint8Array.of(0xa5, ...data.subarray(1, -22)) : data);
+}
+
 export const blobDigest = (data: Bytes): Bytes => blake3([data]);

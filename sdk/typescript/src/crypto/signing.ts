@@ -44,7 +44,7 @@ export class Identity {
   /** `file` has the bytes of `identity.key`. */
   constructor(file: Bytes) {
     try {
-      const { suite, created_ms, ed25519: seed, ml_dsa, check } = decode("secret_keys", file);
+      const { suite, created_ms, ed25519: seed, ml_dsa, check, dateless } = decode("secret_keys", file);
       if (!equalBytes(check, digest("secret keys check", utf8(suite), eightBytes(created_ms), seed, ml_dsa)))
         throw new RangeError();
       const pair = ML_DSA[suite]?.keygen(ml_dsa);
@@ -54,6 +54,7 @@ export class Identity {
         created_ms,
         ed25519: seed.length ? ed25519.getPublicKey(seed) : NONE,
         ml_dsa: pair?.publicKey ?? NONE,
+        dateless: dateless ?? false,
       };
       this.id = valueDigest(this.bundle);
       this.#classical = seed;
