@@ -16,6 +16,7 @@ from tests.support.sites import answer, homes
 
 UNSHARE = ("unshare", "--mount", *(() if os.geteuid() == 0 else ("--map-root-user",)))
 REVERSE = ROOT / "examples" / "guests" / "reverse.wasm"
+PROOF = ROOT / "tests" / "releases" / "0.2.0" / "verified" / "score.proof"
 QUORATE = 'quorate() { "$PYTHON" -c "from quorate.cli.start import start; raise SystemExit(start())" "$@"; }'
 CONNECT = """
 import pathlib, sys, quorate
@@ -66,9 +67,10 @@ def test_the_client_needs_nothing_that_only_linux_has(folder: Path) -> None:
             rm receipt.json
             "$PYTHON" -c '{CONNECT}' "$REVERSE"
         done
+        quorate verify "$PROOF" || [ $? = 11 ]
     """
-    said = with_own_mounts(folder, script, PYTHONPATH=str(folder))
-    assert re.fullmatch(r"(desserts\nvalid: .*\nstressed\n){2}", said), said
+    said = with_own_mounts(folder, script, PYTHONPATH=str(folder), PROOF=str(PROOF))
+    assert re.fullmatch(r"(desserts\nvalid: .*\nstressed\n){2}consistent, unauthenticated: at_least(?s:.*)", said), said
 
 
 def test_a_network_runs_a_job_where_temporary_files_and_its_home_cannot_be_executed(folder: Path) -> None:
