@@ -16,7 +16,7 @@ DISPOSABLE = (
     # of running processes
     r"localnet\.json|supervisor\.json|warm|node/(door\.url|gateway\.port|containers)",
     rf"{_PROCESS}/error\.json",
-    r".*(\.db|\.sqlite|/start)\.lock|node/blobs/lock|client/(.+/)?issuer/lock|client/(.+/)?locks/[0-9a-f]{64}",
+    r".*(\.db|\.sqlite|\.jsonl|/start)\.lock|node/blobs/lock|client/(.+/)?issuer/lock|client/(.+/)?locks/[0-9a-f]{64}",
     # logs
     rf"supervisor\.log(\.1)?|{_PROCESS}/(log\.txt(\.1)?|wire\.log|cometbft\.(log|old))",
     # made again when they are needed; an agent writes its audit log again from its store, which has every entry

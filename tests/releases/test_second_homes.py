@@ -1,0 +1,160 @@
+"""The homes and the backup that release 0.2.0 wrote open whole, on any later day and under another path."""
+
+from __future__ import annotations
+
+import json
+import re
+import subprocess
+import zipfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from tests.support.commands import quorate
+from tests.support.contract_replay import need
+from tests.support.guests import REVERSE
+from tests.support.network import until
+from tests.support.sites import COMMAND_S, answer, homes, unused_address
+
+from quorate import __version__
+from quorate.node.formats import TODAY, format_of
+from quorate.node.site.backup import lacks_of, restore_backup
+
+HERE = Path(__file__).parent
+FROZEN = HERE / "0.2.0" / "home"
+SAID = json.loads((FROZEN / "said.json").read_text())
+FOUNDER = "127.0.20.2:1020"
+"""The founder's three ports begin like this."""
+PROVIDERS = ("b", "c", "d", "e")
+OF_AGENT = ("case", "clause", "audit")
+MOVING = {
+    "service show": {"url", "leader", "term", "balance_micro", "spent_today_micro", "history_bytes", "messages"},
+    "audit check": {"entries", "files", "deleted", "anchored"},
+    "audit search": {"total"},
+    "contract state": {"epoch"},
+}
+"""What changes by itself: epochs pass, a service elects and pays, and an agent deletes old files."""
+NOT_IN_A_BACKUP = re.compile(
+    r"authority\.key|sequencer/.*|copy-of-0\.2\.0/.*|warm/.*|(.*/)?(log\.txt|[^/]*\.lock|lock)|client/locks/.*"
+    r"|.*-(wal|shm)|supervisor\.(log|json)|localnet\.json|node/gateway\.port|agents/main/(index\.db|log/.*)"
+)
+
+
+@pytest.fixture
+def sites() -> Iterator[Path]:
+    with homes() as folder:
+        yield folder
+
+
+def unpack(name: str, folder: Path) -> None:
+    subprocess.run(["tar", "-xf", FROZEN / name, "--no-same-owner", "-C", folder], check=True)
+
+
+def readdress(sites: Path, address: str) -> None:
+    """As an operator whose ports are taken."""
+    for path in (*sites.glob("*/*/config.json"), *sites.glob("*/*/addresses.json")):
+        path.write_text(path.read_text().replace(FOUNDER, address[:-1]))
+
+
+def lost(old: Any, new: Any) -> Any:
+    """What `old` has and `new` lacks or has otherwise. None if nothing."""
+    if isinstance(old, dict) and isinstance(new, dict):
+        found = {key: lost(value, new[key]) if key in new else "gone" for key, value in old.items()}
+        return {key: value for key, value in found.items() if value is not None} or None
+    if isinstance(old, list) and isinstance(new, list):
+        return [one for one in old if all(lost(one, other) is not None for other in new)] or None
+    return None if old == new else (old, new)
+
+
+def require_as_said(home: Path, said: dict[str, Any], left_out: tuple[str, ...] = ()) -> None:
+    if "case" not in left_out:
+        until(lambda: quorate(home, "case", "list").returncode == 0, COMMAND_S, 0.5)  # the supervisor starts the agent
+    if "service" not in left_out:
+        until(lambda: answer(home, "service", "show", "book")["state"] == "running", COMMAND_S, 0.5)
+    answers = json.loads(re.sub("/tmp/specimen-home/(local|founder)", str(home), json.dumps(said["answers"])))
+    losses = {}
+    for command, old in answers.items():
+        if not command.startswith(left_out):
+            moving = MOVING.get(" ".join(command.split()[:2]), ())
+            kept = {key: value for key, value in old.items() if key not in moving}
+            losses[command] = lost(kept, answer(home, *command.split()))
+    assert not any(losses.values()), json.dumps({command: loss for command, loss in losses.items() if loss})
+    for job in said["jobs"]:
+        answer(home, "receipt", job, "--out", str(receipt := home.with_name(f"{home.name}-{job[:8]}.json")))
+        assert quorate(home, "verify", str(receipt)).stdout.startswith("valid")
+
+
+def require_going_on(home: Path, said: dict[str, Any]) -> None:
+    (word := home.with_name("word.txt")).write_text("retal")
+    assert "later" in succeeds(home, "run", str(REVERSE), "--input", str(word)).stdout
+    assert "results   43\n" in succeeds(home, "contract", "call", said["contract"], "add", "--arg", "amount=1").stdout
+    assert answer(home, "service", "send", "book", "third")["body"] == "00000003"
+    refused = quorate(home, "run", str(REVERSE), "--input", str(word), "--label", "purpose=betting")
+    assert (refused.returncode != 0, "no betting" in refused.stderr) == (True, True), refused
+
+
+def succeeds(home: Path, *words: str) -> subprocess.CompletedProcess[str]:
+    done = quorate(home, *words, timeout_s=COMMAND_S)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done
+
+
+def require_migrated(home: Path, *start: str) -> None:
+    lines = [line for line in succeeds(home, *start).stderr.splitlines() if "migrated" in line]
+    copy = home / "copy-of-0.2.0"
+    assert lines == [f"migrated {home} from release 0.2.0 to {__version__}; a copy of it as it was is in {copy}"]
+    assert format_of(home) == TODAY
+
+
+def test_the_home_of_a_local_network(sites: Path) -> None:
+    unpack("local.tar.xz", sites)
+    home = sites / "local"
+    before = (home / "sequencer" / "store.db").read_bytes()
+    require_migrated(home, "localnet", "up")
+    require_as_said(home, SAID["local"])
+    require_going_on(home, SAID["local"])
+    note = SAID["local"]["answers"]["note list"]["notes"][0]["name"]
+    succeeds(home, "note", "spend", note, "--to", "provider-2")
+    assert (home / "copy-of-0.2.0" / "sequencer" / "store.db").read_bytes() == before
+
+
+def test_five_machines_that_were_off_for_400_days_and_a_backup_of_all_their_founder_has(
+    sites: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    need("cc")
+    flags = ("-shared", "-fPIC", f"-DSECONDS={400 * 86_400}")
+    subprocess.run(["cc", *flags, HERE / "later_day.c", "-o", sites / "later.so"], check=True)
+    monkeypatch.setenv("LD_PRELOAD", str(sites / "later.so"))
+    unpack("founder.tar.xz", sites)
+    readdress(sites, unused_address())
+    for name in ("founder", *PROVIDERS):
+        require_migrated(sites / name, "node", "start")
+    home, new, file = sites / "founder", sites / "new", sites / "backup.zip"
+    require_as_said(home, SAID["founder"])
+
+    succeeds(home, "node", "backup", str(file))
+    files = {path.relative_to(home).as_posix() for path in home.rglob("*") if path.is_file()}
+    with zipfile.ZipFile(file) as archive:
+        assert [name for name in files - {*archive.namelist()} if not NOT_IN_A_BACKUP.fullmatch(name)] == []
+    succeeds(home, "node", "stop")
+    new.mkdir(0o700)
+    for name in ("authority.key", "sequencer"):
+        (home / name).rename(new / name)
+    assert "lacks" not in succeeds(new, "node", "restore", str(file)).stderr
+    require_as_said(new, SAID["founder"])
+    assert (new / "agents/main/log/checkpoint").read_bytes() == (home / "agents/main/log/checkpoint").read_bytes()
+    require_going_on(new, SAID["founder"])
+
+
+def test_the_backup(sites: Path) -> None:
+    unpack("founder.tar.xz", sites)
+    (home := sites / "new").mkdir(0o700)
+    for name in ("authority.key", "sequencer"):
+        (sites / "founder" / name).rename(home / name)
+    restore_backup(home, FROZEN / "founder.zip")
+    assert format_of(home) == TODAY
+    assert lacks_of(FROZEN / "founder.zip").startswith("release 0.2.0 wrote this backup, so it lacks agents")
+    readdress(sites, unused_address())
+    succeeds(home, "node", "start")
+    require_as_said(home, SAID["founder"], left_out=(*OF_AGENT, "service"))
