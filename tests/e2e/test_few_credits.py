@@ -28,7 +28,8 @@ def test_the_usual_hold_shrinks_and_a_named_one_is_refused(network: Network, cli
         done = quorate(network.home, *run, *named)
         is_refused(done, "UnaffordableJob", "and 5,000,000 are free", "--budget", "--of node")
     advice = re.search(r"--budget of at most (\d+)", done.stderr)
-    assert advice and quorate(network.home, *run, "--budget", advice[1]).returncode == 0
+    assert advice
+    assert quorate(network.home, *run, "--budget", advice[1]).returncode == 0
 
     first, again = (quorate(network.home, *run, "--key", "one") for _ in range(2))
     assert (first.returncode, "so the job holds less" in first.stderr) == (0, True)
