@@ -115,6 +115,8 @@ def test_the_home_of_a_local_network(sites: Path) -> None:
     require_as_said(home, SAID["local"])
     require_going_on(home, SAID["local"])
     note = SAID["local"]["answers"]["note list"]["notes"][0]["name"]
+    succeeds(home, "account", "send", "2000000", "--to", "provider-1")
+    succeeds(home, "note", "add", "--of", "provider-1")  # a note is spent only in a crowd of two accounts
     succeeds(home, "note", "spend", note, "--to", "provider-2")
     assert (home / "copy-of-0.2.0" / "sequencer" / "store.db").read_bytes() == before
 
