@@ -16,15 +16,18 @@ from hashlib import sha256
 from pathlib import Path
 
 import pytest
+from msgspec import msgpack
 from tests.support import typescript
 from tests.support.long_mode import full_run_only
 from tests.support.repository import ROOT
 
 import quorate
 from quorate import Job, Quorate, errors
+from quorate.crypto.digests import blob_digest
 from quorate.crypto.signing import Identity
 from quorate.ledger.invariants import check
 from quorate.ledger.state import genesis_state
+from quorate.legacy.archive import JobArchive
 from quorate.legacy.home import carry_over
 from quorate.legacy.job_rows import LEFT_OPEN
 from quorate.node.config import load_genesis
@@ -274,3 +277,24 @@ def test_a_damaged_home_is_refused_and_left_alone(tmp_path: Path, damage: Callab
     with pytest.raises(errors.QuorateError, match=said):
         carry_over(old, tmp_path / "new")
     assert files_of(old) == before
+
+
+def test_a_payment_that_the_node_never_heard_of_is_shown(tmp_path: Path) -> None:
+    old, job = unpacked(tmp_path), bytes.fromhex(JOBS["public"])
+    with contextlib.closing(sqlite3.connect(old / "node" / "store.db")) as database, database:
+        (row,) = database.execute("SELECT value FROM rows WHERE kind = 'job' AND key = ?", (job,)).fetchone()
+        row = msgpack.encode(msgpack.decode(row) | {"stage": "settling", "settlement": None})
+        database.execute("UPDATE rows SET value = ? WHERE kind = 'job' AND key = ?", (row, job))
+    carry_over(old, tmp_path / "new")
+    with contextlib.closing(JobArchive(tmp_path / "new" / FIRST_JOBS)) as archive:
+        assert archive.row(job).paid_micro == SAID["jobs"]["public"]["view"]["paid_micro"] > 0
+
+
+def test_a_contract_whose_program_is_lost_is_named(tmp_path: Path) -> None:
+    old, program = unpacked(tmp_path), blob_digest((FIRST / "counter.mhb").read_bytes())
+    with contextlib.closing(sqlite3.connect(old / "node" / "store.db")) as database, database:
+        assert database.execute("DELETE FROM rows WHERE kind = 'blob' AND key = ?", (program,)).rowcount
+    assert SAID["contracts"]["counter"] not in "".join(carry_over(old, tmp_path / "from providers"))
+    for path in old.glob(f"*/blobs/*/{program.hex()[2:]}"):
+        path.unlink()
+    assert SAID["contracts"]["counter"] in "".join(carry_over(old, tmp_path / "without"))
