@@ -88,7 +88,7 @@ def test_stolen_keys_end_at_the_door_at_every_node_and_at_the_ledger() -> None:
             move = TransferCredits(network, node.node_id, 1, node.clock.now_ms() + 60_000, bytes(32))
             order, money = signed_order(ann.key.identity, network, move, os.urandom), await thief.account()
             await refused(errors.NoNetwork, ann.door.ask(verbs.move, order))
-            with pytest.raises(errors.PolicyRefused, match="bad_signature job"):
+            with pytest.raises(errors.PolicyRefused, match=r"bad signature \(job"):
                 await thief.run(world.draft(b"lost"))
             assert (await thief.account()).balance_micro >= money.balance_micro
         for computer in world.computers.values():

@@ -78,7 +78,7 @@ def test_a_second_machine_under_another_name_gets_no_share(monkeypatch: pytest.M
             return terms, replace(roster, entries=tuple(false))
 
         cheats(world, renamed)
-        with pytest.raises(PolicyRefused, match="operator_mismatch"):
+        with pytest.raises(PolicyRefused, match="operator mismatch"):
             await client.submit(product())
         monkeypatch.setattr(
             escrow, "refuse_if", lambda holds, why, *more: refuse_if(holds and why != "operator_mismatch", why, *more)
@@ -97,7 +97,7 @@ def test_a_neighbour_cannot_be_moved_into_another_neighbourhood() -> None:
             return terms, replace(roster, entries=tuple(replace(e, neighbourhood=e.operator) for e in roster.entries))
 
         cheats(world, moved)
-        with pytest.raises(PolicyRefused, match="operator_mismatch"):
+        with pytest.raises(PolicyRefused, match="operator mismatch"):
             await world.customers[0].submit(product())
 
     play(story, providers=3, shares=True)
