@@ -128,7 +128,7 @@ def test_ledger_client_member_and_receipt_each_refuse(name: str, monkeypatch: py
         await asyncio.sleep(3)
         cheats(world, change)
         for judge, error, said in (
-            (escrow, PolicyRefused, "demands_unmet"),
+            (escrow, PolicyRefused, "demands unmet"),
             (draws, PolicyRefused, why),
             (checking, SessionFailed, why),
         ):
