@@ -30,8 +30,8 @@ from quorate.mail.postbox import Outgoing
 from quorate.model.codec import decode
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import DAY_MS
-from quorate.node.retention import calendar
 from quorate.node.condition import confirm_clock
+from quorate.node.retention import calendar
 from quorate.node.roles.ledger.pace import HistoryPace
 from quorate.node.roles.ledger.records import BLOCK, HEAD, MARKS, PART, height_key
 from quorate.node.roles.sequencer import Sequencer
