@@ -195,7 +195,8 @@ def test_four_validators(lan: Lan, older: str) -> None:
     b, c, d = validators = [lan.host(name) for name in "bcd"]
     for host in validators:
         host.python = older
-        host.quorate("ledger", "join", founder.asks("ledger", "invite", "--operator", f"org-{host.name}")["line"])
+        line = founder.asks("ledger", "invite", "--operator", f"org-{host.name}")["line"]
+        host.quorate("ledger", "join", line, "--name", host.name)
     until(lambda: founder.asks("ledger", "status")["faults_tolerated"] == 1, PATIENCE_S, 1)
     network = Network(founder, providers)
     with network.buyer.working():

@@ -25,4 +25,4 @@ def is_refused(done: subprocess.CompletedProcess[str], name: str, *words: str) -
     assert last.startswith("quorate: error: "), done.stderr
     assert "Traceback" not in done.stderr
     for word in words:
-        assert word in last
+        assert word in last, last
