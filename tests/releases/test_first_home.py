@@ -25,8 +25,8 @@ import quorate
 from quorate import Job, Quorate, errors
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.signing import Identity
+from quorate.ledger.genesis import genesis_state
 from quorate.ledger.invariants import check
-from quorate.ledger.state import genesis_state
 from quorate.legacy.archive import JobArchive
 from quorate.legacy.home import carry_over
 from quorate.legacy.job_rows import LEFT_OPEN

@@ -33,9 +33,10 @@ from quorate.jobs.requester.state import CancelAsked, JobEvent, JobState, Matche
 from quorate.jobs.requester.statements import own_statements
 from quorate.ledger.blocks import Reply, next_context, produce
 from quorate.ledger.call import read_transaction
+from quorate.ledger.genesis import genesis_state
 from quorate.ledger.journal import Journal
 from quorate.ledger.reputation import score_of
-from quorate.ledger.state import State, genesis_state
+from quorate.ledger.state import State
 from quorate.market.book import Book
 from quorate.market.matching import Match, MatchRequest, Scores, match
 from quorate.model.agreement import EscrowOpened

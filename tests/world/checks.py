@@ -17,8 +17,9 @@ from tests.world.guests import honest_tag
 from quorate.crypto.digests import value_digest
 from quorate.jobs.requester.state import JobState
 from quorate.ledger.blocks import Block, reapply
+from quorate.ledger.genesis import genesis_state
 from quorate.ledger.invariants import faults
-from quorate.ledger.state import RETAIN_MS, genesis_state
+from quorate.ledger.state import RETAIN_MS
 from quorate.mail.nouns import EVENTS, VALUES
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import decode, noun_in

@@ -21,11 +21,8 @@ from typing import Any, Literal, Protocol
 
 import msgspec
 
-from quorate.crypto.digests import digest, value_digest
-from quorate.crypto.signing import check_bundle, node_id
-from quorate.errors import InvalidField
 from quorate.ledger.ballots import Ballots, JudgedTerms
-from quorate.ledger.council import Council, first_council
+from quorate.ledger.council import Council
 from quorate.ledger.money_rows import ChannelRecord, NoteRow, NoteTree, Purchase, TicketFund
 from quorate.ledger.service_row import ServiceRow
 from quorate.ledger.status import Status
@@ -35,18 +32,17 @@ from quorate.model.agreement import Agreement, EscrowOpened, PanelMembers, Roste
 from quorate.model.anchor import Anchored
 from quorate.model.call import ContractCall
 from quorate.model.claim import Vote
-from quorate.model.contract import ID_BYTES, Deployment
+from quorate.model.contract import Deployment
 from quorate.model.dispute import Dispute
 from quorate.model.identity import KeyBundle
-from quorate.model.later import protocol_of
 from quorate.model.money import LeavingStake, Movement
 from quorate.model.network import Genesis
 from quorate.model.offer import Offer, Prices
-from quorate.model.protocols import RULES, Rules, require_spoken
+from quorate.model.protocols import RULES, Rules
 from quorate.model.recovery import NO_KEY_RECORD, KeyRecord
 from quorate.model.service import OpenService
 from quorate.model.settlement import Settlement
-from quorate.model.units import AMOUNT_MAX, DAY_MS, HOUR_MS, Digest, JobId, NodeId
+from quorate.model.units import DAY_MS, Digest, JobId, NodeId
 
 RETAIN_MS = DAY_MS
 NEVER_MS = 1 << 62
@@ -407,107 +403,6 @@ def credited(state: State, key: NodeId, amount_micro: int) -> State:
 def key_parts(bundle: KeyBundle) -> tuple[bytes, ...]:
     """The component keys of a bundle. No two accounts may share one (R9)."""
     return tuple(part for part in (bundle.ed25519, bundle.ml_dsa) if part)
-
-
-def _founders(genesis: Genesis) -> tuple[Table[NodeId, Account], Table[bytes, NodeId], Table[bytes, bytes]]:
-    """The first `accounts`, `components` and `ids`."""
-    accounts: Table[NodeId, Account] = Table()
-    components: Table[bytes, NodeId] = Table()
-    ids: Table[bytes, bytes] = Table()
-    for item in genesis.accounts:
-        check_bundle(item.bundle)
-        key = node_id(item.bundle)
-        if item.bundle.suite not in genesis.suites:
-            raise InvalidField(str(item.bundle.suite), field="accounts", limit=", ".join(genesis.suites))
-        for part in key_parts(item.bundle):
-            if part in components:
-                raise InvalidField("one key in two accounts", field="accounts", fix="make fresh keys for each")
-            components = components.put(part, key)
-        if key[:ID_BYTES] in ids:
-            raise InvalidField("two accounts with one id", field="accounts", fix="make fresh keys for one of them")
-        ids = ids.put(key[:ID_BYTES], key)
-        account = Account(item.bundle, item.role, item.operator, item.balance_micro, item.stake_micro)
-        accounts = accounts.put(key, msgspec.structs.replace(account, name=item.name, neighbourhood=item.neighbourhood))
-    return accounts, components, ids
-
-
-def _first_contracts(
-    genesis: Genesis, ids: Table[bytes, bytes]
-) -> tuple[Table[Digest, ContractRecord], Table[bytes, bytes]]:
-    """The first `contracts`, and `ids` with theirs. The founder's node has their bytes."""
-    contracts: Table[Digest, ContractRecord] = Table()
-    for item in genesis.contracts:
-        if item.contract[:ID_BYTES] in ids:
-            raise InvalidField("its id is taken", field="contracts", fix="name each contract once")
-        holders = (genesis.joining.authority,)
-        record = ContractRecord(item.deployment, item.state, item.version, item.balance_micro, holders, storage_micro=0)
-        contracts, ids = contracts.put(item.contract, record), ids.put(item.contract[:ID_BYTES], item.contract)
-    return contracts, ids
-
-
-def genesis_state(genesis: Genesis, past: Past | None = None) -> State:
-    """The state before the first block. Raises InvalidField or BadSignature for an invalid genesis."""
-    network = value_digest(genesis)
-    require_spoken(genesis.version)
-    if (needed := protocol_of(genesis)) > genesis.version:
-        raise InvalidField(f"its fields need protocol {needed}", field="version", fix=f"found it with version {needed}")
-    accounts, components, ids = _founders(genesis)
-    if genesis.joining.authority in accounts and genesis.joining.treasury not in accounts:
-        raise InvalidField("no account of the genesis", field="treasury", fix="name one, such as the authority's")
-    contracts, ids = _first_contracts(genesis, ids)
-    supply = sum(item.balance_micro + item.stake_micro for item in genesis.accounts)
-    supply += sum(item.balance_micro for item in genesis.contracts)
-    if supply > AMOUNT_MAX:
-        raise InvalidField(str(supply), field="accounts", limit=f"{AMOUNT_MAX} micro-credits in all")
-    return State(
-        network=network,
-        genesis=genesis,
-        sequencers=frozenset(node_id(bundle) for bundle in genesis.ledger),
-        supply_micro=supply,
-        digest=digest("ledger genesis", network),
-        height=0,
-        time_ms=genesis.created_ms,
-        accounts=accounts,
-        components=components,
-        changes=Table(),
-        contracts=contracts,
-        ids=ids,
-        offers=Table(),
-        offers_version=0,
-        rosters=Table(),
-        escrows=Table(),
-        undrawn=Table(),
-        undrawn_panels=Table(),
-        jobs=Table(),
-        asks=Table(),
-        channels=Table(),
-        services=Table(),
-        service_names=Table(),
-        undrawn_services=Table(),
-        answered=Table(),
-        used=Table(),
-        ticket_funds=Table(),
-        purchases=Table(),
-        ticket_buyers=Table(),
-        spent_tickets=Table(),
-        note_trees=Table(),
-        notes=Table(),
-        note_owners=Table(),
-        spent_notes=Table(),
-        noted_jobs=Table(),
-        scores=Table(),
-        lost_scores=Table(),
-        cases=Table(),
-        active_hours=0,
-        pot_micro=0,
-        pot_hour=0,
-        earners=Table(),
-        roll=None,
-        council=first_council(genesis),
-        events=0,
-        swept_hour=genesis.created_ms // HOUR_MS,
-        past=past,
-    )
 
 
 def withdrawn(state: State, key: NodeId, issued_ms: int) -> State:

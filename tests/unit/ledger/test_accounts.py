@@ -10,9 +10,10 @@ from tests.support.values import made
 
 from quorate.crypto.digests import value_digest
 from quorate.errors import InvalidField
+from quorate.ledger.genesis import genesis_state
 from quorate.ledger.invariants import check
 from quorate.ledger.reputation import moved
-from quorate.ledger.state import RETAIN_MS, genesis_state
+from quorate.ledger.state import RETAIN_MS
 from quorate.model.codec import decode
 from quorate.model.ledger_events import Registered
 from quorate.model.network import SCORE_AT_START

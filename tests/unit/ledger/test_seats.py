@@ -16,10 +16,11 @@ from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, InvalidField
 from quorate.ledger.blocks import next_context, produce
 from quorate.ledger.call import read_transaction
+from quorate.ledger.genesis import genesis_state
 from quorate.ledger.journal import Journal
 from quorate.ledger.seats import reviewed, slash_offenders
 from quorate.ledger.signers import Signers
-from quorate.ledger.state import genesis_state, with_account
+from quorate.ledger.state import with_account
 from quorate.model.codec import Value, encode, noun
 from quorate.model.consensus import Voter
 from quorate.model.evidence import Signed

@@ -28,9 +28,10 @@ from quorate.errors import BadSignature
 from quorate.ledger.accounts import OFFER_TERM_MS_MAX, OFFERS_MAX
 from quorate.ledger.apply import apply
 from quorate.ledger.blocks import next_context
+from quorate.ledger.genesis import genesis_state
 from quorate.ledger.jury import PRIVATE
 from quorate.ledger.quotas import REGISTRATIONS, used
-from quorate.ledger.state import genesis_state, with_account, with_escrow, withdrawn
+from quorate.ledger.state import with_account, with_escrow, withdrawn
 from quorate.ledger.status import NOT_YET, PRECEDENCE, Status
 from quorate.model.agreement import LedgerTrust
 from quorate.model.anchor import LOGS_MAX, Anchor

@@ -18,8 +18,8 @@ from quorate.ledger.apply import Applied, apply
 from quorate.ledger.blocks import checkpoint_of, next_context
 from quorate.ledger.call import read_transaction
 from quorate.ledger.entries import EntryReader, entry_of
+from quorate.ledger.genesis import genesis_state
 from quorate.ledger.snapshot import packed
-from quorate.ledger.state import genesis_state
 from quorate.mail.postbox import body_of
 from quorate.model.codec import Value, decode, encode, noun
 from quorate.model.contract import GenesisContract

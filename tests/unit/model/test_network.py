@@ -9,7 +9,7 @@ from tests.support.ledger_world import World
 from tests.support.values import TRUST, quorum, rerun
 
 from quorate.errors import InvalidField, MalformedBytes, OtherVersion
-from quorate.ledger.state import genesis_state
+from quorate.ledger.genesis import genesis_state
 from quorate.model.codec import encode
 from quorate.model.network import read_genesis
 from quorate.model.protocols import NEWEST

@@ -11,8 +11,8 @@ from quorate.adapters.clock import SystemClock
 from quorate.adapters.entropy import SystemEntropy
 from quorate.crypto.signing import Identity
 from quorate.ledger.blocks import Block
+from quorate.ledger.genesis import genesis_state
 from quorate.ledger.signers import Signers
-from quorate.ledger.state import genesis_state
 from quorate.mail.postbox import Directory, Outgoing, Postbox
 from quorate.mail.stamps import VERIFIED_MAX, StampBook
 from quorate.model.codec import Value, decode, encode

@@ -14,9 +14,10 @@ import msgspec
 from quorate.crypto.digests import blob_digest
 from quorate.errors import MalformedBytes, PeerError, WorldError
 from quorate.ledger.archive import Archive
+from quorate.ledger.genesis import genesis_state
 from quorate.ledger.journal import Journal
 from quorate.ledger.snapshot import SnapshotHead, check_content, opened, read_head, unpacked
-from quorate.ledger.state import State, genesis_state
+from quorate.ledger.state import State
 from quorate.model.identity import KeyBundle
 from quorate.model.network import Genesis
 from quorate.model.units import DIGEST_BYTES, MIB
