@@ -1,4 +1,4 @@
-"""Private jobs of this checkout beside those of an older commit, in one run: one alone, and processor time in a batch.
+"""Private jobs of this checkout beside those of the latest release, in one run: one alone, and processor time in a batch.
 
 Both networks stand at once on the same two cores; only one works at a time. Ten runs of each take turns, and the
 medians are compared, so that what the machine does besides touches both alike. `--commit` names another commit.
@@ -21,6 +21,8 @@ from _machine import facts, use_cores
 
 ROOT = Path(__file__).resolve().parent.parent
 OLDER = "c45a923"
+RELEASE = "1ac817fe"
+"""The latest release. Other benchmarks compare with OLDER, the first one."""
 FORMER_DEPENDENCY = "fastapi==0.165.0"
 PROGRAM = ROOT / "bench" / "peers" / "private_jobs.py"
 CORES = 2
@@ -47,7 +49,7 @@ def interpreter(source: Path, folder: Path) -> str:
     (packages,) = folder.glob("lib/python*/site-packages")
     (packages / "quorate.pth").write_text(f"{source}\n{sysconfig.get_path('purelib')}\n")
     python = str(folder / "bin" / "python")
-    if source != ROOT / "src":
+    if (source / "quorate" / "api").is_dir():  # only release 0.1.0 has this folder
         subprocess.run([python, "-m", "pip", "install", "--quiet", FORMER_DEPENDENCY], check=True)
     return python
 
@@ -103,7 +105,7 @@ def compared(now: list[dict[str, float]], before: list[dict[str, float]]) -> dic
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--commit", default=OLDER)
+    parser.add_argument("--commit", default=RELEASE)
     commit = parser.parse_args().commit
     use_cores(CORES)
     (ROOT / "build").mkdir(exist_ok=True)
