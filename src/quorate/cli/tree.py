@@ -36,6 +36,7 @@ Exit codes:
    70       a bug in this program
    80-89    another party broke a rule; also 3-9
   130       interrupted by the user
+  141       the reader of --watch or logs -f left before the end was known
   193-254   you can fix it, or evidence was refused
   quorate errors lists all of them"""
 
