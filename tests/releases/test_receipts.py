@@ -28,6 +28,7 @@ def test_the_files_are_those_that_the_release_wrote() -> None:
 
 
 def test_the_sentences_of_protocol_9_never_change() -> None:
+    """After adding an entry, and only then, write the new digest here."""
     table = json.dumps(SENTENCES | OF_DIALS, sort_keys=True)
     assert sha256(table.encode()).hexdigest() == "2dd0b398571ea3676d42c6bfd8f0da47755d5e3546b033dc863101b43549e0e7"
 

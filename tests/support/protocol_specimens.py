@@ -5,19 +5,22 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator
 from typing import Any
+from unittest.mock import patch
 
 import cbor2
 from msgspec.structs import replace
 from tests.support.published_receipts import Specimen
 from tests.support.receipt_forge import Forge
 from tests.support.receipt_specimens import STEP, Signers
-from tests.world.genesis import FOUNDER
+from tests.world.genesis import FOUNDER, identity_of
 from tests.world.test_validators import private_job
 from tests.world.world import World, play
 
 from quorate.crypto.batch import sign_bodies
 from quorate.crypto.digests import body_digest, value_digest
+from quorate.crypto.signing import Identity
 from quorate.model.evidence import Signed
+from quorate.model.identity import Suite
 from quorate.model.outcome import Receipt
 from quorate.model.protocols import NEWEST, OLDEST
 from quorate.model.upgrade_views import UpgradeOrder
@@ -27,7 +30,7 @@ from quorate.receipt.verify import to_json
 NEWER = "other_version"
 
 
-def _played(protocol: int) -> Iterator[tuple[Receipt, Forge]]:
+def _played() -> Iterator[tuple[Receipt, Forge]]:
     """A job before the upgrade, one after it, and one through a channel that was opened before it."""
     found = []
 
@@ -41,8 +44,24 @@ def _played(protocol: int) -> Iterator[tuple[Receipt, Forge]]:
         receipts.append(await client.receipt((await client.run(world.draft(b"abc", "trust"))).job))
         found.extend((one, Forge(Signers(world, one))) for one in receipts)
 
-    play(story, protocol=protocol, providers=3)
+    play(story, protocol=OLDEST, providers=3)
     return iter(found)
+
+
+def _of_first_keys() -> Receipt:
+    """Providers and customers have keys of release 0.1.0, whose ids are made in another way."""
+    found = []
+
+    def carried_over(name: str) -> Identity:
+        usual = identity_of(name)
+        return Identity(Suite.ED25519, *usual._seeds, dateless=True) if name.startswith(("p", "customer")) else usual
+
+    async def story(world: World) -> None:
+        found.append(await private_job(world))
+
+    with patch("tests.world.town.identity_of", carried_over):
+        play(story, providers=3)
+    return found[0]
 
 
 def _with(forge: Forge, signed: Signed, **entries: Any) -> Signed:
@@ -65,7 +84,8 @@ def _with_novelty(receipt: Receipt) -> bytes:
 
 
 def of_protocols() -> Iterator[Specimen]:
-    (before, _), (after, forge), (channel, payer) = _played(OLDEST)
+    (before, _), (after, forge), (channel, payer) = _played()
+    yield Specimen("first_keys", _of_first_keys())
     yield Specimen("before_the_upgrade", before)
     yield Specimen("upgraded", after)
     newer = _under(forge, after, "settlement", protocol=NEWEST + 1)

@@ -2,6 +2,7 @@ package receipt
 
 import (
 	"bytes"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"os"
@@ -10,6 +11,7 @@ import (
 	"testing"
 
 	"quorate/fault"
+	"quorate/internal/crypto"
 	"quorate/internal/must"
 	"quorate/internal/vectors"
 	"quorate/values"
@@ -59,5 +61,13 @@ func TestANewerReceiptOfAServiceIsNotJudged(t *testing.T) {
 		if _, err := VerifyJSON(file, Pins{}); !errors.Is(err, fault.OtherVersion) {
 			t.Error(err)
 		}
+	}
+}
+
+func TestAKeyThatWasCarriedOverFromRelease010KeepsItsID(t *testing.T) {
+	const file = "a861760164747970656b7365637265745f6b65797365636865636b58209be62f6b838f6becf0949c4f04570d7a5c17e8a674baa81f30993ec64cb34e3d6573756974656765643235353139666d6c5f6473614067656432353531395820000000000000000000000000000000000000000000000000000000000000000068646174656c657373f56a637265617465645f6d7300"
+	found := must.Get(crypto.ReadIdentity(must.Get(hex.DecodeString(file)))).ID
+	if found.String() != "156ba49da1c13b138c854dbdc68bfb9cee22bd3769803fd0856c80eb6e48814a" {
+		t.Error(found)
 	}
 }

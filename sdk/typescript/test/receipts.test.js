@@ -60,7 +60,7 @@ function drawOf(each, change = (receipt) => receipt) {
 }
 
 test("the client finds the members of a true draw", () => {
-  for (const name of ["private", "audited", "validators", "before_the_upgrade", "upgraded"])
+  for (const name of ["private", "audited", "validators", "before_the_upgrade", "upgraded", "first_keys"])
     assert.deepEqual(...drawOf(named(name)));
 });
 

@@ -2,7 +2,8 @@ import assert from "node:assert/strict";
 import { readFileSync, readdirSync } from "node:fs";
 import { test } from "node:test";
 import { OtherVersion, decode, encode, readServiceReceipt, serviceReceiptFile, verify } from "quorate";
-import { ROOT, edited } from "./files.js";
+import { Identity } from "../dist/crypto/signing.js";
+import { ROOT, bytes, edited } from "./files.js";
 
 const frozen = (name) => readFileSync(`${ROOT}/tests/releases/0.2.0/${name}.json`);
 
@@ -39,4 +40,13 @@ test("a program that knows no later field writes the bytes that it always wrote"
   const [{ body }] = readServiceReceipt(frozen("service_receipts/plain")).seats.proven.checkpoints;
   const { protocol, ...earlier } = decode("checkpoint", body);
   assert.deepEqual([protocol, encode(earlier)], [9, body]);
+});
+
+test("a key that was carried over from release 0.1.0 keeps its id", () => {
+  const file =
+    "a861760164747970656b7365637265745f6b65797365636865636b58209be62f6b838f6becf0949c4f04570d7a5c17e8a674baa81f30993ec64cb34e3d6573756974656765643235353139666d6c5f6473614067656432353531395820000000000000000000000000000000000000000000000000000000000000000068646174656c657373f56a637265617465645f6d7300";
+  assert.deepEqual(
+    new Identity(bytes(file)).id,
+    bytes("156ba49da1c13b138c854dbdc68bfb9cee22bd3769803fd0856c80eb6e48814a"),
+  );
 });
