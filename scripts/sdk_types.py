@@ -18,6 +18,8 @@ from quorate.errors import QuorateError
 from quorate.execute.kinds import KINDS
 from quorate.execute.runtimes.published import published
 from quorate.execute.wasm.wasi.abi import CALL_NEEDS
+from quorate.model import contract
+from quorate.model.program import TIER_LIMITS
 from quorate.model.protocols import NEWEST, OLDEST
 from quorate.model.sentences import SENTENCES
 from quorate.model.trap import VOTABLE
@@ -45,6 +47,13 @@ def words() -> Form:
         "carried": SENTENCES,
         "sentences": shown | _picked(channel, "CHOSE", "FINAL", "UNPAID"),
         "roots": {family: {key: CARRIED[f"root.{key[:16]}"] for key in keys} for family, keys in roots.items()},
+        "contract_limits": {
+            "none": [contract.BYTECODE_BYTES_MAX, contract.BYTECODE_MEMORY_MAX, contract.CONTRACT_STATE_MAX, 0],
+            **{
+                tier: [contract.CONTRACT_BYTES_MAX, memory, contract.CONTRACT_STATE_MAX, cycles]
+                for tier, (memory, cycles, _) in TIER_LIMITS.items()
+            },
+        },
         "votable": sorted(VOTABLE),
         "tiers": [
             _picked(tier, "name", "level", "privacy", "wraps_keys", "results", "enclave")

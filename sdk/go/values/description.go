@@ -82,8 +82,10 @@ type Fixed struct {
 	Votable            []string
 	Tiers              []Tier
 	Kinds              []ProgramKind
-	PlanCost           map[string]int64  `json:"plan_cost"`
-	CallNeeds          map[string]string `json:"call_needs"`
+	// ContractLimits has the most size, memory, state and cycles of each tier. 0 is no limit.
+	ContractLimits map[string][4]int64 `json:"contract_limits"`
+	PlanCost       map[string]int64    `json:"plan_cost"`
+	CallNeeds      map[string]string   `json:"call_needs"`
 }
 
 func lazily[T any](data []byte) func() *T {

@@ -38,6 +38,8 @@ var plainName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 
 var causeWord = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9._@-]*$`)
 
+var functionName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,31}$`)
+
 func rule(holds bool, field, what string) { must.Be(holds, fault.MalformedBytes, field, "%s", what) }
 
 // Private reports whether input and result are sealed.
@@ -190,4 +192,24 @@ func (c *ContractCall) rules() {
 		}
 	}
 	rule(own >= c.DepositMicro, "balances", "the contract's own is missing, or below the deposit")
+}
+
+func (c *Contract) rules() {
+	limits := Words().ContractLimits[c.WasmTier]
+	rule((c.Kind == "bytecode") == (c.WasmTier == "none"), "wasm_tier", "none is for bytecode, and only for that")
+	rule(c.SizeBytes >= 1 && c.MaxCycles >= 1, "contract", "no size, or no cycles")
+	for at, amount := range []int64{c.SizeBytes, c.MaxMemoryBytes, c.MaxStateBytes, c.MaxCycles} {
+		rule(amount <= cmp.Or(limits[at], amount), "contract", "above the limits of its tier")
+	}
+	names := lists.Map(c.Functions, func(one FunctionSignature) string { return one.Name })
+	rule(lists.Rising(names, strings.Compare), "functions", "not sorted by name, or one name twice")
+}
+
+func (s *FunctionSignature) rules() {
+	rule(functionName.MatchString(s.Name), "name", "not letters, digits and _")
+	rule(lists.Unique(lists.Map(s.Parameters, func(one Parameter) string { return one.Name })), "parameters", "one name twice")
+}
+
+func (p *Parameter) rules() {
+	rule(functionName.MatchString(p.Name), "name", "not letters, digits and _")
 }

@@ -105,6 +105,26 @@ export const WORDS = {
    "22457c1c6746ea3374e6e2182ae57a7901e76bebb064ff30b70cd1265580a836": "SIMULATED enclave root - no hardware protection"
   }
  },
+ "contract_limits": {
+  "none": [
+   262144,
+   16777216,
+   16777216,
+   0
+  ],
+  "light": [
+   4194304,
+   16777216,
+   16777216,
+   100000000
+  ],
+  "full": [
+   4194304,
+   268435456,
+   16777216,
+   10000000000
+  ]
+ },
  "votable": [
   "aborted",
   "bad_conversion",

@@ -1,5 +1,6 @@
 /** What the fields of a type demand of each other, for the types in receipts and jobs. values.json says it in words. */
 import type * as v from "../generated/values.js";
+import { WORDS } from "../generated/words.js";
 import { AMOUNT_MAX, max, sum } from "./amounts.js";
 import { MIB, allDiffer, among, hex, isSortedSet, same, utf8 } from "./bytes.js";
 
@@ -11,6 +12,7 @@ export const PLAIN: v.Resources = { cpu_cores: 1, storage_bytes: 0n, bandwidth_b
 const MEDIA = /^([a-z0-9][a-z0-9!#$&^_.+-]{0,62}\/[a-z0-9][a-z0-9!#$&^_.+-]{0,62})?$/;
 const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
 const CAUSE_WORD = /^[A-Za-z0-9_][A-Za-z0-9._@-]*$/;
+const FUNCTION_NAME = /^[A-Za-z_][A-Za-z0-9_]{0,31}$/;
 const PUBLIC_BYTES: Record<v.KeyBundle["suite"], [number, number]> = {
   ed25519: [32, 0],
   "ml-dsa-44": [0, 1312],
@@ -31,6 +33,22 @@ const onlyIfPrivate = (core: v.JobCore, field: string, data: Uint8Array): Rule =
   data.length > 0 === (core.privacy_level === "private"),
   "in a private job and in no other",
 ];
+
+function ofContract(contract: v.Contract): Rule[] {
+  const [size, memory, state, cycles] = WORDS.contract_limits[contract.wasm_tier];
+  return [
+    [
+      "wasm_tier",
+      (contract.kind === "bytecode") === (contract.wasm_tier === "none"),
+      "none for bytecode, and only then",
+    ],
+    ["size_bytes", contract.size_bytes >= 1 && contract.size_bytes <= size, `1 to ${size}`],
+    ["max_memory_bytes", contract.max_memory_bytes <= memory, `${memory}`],
+    ["max_state_bytes", contract.max_state_bytes <= state, `${state}`],
+    ["max_cycles", contract.max_cycles >= 1 && (!cycles || contract.max_cycles <= cycles), "1 to those of its tier"],
+    ["functions", isSortedSet(contract.functions.map(({ name }) => utf8(name))), "sorted, each name once"],
+  ];
+}
 
 function ofCore(core: v.JobCore): Rule[] {
   const single = core.elements === 1;
@@ -101,6 +119,12 @@ export const RULES: Record<string, ((item: never) => Rule[]) | undefined> = {
     ],
   ],
   StarkStatement: ({ rows }: v.StarkStatement) => [["rows", Math.log2(rows) % 2 === 0, "a power of four"]],
+  Contract: ofContract,
+  FunctionSignature: ({ name, parameters }: v.FunctionSignature) => [
+    ["name", FUNCTION_NAME.test(name), "letters, digits and _"],
+    ["parameters", allDiffer(parameters.map((one) => one.name)), "each name once"],
+  ],
+  Parameter: ({ name }: v.Parameter) => [["name", FUNCTION_NAME.test(name), "letters, digits and _"]],
   JobCore: ofCore,
   Cause: (cause: v.Cause) =>
     [cause.clause, cause.case, cause.step, cause.policy || "none"].map((word) => [
