@@ -18,7 +18,7 @@ from tests.support.long_mode import seeds
 from tests.world.world import World, play
 
 from quorate.crypto.signing import Identity, node_id
-from quorate.errors import QuorateError
+from quorate.errors import OtherVersion, QuorateError
 from quorate.mail.postbox import Directory, Postbox
 from quorate.mail.stamps import StampBook
 from quorate.model.codec import Value
@@ -65,6 +65,11 @@ def meaning(receipt: Receipt) -> tuple[object, ...]:
     return (*said, receipt.genesis, receipt.verdict, receipt.outcome, receipt.simulated)
 
 
+def versioned(receipt: Receipt) -> tuple[object, ...]:
+    """The parts that can make a receipt one of another release."""
+    return receipt.genesis.version, {one.body for one in quoted(receipt) if one.noun in ("checkpoint", "offer")}
+
+
 class Forger:
     """Alters receipts, and keeps them in form."""
 
@@ -109,7 +114,11 @@ def test_no_forged_receipt_is_valid_with_another_meaning(shown: Shown, seed: int
     for _ in range(FORGERIES):
         true = dice.choice(shown.receipts)
         forged = forger.forged(true)
-        report = check(forged, network=shown.network)
+        try:
+            report = check(forged, network=shown.network)
+        except OtherVersion:  # it now names another protocol
+            assert versioned(forged) != versioned(true)
+            continue
         failed[report.step] += 1
         if report.outcome != "invalid" and report.settled:
             assert meaning(forged) == meaning(true), report

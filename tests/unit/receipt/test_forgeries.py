@@ -19,6 +19,7 @@ from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import body_digest, digest, value_digest
 from quorate.crypto.ownership import OwnershipKey
 from quorate.crypto.signing import Identity
+from quorate.errors import OtherVersion
 from quorate.model.agreement import Agreement, EscrowOpened, LedgerTrust
 from quorate.model.assignment import Ack, Assignment
 from quorate.model.claim import Commit, DeliveryAck, RoundAbort, RoundClose
@@ -939,7 +940,7 @@ HARMLESS = ("acks",)
 
 @pytest.mark.parametrize("name", ["private", "split"])
 def test_no_part_can_be_altered_without_keys(town: Town, receipts: Receipts, name: str) -> None:
-    """Each leaf changed, each item of a list dropped, doubled, exchanged: never valid, never an exception."""
+    """Each leaf changed, each item of a list dropped, doubled, exchanged: never valid, never a crash."""
     plain = msgspec.to_builtins(receipts[name], builtin_types=(bytes,))
     survivors, tried = [], 0
     for path, other in altered(plain):
@@ -948,7 +949,11 @@ def test_no_part_can_be_altered_without_keys(town: Town, receipts: Receipts, nam
         except Exception:
             continue
         tried += 1
-        report = check(receipt, network=town.network)
+        try:
+            report = check(receipt, network=town.network)
+        except OtherVersion:  # the last byte of a checkpoint is its protocol
+            assert path == ("genesis", "version") or (path[1], path[-1]) == ("checkpoints", "body")
+            continue
         if report.outcome != "invalid":
             survivors.append((report.outcome, path))
     harmless = [path for _, path in survivors if path[-1] == "dropped" and path[-3] in HARMLESS]
