@@ -28,6 +28,7 @@ from tests.support.network import Network, until
 import quorate
 from quorate.cli.warm.handover import HandedCommand
 from quorate.cli.warm.launch import PROCESSES_MAX
+from quorate.node.formats import write_format
 from quorate.node.site import control
 from quorate.node.site.processes import is_alive, record_warm, start_time, warm_processes
 
@@ -84,6 +85,7 @@ def home() -> Iterator[Path]:
     with tempfile.TemporaryDirectory(prefix="q-", dir="/tmp") as folder:
         (Path(folder) / "node").mkdir()
         (Path(folder) / "node" / "door.sock").touch()
+        write_format(Path(folder))
         yield Path(folder)
         control.down(Path(folder))
 

@@ -70,6 +70,8 @@ def _is_first(home: Path) -> bool:
         ("network.cbor", "genesis", ("version", "joining")),
         ("client/identity.key", "secret_keys", ("created_ms",)),
     ):
+        if not os.path.isfile(home / name):
+            continue
         with contextlib.suppress(OSError, MalformedBytes):
             data = (home / name).read_bytes()
             return all(entry_in(data, field) is None for field in later) and noun_in(data) == noun
