@@ -205,4 +205,4 @@ def test_four_validators(lan: Lan, older: str) -> None:
         is_refused(founder.tries("network", "upgrade"), "OtherVersion", "d runs 0.2.0")
         network.install(d, sys.executable)
         height = network.upgrade()
-    network.adds_up(c.home / "node", height)
+    network.adds_up(founder.home / "validator", height)  # the others began with a snapshot
