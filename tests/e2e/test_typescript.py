@@ -97,7 +97,7 @@ def at_the_door(network: Network, given: Given) -> Given:
     return given | {"url": door_url(network.home / "node")}
 
 
-@pytest.mark.parametrize("name", ["values", "receipts", "answers", "sealing"])
+@pytest.mark.parametrize("name", ["values", "receipts", "answers", "sealing", "releases"])
 def test_offline(name: str) -> None:
     assert run("node", "--test", "--test-reporter=dot", f"test/{name}.test.js").startswith(".....")
 

@@ -81,3 +81,15 @@ def test_an_export(tmp_path: Path) -> None:
     assert judged({}, number=2) == OTHER_VERSION
     unsigned = true | {MANIFEST: true[MANIFEST].replace(b"export 1", b"export 2")}
     assert answer(tmp_path, "case.zip", zipped(unsigned))[0] == INVALID
+
+
+def test_a_proof(tmp_path: Path) -> None:
+    true = (RELEASE / "verified" / "stark.proof").read_bytes()
+
+    def judged(statement: dict[str, Any], **entries: Any) -> int:
+        data = changed(true, statement=cbor2.loads(true)["statement"] | statement, **entries)
+        return answer(tmp_path, "some.proof", data)[0]
+
+    unknown = {"verifier": bytes(32)}
+    assert {judged(unknown), judged(unknown | {"maturity": "audited"}, novelty=1), judged({}, v=2)} == {OTHER_VERSION}
+    assert {judged({"maturity": "audited"}), judged({}, novelty=1), judged({}, v=0)} == {INVALID}

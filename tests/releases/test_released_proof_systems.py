@@ -49,7 +49,8 @@ def test_a_replaced_file_is_found_only_if_it_was_kept(later_release: tuple[syste
     assert system.shipped().digest != old.digest
     with pytest.raises(OtherVersion, match=old.digest.hex()):
         system_named(old.digest)
-    assert qp.verify(proof.data, PROGRAM).outcome == "invalid"
+    with pytest.raises(OtherVersion, match=old.digest.hex()):
+        qp.verify(proof.data, PROGRAM)
 
     system.EARLIER.mkdir()
     (system.EARLIER / f"{old.digest.hex()}.wasm").write_bytes(old.file)

@@ -235,7 +235,12 @@ def test_a_damaged_file_is_invalid(run: Cli) -> None:
     for data in (*flipped, b"", good[:-1], good + b"\0", good + bytes(PROOF_FILE_BYTES_MAX), b"PK\3\4", b"{}"):
         Path("bad.proof").write_bytes(data)
         done = run("verify", "bad.proof", "--program", "rule.mhb")
-        assert (done.code, done.out[:9], done.out.count("\n"), done.err) == (12, "invalid: ", 1, "")
+        if data in flipped and (
+            shipped().digest not in data or good[3] < data[3] < 24
+        ):  # as a newer release would write
+            assert (done.code, done.out) == (49, "")
+        else:
+            assert (done.code, done.out[:9], done.out.count("\n"), done.err) == (12, "invalid: ", 1, "")
 
 
 def test_a_strangers_text_cannot_add_a_line(run: Cli) -> None:
@@ -259,8 +264,8 @@ def test_another_proof_system_counts_only_if_its_reader_accepts_it(run: Cli) -> 
         "rule.mhb",
     )
     unknown = run(*forged)
-    assert (unknown.code, unknown.out.startswith("invalid: verifier: "), name in unknown.out) == (12, True, True)
-    assert run(*forged, "--verifier-id", name).code == 12
+    assert (unknown.code, unknown.out, name in unknown.err) == (49, "", True)
+    assert run(*forged, "--verifier-id", name).code == 49
     assert run(*forged, "--verifier", "old.wasm").code == problems.UNAUTHENTICATED
     assert run(*forged, "--verifier", "old.wasm", "--verifier-id", shipped().digest.hex()).code == 12
     assert run(*forged, "--verifier", "old.wasm", "--verifier-id", name).code == 0

@@ -8,6 +8,7 @@ is `unauthenticated`, as for a receipt without the id of its network.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
@@ -23,7 +24,7 @@ from quorate.client.proofs.values import NamedValues, value_for
 from quorate.errors import BadProof
 from quorate.language.binary import address_of
 from quorate.language.opcodes import Trap
-from quorate.model.codec import decode
+from quorate.model.codec import VERSION, decode, entry_in
 from quorate.model.stark import StarkProof, StarkStatement
 from quorate.model.units import MIB, digest_named
 from quorate.verify.stark import statements
@@ -89,8 +90,8 @@ def plain_statement(statement: StarkStatement) -> dict[str, Any]:
 
 
 def verify(proof: FileOrBytes, program: FileOrBytes | None = None, expected: Expected | None = None) -> ProofCheck:
-    """Whatever is wrong with `proof` makes it invalid. Only the reader's own mistakes are raised. Without `program`,
-    the bytecode is looked for beside the proof's file."""
+    """Whatever is wrong with `proof` makes it invalid. Only the reader's own mistakes are raised, and OtherVersion for
+    a newer release. Without `program`, the bytecode is looked for beside the proof's file."""
     folder = None if isinstance(proof, bytes) else Path(proof)
     return check_bytes(start_of(proof, "proof", PROOF_FILE_BYTES_MAX), folder, program, expected or Expected())
 
@@ -112,10 +113,29 @@ def _decoded(data: bytes) -> StarkProof:
     try:
         proof = decode(data, StarkProof)
     except errors.MalformedBytes as fault:
+        _refuse_newer(data)
         said = ascii(f"{fault.field}: {fault.message}"[:120])[1:-1]  # it may quote the file
         raise BadProof(f"is damaged, or no proof ({said})", field="file") from None
     statements.require_canonical(proof.statement)
     return proof
+
+
+def _refuse_newer(data: bytes) -> None:
+    """A proof of a newer release may have other fields. It shows by its encoding, or by its proof system."""
+    with suppress(errors.MalformedBytes):
+        version, statement = entry_in(data, "v"), entry_in(data, "statement")
+        if entry_in(data, "type") == "stark_proof" and type(version) is int and version > VERSION:
+            raise errors.OtherVersion("a newer release wrote this proof", field="v", fix="install the newest Quorate")
+        used = statement.get("verifier") if isinstance(statement, dict) else None
+        if isinstance(used, bytes) and len(used) == len(shipped().digest):
+            _released(used)
+
+
+def _released(digest: bytes) -> ProofSystem:
+    if system := released(digest):
+        return system
+    fix = "install the newest Quorate; or, if you trust that system, name its file with --verifier"
+    raise errors.OtherVersion(f"this Quorate lacks the proof system {digest.hex()}", field="verifier", fix=fix)
 
 
 class _Reading:
@@ -147,11 +167,9 @@ class _Reading:
 
     def _system(self) -> ProofSystem:
         file, named, used = self.expected.verifier, self.expected.verifier_id, self.statement.verifier
-        system = (
-            (released(used) or shipped()) if file is None else ProofSystem.of(whole(file, "verifier", FILE_BYTES_MAX))
-        )
         if named is not None and digest_named(named, "verifier-id") != used:
             raise BadProof(f"the proof was made with {used.hex()}, not with {named}", field="verifier")
+        system = _released(used) if file is None else ProofSystem.of(whole(file, "verifier", FILE_BYTES_MAX))
         if system.digest != used:
             said = f"the proof names another version of the proof system, {used.hex()}; this is {system.digest.hex()}"
             raise BadProof(said, field="verifier", fix="if you trust that version, name its file with --verifier")
