@@ -49,8 +49,8 @@ def test_a_replaced_file_is_found_only_if_it_was_kept(later_release: tuple[syste
     assert system.shipped().digest != old.digest
     with pytest.raises(OtherVersion, match=old.digest.hex()):
         system_named(old.digest)
-    with pytest.raises(OtherVersion, match=old.digest.hex()):
-        qp.verify(proof.data, PROGRAM)
+    unchecked = qp.verify(proof.data, PROGRAM)
+    assert (unchecked.outcome, old.digest.hex() in unchecked.line) == ("invalid", True)
 
     system.EARLIER.mkdir()
     (system.EARLIER / f"{old.digest.hex()}.wasm").write_bytes(old.file)

@@ -90,14 +90,18 @@ def plain_statement(statement: StarkStatement) -> dict[str, Any]:
 
 
 def verify(proof: FileOrBytes, program: FileOrBytes | None = None, expected: Expected | None = None) -> ProofCheck:
-    """Whatever is wrong with `proof` makes it invalid. Only the reader's own mistakes are raised, and OtherVersion for
-    a newer release. Without `program`, the bytecode is looked for beside the proof's file."""
+    """Whatever is wrong with `proof` makes it invalid. Only the reader's own mistakes are raised, so a proof of a
+    newer release is invalid too, and its line says what to install. Without `program`, the bytecode is looked for
+    beside the proof's file."""
     folder = None if isinstance(proof, bytes) else Path(proof)
-    return check_bytes(start_of(proof, "proof", PROOF_FILE_BYTES_MAX), folder, program, expected or Expected())
+    try:
+        return check_bytes(start_of(proof, "proof", PROOF_FILE_BYTES_MAX), folder, program, expected or Expected())
+    except errors.OtherVersion as newer:
+        return ProofCheck("invalid", f"not checked: {newer}", differs=newer.field)
 
 
 def check_bytes(data: bytes, path: Path | None, program: FileOrBytes | None, expected: Expected) -> ProofCheck:
-    """`path` is where `data` was read."""
+    """`path` is where `data` was read. Raises OtherVersion for a proof of a newer release."""
     if expected.endorsement is None and (expected.issuer, expected.about) != (None, None):
         field = "about" if expected.issuer is None else "issuer"
         raise errors.ContradictoryOptions("needs the endorsement", field=field, fix="add --endorsement FILE")
