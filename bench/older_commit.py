@@ -1,4 +1,4 @@
-"""Private jobs of this checkout beside those of the latest release, in one run: one alone, and processor time in a batch.
+"""Private jobs of this checkout beside those of the latest release, in one run: one alone, and CPU time in a batch.
 
 Both networks stand at once on the same two cores; only one works at a time. Ten runs of each take turns, and the
 medians are compared, so that what the machine does besides touches both alike. `--commit` names another commit.

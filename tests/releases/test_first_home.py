@@ -28,7 +28,7 @@ from quorate.crypto.signing import Identity
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.invariants import check
 from quorate.legacy.archive import JobArchive
-from quorate.legacy.home import carry_over
+from quorate.legacy.home import REPORT, carry_over
 from quorate.legacy.job_rows import LEFT_OPEN
 from quorate.node.config import load_genesis
 from quorate.node.home import FIRST_JOBS
@@ -294,7 +294,9 @@ def test_a_contract_whose_program_is_lost_is_named(tmp_path: Path) -> None:
     old, program = unpacked(tmp_path), blob_digest((FIRST / "counter.mhb").read_bytes())
     with contextlib.closing(sqlite3.connect(old / "node" / "store.db")) as database, database:
         assert database.execute("DELETE FROM rows WHERE kind = 'blob' AND key = ?", (program,)).rowcount
-    assert SAID["contracts"]["counter"] not in "".join(carry_over(old, tmp_path / "from providers"))
+    carry_over(old, tmp_path / "from providers")
+    assert SAID["contracts"]["counter"] not in (tmp_path / "from providers" / REPORT).read_text()
     for path in old.glob(f"*/blobs/*/{program.hex()[2:]}"):
         path.unlink()
-    assert SAID["contracts"]["counter"] in "".join(carry_over(old, tmp_path / "without"))
+    carry_over(old, tmp_path / "without")
+    assert SAID["contracts"]["counter"] in (tmp_path / "without" / REPORT).read_text()

@@ -23,6 +23,7 @@ from quorate.errors import DiskFull, OtherVersion, QuorateError, WorldError
 from quorate.node.config import home_folder
 from quorate.node.formats import FIRST, SECOND, TODAY, format_of
 from quorate.node.site import control, migration
+from quorate.node.site.backup_files import kept_files
 from quorate.node.site.configs import AS_BEFORE, first_config, save_config
 from quorate.node.site.founding import FOUNDING, create_whole
 from quorate.node.site.processes import Process, record, start_time
@@ -112,6 +113,20 @@ def test_a_kill_at_any_step_loses_nothing(folder: Path, was: object) -> None:
     assert (code, steps > 20) == (0, True)
 
 
+def test_what_the_first_release_does_after_a_killed_migration_is_carried_too(folder: Path) -> None:
+    stale = under(".carried/new", {"node/store.db": b"before its last jobs"})
+    home = filled(folder / "h", OWN | stale | {"network.cbor": first_file("network.cbor")})
+    (home / ".carried" / "old").mkdir()
+    control.migrate_home(home, carry_over)
+    assert (home / "node" / "store.db").read_bytes() == NEW["node/store.db"]
+
+
+@pytest.mark.parametrize("name", ["authority.key", "sequencer/store.db", "validator/store.db", "node/consensus.signed"])
+def test_a_copy_under_another_name_brings_no_ledger_into_a_backup(folder: Path, name: str) -> None:
+    home = filled(folder / "h", {name: b"never", f"old/{name}": b"never", "old/notes.txt": b"kept"})
+    assert list(kept_files(home)) == ["old/notes.txt"]
+
+
 def test_the_copy_is_as_private_as_the_keys_and_blobs_need_no_room(folder: Path) -> None:
     home = filled(folder / "h", OWN)
     (home / "node").rename(folder / "other disk")
@@ -140,8 +155,13 @@ def test_without_room_nothing_changes(folder: Path) -> None:
     home, disk = filled(folder / "h", OWN), os.statvfs(folder)
     with (home / "node" / "large").open("wb") as file:
         file.truncate(2 * disk.f_bavail * disk.f_frsize)  # a hole, which its copy would fill
-    before = sorted(home.rglob("*"))
-    is_refused(quorate(home, "node", "migrate"), "DiskFull", "too little for the copy", "fix: free some space")
+    before, limits = sorted(home.rglob("*")), resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (1 << 28, limits[1]))  # so that a broken check cannot fill the real disk
+    try:
+        done = quorate(home, "node", "migrate")
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+    is_refused(done, "DiskFull", "too little for the copy", "fix: free some space")
     assert sorted(home.rglob("*")) == before
 
 

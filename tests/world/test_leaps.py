@@ -153,6 +153,8 @@ def test_every_member_names_a_ledger_that_is_ahead() -> None:
         await set_clock(ledger, 0, restart=False)
         for computer in world.computers.values():
             assert "its clock is 30 min behind its last block; fix: " in condition_of(computer.node).waits_for
+        with pytest.raises(ClockSkew, match="behind its last block"):
+            await confirm_clock(ledger.node)
         await asyncio.sleep(HOUR_MS / 2000)
         await works(world)
 

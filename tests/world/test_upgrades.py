@@ -79,7 +79,7 @@ def test_a_validator_that_is_down_is_never_skipped() -> None:
     async def story(world: World) -> None:
         await world.computers["v3"].kill()
         await asyncio.sleep(15)
-        with pytest.raises(OtherVersion, match="v3 cannot be reached; fix: on each of them: install"):
+        with pytest.raises(OtherVersion, match="v3 cannot be reached; fix: on each of them: quorate node stop"):
             await releases(world).upgrade(UpgradeOrder(skip_absent=True))
         await world.computers["v3"].start()
 

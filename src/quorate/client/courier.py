@@ -119,7 +119,7 @@ class Courier:
             answer: A = _read(verb.gives, await self.send(verb.method, path, body, wait_ms))
         except UserError as refusal:
             if refusal.field == "path" and refusal.message.startswith(f"{HTTPStatus.NOT_FOUND.phrase}: "):
-                fix = "on its machine, install this release, then: quorate node stop, quorate node start"
+                fix = "on its machine: quorate node stop, install this release, quorate node start"
                 raise OtherVersion(f"runs an older release, which lacks {verb.name}", field="node", fix=fix) from None
             raise
         return answer

@@ -17,7 +17,7 @@ from msgspec.structs import asdict, replace
 
 from quorate.adapters.files import make_private_folder, replace_file
 from quorate.adapters.keys import read_secret, write_secret
-from quorate.client.drafting.defaults import QUORUM, SMALL_QUORUM, TRUST
+from quorate.client.drafting.defaults import PAIR, QUORUM, SMALL_QUORUM, TRUST
 from quorate.client.keyring import Keyring
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import node_id
@@ -36,10 +36,13 @@ from quorate.node.home import FIRST_JOBS
 from quorate.node.site.founding import Founding, create
 from quorate.verify.methods import method_of
 
+REPORT = f"{FIRST_JOBS}/carried.txt"
+"""It is a file of the new home, so that a migration that goes on after a kill still shows it."""
 
-def carry_over(old: Path, new: Path) -> tuple[str, ...]:
-    """Fills the empty folder `new`, and changes nothing under `old`, where no process may run. Returns lines about
-    what was carried. Raises WorldError, MissingKey or WrongKey if a file is damaged or missing."""
+
+def carry_over(old: Path, new: Path) -> None:
+    """Fills the empty folder `new`, and changes nothing under `old`, where no process may run. `REPORT` says what
+    was carried. Raises WorldError, MissingKey or WrongKey if a file is damaged or missing."""
     with reading(old / "network.cbor"):
         first = decode((old / "network.cbor").read_bytes(), values.Genesis)
     users, providers = _numbered(old, "client"), _numbered(old, "provider")
@@ -58,12 +61,13 @@ def carry_over(old: Path, new: Path) -> tuple[str, ...]:
     for user in users:
         _note_contracts(new / user, books)
     lacking = _carry_contract_bytes(books, archive, [old / name for name in providers], new / "node")
-    return (
+    report = (
         f"carried {len(books.accounts)} accounts, {len(books.contracts)} contract(s) and {jobs} job(s), with their ids",
         *[f"{books.open_escrows} open escrow(s) went back to their requesters"] * bool(books.open_escrows),
         *(f"no node of 0.1.0 had the program and the state of contract {key.hex()}" for key in lacking),
         f"the network has a new id; the receipts of 0.1.0 keep theirs, {value_digest(first).hex()}",
     )
+    replace_file(new / REPORT, "".join(f"{line}\n" for line in report).encode())
 
 
 def _numbered(home: Path, name: str) -> list[str]:
@@ -141,8 +145,7 @@ def _with_books(genesis: Genesis, books: Books) -> Genesis:
 
 def _proof(providers: int) -> Proof:
     """In 0.1.0 each caller chose it. Today it belongs to the contract: the usual one, if there are enough providers."""
-    usual = (one for one in (QUORUM, SMALL_QUORUM) if one.replicas <= providers)
-    return next(usual, replace(QUORUM, replicas=2, threshold=2) if providers == 2 else TRUST)
+    return next((one for one in (QUORUM, SMALL_QUORUM, PAIR) if one.replicas <= providers), TRUST)
 
 
 def _note_contracts(folder: Path, books: Books) -> None:

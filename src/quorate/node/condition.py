@@ -6,7 +6,7 @@ import time
 
 from quorate.crypto.checkpoints import faults_tolerated, tolerance
 from quorate.errors import LedgerHalted, PolicyRefused, QuorateError
-from quorate.jobs.refusals import is_about_clock
+from quorate.jobs.refusals import is_about_clock, not_now
 from quorate.model.views import LedgerView, NodeView, ValidatorView
 from quorate.node.roles.ledger.leaps import LeapWatch
 from quorate.node.shell import Shell
@@ -80,6 +80,8 @@ async def confirm_clock(node: Shell) -> None:
         raise PolicyRefused("this node does not keep the ledger", field="node", fix=fix)
     if watch.leap_ms:
         await in_turn(node.put, watch.confirm)
+    elif watch.trouble:  # its last block is dated ahead, which no word of the operator changes
+        raise not_now(watch.trouble)
 
 
 def ledger_of(node: Shell) -> LedgerView:

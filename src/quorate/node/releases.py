@@ -145,7 +145,7 @@ def _require_ready(polled: list[_Polled], protocol: int) -> None:
     named = [f"{one.member.name} {one.lag(protocol)}" for one in lagging[:NAMES_SHOWN]]
     if len(lagging) > NAMES_SHOWN:
         named.append(f"{len(lagging) - NAMES_SHOWN} more lag, see quorate network members")
-    fix = f"on each of them: install {__version__}, quorate node stop, quorate node start"
+    fix = f"on each of them: quorate node stop, install {__version__}, quorate node start"
     if all(map(_may_be_skipped, lagging)):
         fix = f"start them with {__version__}, or go on without them: --skip-absent"
     raise OtherVersion(f"not ready for protocol {protocol}: {', '.join(named)}", field="members", fix=fix)

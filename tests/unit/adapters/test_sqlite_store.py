@@ -133,44 +133,7 @@ async def test_a_newer_schema_is_refused_and_left_alone(path: Path) -> None:
     assert path.read_bytes() == before
 
 
-def first_version(path: Path) -> None:
-    """A store as version 1 made it: it could not give pages back."""
-    path.parent.mkdir(parents=True)
-    database = sqlite3.connect(path)
-    database.executescript(
-        """PRAGMA journal_mode=WAL; PRAGMA application_id=0x51554F52;
-        CREATE TABLE schema (version INTEGER NOT NULL); INSERT INTO schema VALUES (1);
-        CREATE TABLE rows (kind TEXT NOT NULL, key BLOB NOT NULL, value BLOB NOT NULL, PRIMARY KEY (kind, key));
-        INSERT INTO rows VALUES ('job', x'61', x'62')"""
-    )
-    database.close()
-
-
-def layout(path: Path) -> tuple[int, int, bytes]:
-    database = sqlite3.connect(path)
-    found = database.execute("SELECT version, auto_vacuum, value FROM schema, pragma_auto_vacuum, rows").fetchone()
-    database.close()
-    return found
-
-
-async def test_the_store_of_the_version_before_is_taken_over_after_a_copy(path: Path) -> None:
-    first_version(path)
-    await SqliteStore(path).close()
-    copy = path.with_name(f"{path.name}.version-1")
-    assert layout(path) == (SCHEMA_VERSION, 2, b"b")
-    assert layout(copy) == (1, 0, b"b")
-    assert copy.stat().st_mode & 0o777 == 0o600
-
-
-def test_a_store_that_cannot_be_copied_is_not_taken_over(path: Path) -> None:
-    first_version(path)
-    path.with_name(f"{path.name}.version-1").mkdir()
-    with pytest.raises(WorldError, match="version-1 failed"):
-        SqliteStore(path)
-    assert layout(path) == (1, 0, b"b")
-
-
-@pytest.mark.parametrize("version", [0, None, "text"])
+@pytest.mark.parametrize("version", [0, 1, None, "text"])
 async def test_an_impossible_schema_is_refused(path: Path, version: Any) -> None:
     await SqliteStore(path).close()
     with sqlite3.connect(path) as database:

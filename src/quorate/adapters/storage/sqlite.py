@@ -38,7 +38,7 @@ from quorate.adapters.files import (
 )
 from quorate.adapters.group_writer import GroupWriter
 from quorate.adapters.storage import check_rows
-from quorate.adapters.storage.sqlite_copies import UPGRADES, copy_database
+from quorate.adapters.storage.sqlite_copies import copy_database
 from quorate.errors import DiskFull, QuorateError, WorldError
 from quorate.ports import Row
 
@@ -289,7 +289,7 @@ def _prepare(connection: SqlConnection, path: Path) -> None:
     if application != APPLICATION_ID and (application or tables):
         raise WorldError(f"{path} is not a store of Quorate", field="store", fix="choose another QUORATE_HOME")
     if tables:
-        _take_over(connection, path)
+        _require_schema(connection, path)
     else:
         connection.execute("PRAGMA auto_vacuum=INCREMENTAL").close()  # possible only before the first page is written
     for setting in _SETTINGS:
@@ -314,19 +314,15 @@ def copy_store(source: Path, target: Path) -> None:
         raise world_error(fault, target, "writing") from None
 
 
-def _take_over(connection: SqlConnection, path: Path) -> None:
-    """Upgrades the store of an earlier version, and leaves a copy beside it. Refuses every other version."""
+def _require_schema(connection: SqlConnection, path: Path) -> None:
+    """The migration of a home converts its stores (`node/site/migration.py`)."""
     found = connection.execute("SELECT max(version) FROM schema").fetchone()[0]
-    if found in UPGRADES:
-        copy_store(path, path.with_name(f"{path.name}.version-{found}"))
-        for version in range(found, SCHEMA_VERSION):
-            connection.executescript(UPGRADES[version])
-    elif found != SCHEMA_VERSION:
+    if found != SCHEMA_VERSION:
         newer = isinstance(found, int) and found > SCHEMA_VERSION
         raise WorldError(
             f"{path} has schema version {found}",
             field="store",
-            limit=f"version {min(UPGRADES, default=SCHEMA_VERSION)} to {SCHEMA_VERSION}",
+            limit=f"version {SCHEMA_VERSION}",
             fix="upgrade quorate" if newer else "use the version of quorate that made it, or another QUORATE_HOME",
         )
 

@@ -1,4 +1,4 @@
-"""Copies a store while its node writes to it, and takes over the store of an earlier version (docs/adr/0073)."""
+"""Copies a store while its node writes to it (docs/adr/0073)."""
 
 from __future__ import annotations
 
@@ -8,11 +8,6 @@ import sqlite3
 from pathlib import Path
 
 from quorate.adapters.files import create_private_file, sync_folder
-
-UPGRADES: dict[int, str] = {
-    1: "PRAGMA auto_vacuum=INCREMENTAL; VACUUM; UPDATE schema SET version = 2",
-}
-"""The script that leads from each version to the next. It sets the version last, and may run twice after a crash."""
 
 
 def copy_database(source: Path, target: Path) -> None:

@@ -33,7 +33,8 @@ join_app = App(
 )
 status_app = App(name="status", help_epilogue=epilogue("quorate ledger status", errors.LedgerHalted, *WORLD))
 confirm_app = App(
-    name="confirm-clock", help_epilogue=epilogue("quorate ledger confirm-clock", errors.PolicyRefused, *WORLD)
+    name="confirm-clock",
+    help_epilogue=epilogue("quorate ledger confirm-clock", errors.ClockSkew, errors.PolicyRefused, *WORLD),
 )
 
 

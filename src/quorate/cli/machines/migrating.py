@@ -33,18 +33,22 @@ def migrate(*, output: OutputOptions = PLAIN) -> int:
     A start does this by itself, but for a home of release 0.1.0. Nothing is started here.
     """
     from quorate.node.config import home_of_any_age
-    from quorate.node.formats import format_of
+    from quorate.node.formats import FIRST, format_of
     from quorate.node.site import control
 
     def carry(old: Path, new: Path) -> None:
         from quorate.legacy.home import carry_over
 
-        carried.extend(carry_over(old, new))
+        carry_over(old, new)
 
-    carried: list[str] = []
     home = home_of_any_age()
     on_interruption("interrupted; nothing is lost: run quorate node migrate again")
     done, now = control.migrate_home(home, carry), format_of(home)
+    carried: list[str] = []
+    if done and done.was == FIRST:
+        from quorate.legacy.home import REPORT
+
+        carried = (home / REPORT).read_text(encoding="utf-8").splitlines()
     if output.json:
         before = {"from_release": done.was.release if done else None, "copy": str(done.copy) if done else None}
         render.say_json({"home": str(home), "format": now.number, "migrated": bool(done), **before, "notes": carried})

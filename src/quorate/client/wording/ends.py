@@ -22,7 +22,6 @@ IN_A_FOLDER = ", and open it by a relative path; a new file needs os.makedirs fo
 AT_THE_CAP = "do the work in parts: this network allows no more"
 
 
-
 class RunTerms(Protocol):
     """What a run was allowed, as a `JobView` says it. A run on this machine has an empty `job`."""
 

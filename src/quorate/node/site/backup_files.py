@@ -25,9 +25,13 @@ DISPOSABLE = (
     r"node/blobs/(partial|staging)|node/data/[^/]+/unfinished|.*\.new|.*/\.[^/]+\.[0-9a-f]{16}",
     r".*\.(db|sqlite)-(wal|shm|journal)|(.*/)?\.(backup|restore)-[^/]+|\.migrating|\.carried|node/restored",
     # earlier states of the same home
-    rf"backups|{COPY}[0-9][^/]*|.*/store\.db\.version-[0-9]+",
+    rf"backups|{COPY}[0-9][^/]*",
 )
-KEPT_APART = (r"authority\.key|sequencer|validator/(store\.db|blobs)|(node|validator)/(consensus\.signed|cometbft)",)
+KEPT_APART = (
+    r"authority\.key|sequencer|validator/(store\.db|blobs)|(node|validator)/(consensus\.signed|cometbft)",
+    # the same in a copy of the home that the user has renamed; an agent may have any name
+    r"(?!agents/).+/(authority\.key|(sequencer|validator)/(store\.db|blobs)|consensus\.signed)",
+)
 """Restoring an older copy of these would do harm, or they must not travel (docs/adr/0085). The user is told."""
 KEPT = re.compile(rf"(?!({'|'.join((*DISPOSABLE, *KEPT_APART))})(/|\Z))(?!(.*/)?\.{{0,2}}(/|\Z))[^\0]+", re.DOTALL)
 """Matches the path of a kept file or folder. No part of such a path is empty, `.` or `..`."""

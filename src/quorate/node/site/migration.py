@@ -29,7 +29,7 @@ STEPS: dict[int, Callable[[Path], None]] = {
 COPY = "copy-of-"
 """The release follows in the name of the folder."""
 SPARE_BYTES = 64 * MIB
-CarryOver = Callable[[Path, Path], object]
+CarryOver = Callable[[Path, Path], None]
 
 _UNFINISHED = ".migrating"
 _NOT_COPIED = re.compile(rf"{_UNFINISHED}|{COPY}.*|backups|artefacts|warm|.*/store\.db\.lock")
@@ -186,9 +186,14 @@ def _copy_file(entry: os.DirEntry[str], target: str) -> None:
 def _replace_first(home: Path, copy: Path, carry_over: CarryOver) -> None:
     """The old files become the copy. The home itself is never renamed: it has the lock, and may be a mount point."""
     carried, old = home / CARRIED, home / CARRIED / "old"
+    if old.exists() and not any(old.iterdir()):  # nothing has moved, so release 0.1.0 may have run again since
+        shutil.rmtree(home / _UNFINISHED, ignore_errors=True)
+        carried.rename(home / _UNFINISHED)
     if not carried.exists():
         if copy.exists():
-            raise PolicyRefused(f"{copy} is in the way of the new copy", field="QUORATE_HOME", fix="move it away")
+            raise PolicyRefused(
+                f"{copy} is in the way of the new copy", field="QUORATE_HOME", fix="move it out of the home"
+            )
         with _unused(home), _built(home, carried) as folder:
             for name in ("old", "new"):
                 (folder / name).mkdir(FOLDER_MODE)
