@@ -1,6 +1,8 @@
-"""A founder without members starts with a clock that is two days ahead. Only its own processes see that clock."""
+"""A network starts with a clock that is two days ahead. Only its own processes see that clock."""
 
 from __future__ import annotations
+
+import time
 
 import pytest
 from tests.support.commands import is_refused, quorate
@@ -34,3 +36,24 @@ def test_a_leap_is_confirmed_and_a_ledger_that_is_ahead_is_named(monkeypatch: py
             answer(home, "node", "stop")
         is_refused(quorate(home, "node", "start", timeout_s=COMMAND_S), "ClockSkew", "2 days behind its last block")
         assert "the ledger was dated ahead" in quorate(home, "node", "status").stdout
+
+
+def test_the_members_of_a_local_network_do_not_vouch_for_the_clock_that_they_share(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    send = ("account", "send", "1", "--to", "node")
+    monkeypatch.setenv("QUORATE_WARM_SECONDS", "0")
+    with homes() as folder:
+        home = folder / "a"
+        answer(home, "localnet", "up", "--nodes", "2")
+        answer(home, "localnet", "down")
+        (folder / "sitecustomize.py").write_text(AHEAD)
+        with monkeypatch.context() as ahead:
+            ahead.setenv("PYTHONPATH", str(folder), prepend=":")
+            started = quorate(home, "localnet", "up", timeout_s=COMMAND_S)
+            time.sleep(5)  # all have greeted each other by then
+            for done in (started, quorate(home, *send)):
+                is_refused(done, "ClockSkew", "has leapt 2 days ahead", "quorate ledger confirm-clock")
+            answer(home, "localnet", "down")
+        answer(home, "localnet", "up")
+        answer(home, *send)

@@ -10,6 +10,9 @@ from typing import Any
 from tests.support.value_types import value_types
 
 from quorate.doors.description import whole_description
+from quorate.execute.kinds import KINDS
+from quorate.privacy.tiers import TIERS
+from quorate.verify.methods import METHODS
 
 RELEASED = json.loads(lzma.decompress((Path(__file__).parent / "0.2.0" / "values.json.xz").read_bytes()))
 
@@ -25,3 +28,29 @@ def test_no_field_was_removed_or_retyped_and_none_added_without_its_protocol() -
     today = whole_description(value_types())["types"]
     changed = [name for name, was in RELEASED.items() if in_protocol_9(today[name]) != in_protocol_9(was)]
     assert (len(RELEASED) > 200, changed) == (True, [])
+
+
+def test_the_kinds_tiers_and_methods_are_those_that_each_release_can_check() -> None:
+    """A further one must be refused while an earlier protocol is in force, by a rule of `model/protocols.py`. Only then
+    does an earlier release call its receipts OtherVersion. List it here apart from these, with a test of that rule."""
+    assert sorted(kind.word for kind in KINDS) == [
+        "bytecode",
+        "bytecode",
+        "container",
+        "function",
+        "model",
+        "plan",
+        "runtime",
+        "wasm",
+        "wasm",
+    ]
+    assert sorted({tier.name for tier in TIERS}) == [
+        "enclave",
+        "none",
+        "padded",
+        "sealed",
+        "shares",
+        "split",
+        "split,enclave",
+    ]
+    assert sorted(METHODS) == ["attestation", "own", "quorum", "rerun", "spot", "stark", "trust"]

@@ -5,15 +5,18 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from tests.world.checks import Violation
 from tests.world.genesis import FOUNDER
 from tests.world.test_validators import private_job, until
 from tests.world.world import World, play
 
 from quorate import __version__
 from quorate.errors import InvalidField, OtherVersion, PolicyRefused
-from quorate.model.codec import decode
+from quorate.model.codec import decode, encode
 from quorate.model.network import Checkpoint
 from quorate.model.outcome import Receipt
+from quorate.model.protocols import NEWEST
+from quorate.model.upgrade import Upgraded
 from quorate.model.upgrade_views import UpgradeOrder
 from quorate.node.releases import Releases
 
@@ -66,8 +69,9 @@ def test_an_upgrade_waits_for_a_member_that_is_down_unless_told_otherwise(valida
             await releases(world).upgrade(UpgradeOrder())
         assert world.money.state.protocol == 9
         assert (await releases(world).upgrade(UpgradeOrder(skip_absent=True))).skipped == ("p03",)
+        assert (offered(world, "p03"), 9 in offered(world, "p02")) == (set(), True)
         await world.computers["p03"].start()
-        await until(lambda: 10 in offered(world, "p03"))
+        await until(lambda: offered(world, "p03") == {10})
         await world.join("p04")
         await until(lambda: offered(world, "p04") == {10})
         await private_job(world)
@@ -84,6 +88,21 @@ def test_a_validator_that_is_down_is_never_skipped() -> None:
         await world.computers["v3"].start()
 
     assert play(story, protocol=9, validators=4, providers=3).money.state.protocol == 9
+
+
+def test_a_node_that_is_too_old_for_the_upgrade_stops_and_does_not_start_again() -> None:
+    async def story(world: World) -> None:
+        computer = world.computers["p00"]
+        event = Upgraded(world.town.network, 1, NEWEST + 1, 5, 0)
+        computer.node.put(lambda turn: computer.node.members.follow(encode(event), turn))
+        await until(computer.faults)
+        assert [type(fault) for fault in computer.faults()] == [OtherVersion]
+        await computer.kill()
+        with pytest.raises(OtherVersion, match=f"install a Quorate that speaks version {NEWEST + 1}"):
+            world.town.node("p00", computer.node.ports._replace(store=computer.disk.store))
+
+    with pytest.raises(Violation, match=r"p00: \[OtherVersion"):
+        play(story, providers=1)
 
 
 def test_only_the_founder_upgrades_and_only_forwards() -> None:

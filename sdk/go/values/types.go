@@ -4005,11 +4005,13 @@ type TransferCredits struct {
 func (TransferCredits) ValueNoun() string { return "transfer" }
 
 // Transaction: the authority puts `protocol` in force. `reports` are those of validators with more than two thirds of
-// the power; a sequencer needs none.
+// the power; a sequencer needs none. The offers of the `absent` are withdrawn, because they may come back with a
+// release that cannot keep them.
 type Upgrade struct {
 	Network  Digest   `json:"network"`
 	Protocol int64    `json:"protocol"`
 	Reports  []Signed `json:"reports"`
+	Absent   []Digest `json:"absent"`
 }
 
 func (Upgrade) ValueNoun() string { return "upgrade" }

@@ -10,7 +10,7 @@ from quorate.errors import PeerError
 from quorate.ledger.ballots import check_signatures
 from quorate.ledger.call import Done, Incoming
 from quorate.ledger.registry import changed
-from quorate.ledger.state import State, replace
+from quorate.ledger.state import State, replace, withdrawn
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.model.codec import decode, noun
 from quorate.model.evidence import Signed
@@ -40,6 +40,9 @@ def upgrade(state: State, call: Incoming[Upgrade]) -> Done:
         refuse_if(protocol > NEWEST, Status.NOT_READY, "sequencer")
     check_signatures(call.value.reports, call.verify)
     require_spoken(protocol)
+    for key in call.value.absent:
+        if (account := state.accounts.get(key)) and account.offers:
+            state = withdrawn(state, key, max(state.offers[offer].issued_ms for offer in account.offers))
     event = Upgraded(state.network, len(state.changes) + 1, protocol, block.height, Millis(block.time_ms))
     return changed(replace(state, upgraded_to=protocol), event)
 

@@ -14,7 +14,7 @@ import msgspec
 
 from quorate.model.codec import Value
 from quorate.model.evidence import Signed
-from quorate.model.units import HOUR_MS, LEDGER_KEYS_MAX, Count, Hash, Ms, Small, Word
+from quorate.model.units import HOUR_MS, LEDGER_KEYS_MAX, Count, Hash, Ms, Node, Small, Word
 
 REPORT_AGE_MS_MAX = HOUR_MS
 """An older report does not count, because its member may have gone back to an earlier release."""
@@ -37,11 +37,13 @@ class ReleaseReport(Value, frozen=True, tag="release_report"):
 
 class Upgrade(Value, frozen=True, tag="upgrade"):
     """Transaction: the authority puts `protocol` in force. `reports` are those of validators with more than two thirds
-    of the power; a sequencer needs none."""
+    of the power; a sequencer needs none. The offers of the `absent` are withdrawn, because they may come back with a
+    release that cannot keep them."""
 
     network: Hash
     protocol: Small
     reports: Annotated[tuple[Signed, ...], msgspec.Meta(max_length=LEDGER_KEYS_MAX)]
+    absent: Annotated[tuple[Node, ...], msgspec.Meta(max_length=4096)]
 
 
 class Upgraded(Value, frozen=True, tag="upgraded"):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Iterable
 from typing import NamedTuple
 
 from quorate import __version__
@@ -113,11 +112,13 @@ class Releases:
             await self._post(wanted, polled)
         return UpgradeView(wanted, node.members.upgrades[wanted], before, tuple(one.member.name for one in skipped))
 
-    async def _post(self, protocol: int, polled: Iterable[_Polled]) -> None:
+    async def _post(self, protocol: int, polled: list[_Polled]) -> None:
         node = self._node
         validators: tuple[NodeId, ...] = node.lineage.newest.accounts if node.genesis.validators else ()
         reports = tuple(one.signed for one in polled if one.signed and one.member.account in validators)
-        transaction = Upgrade(node.network, protocol, reports)
+        transaction = Upgrade(
+            node.network, protocol, reports, tuple(one.member.account for one in polled if not one.signed)
+        )
         self._upgraded.clear()
         letter = Outgoing(node.ports.chain.address, transaction)
         answer = await node.part(Purse).ask(letter, node.node_id + value_digest(transaction), Answer)

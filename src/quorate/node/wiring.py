@@ -291,11 +291,17 @@ def _read_pem(path: Path) -> bytes:
         raise UnreadableFile(f"{path}: {fault.strerror}", field="certificate", fix="put it back from a copy") from None
 
 
+def _sequencer(config: NodeConfig, node: Shell) -> Sequencer:
+    sequencer = Sequencer(node, USUAL_PACE.keeping(config.keep_days), kernel_time)
+    sequencer.leaps.is_alone = is_local(config.home)
+    return sequencer
+
+
 ROLES: Mapping[str, Callable[[NodeConfig, Shell], Role]] = {
     "authority": _authority,
     "provider": lambda config, node: Provider(node, _duty(config, node)),
     "requester": _requester,
-    "sequencer": lambda config, node: Sequencer(node, USUAL_PACE.keeping(config.keep_days), kernel_time),
+    "sequencer": _sequencer,
     "validator": _validator,
 }
 """The registry of roles: how each one is made."""

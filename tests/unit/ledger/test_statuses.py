@@ -1049,7 +1049,7 @@ def _change_of_no_service() -> tuple[World, Identity, Value]:
 @case(Status.NOT_READY)
 def _protocol_that_the_sequencer_lacks() -> tuple[World, Identity, Value]:
     world = World()
-    return world, world.node, Upgrade(world.network, NEWEST + 1, ())
+    return world, world.node, Upgrade(world.network, NEWEST + 1, (), ())
 
 
 @case(Status.NOT_IN_FORCE)

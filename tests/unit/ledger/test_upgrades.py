@@ -20,6 +20,7 @@ from quorate.ledger.call import read_transaction
 from quorate.ledger.entries import EntryReader, entry_of
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.snapshot import packed
+from quorate.ledger.state import State
 from quorate.mail.postbox import body_of
 from quorate.model.codec import Value, decode, encode, noun
 from quorate.model.contract import GenesisContract
@@ -47,7 +48,7 @@ def test_blocks_from_both_sides_of_the_height_are_replayed(archived: bool) -> No
     assert (offering(world, 9), offering(world, 10)) == ("ok", "malformed")
     assert b"protocol" not in encode(checkpoint_of(world.state, world.journal))
     assert b"upgraded_to" not in packed(world.state, world.journal.edge())
-    (event,) = world.post(world.node, Upgrade(world.network, 10, ())).events
+    (event,) = world.post(world.node, Upgrade(world.network, 10, (), ())).events
     assert decode(event.event, Upgraded) == Upgraded(world.network, 1, 10, 3, world.now)
     assert checkpoint_of(world.state, world.journal).protocol == 10
     assert (offering(world, 9), offering(world, 10)) == ("protocol_too_old", "ok")
@@ -59,11 +60,11 @@ def test_blocks_from_both_sides_of_the_height_are_replayed(archived: bool) -> No
 def test_no_block_has_an_upgrade_that_failed_or_was_not_needed() -> None:
     """Release 0.2.0 could not replay it."""
     world = World(protocol=9)
-    assert world.status(world.requester, Upgrade(world.network, 10, ())) == "not_authorised"
-    assert world.status(world.node, Upgrade(bytes(32), 10, ())) == "wrong_network"
-    assert world.status(world.node, Upgrade(world.network, 10, (made(Signed, noun="offer"),))) == "malformed"
-    assert world.status(world.node, Upgrade(world.network, NEWEST + 1, ())) == "not_ready"
-    assert [world.status(world.node, Upgrade(world.network, older, ())) for older in (1, 9)] == ["ok", "ok"]
+    assert world.status(world.requester, Upgrade(world.network, 10, (), ())) == "not_authorised"
+    assert world.status(world.node, Upgrade(bytes(32), 10, (), ())) == "wrong_network"
+    assert world.status(world.node, Upgrade(world.network, 10, (made(Signed, noun="offer"),), ())) == "malformed"
+    assert world.status(world.node, Upgrade(world.network, NEWEST + 1, (), ())) == "not_ready"
+    assert [world.status(world.node, Upgrade(world.network, older, (), ())) for older in (1, 9)] == ["ok", "ok"]
     assert (world.rows, world.state.protocol) == ([], 9)
 
 
@@ -87,13 +88,13 @@ def report(name: str, protocol: int = 10, age_ms: int = 0, network: bytes = NETW
     return said(name, ReleaseReport(network, "0.3.0", protocol, START.time_ms - age_ms))
 
 
-def upgraded(*reports: Signed, protocol: int = 10, forger: str = "") -> Applied:
+def upgraded(*reports: Signed, protocol: int = 10, forger: str = "", state: State = START) -> Applied:
     def verify(signed: Signed) -> None:
         if forger and signed.signer == WHO[forger].node_id:
             raise BadSignature("forged", field="signature")
 
-    tx = read_transaction(said(FOUNDER, Upgrade(NETWORK, protocol, reports)))
-    return apply(START, tx, next_context(START, START.time_ms, bytes(32)), verify)
+    tx = read_transaction(said(FOUNDER, Upgrade(NETWORK, protocol, reports, ())))
+    return apply(state, tx, next_context(START, START.time_ms, bytes(32)), verify)
 
 
 def test_an_upgrade_needs_fresh_reports_of_more_than_two_thirds_of_the_validators() -> None:
@@ -112,6 +113,14 @@ def test_an_upgrade_needs_fresh_reports_of_more_than_two_thirds_of_the_validator
     assert upgraded(*two, report("v2"), forger="v2").status == "bad_signature"
 
 
+def test_the_validators_of_the_next_era_must_be_ready_too() -> None:
+    sitting, last = START.council.sitting, WHO["v3"].node_id
+    chosen = msgspec.structs.replace(sitting, era=1, seats=tuple(one for one in sitting.seats if one.account == last))
+    state = msgspec.structs.replace(START, council=msgspec.structs.replace(START.council, chosen=chosen))
+    assert upgraded(*map(report, FOUR[:3]), state=state).status == "not_ready"
+    assert upgraded(*map(report, FOUR[1:]), state=state).status == "ok"
+
+
 def test_a_validator_that_is_too_old_does_not_decide_the_block() -> None:
     with pytest.raises(OtherVersion):
         upgraded(*(report(name, NEWEST + 1) for name in FOUR[:3]), protocol=NEWEST + 1)
@@ -124,7 +133,7 @@ def entry(*values: Value) -> bytes:
 
 
 def test_validators_drop_whole_the_entries_that_those_of_0_2_0_cannot_read() -> None:
-    transfer, upgrade = made(TransferCredits, network=NETWORK), Upgrade(NETWORK, 10, ())
+    transfer, upgrade = made(TransferCredits, network=NETWORK), Upgrade(NETWORK, 10, (), ())
     bundle = msgspec.structs.replace(seeded("new").bundle, dateless=True, created_ms=0)
     for readable in (transfer, upgrade):
         assert EntryReader(NETWORK).take(START, entry(readable)).transactions[0].value == readable

@@ -4458,13 +4458,15 @@ export interface TransferCredits {
 
 /**
  * Transaction: the authority puts `protocol` in force. `reports` are those of validators with more than two thirds of
- * the power; a sequencer needs none.
+ * the power; a sequencer needs none. The offers of the `absent` are withdrawn, because they may come back with a
+ * release that cannot keep them.
  */
 export interface Upgrade {
   readonly type: "upgrade";
   readonly network: Uint8Array;
   readonly protocol: number;
   readonly reports: ReadonlyArray<Signed>;
+  readonly absent: ReadonlyArray<Uint8Array>;
 }
 
 /**

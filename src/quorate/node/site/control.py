@@ -200,6 +200,8 @@ def _await_start(home: Path, *, patient: bool) -> None:
             if process.last_end and (keeps_ending or not patient):
                 raise _failed_start(home, process.name, process.last_end)
         view = node_view(home)
+        if providers and clock_trouble(view):
+            return  # no offer will come, and `ledger confirm-clock` needs the processes
         # Offers stand over a restart, but only providers that are connected are drawn. One peer is the sequencer.
         if view and min(view.offers, max(0, view.peers - 1)) >= len(providers.difference(view.removed_founders)):
             return
@@ -245,6 +247,12 @@ def await_service(home: Path, progress: Callable[[str], None], patience_s: float
         time.sleep(0.05)
 
 
+def clock_trouble(view: NodeView | None) -> QuorateError | None:
+    """The error, if the ledger takes no work because of its clock."""
+    cause = view.waits_for.removeprefix("the ledger: ") if view else ""
+    return not_now(cause) if is_about_clock(cause) else None
+
+
 def trouble_of(home: Path, view: NodeView | None) -> QuorateError | None:
     """What keeps a started site from its work. `view` is the answer of its node."""
     stopped = [process.name for process in recorded(home) if not is_alive(process)]
@@ -258,8 +266,8 @@ def trouble_of(home: Path, view: NodeView | None) -> QuorateError | None:
         return None
     if view.waits_for == NO_STAKE:
         return WorldError(f"runs, and waits for {NO_STAKE}", field="node")
-    if is_about_clock(cause := view.waits_for.removeprefix("the ledger: ")):
-        return not_now(cause)
+    if skew := clock_trouble(view):
+        return skew
     addresses = ", ".join(load_config(home / "node" / "config.json").connect)
     fix = (
         f"see {home / 'node' / 'log.txt'}"

@@ -22,8 +22,10 @@ from quorate.node.home import DOOR, is_of_tenant, spans_machines
 from quorate.node.site.configs import AS_BEFORE, Switches, checked_switches, process_names
 from quorate.node.site.control import (
     alone,
+    clock_trouble,
     disk_errors,
     is_up,
+    node_view,
     start,
 )
 from quorate.node.site.founding import FOUNDING, Founding, create_whole
@@ -71,6 +73,8 @@ def up(
                 create_whole(home, ["sequencer", "node", *providers], founding)
         progress(f"starting {len(process_names(home))} processes")
     was_up = start(home, switches, progress)
+    if skew := clock_trouble(node_view(home)):
+        raise skew
     return LocalNet(value_digest(load_genesis(home)), recorded(home), home / DOOR, was_up)
 
 

@@ -5,7 +5,7 @@ A clock has leapt if it reads later than this keeper can account for: at a start
 makes no block until the clock is set back, or one of these vouches for it:
 
 * the kernel: the machine has been up for that long, or a time server sets its clock;
-* the clocks of most machines of the network;
+* the clocks of most machines of the network, unless all its members are on this one;
 * the operator, with `quorate ledger confirm-clock`.
 
 Members learn the cause from a `not_now` answer that nobody has asked for. An empty one ends it.
@@ -50,7 +50,8 @@ def silent_kernel() -> KernelTime:
 
 class LeapWatch:
     """`ledger_ms` returns the time of the newest block. `trouble` says why the ledger takes no work, or is empty. A
-    keeper whose clock cannot date a block alone does not `hold` any."""
+    keeper whose clock cannot date a block alone does not `hold` any.
+    One that `is_alone` shares its clock with all members."""
 
     def __init__(self, node: Shell, ledger_ms: Callable[[], int], kernel: Callable[[], KernelTime]) -> None:
         self._node, self._clock, self._ledger_ms, self._kernel = node, node.ports.clock, ledger_ms, kernel
@@ -61,6 +62,7 @@ class LeapWatch:
         self._believed_at_ms = self._clock.monotonic_ms()
         self._next_look = node.alarm("clock", self._remind)
         self.holds = True
+        self.is_alone = False
         self.leap_ms = 0
         self.trouble = ""
 
@@ -103,6 +105,8 @@ class LeapWatch:
             return True
         if kernel.served_ms and abs(kernel.served_ms - now_ms) <= CLOCK_SKEW_MS_MAX:
             return True
+        if self.is_alone:
+            return False
         # The founder's node shares its machine, and so its clock, with the first keeper of the ledger.
         others = {one.account for one in node.members.all() if not one.removed_ms and not one.is_user}
         others -= {node.node_id, node.genesis.joining.authority}
