@@ -151,6 +151,12 @@ def test_of_two_migrations_at_once_one_does_the_work(folder: Path) -> None:
     assert answer(home, "node", "migrate")["migrated"] is False
 
 
+def test_a_folder_that_is_no_home_is_left_alone(folder: Path) -> None:
+    before = state_of(filled(folder, {"notes.txt": b"mine", "home/client/identity.key": b"key"}))
+    is_refused(quorate(folder, "node", "migrate"), "NoNetwork", "neither a network nor keys", "--home")
+    assert state_of(folder) == before
+
+
 def test_without_room_nothing_changes(folder: Path) -> None:
     home, disk = filled(folder / "h", OWN), os.statvfs(folder)
     with (home / "node" / "large").open("wb") as file:

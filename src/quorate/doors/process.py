@@ -11,6 +11,7 @@ import signal
 import sys
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 if __name__ == "__main__":
     gc.disable()  # until the node stands: loading makes no garbage, and the search for some takes a tenth of its time
@@ -24,7 +25,7 @@ from quorate.doors.own_gateway import OwnGateway
 from quorate.doors.relay import AgentRelay
 from quorate.doors.verbs.operating import BACKUPS
 from quorate.doors.verbs.table import GATEWAY, REGISTRY, RELAY
-from quorate.errors import QuorateError
+from quorate.errors import OtherVersion, QuorateError
 from quorate.node.config import NodeConfig, load_config
 from quorate.node.home import AGENT_SOCKET, AGENTS, MAIN_AGENT
 from quorate.node.shell import Shell
@@ -40,7 +41,8 @@ LAST_LINES_S = 1
 
 
 async def serve(config: NodeConfig, change: NodeChange | None = None) -> int:
-    """Runs the node until it is asked to stop (0) or fails (1). `change` gets the node before it starts."""
+    """Runs the node until it is asked to stop (0) or fails (1). `change` gets the node before it starts.
+    Raises OtherVersion when its network has left this release behind."""
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
@@ -61,7 +63,7 @@ async def serve(config: NodeConfig, change: NodeChange | None = None) -> int:
     desks[GATEWAY] = gateway = OwnGateway(config, node)
     gateway.resume()
     door = asyncio.ensure_future(rest.serve(desks, config.folder / "door.sock", config.door))
-    waits = [asyncio.ensure_future(stop.wait()), asyncio.ensure_future(node.failed()), door]
+    waits: list[asyncio.Future[Any]] = [asyncio.ensure_future(stop.wait()), asyncio.ensure_future(node.failed()), door]
     done, _ = await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
     asked = waits[0] in done
     if door in done and door.exception() is not None:
@@ -74,6 +76,8 @@ async def serve(config: NodeConfig, change: NodeChange | None = None) -> int:
         with contextlib.suppress(TimeoutError, QuorateError):  # a full disk must not keep the node from stopping
             await asyncio.wait_for(desks[REGISTRY].saved(), LAST_LINES_S)
     await node.close()
+    if waits[1] in done and isinstance(too_old := waits[1].result(), OtherVersion):
+        raise too_old
     return 0 if asked else 1
 
 

@@ -32,6 +32,7 @@ from quorate.model.contract import Deployment, GenesisContract
 from quorate.model.demands import Proof
 from quorate.model.network import Genesis, GenesisAccount, Windows
 from quorate.model.units import Digest, MicroCredits
+from quorate.node.config import load_genesis
 from quorate.node.home import FIRST_JOBS
 from quorate.node.site.founding import Founding, create
 from quorate.verify.methods import method_of
@@ -58,6 +59,7 @@ def carry_over(old: Path, new: Path) -> None:
     genesis = create(new, ["sequencer", "node", *providers], founding)
     genesis = _with_books(replace(genesis, name=first.name), books)
     replace_file(new / "network.cbor", encode(genesis))
+    load_genesis(new)  # refuses more accounts or contracts than a genesis holds, while the old home is still in place
     for user in users:
         _note_contracts(new / user, books)
     lacking = _carry_contract_bytes(books, archive, [old / name for name in providers], new / "node")

@@ -138,7 +138,7 @@ class Genesis(Value, frozen=True, tag="genesis"):
     epoch_ms: Annotated[int, msgspec.Meta(ge=1, le=31_536_000_000)]
     created_ms: Ms
     seed: Bytes32
-    contracts: Annotated[tuple[GenesisContract, ...], Since(10)] = ()
+    contracts: Annotated[tuple[GenesisContract, ...], msgspec.Meta(max_length=8192), Since(10)] = ()
 
     def __post_init__(self) -> None:
         """The fraction `threshold` is more than a half and at most 1."""

@@ -147,6 +147,8 @@ def _require_ready(polled: list[_Polled], protocol: int) -> None:
     if len(lagging) > NAMES_SHOWN:
         named.append(f"{len(lagging) - NAMES_SHOWN} more lag, see quorate network members")
     fix = f"on each of them: quorate node stop, install {__version__}, quorate node start"
+    if any(one.reachable and not one.signed for one in lagging):
+        fix += f"; one that runs {__version__} already may be stuck: see quorate node status there"
     if all(map(_may_be_skipped, lagging)):
         fix = f"start them with {__version__}, or go on without them: --skip-absent"
     raise OtherVersion(f"not ready for protocol {protocol}: {', '.join(named)}", field="members", fix=fix)

@@ -25,7 +25,7 @@ from typing import TypeVar, cast
 from quorate.crypto.checkpoints import Lineage
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.signing import Identity
-from quorate.errors import QuorateError
+from quorate.errors import OtherVersion, QuorateError
 from quorate.mail.postbox import Letter, Outgoing, Postbox
 from quorate.model.codec import Value, decode, noun
 from quorate.model.evidence import Hello, Proven
@@ -278,7 +278,8 @@ class Shell:
         self._background.discard(task)
         if not task.cancelled() and task.exception() is not None:
             self._failed = task.exception()
-            log.error("the node stops: %r", self._failed, exc_info=self._failed)
+            trace = None if isinstance(self._failed, OtherVersion) else self._failed
+            log.error("the node stops: %r", self._failed, exc_info=trace)
             self._wake.set()
 
     async def failed(self) -> BaseException:

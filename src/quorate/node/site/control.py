@@ -37,7 +37,7 @@ from quorate.jobs.refusals import is_about_clock, not_now
 from quorate.model.json_form import from_plain
 from quorate.model.views import NO_STAKE, NetworkView, NodeView
 from quorate.node.config import NodeConfig, check_socket_path, load_config, load_genesis
-from quorate.node.formats import FIRST, SECOND, TODAY, format_of
+from quorate.node.formats import CARRIED, FIRST, SECOND, TODAY, format_of
 from quorate.node.home import DOOR, FORMAT_FILE, WARM, is_local, start_command, stop_command
 from quorate.node.site.agents import running_agents, stop_agents
 from quorate.node.site.configs import AS_BEFORE, Switches, checked_switches, configure, process_names
@@ -179,8 +179,10 @@ def other_release_runs(home: Path) -> str:
 
 def migrate_home(home: Path, carry_over: CarryOver) -> Migrated | None:
     """Migrates without a start. None if the home has today's format."""
-    if not home.is_dir() or not any(home.iterdir()):
-        raise NoNetwork(f"there is nothing under {home}", field="QUORATE_HOME", fix="name the old home with --home")
+    if not any((home / name).exists() for name in ("network.cbor", "client/identity.key", CARRIED)):
+        raise NoNetwork(
+            f"{home} has neither a network nor keys", field="QUORATE_HOME", fix="name the old home with --home"
+        )
     with alone(home):
         was = format_of(home)
         if was.number < TODAY.number and (is_up(home) or running_agents(home)):
@@ -234,7 +236,7 @@ def await_service(home: Path, progress: Callable[[str], None], patience_s: float
         trouble = trouble_of(home, view)
         # The clocks of members that are up vouch for the ledger's within moments.
         until_s = min(patience_s, CLOCKS_S) if isinstance(trouble, ClockSkew) else patience_s
-        if trouble and (isinstance(trouble, NotAMember) or waited_s > until_s):
+        if trouble and (isinstance(trouble, NotAMember | OtherVersion) or waited_s > until_s):
             raise trouble
         if view and view.waits_for == NO_STAKE:  # waiting does not bring one
             return view
@@ -255,9 +257,12 @@ def clock_trouble(view: NodeView | None) -> QuorateError | None:
 
 def trouble_of(home: Path, view: NodeView | None) -> QuorateError | None:
     """What keeps a started site from its work. `view` is the answer of its node."""
-    stopped = [process.name for process in recorded(home) if not is_alive(process)]
+    stopped = [process for process in recorded(home) if not is_alive(process)]
+    for process in stopped:
+        if (end := process.last_end) and end.error and end.error.kind == OtherVersion.__name__:
+            return _failed_start(home, process.name, end)
     if stopped or view is None:
-        name = stopped[0] if stopped else "node"
+        name = stopped[0].name if stopped else "node"
         return WorldError("does not answer", field=name, fix=f"see {home / name / 'log.txt'}")
     if view.removed:
         fix = "quorate node stop; to take part again, join under another QUORATE_HOME"

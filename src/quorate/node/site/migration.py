@@ -53,6 +53,7 @@ def migrate(home: Path, carry_over: CarryOver | None = None) -> Migrated | None:
     Only a home of 0.1.0 needs `carry_over`, which fills an empty folder from it."""
     was = format_of(home)
     if was.number == TODAY.number:
+        shutil.rmtree(home / CARRIED, ignore_errors=True)  # empty folders, left by a kill in the last step
         return None
     copy = home / f"{COPY}{was.release}"
     try:
