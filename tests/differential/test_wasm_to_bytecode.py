@@ -151,6 +151,11 @@ __attribute__((export_name("f"))) int f(int a, int b) {
 """
 RUST_SOURCE = """#![no_std]
 #[panic_handler] fn panic(_: &core::panic::PanicInfo) -> ! { core::arch::wasm32::unreachable() }
+// Debian's Rust links no C library into such a module, and would import this function.
+#[no_mangle] pub unsafe extern "C" fn memset(to: *mut u8, byte: i32, count: usize) -> *mut u8 {
+    for at in 0..count { to.add(at).write_volatile(byte as u8); }
+    to
+}
 static TABLE: [u16; 6] = [3, 1, 4, 1, 5, 900];
 #[no_mangle] pub extern "C" fn f(a: i32, b: i32) -> i32 {
     let mut drawn = [0i32; 9];
