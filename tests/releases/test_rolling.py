@@ -59,7 +59,7 @@ class Buyer:
     """Sends `quorate run` again and again. A run may fail only while its own node is `away`."""
 
     def __init__(self, host: Host) -> None:
-        self.host, self.right, self.absences = host, 0, 0
+        self.host, self.right, self.absences, self.cut_short = host, 0, 0, 0
         self.answer = subprocess.check_output([sys.executable, "sums.py"], cwd=host.home.parent, text=True)
         self._stop = threading.Event()
 
@@ -82,6 +82,7 @@ class Buyer:
                 self.right += 1
             else:
                 assert absences % 2 or absences != self.absences, done.stderr
+                self.cut_short += 1
 
     @contextlib.contextmanager
     def away(self) -> Iterator[None]:
@@ -138,13 +139,23 @@ class Network:
     def adds_up(self, ledger: Path, height: int) -> None:
         """The whole ledger is replayed, which also checks that no money was made or lost."""
         with quorate.connect(self.founder.home) as client:
-            jobs = [view.job for view in client.list(limit=1000)]
-            assert {client.wait_settled(job).state for job in jobs} == {"completed"}
+            # A run that lost its node before it had handed over the key of its input leaves a job that cannot begin.
+            for view in client.list(limit=1000):
+                if view.needs_wraps:
+                    client.cancel(view.job)
+            views = [client.wait_settled(view.job) for view in client.list(limit=1000)]
+            jobs = [view.job for view in views if view.state == "completed"]
+            keyless = [view for view in views if view.state != "completed"]
+            assert [(view.round, view.paid_micro) for view in keyless] == [(0, 0)] * len(keyless), keyless
+            assert len(keyless) <= min(self.buyer.cut_short, self.buyer.absences // 2), keyless
             receipts = [client.receipt(job) for job in jobs]
             book = read_book(ledger / "store.db", client.genesis)
             assert {check(receipt, network=client.parties.network).outcome for receipt in receipts} == {"valid"}
-        assert sorted(event.job.hex() for event in book.opened) == sorted(jobs), "no job is lost"
-        assert [len(book.settlements_of(job)) for job in jobs] == [1] * len(jobs), "or paid twice"
+        opened = [event.job.hex() for event in book.opened]
+        assert set(jobs) <= set(opened) <= {view.job for view in views}, "no job is lost"
+        assert sorted(event.job.hex() for event in book.settlements) == sorted(set(opened)) == sorted(opened), (
+            "or paid twice"
+        )
         assert (book.slashes(), len(jobs) >= self.buyer.right + self.steps) == ([], True)
         checkpoints = [decode(receipt.settlement.checkpoints[0].body, Checkpoint) for receipt in receipts]
         assert {(one.height >= height, one.protocol) for one in checkpoints} == {(False, 9), (True, 10)}
