@@ -41,7 +41,7 @@ def later_release(tmp_path: Path) -> Iterator[tuple[system.ProofSystem, qp.MadeP
 
 def forget() -> None:
     system.shipped.cache_clear()
-    system.all_released.cache_clear()
+    system.earlier.cache_clear()
 
 
 def test_a_replaced_file_is_found_only_if_it_was_kept(later_release: tuple[system.ProofSystem, qp.MadeProof]) -> None:

@@ -13,7 +13,7 @@ from quorate.client.proofs.values import NamedValues, value_by_form
 from quorate.errors import BadCommitment, BadText, TooLarge
 from quorate.language.host import Argument
 from quorate.model.units import MIB
-from quorate.verify.stark.system import SALT_BYTES, all_released, shipped
+from quorate.verify.stark.system import SALT_BYTES, earlier, shipped
 
 HexOf32Bytes: TypeAlias = Annotated[str, Meta(pattern=r"^[0-9a-f]{64}\Z")]
 OPENING_BYTES_MAX = 4 * MIB
@@ -60,7 +60,7 @@ def read_opening(source: FileOrBytes) -> ProofOpening:
     except (msgspec.MsgspecError, ValueError, RecursionError):
         raise BadText(f"{name} is no opening", field="opening", fix="quorate proof commit writes one") from None
     values, salt = {key: value_by_form(key, it) for key, it in file.values.items()}, bytes.fromhex(file.salt)
-    if all(system.commit(values, salt).hex() != file.commitment for system in all_released()):
+    if all(system.commit(values, salt).hex() != file.commitment for system in (shipped(), *earlier())):
         said = f"the values and the salt of {name} do not give its commitment"
         raise BadCommitment(said, field="opening", fix="use the file as its issuer wrote it")
     return ProofOpening(file.commitment, salt, values)

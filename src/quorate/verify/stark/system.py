@@ -236,16 +236,16 @@ def shipped() -> ProofSystem:
 
 
 @cache
-def all_released() -> tuple[ProofSystem, ...]:
-    """The shipped one, then those of earlier releases. Each is known by its content, whatever its file is called."""
-    return (shipped(), *(ProofSystem(path.read_bytes()) for path in sorted(EARLIER.glob("*.wasm"))))
+def earlier() -> tuple[ProofSystem, ...]:
+    """Those of earlier releases. Each is known by its content, whatever its file is called."""
+    return tuple(ProofSystem(path.read_bytes()) for path in sorted(EARLIER.glob("*.wasm")))
 
 
 def released(digest: bytes | None) -> ProofSystem | None:
     """The proof system with this digest, if this release or an earlier one has shipped it."""
     if digest == shipped().digest:
         return shipped()
-    return next((system for system in all_released() if system.digest == digest), None)
+    return next((system for system in earlier() if system.digest == digest), None)
 
 
 def require_declared(statement: StarkStatement, program: bytes) -> binary.Binary:
