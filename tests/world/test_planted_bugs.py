@@ -32,6 +32,10 @@ KILLS = {"kills_per_minute": 300, "drop_per_mille": 30, "slow_save_per_mille": 3
 WORK = {"jobs_per_second": 8, "proofs": ["quorum of 3"], "private_per_mille": 0}
 HONEST = read("honest", {"cast": CAST, "work": WORK | {"proofs": ["quorum of 3", "trust", "rerun 1 in 2"]}})
 KILLING = read("killing", {"cast": CAST, "work": WORK, "weather": KILLS})
+SLOW_DISKS = read(
+    "slow disks", {"cast": CAST, "work": WORK, "weather": KILLS | {"save_ms_min": 500, "save_ms_max": 1_000}}
+)
+"""A kill often falls between an answer and the save that should have come first."""
 REPEATING = read(
     "repeating",
     {
@@ -59,7 +63,7 @@ FORCING = read(
         "requesters": {"never_acknowledges": 1},
     },
 )
-WORLDS = (HONEST, KILLING, REPEATING, LYING, DYING, FORCING)
+WORLDS = (HONEST, KILLING, SLOW_DISKS, REPEATING, LYING, DYING, FORCING)
 JOBS = 25
 Patch = Callable[[pytest.MonkeyPatch], None]
 
@@ -207,7 +211,7 @@ BUGS = (
     Planted(dissent_is_slashed, FORCING, ("no honest party is slashed",)),
     Planted(timers_forgotten, REPEATING, ("everything comes to its end",)),
     Planted(terminal_state_moves, HONEST, ("states move along the allowed graph",)),
-    Planted(submission_forgotten, KILLING, ("an acknowledged job is never lost",)),
+    Planted(submission_forgotten, SLOW_DISKS, ("an acknowledged job is never lost",)),
 )
 SEEDS = range(1, 9)
 """Tried one after the other until the bug shows."""
