@@ -34,8 +34,9 @@ def test_a_leap_is_confirmed_and_a_ledger_that_is_ahead_is_named(monkeypatch: py
             until(lambda: not answer(home, "node", "status")["waits_for"], 20)
             answer(home, *send)
             answer(home, "node", "stop")
+        quorate(home, "node", "start", timeout_s=COMMAND_S)  # it may return before the node has heard the ledger
+        until(lambda: "the ledger was dated ahead" in quorate(home, "node", "status").stdout, 20)
         is_refused(quorate(home, "node", "start", timeout_s=COMMAND_S), "ClockSkew", "2 days behind its last block")
-        assert "the ledger was dated ahead" in quorate(home, "node", "status").stdout
 
 
 def test_the_members_of_a_local_network_do_not_vouch_for_the_clock_that_they_share(

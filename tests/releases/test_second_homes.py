@@ -32,9 +32,9 @@ MOVING = {
     "service show": {"url", "leader", "term", "balance_micro", "spent_today_micro", "history_bytes", "messages"},
     "audit check": {"entries", "files", "deleted", "anchored"},
     "audit search": {"total"},
-    "contract state": {"epoch"},
+    "contract state": {"epoch", "members"},
 }
-"""What changes by itself: epochs pass, a service elects and pays, and an agent deletes old files."""
+"""What changes by itself: epochs pass, offers expire, a service elects and pays, and an agent deletes old files."""
 NOT_IN_A_BACKUP = re.compile(
     r"authority\.key|sequencer/.*|copy-of-0\.2\.0/.*|warm/.*|(.*/)?(log\.txt|[^/]*\.lock|lock)|client/locks/.*"
     r"|.*-(wal|shm)|supervisor\.(log|json)|localnet\.json|node/gateway\.port|agents/main/(index\.db|log/.*)"
