@@ -21,7 +21,7 @@ from quorate import errors
 from quorate.adapters.transport.limits import DIRECT_MEMBERS_MAX, check_room
 from quorate.model.admission import DeskRefusal, DeskRequest, JoinRequest, RenewRequest, Welcome
 from quorate.model.codec import decode, encode
-from quorate.model.protocols import NEWEST
+from quorate.model.protocols import NEWEST, OLDEST
 from quorate.model.transaction import TransferCredits
 from quorate.node.admission import puzzle
 from quorate.node.admission.forms import Newcomer, read_answer, signed_request
@@ -369,8 +369,11 @@ def test_mutated_requests_get_typed_refusals_and_change_nothing(seed: int) -> No
         member, joining = world.town.identities["p00"], request_of(world, line, REX)
         renewing = RenewRequest(joining.network, member.bundle, joining.tls_key, joining.now_ms)
         good = [signed_request(joining, [REX.identity, REX.user]), signed_request(renewing, [member])]
+        # No signature covers the version, so the same request is as good in each version that the desk speaks.
+        spoken = range(OLDEST, NEWEST + 1)
+        as_good = [encode(replace(decode(one, DeskRequest), version=version)) for one in good for version in spoken]
         for _ in range(2000):
-            if (question := mutated(dice.choice(good), dice)) not in (*good, b""):
+            if (question := mutated(dice.choice(good), dice)) not in (*as_good, b""):
                 seen[decode(await ask_desk(world, question), DeskRefusal).error] += 1
         for _ in range(200):  # a member can sign any bytes as its TLS key
             await ask_desk(world, signed_request(replace(renewing, tls_key=mutated(renewing.tls_key, dice)), [member]))
