@@ -193,6 +193,8 @@ def request_of(options: JobOptions, words: Sequence[str]) -> RunRequest:
         public=options.public,
         without=options.without,
         limits=limits_of(options),
+        needed="send" if options.send_needed else "skip" if options.skip_missing else "ask",
+        seed=options.seed,
         note=FewNotes(),
         inputs=_inputs(options),
     )
@@ -222,6 +224,7 @@ def refuse_contradictions(options: JobOptions) -> None:
         ("array", "input", options.array is not None and options.input is not None),
         ("wasm", "container", options.wasm is not None and bool(options.container)),
         ("profile", "container", options.profile is not None and bool(options.container)),
+        ("send-needed", "skip-missing", options.send_needed and options.skip_missing),
         ("public", "private", options.public and options.private),
         ("hours", "run-seconds", options.hours is not None and options.run_seconds is not None),
     ):

@@ -102,6 +102,12 @@ class JobOptions(TableOptions):
     Without --file and --dir, the files of this folder that the command names are sealed and sent."""
     without: Annotated[tuple[str, ...], Parameter(group=WHAT)] = ()
     """Withhold clock, environment, files or random from the program. Repeat it for each."""
+    send_needed: Annotated[bool, Parameter(group=WHAT)] = False
+    """Send the files of this folder that the script needs, without asking."""
+    skip_missing: Annotated[bool, Parameter(group=WHAT)] = False
+    """Run the script without the files that you did not name, even if it looks for them."""
+    seed: Annotated[int | None, Parameter(group=WHAT)] = None
+    """Any whole number. The same script draws the same random numbers in each run, until you give it another seed."""
     input: Annotated[Path | None, Parameter(group=WHAT, allow_leading_hyphen=True)] = None
     """The program's standard input (default: what < or | gives to this command). With - it always waits for that.
     For a model: a .npy, a .npz or a text."""

@@ -97,7 +97,7 @@ def _contents(draft: Draft) -> str:
     files = [file for file in sent.workspace.files if not file.path.startswith(PACKAGES)]
     if not files:
         return _input_and_result(size)
-    script = [file.path for file in files if file.path == sent.workspace.name]
+    script = [file.path for file in files if file.path == draft.name]
     others = [file.path for file in files if file.path not in script]
     if len(files) > NAMES_MAX:
         others = list(dict.fromkeys("".join(path.partition("/")[:2]) for path in others))

@@ -1,7 +1,7 @@
 """Calls one function inside a job.
 
-The file FUNCTION has its source, and standard input has the arguments. What it returns goes into the file RETURNED,
-what it raises into RAISED. So both streams stay free for what it prints.
+The file FUNCTION, among the packages, has its source, and standard input has the arguments. What it returns goes
+into the file RETURNED, what it raises into RAISED. So both streams stay free for what it prints.
 """
 
 from __future__ import annotations
@@ -10,19 +10,16 @@ import sys
 
 from .values import NoPlainValue, pack, unpack
 
-FUNCTION, RETURNED, RAISED = ".packages/function.value", "returned.value", "raised.value"
+FUNCTION, RETURNED, RAISED = "function.value", "returned.value", "raised.value"
 PLAIN_VALUES = "use numbers, text, bytes, dates, lists, tuples, sets, dicts, numpy arrays or pandas tables"
 
 
 def main() -> None:
-    with open(FUNCTION, "rb") as file:
+    with open(f"{__file__.rsplit('/', 2)[0]}/{FUNCTION}", "rb") as file:
         path, source, name, values = unpack(file.read())
     # Dataclasses and pickle look for a class in the module that it names.
     module = sys.modules["__main__"] = type(sys)("__main__")
     vars(module).update(values, __file__="/" + path)
-    sys.argv[0] = path
-    del sys.path[0]  # the folder of the packages is searched last, as for a script
-    sys.path.append("/.packages")
     try:
         exec(compile(source, path, "exec", dont_inherit=True), vars(module))
         arguments, keywords, _ = unpack(sys.stdin.buffer.read())

@@ -98,6 +98,7 @@ class Builder:
         self._module: bytes | None = None
         self._program: Program | None = None
         self._workspace: Workspace | None = None
+        self._shown_name = ""
         self._entry = ""
         self._asked: AskedLimits | None = None
         self._without: set[str] = set()
@@ -194,10 +195,10 @@ class Builder:
         self._rest["choices"] = choices
         return self.program(*choices[0])
 
-    def workspace(self, workspace: Workspace) -> Builder:
+    def workspace(self, workspace: Workspace, name: str = "") -> Builder:
         """The files and the environment of the program. They and the arguments become part of the input, so they are
-        as private as the input is."""
-        self._workspace = workspace
+        as private as the input is. `name` is the program's name for the user, if that is not the workspace's."""
+        self._workspace, self._shown_name = workspace, name or workspace.name
         self._rest["data"] = uses_of(workspace.data)
         return self
 
@@ -469,7 +470,7 @@ class Builder:
             proof=proof,
             left_open=frozenset((*self._open_limits(), *left_open)),
             usual_proof=proof if wish.leaves_place_open(rest) else None,
-            name=self._workspace.name if self._workspace else "",
+            name=self._shown_name,
             timeouts=timeouts,
             **{**_defaults(timeouts), **rest},
         )

@@ -12,13 +12,14 @@ import threading
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.files import Named, gathered, listed
 from quorate.client.drafting.programs import is_command
 from quorate.client.drafting.python.script import Script, packed_script, script_at
+from quorate.client.drafting.python.starter import STARTER, Start, starter_file
 from quorate.client.drafting.sources import module_of
 from quorate.client.drafting.toolchains import built
 from quorate.client.keyring import keyring_of
@@ -58,17 +59,24 @@ class RunRequest:
     public: bool = False
     without: Sequence[str] = ()
     limits: AskedLimits = field(default_factory=AskedLimits)
+    needed: Literal["ask", "send", "skip"] = "ask"
+    """What happens if a script needs files of this machine that are not named. Without `ask`, asking is an error."""
+    ask: Callable[[str], bool] | None = None
+    """Puts a question to the user, and returns whether the answer is yes."""
+    seed: int | None = None
+    """Of a script: another seed gives other random numbers."""
     note: Callable[[str], None] = lambda line: None
 
 
 class Runnable(NamedTuple):
     """A builder that has its program. `name` is the program's first argument, and `files` travel with it, such as a
-    script. A `pure` program has no use for a workspace."""
+    script. A `pure` program has no use for a workspace. `start` is for a script."""
 
     builder: Builder
     name: str
     files: tuple[RunFile, ...] = ()
     pure: bool = False
+    start: Start | None = None
 
 
 def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder:
@@ -88,7 +96,7 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
     builder, workspace = runnable.builder, _workspace(request, runnable)
     _note_unsent(request, workspace)
     if not runnable.pure or workspace.files or workspace.environment or workspace.data:
-        builder.workspace(workspace)
+        builder.workspace(workspace, runnable.name)
     if request.public:
         builder.array(request.inputs)
     else:
@@ -151,9 +159,17 @@ def _workspace(request: RunRequest, runnable: Runnable) -> Workspace:
         if files.setdefault(file.path, file) != file:
             fix = "give it another name: --file NAME=PATH"
             raise InvalidField(f"{file.path} would cover a file of the program", field="file", fix=fix)
+    if runnable.start:
+        files[STARTER] = starter_file(runnable.start, _parts(request), files.values())
     environment = tuple(f"{name}={value}" for name, value in sorted(request.environment.items()))
     ordered = tuple(files[path] for path in sorted(files))
-    return Workspace(name=runnable.name, environment=environment, files=ordered, data=_data_sets(request.data))
+    name = STARTER if runnable.start else runnable.name
+    return Workspace(name=name, environment=environment, files=ordered, data=_data_sets(request.data))
+
+
+def _parts(request: RunRequest) -> dict[str, object]:
+    """What each part of the starter begins with."""
+    return {}
 
 
 def _note_unsent(request: RunRequest, workspace: Workspace) -> None:
@@ -225,7 +241,9 @@ def python_runnable(request: RunRequest, script: Script | None = None) -> Runnab
     memory = request.limits.memory_bytes
     fitting = [each for each in runtimes if memory is None or memory >= each.runtime.memory_bytes_min] or runtimes[-1:]
     builder = Builder().any_program(*((one.program, one.description) for each in fitting for one in each.editions))
-    return Runnable(builder, script.path, tuple(RunFile(*file) for file in files.items()))
+    start = Start(script.path, (os.path.dirname(script.path), ""), needs=script.needs)
+    start = start._replace(folders=("",), main=("quorate.calling",)) if script.function else start
+    return Runnable(builder, script.path, tuple(RunFile(*file) for file in files.items()), start=start)
 
 
 BY_SUFFIX: Mapping[str, Callable[[RunRequest], Runnable]] = {

@@ -32,7 +32,6 @@ from quorate.model.workspace import PACKAGES, RunFile
 P = ParamSpec("P")
 R = TypeVar("R")
 
-CALLER = RunFile(PACKAGES + "call-function.py", b"from quorate.calling import main\nmain()\n")
 _MARKS = {library: pack("type") + pack((library, ""))[: -len(pack(""))] for library in ("numpy", "pandas")}
 """How a packed value of each library begins. Only some runtimes can unpack it."""
 
@@ -120,10 +119,10 @@ class JobFunction(Generic[P, R]):
         script = Script(origin.name, text.encode(), origin.folder, self._name, package, origin.text.encode(), needs)
 
         def draft_of(some: Sequence[bytes], options: FunctionOptions) -> Draft:
-            request = options.request(CALLER.path, some, self._note)
+            request = options.request("function.py", some, self._note)
             runnable = python_runnable(request, script)
-            files = (*runnable.files, CALLER, RunFile(FUNCTION, packed))
-            return options.applied(builder_of(request, runnable._replace(name=CALLER.path, files=files))).build()
+            files = (*runnable.files, RunFile(PACKAGES + FUNCTION, packed))
+            return options.applied(builder_of(request, runnable._replace(name=self._name, files=files))).build()
 
         return FunctionCalls(self._name, inputs, self._options, draft_of)
 

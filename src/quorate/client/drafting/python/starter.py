@@ -1,0 +1,69 @@
+"""Packs `quorate.guest.starter` and its settings into the one file that a runtime runs in the script's place."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from functools import cache
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.guest import starter
+from quorate.model.workspace import PACKAGES, RunFile
+
+STARTER = PACKAGES + "start.py"
+_NAME = "_starter"
+_BRINGS_NUMPY = rb"numpy|pandas|scipy|sklearn|matplotlib|pylab|seaborn|statsmodels|patsy|networkx|joblib|pickle"
+_MENTIONS = {"numpy": _BRINGS_NUMPY, "pandas": _BRINGS_NUMPY}
+"""A script gets the values of these modules from others too."""
+
+
+class Start(NamedTuple):
+    """How a script starts. `script` is its first argument, and imports are looked for in `folders`. `main` names a
+    module, whose `main` is called with the other words; without it, the script is run. `needs` has modules that no
+    source names."""
+
+    script: str
+    folders: tuple[str, ...]
+    main: tuple[str, ...] = ()
+    needs: tuple[str, ...] = ()
+
+
+def starter_file(start: Start, parts: Mapping[str, object], files: Iterable[RunFile]) -> RunFile:
+    """`parts` has a plain value for the `begin` of each part, in their order. `files` are those of the job."""
+    sources = dict(_sources())
+    core = sources.pop("__init__")
+    adapted = [name.removeprefix("for_").replace("_", ".") for name in sources if name.startswith("for_")]
+    texts = [file.content for file in files if file.path == start.script or _is_source(file.path)]
+    texts.append(" ".join(start.needs).encode())
+    settings = {
+        "script": start.script,
+        "folders": start.folders,
+        "main": start.main,
+        "parts": dict(parts),
+        "adapted": adapted,
+        "mentioned": [name for name in adapted if _is_mentioned(name, texts)],
+        "sources": sources,
+    }
+    # The script will run in this namespace, so nothing may be left in it.
+    module = f"__import__('sys').modules.setdefault({_NAME!a}, type(__import__('sys'))({_NAME!a}))"
+    lines = (
+        f"exec(compile({core!a}, {starter.OWN_FILE!a}, 'exec'), vars({module}))",
+        f"{module}.__path__ = []",
+        f"{module}.start({settings!a})",
+    )
+    return RunFile(STARTER, "\n".join(lines).encode())
+
+
+@cache
+def _sources() -> Mapping[str, str]:
+    return {path.stem: path.read_text("utf-8") for path in sorted(Path(starter.__file__).parent.glob("*.py"))}
+
+
+def _is_source(path: str) -> bool:
+    return path.endswith((".py", ".ipynb", ".value")) and not path.startswith(PACKAGES + "quorate/")
+
+
+def _is_mentioned(module: str, texts: list[bytes]) -> bool:
+    top = module.partition(".")[0]
+    return any(re.search(_MENTIONS.get(top, top.encode()), text) for text in texts)

@@ -1,0 +1,111 @@
+"""Starts a script inside a job, as `python` would on the user's machine.
+
+The client sends this folder with each script, as one file, and the runtime runs that file in the script's place. So it
+works in every runtime, and on providers of every release. Each run compiles this module, and pays for it; the others
+are compiled when they are needed:
+
+    NAME.py        a part. `begin(value)` runs before the script, if the client gives it a value.
+    for_NAME.py    an adapter. `adapt(module)` runs when the module NAME is imported; `_` stands for a dot.
+"""
+
+import os
+import sys
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from types import ModuleType, TracebackType
+    from typing import Any
+
+PACKAGES = "/tmp/.packages"
+"""Where the packages of the job lie while it runs: a script that lists its folder must not find them."""
+OWN_FILE = "<starter>"
+sources: "dict[str, str]" = {}
+"""The text of each other module of this folder."""
+record: "dict[str, Any]" = {}
+"""What the run tells the client, as plain values. It travels as a file of the result."""
+
+
+def start(settings: "dict[str, Any]") -> None:
+    sources.update(settings["sources"])
+    os.remove(sys.argv[0])
+    os.rename(os.path.dirname(sys.argv[0]), PACKAGES)
+    sys.argv[0] = settings["script"]
+    folders = [os.path.abspath(folder) for folder in settings["folders"]]
+    sys.path[:] = dict.fromkeys([*folders, PACKAGES, *(path for path in sys.path if path.startswith("/usr/"))])
+    sys.meta_path.insert(0, Finder(settings["adapted"]))
+    try:
+        for name, value in settings["parts"].items():
+            part(name).begin(value)
+        for name in settings["mentioned"]:
+            if name in sys.modules:  # the runtime has imported it beforehand
+                adapt(name)
+        if settings["main"]:
+            __import__(settings["main"][0], fromlist=["main"]).main(*settings["main"][1:])
+        else:
+            run_file(settings["script"])
+    except SystemExit:
+        raise
+    except BaseException as fault:
+        sys.excepthook(type(fault), fault, without_own_frames(fault))
+        sys.exit(1)
+
+
+def run_file(path: str) -> None:
+    names = vars(sys.modules["__main__"])
+    names["__file__"] = os.path.abspath(path)
+    with open(path, "rb") as file:
+        source = file.read()
+    exec(compile(source, path, "exec", dont_inherit=True), names)
+
+
+def part(name: str) -> "Any":
+    return __import__(f"{__name__}.{name}", fromlist=["begin"])
+
+
+def adapt(name: str) -> None:
+    part("for_" + name.replace(".", "_")).adapt(sys.modules[name])
+
+
+def without_own_frames(fault: BaseException) -> "TracebackType | None":
+    """The traceback of `fault`, from which the starter's frames are taken out."""
+    kept, step = [], fault.__traceback__
+    while step:
+        if not step.tb_frame.f_code.co_filename.startswith(OWN_FILE):
+            kept.append(step)
+        step = step.tb_next
+    for earlier in reversed(kept):
+        earlier.tb_next, step = step, earlier
+    return fault.with_traceback(step).__traceback__
+
+
+class Finder:
+    """Imports the modules of this folder from `sources`, and lets each adapter follow the import of its module."""
+
+    def __init__(self, adapted: "list[str]") -> None:
+        self._adapted = set(adapted)
+        self._loaders: dict[str, Any] = {}
+
+    def find_spec(self, name: str, path: "Any" = None, target: "Any" = None) -> "Any":
+        package, _, last = name.partition(".")
+        if package == __name__:
+            return type(sys.__spec__)(name, self) if last in sources else None  # type: ignore[arg-type]
+        if name not in self._adapted:
+            return None
+        specs = (finder.find_spec(name, path, target) for finder in sys.meta_path if finder is not self)
+        spec = next(filter(None, specs), None)
+        if spec and spec.loader and (spec.origin or "").startswith(("/usr/", PACKAGES)):  # not the user's own module
+            self._loaders[name], spec.loader = spec.loader, self  # type: ignore[assignment]
+        return spec
+
+    def create_module(self, spec: "Any") -> None:
+        return None
+
+    def exec_module(self, module: "ModuleType") -> None:
+        spec: Any = module.__spec__
+        if spec.name in self._loaders:
+            spec.loader = module.__loader__ = self._loaders.pop(spec.name)
+            spec.loader.exec_module(module)
+            adapt(spec.name)
+        else:
+            source = sources[spec.name.partition(".")[2]]
+            exec(compile(source, f"{OWN_FILE}/{spec.name}", "exec", dont_inherit=True), vars(module))
