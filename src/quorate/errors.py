@@ -236,6 +236,10 @@ class MissingPackage(UserError):
     pass
 
 
+class UnsentFiles(UserError):
+    """A script needs files of this machine that are not in its job."""
+
+
 class BadContract(UserError):
     fault: str = ""
     at: int = -1

@@ -46,6 +46,7 @@ REFUSALS = (
     *FILES,
     *ASKED,
     *PAID,
+    errors.UnsentFiles,
     errors.NoSuchFunction,
     errors.NotProvable,
     errors.InexactFunction,

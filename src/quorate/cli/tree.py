@@ -37,7 +37,7 @@ Exit codes:
    80-89    another party broke a rule; also 3-9
   130       interrupted by the user
   141       the reader of --watch or logs -f left before the end was known
-  193-254   you can fix it, or evidence was refused
+  160-254   you can fix it, or evidence was refused
   quorate errors lists all of them"""
 
 

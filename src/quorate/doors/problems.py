@@ -14,7 +14,7 @@ Exit codes, in bands that say who is at fault:
     70       a bug in this program
     80-89    another party broke a rule; also 3-9
    130       interrupted by the user
-   193-254   the caller can fix it, or evidence was refused
+   160-254   the caller can fix it, or evidence was refused
 
 A code is never given to another class, even after its class is removed.
 """
@@ -142,6 +142,7 @@ TABLE: Final[dict[type[QuorateError], ErrorCodes]] = {
     errors.MissingTail: ErrorCodes(213, 404),
     errors.BadScript: ErrorCodes(95, 422),
     errors.MissingPackage: ErrorCodes(96, 422),
+    errors.UnsentFiles: ErrorCodes(192, 422),
     errors.MissingEngine: ErrorCodes(116, 422),
     errors.MissingCompiler: ErrorCodes(94, 422),
     errors.EvidenceRefused: ErrorCodes(220, 422),

@@ -84,7 +84,7 @@ def test_every_help_page_has_an_example_and_exit_codes(run: Cli, path: tuple[str
 def test_the_first_page_has_a_line_for_each_kind_of_exit_code(run: Cli) -> None:
     codes = run("--help").out.partition("Exit codes:\n")[2].splitlines()
     kinds = [line.split()[0] for line in codes if line.strip()[0].isdigit()]
-    assert kinds == ["0", "2", "10-12", "20-49", "50-59", "60-69", "70", "80-89", "130", "141", "193-254"]
+    assert kinds == ["0", "2", "10-12", "20-49", "50-59", "60-69", "70", "80-89", "130", "141", "160-254"]
 
 
 @pytest.mark.parametrize("path", COMMANDS, ids=named)
@@ -111,7 +111,7 @@ def test_every_verb_takes_json_and_home(run: Cli, path: tuple[str, ...]) -> None
 
 def test_the_first_page_has_a_line_for_each_group_of_exit_codes(run: Cli) -> None:
     codes = [line.split()[0] for line in run("--help").out.partition("Exit codes:\n")[2].splitlines()]
-    assert codes == ["0", "2", "10-12", "20-49", "50-59", "60-69", "70", "80-89", "130", "141", "193-254", "quorate"]
+    assert codes == ["0", "2", "10-12", "20-49", "50-59", "60-69", "70", "80-89", "130", "141", "160-254", "quorate"]
 
 
 @pytest.mark.parametrize("path", VERBS, ids=named)

@@ -25,7 +25,7 @@ def test_every_class_has_a_row_and_an_exit_code_of_its_own() -> None:
 @pytest.mark.parametrize("kind", sorted(every(QuorateError), key=lambda kind: kind.__name__))
 def test_codes_lie_in_the_band_of_whoever_is_at_fault(kind: type[QuorateError]) -> None:
     bands = {
-        errors.UserError: (*range(20, 50), *range(90, 126), *range(193, 255)),
+        errors.UserError: (*range(20, 50), *range(90, 126), *range(160, 255)),
         errors.JobError: (*range(50, 60), *range(13, 20)),
         errors.WorldError: (*range(60, 69), *range(71, 80)),
     }
