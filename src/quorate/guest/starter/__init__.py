@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 
 PACKAGES = "/tmp/.packages"
 """Where the packages of the job lie while it runs: a script that lists its folder must not find them."""
+FOLDER = os.getcwd()
+"""The working folder, whose new files come back. The script may leave it."""
 OWN_FILE = "<starter>"
 sources: "dict[str, str]" = {}
 """The text of each other module of this folder."""
