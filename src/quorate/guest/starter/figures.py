@@ -1,0 +1,26 @@
+"""Takes the pictures that a script shows, and leaves them in the working folder as figure-1.png, figure-2.png..."""
+
+import atexit
+import os
+
+from . import FOLDER
+
+_shown: list[bytes] = []
+
+
+def deliver(png: bytes) -> None:
+    """Gets each picture. A notebook replaces this function."""
+    _shown.append(png)
+
+
+@atexit.register
+def _write() -> None:
+    """Only at the end is it known which names the script takes, and until then it must not find these files."""
+    number = 0
+    while _shown:
+        number += 1
+        try:
+            with open(os.path.join(FOLDER, f"figure-{number}.png"), "xb") as file:
+                file.write(_shown.pop(0))
+        except FileExistsError:
+            continue

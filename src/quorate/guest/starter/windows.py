@@ -1,0 +1,148 @@
+"""A backend of matplotlib that behaves like one with windows, and delivers what a user would see in them."""
+# mypy: disable-error-code="import-not-found,misc"
+
+import atexit
+import io
+import sys
+import time
+from typing import Any
+
+import matplotlib
+from matplotlib._pylab_helpers import Gcf
+from matplotlib.backend_bases import FigureManagerBase, TimerBase
+from matplotlib.backends.backend_agg import FigureCanvasAgg
+
+from . import figures
+
+VIEWS_MAX = 20
+"""Of a window that changes while the script goes on. Its last view comes back too."""
+FRAMES_MAX = 200
+"""An animation may have no end."""
+
+
+class Window(FigureManagerBase):
+    canvas: "FigureCanvas"
+    is_open = False
+    _views = 0
+    _last_png = b""
+
+    @classmethod
+    def create_with_canvas(cls, canvas_class: Any, figure: Any, num: Any) -> "Window":
+        window = cls(canvas_class(figure), num)
+        window.is_open = matplotlib.is_interactive()
+        return window
+
+    @classmethod
+    def pyplot_show(cls, *, block: bool | None = None) -> None:
+        blocks = not matplotlib.is_interactive() if block is None else block
+        for window in _windows():
+            window.is_open = True
+            if blocks:
+                window.play()
+                window.deliver()
+                window.is_open = False
+                Gcf.destroy(window)
+            else:
+                window.look()
+
+    def show(self) -> None:
+        self.is_open = True
+        self.look()
+
+    def look(self) -> None:
+        """The script gives its user a moment to see the window."""
+        if not self.is_open or self._views > VIEWS_MAX or self._is_blank():
+            return
+        if self._views < VIEWS_MAX:
+            self._views += self.deliver()
+        elif self._png() != self._last_png:
+            self._views += 1
+            _say(f"a figure keeps changing; its first {VIEWS_MAX} views and its last come back")
+
+    def destroy(self) -> None:
+        if self.is_open and not self._is_blank():
+            self.play()
+            self.deliver()
+        self.is_open = False
+        super().destroy()
+
+    def deliver(self) -> bool:
+        """Returns whether there was something new to see."""
+        before, self._last_png = self._last_png, self._png()
+        if self._last_png != before:
+            figures.deliver(self._last_png)
+        return self._last_png != before
+
+    def play(self) -> None:
+        """Runs each animation once."""
+        if not self.canvas.timers:
+            return
+        self.canvas.draw()  # an animation begins when its figure is first drawn
+        steps = [step for timer in self.canvas.timers for step, _, _ in timer.callbacks]
+        self.canvas.timers = ()
+        playing = [step.__self__ for step in steps if getattr(step, "__name__", "") == "_step"]
+        if not playing:
+            return
+        for animation in playing:
+            animation._repeat = False
+        for _ in range(FRAMES_MAX):
+            playing = [animation for animation in playing if animation._step()]
+        frame = f"frame {FRAMES_MAX}" if playing else "last frame"
+        _say(f"of an animation, only its {frame} comes back; its save('NAME.gif') keeps all")
+
+    def _is_blank(self) -> bool:
+        return len(self.canvas.figure.get_children()) == 1  # the background
+
+    def _png(self) -> bytes:
+        file = io.BytesIO()
+        with matplotlib.rc_context({"savefig.bbox": None}):
+            self.canvas.print_figure(file, format="png", dpi="figure", facecolor="auto", edgecolor="auto")
+        return file.getvalue()
+
+
+class FigureCanvas(FigureCanvasAgg):
+    manager_class = Window
+    supports_blit = False
+    timers: tuple[TimerBase, ...] = ()
+    _is_due = False
+
+    def new_timer(self, *arguments: Any, **keywords: Any) -> TimerBase:
+        self.timers += (super().new_timer(*arguments, **keywords),)
+        return self.timers[-1]
+
+    def draw_idle(self) -> None:
+        """Drawing is slow, so it waits until somebody asks for the pixels."""
+        self._is_due = True
+
+    def draw(self) -> None:
+        self._is_due = False
+        super().draw()
+
+    def buffer_rgba(self) -> Any:
+        if self._is_due:
+            self.draw()
+        return super().buffer_rgba()
+
+    def flush_events(self) -> None:
+        if self.manager:
+            self.manager.look()
+
+    def start_event_loop(self, timeout: float = 0) -> None:
+        if sys._getframe(2).f_code.co_name in ("ginput", "clabel"):
+            raise RuntimeError("nobody can click into a figure in a job; write the points into the script")
+        self.flush_events()
+        time.sleep(max(timeout, 0))
+
+
+def _windows() -> list[Window]:
+    return [window for _, window in sorted(Gcf.figs.items()) if isinstance(window, Window)]
+
+
+def _say(line: str) -> None:
+    print("quorate:", line, file=sys.stderr)
+
+
+@atexit.register  # later than `figures`, so it runs earlier
+def _close_all() -> None:
+    for window in _windows():
+        window.destroy()
