@@ -17,6 +17,7 @@ from quorate.cli.applied import shown_call
 from quorate.cli.everywhere import OutputOptions
 from quorate.cli.files_out import require_place, write_whole
 from quorate.cli.naming import crowd_as_data
+from quorate.cli.plain_errors import sentence_of
 from quorate.client.models.results import ModelResult
 from quorate.client.models.split_results import SplitResult
 from quorate.client.result_files import SavedFile, save_files
@@ -40,10 +41,12 @@ if TYPE_CHECKING:
 
 
 class Destination(NamedTuple):
-    """Where the program's files go, and where its standard output goes. None is the usual place."""
+    """Where the program's files go, and where its standard output goes. None is the usual place.
+    `exit_code`: the program's own one becomes that of the command."""
 
     folder: Path | None = None
     stdout: Path | None = None
+    exit_code: bool = False
 
 
 def destination(out: Path | None, *, older: bool = False) -> Destination:
@@ -111,7 +114,7 @@ async def hand_out(
         render.say_json(
             _opened(found, view, parts, written) | facts | {"files": saved_as_data(saved)} | crowd_as_data(client)
         )
-        return 0 if error is None else exit_code(error)
+        return ended(error, parts, where, output)
     if where.stdout is not None:
         render.note_field("wrote", f"{where.stdout}, {render.file_size(len(plaintext))}")
     else:
@@ -129,9 +132,23 @@ async def hand_out(
         render.note_field("saved", "; ".join(summary.files_parts(saved)))
     if check_line and not ran and error is None:
         render.note_field("result", check_line)
-    if error is not None:
+    return ended(error, parts, where, output)
+
+
+def ended(
+    error: errors.QuorateError | None, parts: tuple[Element, ...], where: Destination, output: OutputOptions
+) -> int:
+    """The exit code of a command that has handed a result out, or else it raises `error`. Of an array, the first run
+    that failed counts."""
+    if error is None:
+        return 0
+    own = next((part.exit_code & 0xFF for part in parts if not part.ok), 0) if where.exit_code else 0
+    if output.json:
+        return own or exit_code(error)
+    if not own:
         raise error
-    return 0
+    render.note(render.printable(f"quorate: error: {sentence_of(error)}"))
+    return own
 
 
 def _trust_as_data(found: Result, view: JobView) -> dict[str, Any]:

@@ -11,11 +11,19 @@ from quorate.cli import foreground, render, summary
 from quorate.cli.applied import shown_call
 from quorate.cli.everywhere import OutputOptions
 from quorate.cli.files_out import write_whole
-from quorate.cli.handing_out import Destination, bad_end, ends_as_data, files_of, saved_as_data, shown_model, stdout_of
+from quorate.cli.handing_out import (
+    Destination,
+    bad_end,
+    ended,
+    ends_as_data,
+    files_of,
+    saved_as_data,
+    shown_model,
+    stdout_of,
+)
 from quorate.cli.options import FOR_BUYING, JobOptions
 from quorate.client.here import arun_here
 from quorate.client.result_files import save_files
-from quorate.doors.problems import exit_code
 from quorate.errors import ContradictoryOptions, UserError, WorldError
 from quorate.model.call import CALL_OUTCOME
 from quorate.model.network import LIMITS_MAX
@@ -102,7 +110,7 @@ def stand_in(draft: Draft, where: Destination, output: OutputOptions) -> int:
     if output.json:
         spent = {"elapsed_ms": elapsed_ms, "paid_micro": 0, "fuel": fuel, "log": text, "files": saved_as_data(saved)}
         render.say_json({"state": "failed" if error else "completed", **ends_as_data(parts, None), **facts, **spent})
-        return 0 if error is None else exit_code(error)
+        return ended(error, parts, where, output)
     if text:
         render.note(text.removesuffix("\n"))
     if where.stdout is None:
@@ -110,6 +118,6 @@ def stand_in(draft: Draft, where: Destination, output: OutputOptions) -> int:
     if error is not None:
         if saved:
             render.note_field("saved", "; ".join(summary.files_parts(saved)))
-        raise error
+        return ended(error, parts, where, output)
     render.note_field("done", "; ".join((summary.done_here(elapsed_ms), *summary.files_parts(saved))))
     return 0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -21,7 +22,19 @@ OUT_HELP = (
     "The folder for the files that the program made or changed; they replace older ones there. Without it they go to "
     "the current folder, where nothing is replaced."
 )
-Out = Annotated[Path | None, Parameter(help=OUT_HELP)]
+EXIT_CODE_HELP = "If the program ends with an exit code of its own, end with that one instead of 51."
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class Handing:
+    """The options that say how a result is handed out."""
+
+    out: Annotated[Path | None, Parameter(help=OUT_HELP)] = None
+    exit_code: Annotated[bool, Parameter(help=EXIT_CODE_HELP)] = False
+
+
+AS_USUAL = Handing()
 RECEIPT = Path("receipt.json")
 RESULT_PAGE = epilogue(
     "quorate result > counts.txt\nquorate result 3fa41b2c --out results",
@@ -48,7 +61,7 @@ RECEIPT_PAGE = epilogue(
 def result(
     job: JobArgument = None,
     *,
-    out: Out = None,
+    handing: Handing = AS_USUAL,
     sealed: bool = False,
     decrypt: bool = False,
     privacy: OfPrivacy = None,
@@ -65,9 +78,10 @@ def result(
     """
     from quorate.cli.handing_out import destination, hand_out
 
-    if sealed and (decrypt or out is not None):
-        raise errors.ContradictoryOptions("given with --out or --decrypt", field="sealed", fix="leave it out")
-    where = destination(out, older=decrypt)
+    if sealed and (decrypt or handing != AS_USUAL):
+        said = "given with --out, --exit-code or --decrypt"
+        raise errors.ContradictoryOptions(said, field="sealed", fix="leave it out")
+    where = destination(handing.out, older=decrypt)._replace(exit_code=handing.exit_code)
 
     async def work(client: Client) -> int:
         view = await job_named(client, job, privacy)

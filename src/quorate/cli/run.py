@@ -18,7 +18,7 @@ from quorate.cli.live_log import LiveLog
 from quorate.cli.naming import crowd_as_data
 from quorate.cli.options import CLOCKS, WHAT, JobOptions, per_mille
 from quorate.cli.quoting import fitted_soon, print_quote_of, unused_channel
-from quorate.cli.results import Out
+from quorate.cli.results import AS_USUAL, Handing
 from quorate.cli.watching import Teller, ending, follow, passing_teller
 from quorate.client.wording.ends import blame_hold
 from quorate.node.home import has_no_user, home_path
@@ -90,7 +90,7 @@ QUOTE_PAGE = epilogue("quorate quote sales.py --file sales.csv --colluders 20%",
 def run(
     *words: ProgramWords,
     options: JobOptions = NO_OPTIONS,
-    out: Annotated[Out, Parameter(group=WHAT)] = None,
+    handing: Annotated[Handing, Parameter(group=WHAT)] = AS_USUAL,
     here: Annotated[bool, Parameter(group=WHAT, help=HERE_HELP)] = False,
     key: Key = "",
     output: OutputOptions = PLAIN,
@@ -102,13 +102,15 @@ def run(
     if tier_asked(options).is_joint:
         from quorate.cli.shares import verbs
 
-        require_no_files(out)
+        require_no_files(handing.out)
+        if handing.exit_code:
+            raise errors.ContradictoryOptions("given with --privacy shares", field="exit-code", fix="leave it out")
         return (
             verbs.preview(options, words, key, output)
             if here
             else verbs.run(verbs.call_of(options, words), output, key)
         )
-    where = destination(out, older=options.wasm is not None)
+    where = destination(handing.out, older=options.wasm is not None)._replace(exit_code=handing.exit_code)
     if not here and has_no_user(home_path()):
         from quorate.cli.here import is_on_own_server
 
