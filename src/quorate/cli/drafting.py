@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Literal
 
 import msgspec
 
-from quorate.cli import standard_input
+from quorate.cli import question, standard_input
 from quorate.cli.market.buy_options import give_way_to_buy
 from quorate.cli.options import FOR_SHARES, FOR_SPLIT, JobOptions
 from quorate.cli.summary import FewNotes
@@ -38,7 +38,7 @@ from quorate.model.units import AMOUNT_MAX, HOUR_MS, KIB, MIB
 from quorate.model.workspace import path_fault
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import tier_called, tier_named
-from quorate.verify.methods import chosen, method_named
+from quorate.verify.methods import OWN, chosen, method_named
 
 if TYPE_CHECKING:
     from quorate.client.shares.jobs import PlanOptions
@@ -177,6 +177,7 @@ def budget_of(micro: int | None) -> int | None:
 def request_of(options: JobOptions, words: Sequence[str]) -> RunRequest:
     """What is to run, with which files and limits. It reads standard input."""
     refuse_contradictions(options)
+    readers = _readers(options)
     options = dataclasses.replace(options, public=not tier_asked(options).wraps_keys)
     program, arguments = _command(options, words)
     return RunRequest(
@@ -194,10 +195,24 @@ def request_of(options: JobOptions, words: Sequence[str]) -> RunRequest:
         without=options.without,
         limits=limits_of(options),
         needed="send" if options.send_needed else "skip" if options.skip_missing else "ask",
+        ask=question.asker(),
+        readers=readers,
+        command_with=question.command_with,
         seed=options.seed,
         note=FewNotes(),
         inputs=_inputs(options),
     )
+
+
+def _readers(options: JobOptions) -> str:
+    if options.proof == OWN.method:
+        return ""
+    tier = tier_asked(options)
+    is_usual = options.proof in (None, QUORUM.method) and not options.one_in and not tier.enclave
+    count = options.replication or QUORUM.replicas
+    providers = "the provider that runs it" if count == 1 else f"the {count} providers that run it"
+    words = tier.words.note.format(providers=providers if is_usual else "the providers that run it")
+    return words[0].upper() + words[1:] + (", whose operator can read them" if tier.enclave else "")
 
 
 def _command(options: JobOptions, words: Sequence[str]) -> tuple[Path | str, Sequence[str]]:

@@ -7,20 +7,21 @@ Any other file or folder arrives under its last name. `NAME=PATH` gives it anoth
 from __future__ import annotations
 
 import os
+import shlex
 import stat
 import unicodedata
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
+from quorate.client.drafting.sieve import Sieve
 from quorate.errors import InvalidField, TooLarge, UnreadableFile
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.workspace import FILES_MAX, RunFile, path_fault
 
 Named: TypeAlias = str | os.PathLike[str]
 """A path, or a text of the form NAME=PATH."""
-LEFT_OUT = frozenset({".git", ".venv", "__pycache__"})
-"""Folders of tools. They travel only if the user names them."""
+AS_ARCHIVE = "pack them into one archive, send that once with `quorate data add PATH`, then use --data NAME"
 
 
 class LocalFile(NamedTuple):
@@ -32,9 +33,9 @@ class LocalFile(NamedTuple):
     option: str
 
 
-def gathered(files: Iterable[Named], folders: Iterable[Named] = ()) -> tuple[RunFile, ...]:
+def gathered(files: Iterable[Named], folders: Iterable[Named] = (), sieve: Sieve | None = None) -> tuple[RunFile, ...]:
     """The files with their contents, sorted by path. Raises a UserError that names the file."""
-    found = listed(files, folders)
+    found = listed(files, folders, sieve)
     size = sum(file.size_bytes for file in found)
     if size > INPUT_BYTES_MAX:
         largest = max(found, key=lambda file: file.size_bytes)
@@ -47,10 +48,10 @@ def gathered(files: Iterable[Named], folders: Iterable[Named] = ()) -> tuple[Run
     return tuple(RunFile(file.path, _content(file)) for file in found)
 
 
-def listed(files: Iterable[Named], folders: Iterable[Named] = ()) -> list[LocalFile]:
+def listed(files: Iterable[Named], folders: Iterable[Named] = (), sieve: Sieve | None = None) -> list[LocalFile]:
     """Like `gathered`, but nothing is read yet. A file that is named twice counts once."""
     by_name: dict[str, LocalFile] = {}
-    for file in _each(files, folders):
+    for file in _each(files, folders, sieve or Sieve()):
         first = by_name.setdefault(unicodedata.normalize("NFC", file.path).casefold(), file)
         if first.path != file.path:
             what = f"{first.path} and {file.path} differ only by case or by the form of an accent"
@@ -60,7 +61,7 @@ def listed(files: Iterable[Named], folders: Iterable[Named] = ()) -> list[LocalF
             raise InvalidField(what, field=file.option, fix=f"give one another name: --{file.option} NAME=PATH")
         if len(by_name) > FILES_MAX:
             what = f"more than {FILES_MAX:,} files, the last in {file.source.parent}"
-            raise TooLarge(what, field=file.option, limit=f"{FILES_MAX:,} files", fix="send them as one archive")
+            raise TooLarge(what, field=file.option, limit=f"{FILES_MAX:,} files", fix=AS_ARCHIVE)
     return sorted(by_name.values())
 
 
@@ -75,35 +76,61 @@ def placed(named: Named) -> tuple[str, Path]:
     return "/".join(whole.relative_to(here).parts) if below else whole.name, Path(text)
 
 
-def _each(files: Iterable[Named], folders: Iterable[Named]) -> Iterator[LocalFile]:
-    for named in files:
-        yield _file(*placed(named), "file")
-    for named in folders:
-        path, source = placed(named)
-        yield from _below("" if path == "." else path, source, (Path(os.path.realpath(source)),))
+def _each(files: Iterable[Named], folders: Iterable[Named], sieve: Sieve) -> Iterator[LocalFile]:
+    single, whole = [placed(named) for named in files], [placed(named) for named in folders]
+    for path, source in single:
+        yield _file(path, source, "file")
+    named = {path for path, _ in (*single, *whole)}
+    for path, source in whole:
+        yield from _Walk(source, named, sieve).below("" if path == "." else path, source, ())
 
 
-def _below(path: str, folder: Path, above: tuple[Path, ...]) -> Iterator[LocalFile]:
-    """The files in `folder`. `above` has the real paths of the folders that lead to it, from the named one on."""
-    try:
-        names = sorted(os.listdir(folder))
-    except OSError as fault:
-        raise UnreadableFile(
-            f"{folder}: {fault.strerror}", field="dir", fix="name a folder that you can read"
-        ) from None
-    for name in names:
-        if name in LEFT_OUT:
-            continue
-        inner, source = f"{path}/{name}" if path else name, folder / name
-        real = Path(os.path.realpath(source)) if os.path.islink(source) else above[-1] / name
-        if not real.is_relative_to(above[0]) or real in above:
-            why = "leads in a circle" if real in above else "leaves the folder"
-            raise InvalidField(f"the link {source} {why}", field="dir", fix="remove it; --file sends a single file")
-        if os.path.isdir(source):
-            _require_name(inner, "dir")
-            yield from _below(inner, source, (*above, real))
-        else:
-            yield _file(inner, source, "dir")
+class _Walk(NamedTuple):
+    """Through the folder `top`. `named` has the paths in the job that options of their own fill."""
+
+    top: Path
+    named: set[str]
+    sieve: Sieve
+
+    def below(self, path: str, folder: Path, above: tuple[Path, ...]) -> Iterator[LocalFile]:
+        """The files in `folder`. `above` has the real paths of the folders that lead to it, from `top` on."""
+        try:
+            names = sorted(os.listdir(folder))
+        except OSError as fault:
+            fix = "name a folder that you can read"
+            raise UnreadableFile(f"{folder}: {fault.strerror}", field="dir", fix=fix) from None
+        above = (*above, Path(os.path.realpath(folder)))
+        self.sieve.folders.append(path)
+        for name in names:
+            inner, source = f"{path}/{name}" if path else name, folder / name
+            is_folder, is_link = os.path.isdir(source), os.path.islink(source)
+            if inner in self.named and (is_link or not Sieve().passes(source, self.top, is_folder=is_folder)):
+                continue
+            if not self.sieve.passes(source, self.top, is_folder=is_folder):
+                continue
+            if is_link:
+                _require_inside(inner, source, above)
+            if is_folder:
+                _require_name(inner, "dir")
+                yield from self.below(inner, source, above)
+            else:
+                yield _file(inner, source, "dir")
+
+
+def _require_inside(path: str, link: Path, above: tuple[Path, ...]) -> None:
+    real = Path(os.path.realpath(link))
+    if real in above:
+        raise InvalidField(f"the link {link} leads in a circle", field="dir", fix="remove it")
+    if not real.is_relative_to(above[0]):
+        option = f"--{'dir' if real.is_dir() else 'file'} {shlex.quote(named_as(path, link))}"
+        fix = f"add {option} to send what it leads to" if real.exists() else "remove it: it leads to nothing"
+        raise InvalidField(f"the link {link} leaves the folder", field="dir", fix=fix)
+
+
+def named_as(path: str, source: Path) -> str:
+    """The shortest text that `placed` turns into these two."""
+    text = f"./{source}" if str(source).startswith("-") else str(source)
+    return text if placed(text)[0] == path else f"{path or '.'}={source}"
 
 
 def _file(path: str, source: Path, option: str) -> LocalFile:

@@ -63,6 +63,10 @@ class RunRequest:
     """What happens if a script needs files of this machine that are not named. Without `ask`, asking is an error."""
     ask: Callable[[str], bool] | None = None
     """Puts a question to the user, and returns whether the answer is yes."""
+    readers: str = "The providers that run it can read them"
+    """Who gets to see the files, for that question. Empty if the job stays on this machine."""
+    command_with: Callable[[Sequence[str]], str] | None = None
+    """The user's command with more options, for an error to quote. Without it, errors speak of Python's options."""
     seed: int | None = None
     """Of a script: another seed gives other random numbers."""
     note: Callable[[str], None] = lambda line: None

@@ -1,0 +1,148 @@
+"""Adds files that a script needs to its request: after a yes, or because the user has allowed it beforehand.
+
+Where nobody can be asked, the error says what to type. A file outside the working folder always needs a yes, and so
+does a file of keys that the script does not name.
+"""
+
+from __future__ import annotations
+
+import os
+import posixpath
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+from quorate.client.drafting.files import AS_ARCHIVE, LocalFile, listed, named_as
+from quorate.client.drafting.sieve import is_secret, some
+from quorate.client.wording.units import file_size, plural
+from quorate.errors import TooLarge, UnsentFiles
+from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.workspace import FILES_MAX, RESERVED_NAMES
+
+if TYPE_CHECKING:
+    from quorate.client.drafting.run import RunRequest
+
+OUTSIDE = ".outside/"
+"""Files travel in this folder if the script calls them by a name that no job has. The starter leads it there."""
+OPTIONS_MAX = 8
+
+
+class Need(NamedTuple):
+    """What a script asks for under the name `shown`. `options` would send it: each is `file` or `dir` with its value.
+    It `is_stated` if the script's own text has the name of each file."""
+
+    shown: str
+    files: list[LocalFile]
+    options: list[tuple[str, str]]
+    is_stated: bool = False
+
+
+def with_needed(request: RunRequest, script_name: str, paths: Sequence[str]) -> RunRequest:
+    """`paths` are files or folders of this machine, as the script names them. After a no, the request has
+    `needed="skip"`. It is unchanged if nothing can be added. Raises UnsentFiles with what to type, or TooLarge."""
+    sent = {file.path for file in listed(request.files, request.folders)}
+    needs = []
+    for name in dict.fromkeys(paths):
+        source = Path(os.path.expanduser(name))
+        option, named = "dir" if source.is_dir() else "file", named_as(place_of(name), source)
+        found = listed((), [named]) if option == "dir" else listed([named])
+        if (unsent := [file for file in found if file.path not in sent]) or not (found or named in request.folders):
+            needs.append(Need(name, unsent, [(option, named)]))
+    return with_needs(request, script_name, needs)
+
+
+def place_of(name: str) -> str:
+    """The path in the job for what a script calls `name`."""
+    name = posixpath.normpath(name)
+    first, _, rest = name.partition("/")
+    if first == "..":
+        return OUTSIDE + "/".join("up" if part == ".." else part for part in name.split("/"))
+    if first in ("", "~"):
+        return (OUTSIDE + ("home/" if first else "root/") + rest.lstrip("/")).rstrip("/")
+    if first in RESERVED_NAMES:
+        return f"{OUTSIDE}root/{name}"
+    return "" if name == "." else name
+
+
+def with_needs(request: RunRequest, script_name: str, needs: Sequence[Need]) -> RunRequest:
+    if not needs or request.needed == "skip":
+        return request
+    _require_room(script_name, needs)
+    is_allowed = request.needed == "send" or not request.readers
+    doubtful = [need for need in needs if not is_allowed or _doubt(need)]
+    if doubtful and request.ask is None:
+        raise _unsent(request, script_name, needs, doubtful)
+    if doubtful and request.ask is not None:
+        end = f"{request.readers}. Send?" if request.readers else "The job stays on this machine. Let it read them?"
+        if not request.ask(f"{script_name} reads {_described(doubtful)}. {end}"):
+            request, needs = replace(request, needed="skip"), [need for need in needs if need not in doubtful]
+    if not request.readers and (taken := [need for need in needs if need not in doubtful]):
+        request.note(f"{script_name} reads {_described(taken)}: taken along; the job stays on this machine")
+    options = [option for need in needs for option in need.options]
+    files, folders = ([named for option, named in options if option == kind] for kind in ("file", "dir"))
+    return replace(request, files=[*request.files, *files], folders=[*request.folders, *folders])
+
+
+def _doubt(need: Need) -> str:
+    """Why only the user can decide on it. Empty if an option may."""
+    here = Path(os.path.realpath("."))
+    for file in need.files:
+        if here == here.parent or not Path(os.path.realpath(file.source)).is_relative_to(here):
+            return "outside this folder"
+    is_kept = not need.is_stated and any(is_secret(file.source, Path()) for file in need.files)
+    return "keys or credentials" if is_kept else ""
+
+
+def _files_of(needs: Iterable[Need]) -> list[LocalFile]:
+    return list({file.path: file for need in needs for file in need.files}.values())
+
+
+def _described(needs: Sequence[Need]) -> str:
+    """Names that call for care come first, so that none of them hides behind "and 3 more"."""
+    names = {need.shown: _doubt(need) or _warning(need) for need in needs}
+    careful = [f"{name} [{doubt}]" for name, doubt in names.items() if doubt]
+    shown = some([*careful, *(name for name, doubt in names.items() if not doubt)], max(5, len(careful)))
+    files = _files_of(needs)
+    return f"{shown} ({plural(len(files), 'file')}, {file_size(sum(file.size_bytes for file in files))})"
+
+
+def _warning(need: Need) -> str:
+    return "keys or credentials" if any(is_secret(file.source, Path()) for file in need.files) else ""
+
+
+def _require_room(script_name: str, needs: Sequence[Need]) -> None:
+    files = _files_of(needs)
+    if len(files) > FILES_MAX:
+        raise too_many(script_name, max(needs, key=lambda need: len(need.files)).shown)
+    if (size := sum(file.size_bytes for file in files)) > INPUT_BYTES_MAX:
+        largest = max(needs, key=lambda need: sum(file.size_bytes for file in need.files))
+        top = os.path.commonpath([file.source for file in largest.files]) or "."
+        fix = f"send it once with `quorate data add {top}`, then use --data NAME"
+        what = f"it reads {some([need.shown for need in needs])} ({plural(len(files), 'file')}, {file_size(size)})"
+        raise TooLarge(what, field=script_name, limit=f"{file_size(INPUT_BYTES_MAX)} with a job", fix=fix)
+
+
+def too_many(script_name: str, shown: str) -> TooLarge:
+    what = f"it reads {shown}, which is more than {FILES_MAX:,} files"
+    return TooLarge(what, field=script_name, limit=f"{FILES_MAX:,} files", fix=AS_ARCHIVE)
+
+
+def _unsent(request: RunRequest, script_name: str, needs: Sequence[Need], doubtful: Sequence[Need]) -> UnsentFiles:
+    options = list(dict.fromkeys(option for need in doubtful for option in need.options))
+    words = [word for option, named in options for word in (f"--{option}", named)]
+    if len(options) > OPTIONS_MAX and request.needed == "ask" and request.readers:
+        named = (option for need in needs if _doubt(need) for option in need.options)
+        words = ["--send-needed", *(word for option, value in named for word in (f"--{option}", value))]
+    readers = f". {request.readers}" if request.readers else ""
+    what = f"{script_name} reads {_described(doubtful)}, which the job does not have{readers}"
+    if request.command_with:
+        way = "give --skip-missing in place of --send-needed" if request.needed == "send" else "add --skip-missing"
+        return UnsentFiles(what, fix=f"to run without them, {way}; to send them, type: {request.command_with(words)}")
+    lists = {
+        "files": [*map(os.fspath, request.files), *(named for option, named in options if option == "file")],
+        "dirs": [*map(os.fspath, request.folders), *(named for option, named in options if option == "dir")],
+    }
+    given = ", ".join(f"{name}={values!r}" for name, values in lists.items() if values)
+    given = "send_needed=True" if words == ["--send-needed"] else given
+    return UnsentFiles(what, fix=f"give {given}, or skip_missing=True to run without them")
