@@ -65,7 +65,7 @@ def test_the_demo_shows_the_whole_path_in_a_minute(folder: Path) -> None:
     assert time.monotonic() - began < 60
     assert (done.returncode, done.stderr) == (0, "")
     for words in (
-        "4 providers, a ledger sequencer, your node",
+        "4 providers, a ledger for payments, your node",
         "sealed   sales.py, sales.csv",
         NORTH,
         " of 4 agree",
@@ -107,7 +107,7 @@ def test_the_market_demo_plays_every_scene_and_the_money_adds_up(folder: Path) -
 
 INTERRUPTIONS = [
     pytest.param(words, number, id=f"{words}-{name}")
-    for words in ("starting", "quorate run", "price ", "done ")
+    for words in ("starting", "quorate run", "sealed ", "done ")
     for name, number in (("ctrl-c", signal.SIGINT), ("terminate", signal.SIGTERM))
 ]
 DRAWN_INTERRUPTIONS = [INTERRUPTIONS[FRESH % 2], INTERRUPTIONS[2 + (FRESH + 1) % 6]]

@@ -496,7 +496,8 @@ def test_a_proved_job_from_the_prompt_to_its_page(
     until(lambda: not client.quote(draft).error, 180, 0.5)  # a new machine tests its prover first
     named = (f"--arg={word}" for word in ("income=90000", "debts=4000", "years=9", "bar=700"))
     job = (str(score), "at_least", *named, "--proof", "stark")
-    assert re.search(r"run +110 to \d+ of that\nproof +1,000 to 80,000 of", quorate(network.home, "quote", *job).stdout)
+    quoted = quorate(network.home, "quote", *job).stdout
+    assert re.search(r"run +0\.00011 to [\d.]+ of that\nproof +0\.001 to 0\.08 of", quoted)
     ran = quorate(network.home, "run", *job, timeout_s=180)
     assert (ran.returncode, ran.stdout, line in ran.stderr, "checked here" in ran.stderr) == (0, "1\n", True, True)
     receipt, made = tmp_path / "receipt.json", client.wait_settled(client.list()[0].job).job

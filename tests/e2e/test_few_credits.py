@@ -26,7 +26,7 @@ def test_the_usual_hold_shrinks_and_a_named_one_is_refused(network: Network, cli
     leave(client, FREE_MICRO)
     for named in (("--budget", "100000000"), ("--fuel", "1e12")):
         done = quorate(network.home, *run, *named)
-        is_refused(done, "UnaffordableJob", "and 5,000,000 are free", "--budget", "--of node")
+        is_refused(done, "UnaffordableJob", "and 5 credits are free", "--budget", "--of node")
     advice = re.search(r"--budget of at most (\d+)", done.stderr)
     assert advice
     assert quorate(network.home, *run, "--budget", advice[1]).returncode == 0

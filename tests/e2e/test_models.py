@@ -93,7 +93,7 @@ def test_at_the_prompt(network: Network) -> None:
     done = quorate(network.home, "run", *RUN, "--one-in", "1", "--out", "results")
     assert (done.returncode, done.stdout) == (0, "topic: sport\n"), done.stderr
     assert "not sealed" in done.stderr
-    assert "micro-credits; checked by a second run on this machine" in done.stderr
+    assert " credits; checked by a second run on this machine" in done.stderr
     assert np.allclose(np.load("results/topic.npy"), ROW @ WEIGHTS)
 
 

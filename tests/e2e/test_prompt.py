@@ -120,15 +120,16 @@ def test_the_live_line_says_what_its_clock_counts_to(
 
 
 @pytest.mark.usefixtures("_python")
-def test_a_script_gives_what_python_gives_between_three_lines_of_ours(run: Cli) -> None:
+def test_a_script_gives_what_python_gives_between_two_lines_of_ours(run: Cli) -> None:
     done = run(*SALES, *SMALL)
     table = Path("by_region.csv").read_bytes()
     assert (done.code, done.out) == (0, subprocess.check_output([sys.executable, "sales.py"], text=True))
     assert table == Path("by_region.csv").read_bytes()
-    sealed, price, end = done.err.splitlines()
-    assert re.fullmatch(r"sealed   sales.py, sales.csv \(.*\); the 4 providers that run it can read them", sealed)
-    assert re.fullmatch(r"price    at most [\d,]+ micro-credits", price)
-    assert re.fullmatch(r"done     in .*s; [34] of 4 agree.*; new file by_region.csv", end)
+    sealed, end = done.err.splitlines()
+    assert re.fullmatch(r"sealed   sales.py, sales.csv \(.*\); only the 4 providers that run it can read them", sealed)
+    assert re.fullmatch(
+        r"done     in .*s; [34] of 4 agree.*; (0\.\d+ credits|not paid yet); new file by_region.csv", end
+    )
 
 
 @pytest.mark.usefixtures("_python")

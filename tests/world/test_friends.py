@@ -46,7 +46,7 @@ def test_a_friend_is_not_told_to_pay_the_standing_price(capsys: pytest.CaptureFi
         await print_quote_of(world.customers[0], JOB, 200, False, PLAIN)
         said = capsys.readouterr()
         for text in (said.err, said.out):
-            assert re.search(r"^price +free; on credit you would owe at most 3,100 ", text, re.MULTILINE)
+            assert re.search(r"^price +free; on credit you would owe at most 0\.0031 ", text, re.MULTILINE)
         assert "auction" not in said.out
 
     play(story, providers=1)

@@ -20,6 +20,7 @@ from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, PAIR, QUORUM
 from quorate.errors import CohortTooLarge
 from quorate.execute.declared import contract_of
 from quorate.execute.engine import RELEASED_ENGINE
+from quorate.market.amounts import in_credits
 from quorate.model.offer import Prices
 
 POOL, FRIENDS = 12, 4
@@ -122,7 +123,7 @@ def test_a_provider_that_asks_for_the_whole_budget_gets_no_job() -> None:
         quote = await world.customers[0].quote(job(0))
         (line,) = quote.removed
         assert line.startswith(f"rule price removed {world.computers['p00'].node_id.hex()[:8]}: ")
-        assert f"may cost {dear:,} micro-credits, more than 10 times the median price" in line
+        assert f"may cost {in_credits(dear)}, more than 10 times the median price" in line
         for number in range(6):
             await world.result(await world.submit(job(number)))
 

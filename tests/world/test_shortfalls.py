@@ -14,6 +14,7 @@ from quorate.client.draft import Draft
 from quorate.errors import TooFewCredits, UnaffordableJob
 from quorate.jobs.refusals import clock_behind, clock_leapt, refusal_line
 from quorate.ledger.status import DETAIL_CHARS_MAX, Status
+from quorate.market.amounts import in_credits
 from quorate.model.units import DAY_MS
 
 
@@ -62,7 +63,8 @@ def test_a_job_that_the_balance_does_not_cover_says_so_at_once() -> None:
         needed = (await world.customers[0].quote(draft)).escrow_micro
         await leave(world, needed - 1)
         began_s = loop.time()
-        said = f"needs {needed:,} micro-credits while it runs, and {needed - 1:,} are free; fix: .*--budget.* --of node"
+        said = f"needs {in_credits(needed)} while it runs, and {in_credits(needed - 1)} are free"
+        said += "; fix: .*--budget.* --of node"
         with pytest.raises(UnaffordableJob, match=said):
             await world.result(await world.submit(draft))
         assert loop.time() < began_s + 2

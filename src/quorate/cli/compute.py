@@ -40,6 +40,7 @@ from quorate.cli.run import QUOTE_PAGE, RUN_PAGE, SUBMIT_PAGE, quote, run, submi
 from quorate.cli.watching import ending, follow, teller
 from quorate.client.wording.ends import failed
 from quorate.doors.problems import exit_code
+from quorate.market.amounts import in_credits
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -133,9 +134,9 @@ def _print_view(view: JobView, client: Client, seen: Live | None, names: dict[st
     if view.jury_line:
         render.say(f"jury: {named(view.jury_line, names)}")
     if view.settled and view.price_max_micro:
-        render.say(f"paid: {render.money(view.paid_micro)}")
+        render.say(f"paid: {in_credits(view.paid_micro)}")
     elif view.price_max_micro:
-        render.say(f"price: at most {render.money(view.price_max_micro)}")
+        render.say(f"price: at most {in_credits(view.price_max_micro)}")
 
 
 @Parameter(name="*")
@@ -179,7 +180,7 @@ def list_jobs(
             render.say_json({"jobs": [asdict(view) | {"name": name} for view, name in named], "next": page.next})
             return 0
         if named:
-            titles = ("job", "name", "age", "state", "elapsed", "micro-credits")
+            titles = ("job", "name", "age", "state", "elapsed", "credits")
             render.say_table(titles, [_listed(view, name) for view, name in named])
         else:
             render.note("no jobs yet: quorate run --help shows how to run one" if only == EVERY_JOB else "no such jobs")
@@ -198,7 +199,8 @@ def _listed(view: JobView, name: str) -> tuple[object, ...]:
     name += " (REFUTED)" if view.refuted_by else ""
     says_why = view.has_result or view.state == "cancelled" or not view.detail
     state = view.line if says_why else f"{view.line} ({view.detail})"
-    return (render.short(view.job), name, age, state, render.elapsed(view.elapsed_ms), view.paid_micro)
+    paid = in_credits(view.paid_micro, unit=False)
+    return (render.short(view.job), name, age, state, render.elapsed(view.elapsed_ms), paid)
 
 
 @app.command(help_epilogue=epilogue("quorate cancel 3fa41b2c", *FOUND, *WORLD, done="no process of the job is running"))

@@ -11,6 +11,7 @@ from quorate.cli import render
 from quorate.cli.summary import favour_line
 from quorate.client.wording.units import odds
 from quorate.errors import QuorateError
+from quorate.market.amounts import in_credits
 from quorate.model.reach import NO_PROVIDERS
 from quorate.verify.methods import method_named
 
@@ -65,7 +66,7 @@ def _print_ranking(ranking: tuple[RankedNode, ...]) -> None:
             row.operator,
             row.weight,
             row.drawn or "-",
-            "-" if row.most_micro is None else row.most_micro,
+            "-" if row.most_micro is None else in_credits(row.most_micro),
             row.stated_region,
             "-" if row.answer_ms is None else f"{row.answer_ms} ms",
         )
@@ -129,7 +130,7 @@ def print_quote(found: Quote, *, as_friend: bool = False) -> None:
     if found.risk and not found.session:  # these odds are those of a vote, and on shares one operator can stop the run
         _print_risk(found.risk, _is_proved(found))
     _print_checks(found)
-    render.title("The privacy dial, with the price of this job in micro-credits")
+    render.title("The privacy dial, with the price of this job in credits")
     print_tiers("price", {row.name: _price_in(row) for row in found.privacy})
     for reason in dict.fromkeys(row.why_not for row in found.privacy if row.why_not):
         names = " or ".join(row.name for row in found.privacy if row.why_not == reason)
@@ -153,15 +154,14 @@ def _print_ways(ways: tuple[WayLine, ...]) -> None:
     rows = [
         (
             row.way,
-            f"{'~' * row.is_estimate}{row.least_micro:,}"
-            + f" to {row.most_micro:,}" * (row.most_micro > row.least_micro),
+            "~" * row.is_estimate + _span(row.least_micro, row.most_micro),
             f"within {row.starts_in_ms / 1000:g} s" if row.starts_in_ms else "now",
             row.note,
         )
         for row in ways
     ]
     if rows:
-        render.say_table(("way", "price", "starts", "note"), rows)
+        render.say_table(("way", "credits", "starts", "note"), rows)
         render.say("")
 
 
@@ -174,8 +174,13 @@ def print_tiers(title: str, cells: Mapping[str, str]) -> None:
     render.say_filled(FOOTNOTE)
 
 
+def _span(least_micro: int, most_micro: int) -> str:
+    """In credits, without the unit."""
+    return " to ".join(in_credits(micro, unit=False) for micro in sorted({least_micro, most_micro}))
+
+
 def _price_in(row: TierLine) -> str:
-    price = "-" if row.why_not else f"{row.least_micro:,} to {row.most_micro:,}"
+    price = "-" if row.why_not else _span(row.least_micro, row.most_micro)
     return f"{price} (chosen)" if row.state == "chosen" else price
 
 
@@ -204,7 +209,7 @@ def refusal(found: Quote) -> QuorateError | None:
         most = min(map(int, offered)) >> 20
         said = f"{found.detail}; {render.plural(len(offered), 'provider')} without enough memory"
         return error_named(found.error, said, field="memory-mib", fix=f"--memory-mib {most}, which each of them offers")
-    fix = f"--budget {found.needed_micro}" if found.needed_micro else ""
+    fix = f"--budget {found.needed_micro}, in micro-credits" if found.needed_micro else ""
     return error_named(found.error, found.detail, field=field, fix=fix)
 
 
@@ -217,14 +222,14 @@ def _print_left_out(found: Quote) -> None:
 
 def _price_rows(found: Quote, as_friend: bool) -> list[tuple[str, str]]:
     rows = [
-        ("price", f"{found.least_micro:,} to {render.money(found.most_micro)}"),
-        ("attempts", f"at most {render.money(found.attempts_micro)} to members whose work does not count"),
+        ("price", f"{in_credits(found.least_micro, unit=False)} to {in_credits(found.most_micro)}"),
+        ("attempts", f"at most {in_credits(found.attempts_micro)} to members whose work does not count"),
         (
             "escrow",
-            f"{render.money(found.escrow_micro)} held until the job is settled; what is not paid out comes back",
+            f"{in_credits(found.escrow_micro)} held until the job is settled; what is not paid out comes back",
         ),
-        ("budget", render.money(found.budget_micro)),
-        ("bond", f"{render.money(found.bond_micro)} that each provider loses if it is caught cheating"),
+        ("budget", in_credits(found.budget_micro)),
+        ("bond", f"{in_credits(found.bond_micro)} that each provider loses if it is caught cheating"),
         ("elements", f"{found.elements:,}, each within the limits; the price is that of all of them"),
         ("cohort", _cohort(found)),
         ("engine", found.engine or "any"),
@@ -246,8 +251,8 @@ def _is_proved(found: Quote) -> bool:
 def _proving_rows(found: Quote) -> list[tuple[str, str]]:
     least, most = found.proving_least_micro, found.proving_most_micro
     return [
-        ("run", f"{max(0, found.least_micro - least):,} to {max(0, found.most_micro - most):,} of that"),
-        ("proof", f"{least:,} to {most:,} of that, by the cycles of the run; beta, not audited"),
+        ("run", f"{_span(max(0, found.least_micro - least), max(0, found.most_micro - most))} of that"),
+        ("proof", f"{_span(least, most)} of that, by the cycles of the run; beta, not audited"),
     ]
 
 
@@ -274,16 +279,14 @@ def _print_risk(risk: Risk, is_proved: bool) -> None:
 
 
 def _print_offers(offers: tuple[OfferLine, ...]) -> None:
-    render.title("The roster: what a run costs there, in micro-credits")
+    render.title("The roster: what a run costs there, in credits")
     rows = [
         (
             row.operator,
             row.provider[:8],
             row.device_class,
             row.region,
-            row.least_micro,
-            row.most_micro,
-            row.attempt_micro,
+            *(in_credits(micro, unit=False) for micro in (row.least_micro, row.most_micro, row.attempt_micro)),
             ", ".join(row.simulated) or "nothing",
         )
         for row in offers

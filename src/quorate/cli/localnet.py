@@ -105,7 +105,7 @@ def up(
     kept: KeptOptions = NONE_GIVEN,
     output: OutputOptions = PLAIN,
 ) -> int:
-    """Start a network: providers, a ledger sequencer and your own node, each a process with its own keys and store.
+    """Start a network: providers, a ledger for payments and your own node, each a process with its own keys and store.
 
     The processes talk over mutual TLS on 127.0.0.1. Their keys are made at the first start and kept until
     `down --purge`. If a process ends, it is started again, and `status` says why it ended. The network keeps running
@@ -175,7 +175,7 @@ def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, foundi
     render.say(f"network {net.network.hex()}")
     since = "was up already" if net.was_up else f"up in {render.duration(took_ms)}"
     render.say(
-        f"{since}: {render.plural(providers, 'provider')}, a sequencer and your node, "
+        f"{since}: {render.plural(providers, 'provider')}, a ledger for payments and your node, "
         f"{render.plural(len(net.processes), 'process')}"
     )
     say_door(home)

@@ -16,6 +16,7 @@ from quorate.cli.explaining import print_quote, print_short_quote, refusal
 from quorate.cli.naming import crowd_as_data
 from quorate.cli.summary import is_favour
 from quorate.doors.problems import exit_code
+from quorate.market.amounts import in_credits
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -91,8 +92,8 @@ async def unused_channel(client: Client, fitted: Fitted) -> str:
         return ""
     best = max(usable, key=lambda one: one.left_micro)
     return (
-        f"not used: that of {best.payee_name or best.payee[:8]} has {best.left_micro:,} left, and this job may cost "
-        f"{needs[best.payee]:,}; add --budget {best.left_micro}"
+        f"not used: that of {best.payee_name or best.payee[:8]} has {in_credits(best.left_micro)} left, and this job "
+        f"may cost {in_credits(needs[best.payee])}; add --budget {best.left_micro}"
     )
 
 

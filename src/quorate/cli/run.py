@@ -21,6 +21,7 @@ from quorate.cli.quoting import fitted_soon, print_quote_of, unused_channel
 from quorate.cli.results import AS_USUAL, Handing
 from quorate.cli.watching import Teller, ending, follow, passing_teller
 from quorate.client.wording.ends import blame_hold
+from quorate.market.amounts import in_credits
 from quorate.node.home import has_no_user, home_path
 
 if TYPE_CHECKING:
@@ -226,7 +227,7 @@ async def submitted(client: Client, draft: Draft, key: str, output: OutputOption
         if not output.json:
             announce(draft, quoted)
             if draft.hold == "shrunk":
-                free = f"only {(await client.account()).balance_micro:,} are free"
+                free = f"only {in_credits((await client.account()).balance_micro)} are free"
                 render.note_field("credits", f"{free}, so the job holds less and may run less long; --budget sets that")
             if why := await unused_channel(client, fitted):
                 render.note_field("channel", why)

@@ -1,8 +1,7 @@
 """The few lines that `run` and `submit` write to standard error, around the output of the program:
 
-    sealed   sales.py, sales.csv (340 kB); the 4 providers that run it can read them
-    price    at most 410,000 micro-credits
-    done     in 1.7 s; 4 of 4 agree; 130,000 micro-credits; new file by_region.csv
+    sealed   sales.py, sales.csv (340 kB); only the 4 providers that run it can read them
+    done     in 1.7 s; 4 of 4 agree; 0.13 credits; new file by_region.csv
 
 There are never more than ten. Everything else is in `explain` and in the receipt.
 """
@@ -13,10 +12,12 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from quorate.cli import render
-from quorate.client.drafting.defaults import QUORUM, SMALL_QUORUM
+from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, QUORUM, SMALL_QUORUM
 from quorate.client.split.wording import cut_line
+from quorate.market.amounts import in_credits
 from quorate.model.call import CALL_OUTCOME
 from quorate.model.codec import decode
+from quorate.model.program import FUNCTION
 from quorate.model.workspace import PACKAGES, RUN_INPUT, RunInput
 from quorate.verify.methods import method_named, method_of
 
@@ -42,7 +43,7 @@ class FewNotes:
 
 
 def announce(draft: Draft, quote: Quote) -> None:
-    """Says what is sent, who can read it, and what it may cost."""
+    """Says what is sent, who can read it, and what it may cost if that matters."""
     if draft.is_here:
         return
     if draft.tier.words.warning:
@@ -53,7 +54,16 @@ def announce(draft: Draft, quote: Quote) -> None:
         render.note_field("model", f"{size}, not sealed: the provider can keep it")
     if draft.split:
         render.note_field("split", cut_line(draft.split.terms))
-    render.note_field("price", favour_line(quote) if is_favour(draft) else price_line(quote))
+    if limit_matters(draft):
+        render.note_field("price", favour_line(quote) if is_favour(draft) else price_line(quote))
+
+
+def limit_matters(draft: Draft) -> bool:
+    """The usual limit is the same for every program, and thousands of times what a small one costs. It tells the user
+    something only if the user has moved it, or if the job has prices of its own."""
+    is_usual = draft.hold == "usual" and draft.budget_micro <= BUDGET_DEFAULT_MICRO
+    has_own_prices = draft.buy or draft.model or draft.program.kind == FUNCTION or method_of(draft.proof).is_proved
+    return bool(has_own_prices) or not is_usual
 
 
 def is_favour(draft: Draft) -> bool:
@@ -62,12 +72,12 @@ def is_favour(draft: Draft) -> bool:
 
 def favour_line(quote: Quote) -> str:
     """Only the friend knows its rule, and credit is counted at the standing prices."""
-    return f"free; on credit you would owe at most {render.money(quote.most_micro)}"
+    return f"free; on credit you would owe at most {in_credits(quote.most_micro)}"
 
 
 def price_line(quote: Quote) -> str:
-    proving = f", of which up to {quote.proving_most_micro:,} for the proof" if quote.proving_most_micro else ""
-    return f"at most {render.money(quote.most_micro + quote.attempts_micro)}{proving}"
+    proving = f", of which up to {in_credits(quote.proving_most_micro)} for the proof" * bool(quote.proving_most_micro)
+    return f"at most {in_credits(quote.most_micro + quote.attempts_micro)}{proving}"
 
 
 def sent_line(draft: Draft) -> str:
@@ -128,7 +138,7 @@ def end_line(view: JobView, saved: Sequence[SavedFile], check_line: str = "") ->
         return "; ".join((done_here(view.elapsed_ms), *files_parts(saved)))
     alone = check_line or ("SIMULATED attestation" if method.needs_enclave else "unchecked")
     vote = view.vote_line if view.agreed > 1 else f"1 provider, {alone}"
-    paid = render.money(view.paid_micro) if view.settled else "not paid yet"
+    paid = in_credits(view.paid_micro, rough=True) if view.settled else "not paid yet"
     if method.is_checked_by_owner:
         spent = f"in {render.duration(view.elapsed_ms)}, at {view.operator}, {paid}"
         return "; ".join(filter(None, (spent, check_line, *files_parts(saved))))

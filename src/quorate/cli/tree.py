@@ -120,7 +120,11 @@ app.command(
 )
 app.command("quorate.cli.market.reservations:app", name="reservation", help="Have machines kept for you.")
 app.command("quorate.cli.machines.friends:app", name="friend", help="Give a friend's node free service or credit.")
-app.command("quorate.cli.machines.money:stake", name="stake", help="Add to your stake, or take some back.")
+app.command(
+    "quorate.cli.machines.money:stake",
+    name="stake",
+    help="Add to a provider's deposit against cheating, or take some back.",
+)
 app.command(
     "quorate.cli.access.tenant:app",
     name="tenant",

@@ -25,6 +25,7 @@ from quorate.crypto.digests import digest, remembered_digest
 from quorate.crypto.signing import node_id
 from quorate.execute.engine import RELEASED_ENGINE, UNRELEASED
 from quorate.execute.kinds import agreed_engine
+from quorate.market.amounts import above_budget, in_credits
 from quorate.market.book import Listing
 from quorate.market.experience import GATE, STRANGER, left_out
 from quorate.market.finding import Seats, distance
@@ -191,7 +192,7 @@ def _match_call(
         return NoMatch("CohortTooLarge", f"{least} operators must agree, {operators(pool)} offer this", gone)
     terms = _worst_case(request, request.panel or _tariffs(pool), 1)
     if terms.total_micro > core.budget_micro:
-        detail = f"the call may cost up to {terms.total_micro:,} micro-credits, its budget is {core.budget_micro:,}"
+        detail = above_budget("call", terms.total_micro, core.budget_micro)
         return NoMatch("UnaffordableJob", detail, gone, MicroCredits(terms.total_micro))
     roster = Roster(network=request.network, entries=tuple(_entry(item, standing) for item in pool))
     drawn = _agreement(request, pool, roster, terms)
@@ -378,7 +379,7 @@ def _without_dear(request: MatchRequest, listings: list[Listing]) -> tuple[list[
         if 2 * operators(cheap) <= operators(listings):
             break
         removed += [
-            Removal(_provider(item), "price", f"may cost {cost:,} micro-credits, {TOO_DEAR}")
+            Removal(_provider(item), "price", f"may cost {in_credits(cost)}, {TOO_DEAR}")
             for item, cost in zip(kept, costs, strict=True)
             if cost > most
         ]
@@ -448,10 +449,10 @@ def _within_budget(request: MatchRequest, fitting: Sequence[Listing]) -> _Afford
         rest = [item for item in roster if item is not dearest]
         if _independent(request, rest) < width:
             needed = _worst_case(request, _tariffs(roster), 1).total_micro
-            detail = f"the job may cost up to {needed:,} micro-credits, its budget is {budget:,}"
-            return _Affordable(roster, None, gone, detail, MicroCredits(needed))
-        price = f"{_cost(request, dearest):,} micro-credits a run and {dearest.offer.prices.attempt_micro:,} an attempt"
-        why = f"may cost {price}: the budget of {budget:,} does not cover {width} such provider(s)"
+            return _Affordable(roster, None, gone, above_budget("job", needed, budget), MicroCredits(needed))
+        run, attempt = in_credits(_cost(request, dearest)), in_credits(dearest.offer.prices.attempt_micro)
+        price = f"{run} a run and {attempt} an attempt"
+        why = f"may cost {price}: the budget of {in_credits(budget)} does not cover {width} such provider(s)"
         gone.append(Removal(_provider(dearest), "price", why))
         roster = rest
     return _Affordable(roster, terms, gone)

@@ -19,7 +19,7 @@ from quorate.client.result_files import SavedFile
 
 def test_the_first_line_says_if_only_three_providers_fit() -> None:
     draft = draft_of(JobOptions(wasm=guests.ANSWER))
-    assert sent_line(draft) == "input and result; the 4 providers that run it can read them"
+    assert sent_line(draft) == "input and result; only the 4 providers that run it can read them"
     assert sent_line(dataclasses.replace(draft, proof=SMALL_QUORUM)).endswith("providers fit, so all 3 must agree")
     assert "fit" not in sent_line(draft_of(JobOptions(wasm=guests.ANSWER, replication=3)))
     assert "the 1 or 2 providers" in sent_line(draft_of(JobOptions(wasm=guests.ANSWER, proof="rerun")))

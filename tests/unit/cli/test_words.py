@@ -114,7 +114,7 @@ def test_a_quote_says_price_eyes_and_odds(town: Town, capsys: pytest.CaptureFixt
     explaining.print_short_quote(found)
     short = capsys.readouterr().out
     assert len(short.splitlines()) <= 10
-    for words in ("micro-credits", "see them in plaintext", "accepted: never; no result at all: 75 %"):
+    for words in (" credits", "see them in plaintext", "accepted: never; no result at all: 75 %"):
         assert words in " ".join(short.split())
     explaining.print_quote(found)
     shown = " ".join(capsys.readouterr().out.split())
@@ -125,10 +125,10 @@ def test_a_quote_says_price_eyes_and_odds(town: Town, capsys: pytest.CaptureFixt
         "a wrong result is accepted never",
         "no result at all 75 %",
         "no price for shares: a wasm program needs its input in plaintext",
-        "sealed 330 to 600 (chosen)",
+        "sealed 0.00033 to 0.0006 (chosen)",
         "stark not for this job",
         "the roster allows 1 round and 1 reserve",
-        "micro-credits held until the job is settled",
+        " credits held until the job is settled",
     ):
         assert words in shown
 

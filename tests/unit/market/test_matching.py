@@ -322,7 +322,7 @@ def test_who_asks_for_much_more_than_most_is_left_out() -> None:
     for dear in greedy:
         answer = found(request(budget_micro=10**9), [*usual, dear])
         assert [(item.provider, item.rule) for item in answer.removed] == [(dear.offer.provider, "price")]
-        assert "micro-credits, more than 10 times the median price" in answer.removed[0].sentence
+        assert " credits, more than 10 times the median price" in answer.removed[0].sentence
     few = refused(request(budget_micro=10**9), [*usual[:2], greedy[0]])
     assert few.detail.endswith("2 offer this, and 1 for more than 10 times the median price")
 
@@ -446,7 +446,7 @@ def test_a_budget_to_the_unit() -> None:
     assert found(request(budget_micro=exact), listings).agreement.rounds == 1
     short = refused(request(budget_micro=exact - 1), listings)
     assert (short.error, short.needed_micro) == ("UnaffordableJob", exact)
-    assert str(exact) in short.detail
+    assert "up to 0.00036 credits, its budget is 0.000359 credits" in short.detail
     assert str(exact - 1) in short.detail
 
 
@@ -464,7 +464,7 @@ def test_the_dearest_falls_out_first_and_the_rest_are_paid_less() -> None:
     answer = found(request(budget_micro=600), listings)
     assert [(item.provider, item.rule) for item in answer.removed] == [(node(1), "price"), (node(3), "price")]
     assert answer.agreement.price_max_micro == 120
-    assert "1,100 micro-credits a run and 20 an attempt" in answer.removed[0].sentence
+    assert "0.0011 credits a run and 0.00002 credits an attempt" in answer.removed[0].sentence
 
 
 def test_a_rerun_is_paid_for_two_places() -> None:

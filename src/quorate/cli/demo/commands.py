@@ -74,7 +74,7 @@ def demo(*, output: OutputOptions = PLAIN) -> int:
     tell = Telling(quiet=output.json)
     with temporary_home() as home:
         _add_runtime(tell)
-        tell.step(f"A local network: {PROVIDERS} providers, a ledger sequencer, your node")
+        tell.step(f"A local network: {PROVIDERS} providers, a ledger for payments, your node")
         net = localnet.up(home, PROVIDERS, progress=tell.line)
         draft = _draft(tell)
         shown = foreground.run(lambda: _run(home, draft, tell))
@@ -190,9 +190,8 @@ async def _run(home: Path, draft: Draft, tell: Telling) -> Shown:
     from quorate.client.wording.ends import failed
 
     async with await aconnect(home) as client:
-        draft, quote = await fitted_soon(client, draft)
+        draft = (await fitted_soon(client, draft)).draft
         tell.line(f"sealed   {summary.sent_line(draft)}")
-        tell.line(f"price    {summary.price_line(quote)}")
         job = await client.submit(draft)
         view = await follow(client, job, passing_teller(sys.stderr), settled=True)
         if error := ending(view) or failed(view, client.genesis.caps.limits):

@@ -131,7 +131,7 @@ def create(
     home = home_folder()
     addresses = found(home, listen, public_host, founding)
     foreground.on_interruption("interrupted; the network exists: quorate node start, then quorate network invite")
-    render.note("made keys and the genesis; starting the ledger, your node and the authority")
+    render.note("made the network's keys and rules; starting the ledger, your node and the authority")
     control.start(home)
     view = control.await_service(home, render.note)
     made = foreground.ask(verbs.invite, InvitationOrder())

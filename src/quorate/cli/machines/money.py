@@ -16,6 +16,7 @@ from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.machines.scores import show_scores
 from quorate.cli.naming import member_names, named
 from quorate.cli.options import whole_number
+from quorate.market.amounts import in_credits
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -24,7 +25,12 @@ if TYPE_CHECKING:
     from quorate.model.money import AccountView
 
 LEAVING_LINES = 3
-Amount = Annotated[int, Parameter(help="How many micro-credits, such as 5000 or 5,000.", converter=whole_number)]
+Amount = Annotated[
+    int,
+    Parameter(
+        help="How many micro-credits, such as 5000 or 5,000. A million of them are one credit.", converter=whole_number
+    ),
+]
 Owner = Annotated[
     str,
     Parameter(
@@ -40,7 +46,7 @@ account = App(
 )
 stake = App(
     name="stake",
-    help="Add to your stake, or take some back.",
+    help="Add to a provider's deposit against cheating, or take some back.",
     help_epilogue=epilogue("quorate stake add 100000\nquorate stake take 50000", *WORLD),
 )
 
@@ -67,7 +73,7 @@ def send(amount: Amount, /, *, to: str, of: Owner = "", output: OutputOptions = 
     to
         A name or an id from `quorate network members`, or the whole id that `quorate account` shows to the receiver.
     """
-    return _done(of, output, lambda client: client.send(amount, to), lambda _: f"sent {render.money(amount)} to {to}")
+    return _done(of, output, lambda client: client.send(amount, to), lambda _: f"sent {in_credits(amount)} to {to}")
 
 
 @account.command(
@@ -89,9 +95,7 @@ def scores(*, recompute: bool = False, of: Owner = "", output: OutputOptions = P
 @stake.command(help_epilogue=epilogue("quorate stake add 100000", errors.TooFewCredits, *WORLD))
 def add(amount: Amount, /, *, of: Owner = "", output: OutputOptions = PLAIN) -> int:
     """Move free credits to your stake, which answers for your jobs."""
-    return _done(
-        _staker(of), output, lambda client: client.add_stake(amount), lambda _: f"staked {render.money(amount)}"
-    )
+    return _done(_staker(of), output, lambda client: client.add_stake(amount), lambda _: f"staked {in_credits(amount)}")
 
 
 @stake.command(help_epilogue=epilogue("quorate stake take 50000", errors.TooFewCredits, errors.StakeLocked, *WORLD))
@@ -100,9 +104,9 @@ def take(amount: Amount, /, *, of: Owner = "", output: OutputOptions = PLAIN) ->
 
     def headline(view: AccountView) -> str:
         if not view.leaving:
-            return f"{amount:,} were taken, and lost as a bond at once"
+            return f"{in_credits(amount)} were taken, and lost as a bond at once"
         due = _local(view.leaving[-1].due_ms)
-        return f"{amount:,} are yours on {due.day} {due:%B}; until then they still answer for your jobs"
+        return f"{in_credits(amount)} are yours on {due.day} {due:%B}; until then they still answer for your jobs"
 
     return _done(_staker(of), output, lambda client: client.take_stake(amount), headline)
 
@@ -148,10 +152,11 @@ def _say_record(view: AccountView, names: dict[str, str]) -> None:
         missed = f"missed {view.uptime.missed_hours:,} of {view.uptime.hours:,} hours"
         render.say_field("uptime", f"promised {promised / 10:g} %; {missed}")
     if view.machines:
-        render.say_field("earned", ", ".join(f"{one.earned_micro:,} by {one.name}" for one in view.machines))
+        render.say_field("earned", ", ".join(f"{in_credits(one.earned_micro)} by {one.name}" for one in view.machines))
     for moved in view.movements:
         job = f"job {moved.job[:8]}" if moved.job else ""
-        render.say(f"{moved.amount_micro:<+9,} {job:<14} {named(moved.line, names)}")
+        amount = "+" * (moved.amount_micro >= 0) + in_credits(moved.amount_micro, unit=False)
+        render.say(f"{amount:<9} {job:<14} {named(moved.line, names)}")
 
 
 def _staker(of: str) -> str:
@@ -172,17 +177,17 @@ def folder_of(of: str) -> str:
 
 
 def _say_money(view: AccountView) -> None:
-    render.say_field("free", render.money(view.balance_micro))
-    render.say_field("stake", render.money(view.stake_micro))
+    render.say_field("free", in_credits(view.balance_micro))
+    render.say_field("stake", f"{in_credits(view.stake_micro)}, the deposit that a provider loses if it cheats")
     if view.channels_micro:
-        render.say_field("aside", f"{render.money(view.channels_micro)} in channels")
+        render.say_field("aside", f"{in_credits(view.channels_micro)} in channels")
     for part in view.leaving[:LEAVING_LINES]:
         due = _local(part.due_ms)
-        render.say_field("leaving", f"{render.money(part.amount_micro)}, until {due.day} {due:%B, %H:%M}")
+        render.say_field("leaving", f"{in_credits(part.amount_micro)}, until {due.day} {due:%B, %H:%M}")
     if later := view.leaving[LEAVING_LINES:]:
-        render.say_field("leaving", f"{render.money(sum(part.amount_micro for part in later))} later")
+        render.say_field("leaving", f"{in_credits(sum(part.amount_micro for part in later))} later")
     if view.lent_micro:
-        render.say_field("lent", f"{view.lent_micro:,} of the stake belong to the treasury")
+        render.say_field("lent", f"{in_credits(view.lent_micro)} of the stake belong to the treasury")
 
 
 def _local(time_ms: int) -> datetime:

@@ -12,6 +12,7 @@ from quorate.cli.live_log import LiveLog
 from quorate.cli.quoting import fitted_soon
 from quorate.cli.watching import passing_teller
 from quorate.client.resuming import last_leg
+from quorate.market.amounts import in_credits
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -45,7 +46,7 @@ async def followed_legs(
 
     def stopped(leg: str, paid_micro: int | None) -> None:
         if not output.json:
-            saved = f"after {render.money(paid_micro or 0)}; it goes on from what it saved"
+            saved = f"after {in_credits(paid_micro or 0)}; it goes on from what it saved"
             what = "before it had saved, so it is free and starts again" if paid_micro is None else saved
             render.note_field("stopped", f"job {render.short(leg)}, {what}")
 

@@ -16,6 +16,7 @@ from quorate.client.sessions.attempts import ATTEMPTS
 from quorate.client.shares.jobs import PlanOptions, draft_of
 from quorate.client.shares.tables import Column, DataTable
 from quorate.errors import InvalidField
+from quorate.market.amounts import in_credits
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -114,7 +115,7 @@ def run(call: ReadyCall, output: OutputOptions, key: str = "", *, brief: bool = 
         print_result(result, output)
         if not (output.json or brief):
             took = render.duration(1000 * (time.monotonic() - began))
-            render.note_field("done", f"in {took}; {render.money(result.paid_micro)}")
+            render.note_field("done", f"in {took}; {in_credits(result.paid_micro, rough=True)}")
         return 0
 
     return with_client(work)

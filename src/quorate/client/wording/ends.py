@@ -122,7 +122,7 @@ def blame_hold(error: errors.JobFailed, budget: str) -> None:
     """For a program that ran out of the fuel of a shrunken hold. `budget` is how its user names one."""
     from quorate.jobs.refusals import more_credits
 
-    error.message += ": its hold and its fuel were lowered to fit your free credits"
+    error.message += ": that limit was lowered to fit your free credits"
     error.fix = f"name a {budget} that they cover, or {more_credits('YOUR_NAME')}"
 
 

@@ -46,6 +46,7 @@ from quorate.jobs.requester.state import (
     note,
     replace,
 )
+from quorate.market.amounts import in_credits
 from quorate.model.agreement import EscrowOpened, Roster
 from quorate.model.claim import Opening
 from quorate.model.codec import encode
@@ -164,9 +165,7 @@ def _opened(state: JobState, event: JobEvent, now: Millis) -> JobStep:
         agreement_signed=event.agreement,
         answers=(),
     )
-    return _funded(
-        state, now, f"escrow of {event.event.escrow_micro} micro-credits open at height {event.event.height}"
-    )
+    return _funded(state, now, f"escrow of {in_credits(event.event.escrow_micro)} open at height {event.event.height}")
 
 
 def _covered(state: JobState, event: JobEvent, now: Millis) -> JobStep:

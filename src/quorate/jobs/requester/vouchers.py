@@ -7,6 +7,7 @@ a provider that shows no claim ──▶ matching again, without its channel
 from __future__ import annotations
 
 from quorate.jobs.requester.state import JobState, JobStep, Paid, note, replace
+from quorate.market.amounts import in_credits
 from quorate.market.dues import due_micro
 from quorate.model.assignment import CancelAck
 from quorate.model.codec import decode
@@ -30,7 +31,8 @@ def paid(state: JobState, event: object, now: Millis) -> JobStep:
     assert isinstance(event, Paid)
     voucher = event.voucher
     state = replace(state, stage="done", voucher=voucher, settled_ms=now)
-    return note(state, now, f"paid {voucher.part_micro} micro-credits by a voucher over {voucher.paid_micro}"), ()
+    said = f"paid {in_credits(voucher.part_micro)} by a voucher over {in_credits(voucher.paid_micro)}"
+    return note(state, now, said), ()
 
 
 def may_move(state: JobState) -> bool:

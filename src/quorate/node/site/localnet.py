@@ -68,7 +68,7 @@ def up(
         with alone(home):
             if not (home / "network.cbor").exists():
                 switches.caps.check(home, nodes or NODES)
-                progress("making keys and the genesis")
+                progress("making the network's keys and rules")
                 providers = (f"provider-{number + 1}" for number in range(nodes or NODES))
                 create_whole(home, ["sequencer", "node", *providers], founding)
         progress(f"starting {len(process_names(home))} processes")

@@ -282,7 +282,7 @@ SEALED = Tier(
             hardware="any",
             extra_work="sealing",
         ),
-        note="{providers} can read them",
+        note="only {providers} can read them",
         who_sees=EXECUTORS_SEE,
         asked=(
             "{drawn} drawn members could get the input key; {asked} were asked to run the job, and could read input "

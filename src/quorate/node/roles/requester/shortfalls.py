@@ -18,6 +18,7 @@ from quorate.jobs.requester.clocks import phase_deadline
 from quorate.jobs.requester.lifecycle import CREDITS_BACK
 from quorate.jobs.requester.state import JobState
 from quorate.ledger.status import Status
+from quorate.market.amounts import in_credits
 from quorate.market.pricing import escrow_micro
 from quorate.model.money import Holdings
 from quorate.model.transaction import Answer, OpenEscrow
@@ -79,8 +80,8 @@ class Shortfalls:
 
     def _said(self, state: JobState, needed_micro: int, has: Holdings, others: int) -> str:
         room_micro = has.balance_micro - state.terms.bond_micro
-        fixes = [f"a --budget of at most {room_micro}" if room_micro > 0 else "a lower --budget"]
+        fixes = [f"a --budget of at most {room_micro} (micro-credits)" if room_micro > 0 else "a lower --budget"]
         fixes += ["wait until your other jobs give back what they hold"] * bool(others)
         fixes.append(more_credits(has.name or state.value.core.requester.hex()))
-        said = f"the job needs {needed_micro:,} micro-credits while it runs, and {has.balance_micro:,} are free"
+        said = f"the job needs {in_credits(needed_micro)} while it runs, and {in_credits(has.balance_micro)} are free"
         return f"{said}{FIX}{', or '.join(fixes)}"

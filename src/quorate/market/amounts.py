@@ -1,0 +1,19 @@
+"""Amounts as people read them: in credits. Values, JSON and options count in micro-credits."""
+
+from __future__ import annotations
+
+MICRO = 10**6
+ROUGH_MICRO = 1_000
+
+
+def in_credits(micro: int, *, unit: bool = True, rough: bool = False) -> str:
+    """3120 is `0.00312 credits`, or roughly `0.003 credits`. An amount below a thousandth is never rounded."""
+    size = abs(micro)
+    if rough and size >= ROUGH_MICRO:
+        size = (size + ROUGH_MICRO // 2) // ROUGH_MICRO * ROUGH_MICRO
+    number = "-" * (micro < 0) + f"{size // MICRO:,}.{size % MICRO:06}".rstrip("0").removesuffix(".")
+    return f"{number} {'credit' if size == MICRO else 'credits'}" if unit else number
+
+
+def above_budget(what: str, needed_micro: int, budget_micro: int) -> str:
+    return f"the {what} may cost up to {in_credits(needed_micro)}, its budget is {in_credits(budget_micro)}"
