@@ -21,6 +21,7 @@ from quorate.cli.plain_errors import sentence_of
 from quorate.client.models.results import ModelResult
 from quorate.client.models.split_results import SplitResult
 from quorate.client.result_files import SavedFile, save_files
+from quorate.client.run_record import RunRecord
 from quorate.client.split.wording import privacy_line
 from quorate.client.wording.ends import RunTerms, limit_reached, program_error, stopped
 from quorate.doors.problems import exit_code
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
     from quorate.cli.live_log import LiveLog
     from quorate.client.client import Client
     from quorate.client.elements import Element
+    from quorate.client.origin import OnUnsent
     from quorate.client.results import Result
     from quorate.model.job import JobLimits
     from quorate.model.stark import StarkStatement
@@ -47,6 +49,7 @@ class Destination(NamedTuple):
     folder: Path | None = None
     stdout: Path | None = None
     exit_code: bool = False
+    on_unsent: OnUnsent | None = None
 
 
 def destination(out: Path | None, *, older: bool = False) -> Destination:
@@ -91,9 +94,11 @@ async def hand_out(
     if found.earlier:
         view = replace(view, paid_micro=found.paid_micro)
     parts = found.elements()
+    record = RunRecord(client.origin_of(view.job), parts)
+    record.require_complete(where.on_unsent)
     log = await client.logs(view.job) if view.program_failed else b""
     error = bad_end(view, client.genesis.caps.limits, parts, log)
-    facts, check_line = _trust_as_data(found, view), found.check_line
+    facts, check_line = _trust_as_data(found, view) | record.as_data(), found.check_line
     if found.simulated and not (ran or output.json):
         render.note(tier_called(view.privacy).words.warning)
     if isinstance(found, ModelResult):
@@ -106,7 +111,7 @@ async def hand_out(
         facts |= _shown_proof(found.proved, output)
     plaintext = stdout_of(parts)
     # The files come first, because a reader such as `head` may end this command.
-    saved = save_files(files_of(parts), where.folder)
+    saved = save_files(files_of(parts), where.folder, record.right_to_replace)
     if where.stdout is not None:
         write_whole(where.stdout, plaintext, secret=True)
     if output.json:
@@ -120,10 +125,12 @@ async def hand_out(
     else:
         render.say_bytes(
             live.rest("stdout", plaintext) if live else plaintext,
-            before_notes=ran or bool(saved or error or check_line),
+            before_notes=ran or bool(saved or error or check_line or record.notes()),
         )
     if where.folder is not None and not saved and error is None:
         render.note_field("note", "the program made no file for --out; > FILE saves its standard output")
+    for line in record.notes():
+        render.note_field("note", line)
     if isinstance(found, SplitResult) and found.terms.epsilon_milli:
         render.note_field("privacy", privacy_line(found.terms, found.left_milli))
     if ran and error is None:

@@ -24,6 +24,7 @@ from quorate.cli.handing_out import (
 from quorate.cli.options import FOR_BUYING, JobOptions
 from quorate.client.here import arun_here
 from quorate.client.result_files import save_files
+from quorate.client.run_record import RunRecord
 from quorate.errors import ContradictoryOptions, UserError, WorldError
 from quorate.model.call import CALL_OUTCOME
 from quorate.model.network import LIMITS_MAX
@@ -98,13 +99,15 @@ def stand_in(draft: Draft, where: Destination, output: OutputOptions) -> int:
     elapsed_ms, log, limits = int(1000 * (time.monotonic() - began)), b"".join(logs), draft.limits
     terms = _Terms(limits.memory_bytes, limits.fuel, limits.run_ms, limits.output_bytes, draft.output_media)
     error, text = bad_end(terms, LIMITS_MAX, parts, log), log.decode(errors="replace")
-    facts: dict[str, Any] = {}
+    record = RunRecord(draft.origin, parts)
+    record.require_complete(where.on_unsent)
+    facts: dict[str, Any] = record.as_data()
     if draft.model is not None:
         parts, facts = shown_model(parts[0], draft.model.labels, where)
     if draft.output_media == CALL_OUTCOME:
         parts, facts, trap = shown_call(parts[0], with_notes=not output.json)
         error = trap or error
-    saved = save_files(files_of(parts), where.folder)
+    saved = save_files(files_of(parts), where.folder, record.right_to_replace)
     if where.stdout is not None:
         write_whole(where.stdout, stdout_of(parts), secret=True)
     if output.json:
@@ -115,6 +118,8 @@ def stand_in(draft: Draft, where: Destination, output: OutputOptions) -> int:
         render.note(text.removesuffix("\n"))
     if where.stdout is None:
         render.say_bytes(stdout_of(parts), before_notes=True)
+    for line in record.notes():
+        render.note_field("note", line)
     if error is not None:
         if saved:
             render.note_field("saved", "; ".join(summary.files_parts(saved)))

@@ -22,6 +22,7 @@ OUT_HELP = (
     "The folder for the files that the program made or changed; they replace older ones there. Without it they go to "
     "the current folder, where nothing is replaced."
 )
+SKIP_HELP = "Hand the result out even if the script looked in vain for files that you have."
 EXIT_CODE_HELP = "If the program ends with an exit code of its own, end with that one instead of 51."
 
 
@@ -62,6 +63,7 @@ def result(
     job: JobArgument = None,
     *,
     handing: Handing = AS_USUAL,
+    skip_missing: Annotated[bool, Parameter(help=SKIP_HELP)] = False,
     sealed: bool = False,
     decrypt: bool = False,
     privacy: OfPrivacy = None,
@@ -82,6 +84,7 @@ def result(
         said = "given with --out, --exit-code or --decrypt"
         raise errors.ContradictoryOptions(said, field="sealed", fix="leave it out")
     where = destination(handing.out, older=decrypt)._replace(exit_code=handing.exit_code)
+    where = where._replace(on_unsent=lambda unsent: None) if skip_missing else where
 
     async def work(client: Client) -> int:
         view = await job_named(client, job, privacy)

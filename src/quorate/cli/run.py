@@ -25,6 +25,7 @@ from quorate.market.amounts import in_credits
 from quorate.node.home import has_no_user, home_path
 
 if TYPE_CHECKING:
+    from quorate.cli.handing_out import Destination
     from quorate.client.client import Client
     from quorate.client.draft import Draft
     from quorate.model.views import JobView
@@ -97,8 +98,10 @@ def run(
     output: OutputOptions = PLAIN,
 ) -> int:
     """Run a program here or on other machines, print its output, and save the files that it made."""
-    from quorate.cli.drafting import tier_asked
-    from quorate.cli.handing_out import destination, hand_out, require_no_files
+    from quorate.cli.drafting import tier_asked, with_options
+    from quorate.cli.handing_out import destination, require_no_files
+    from quorate.client.drafting.run import builder_of
+    from quorate.client.drafting.unsent import RunAgain
 
     if tier_asked(options).is_joint:
         from quorate.cli.shares import verbs
@@ -121,8 +124,19 @@ def run(
 
         options = forced_here(options, key)
     draft = _draft(options, words, key, output)
-    if here and not is_for_node(draft):
-        return stand_in(draft, where, output)
+    while True:
+        try:
+            # A key names one job, so there is no second one with more files.
+            where = where._replace(on_unsent=None if key else draft.on_unsent)
+            if here and not is_for_node(draft):
+                return stand_in(draft, where, output)
+            return _run_as_job(draft, options, where, key, output)
+        except RunAgain as again:
+            draft = with_options(builder_of(again.request), options, again.request)
+
+
+def _run_as_job(draft: Draft, options: JobOptions, where: Destination, key: str, output: OutputOptions) -> int:
+    from quorate.cli.handing_out import hand_out
 
     async def work(client: Client) -> int:
         job, sent = await submitted(client, draft, key, output)

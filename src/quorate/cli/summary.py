@@ -152,11 +152,12 @@ def done_here(elapsed_ms: float) -> str:
 
 def files_parts(saved: Sequence[SavedFile]) -> list[str]:
     """What became of the result's files, one part for each fate."""
+    hint = "" if any(file.is_guarded for file in saved) else " (--out . replaces)"
     forms = {
         "new": "new {files} {places}",
         "same": "{places} as before",
         "replaced": "replaced {places}",
-        "beside": "kept your {paths} and wrote {places} (--out . replaces)",
+        "beside": "kept your {paths} and wrote {places}" + hint,
         "withheld": "left out {paths}, which your tools might run (quorate result --out NEW_FOLDER saves all)",
     }
     parts = []
@@ -164,4 +165,6 @@ def files_parts(saved: Sequence[SavedFile]) -> list[str]:
         if files := [file for file in saved if file.how == how]:
             places, paths = _some([str(file.place) for file in files]), _some([file.path for file in files])
             parts.append(form.format(files="files" if len(files) > 1 else "file", places=places, paths=paths))
+    if backups := [str(file.backup) for file in saved if file.backup]:
+        parts.append(f"kept what was there as {_some(backups)}, since the job did not have it")
     return parts

@@ -48,6 +48,7 @@ from quorate.client.membership import MemberVerbs
 from quorate.client.models.results import model_result
 from quorate.client.models.split_results import split_result
 from quorate.client.money import VALID_MS, account_named, checked_amount, order_of
+from quorate.client.origin import Origin
 from quorate.client.receipts import ReceiptVerbs
 from quorate.client.reservations import Reservations
 from quorate.client.results import Result, read_array, read_array_log, read_log, read_output
@@ -227,6 +228,10 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
     def name_of(self, job: str) -> str:
         """The name of the job's program. Only the client that submitted the job knows it."""
         return self._keyring.name_of(_id(job))
+
+    def origin_of(self, job: str) -> Origin | None:
+        """Where the job was drafted. Only the client that submitted the job knows it."""
+        return self._keyring.origin_of(_id(job))
 
     async def status(self, job: str) -> JobView:
         return await status_of(self._courier, _named(job).job)

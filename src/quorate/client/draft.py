@@ -9,6 +9,7 @@ from typing import Literal
 import msgspec
 
 from quorate.client.first_demands import FirstDemands
+from quorate.client.origin import OnUnsent, Origin
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import (
     ContradictoryOptions,
@@ -117,6 +118,8 @@ class Draft:
     left_open: frozenset[str] = frozenset()
     name: str = field(default="", repr=False)
     """For the user's list of jobs. It stays with the client."""
+    origin: Origin | None = field(default=None, repr=False, compare=False)
+    on_unsent: OnUnsent | None = field(default=None, repr=False, compare=False)
     listed_name: str = ""
     """The name under which the node lists the job. The node and all who may see the job can read it."""
     finish: bytes = field(default=b"", repr=False)
@@ -202,6 +205,7 @@ class Draft:
             for name in self.__dataclass_fields__
             if name
             not in ("module", "dependencies", "input", "protections", "name", "listed_name", "hold", *self.left_open)
+            and name not in ("origin", "on_unsent")
         }
         if rest.pop("is_placed") and self.usual_proof and "proof" in rest:
             rest["proof"] = self.usual_proof

@@ -13,6 +13,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from quorate.errors import InvalidField, JobFailed, MalformedBytes, TooLarge
+from quorate.guest.starter import RECORD
 from quorate.model.codec import decode, encode
 from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
 from quorate.model.output import ArrayInput, ArrayOutcome, ElementOutcome, Output
@@ -47,13 +48,15 @@ class Given(NamedTuple):
 @dataclass(frozen=True)
 class Element:
     """How the run of one element ended. `status` is a word of `quorate.model.trap`. `exit_code` is 0 if the program set
-    none. `files` are the files that it made or changed, by their paths."""
+    none. `files` are the files that it made or changed, by their paths. `record` is what the starter of a script
+    has noted."""
 
     place: int
     status: str
     exit_code: int
     written: bytes = field(repr=False)
     files: dict[str, bytes] = field(repr=False, default_factory=dict)
+    record: bytes = field(repr=False, default=b"")
 
     @property
     def ok(self) -> bool:
@@ -79,16 +82,22 @@ class Element:
 def elements_of(opened: Output | ArrayOutcome) -> tuple[Element, ...]:
     """The elements in the order of their inputs. An ordinary job has one."""
     if isinstance(opened, Output):
-        return (Element(0, opened.status, opened.exit_code, opened.stdout, by_path(opened.files)),)
+        return (element_of(0, opened.status, opened.exit_code, opened.stdout, opened.files),)
     outcomes = enumerate(opened.outcomes)
-    return tuple(Element(place, end.status, end.exit_code, end.output, by_path(end.files)) for place, end in outcomes)
+    return tuple(element_of(place, end.status, end.exit_code, end.output, end.files) for place, end in outcomes)
+
+
+def element_of(place: int, status: str, exit_code: int, written: bytes, files: Sequence[RunFile]) -> Element:
+    record = next((file.content for file in files if file.path == RECORD), b"")
+    return Element(place, status, exit_code, written, by_path(files), record)
 
 
 def joined_legs(stopped: Output | ArrayOutcome, later: Output | ArrayOutcome) -> Output | ArrayOutcome:
     """The outcome of a job that was stopped and went on. Raises MalformedBytes if the two do not fit together."""
     if isinstance(stopped, Output) and isinstance(later, Output):
         files = {file.path: file for file in stopped.files if file.path != RESUME_FILE}
-        files |= {file.path: file for file in later.files}
+        record = b"".join(file.content for file in (*stopped.files, *later.files) if file.path == RECORD)
+        files |= {file.path: file for file in later.files} | ({RECORD: RunFile(RECORD, record)} if record else {})
         return replace(later, stdout=stopped.stdout + later.stdout, files=tuple(files[path] for path in sorted(files)))
     if isinstance(later, Output):
         later = ArrayOutcome(outcomes=(ElementOutcome(later.status, later.exit_code, later.stdout, later.files),))
@@ -104,7 +113,7 @@ def by_path(files: Sequence[RunFile]) -> dict[str, bytes]:
         require_paths([file.path for file in files])
     except InvalidField as fault:
         raise MalformedBytes(fault.message, field="result") from None
-    return {file.path: file.content for file in files}
+    return {file.path: file.content for file in files if file.path != RECORD}
 
 
 def with_workspace(given: Given, workspace: Workspace, arguments: tuple[str, ...]) -> bytes:

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from quorate.client.address import courier_for
 from quorate.client.datasets import blocks_at_node
 from quorate.client.draft import Draft
-from quorate.client.elements import Element
+from quorate.client.elements import Element, element_of
 from quorate.client.sealing import Parties, quoted_core
 from quorate.errors import AboveCap, InvalidField, JobFailed, RunTimeout
 from quorate.execute.arrays import Arrays
@@ -120,7 +120,6 @@ def _ran(execution: Execution, run_ms: int) -> RanHere:
         raise JobFailed(f"the run ended with {execution.status.replace('_', ' ')}", field="here")
     ends: tuple[RunEnd | Execution, ...] = execution.ends or (execution,)
     elements = tuple(
-        Element(place, str(end.status), end.exit_code, end.output, {file.path: file.content for file in end.files})
-        for place, end in enumerate(ends)
+        element_of(place, str(end.status), end.exit_code, end.output, end.files) for place, end in enumerate(ends)
     )
     return RanHere(elements, tuple(end.log for end in ends), execution.fuel_used)

@@ -34,6 +34,7 @@ import msgspec
 from quorate.adapters.files import ProcessLock, make_private_folder, replace_file, sync_folder
 from quorate.adapters.keys import read_secret, write_secret, write_secrets
 from quorate.client.draft import ModelTerms
+from quorate.client.origin import ORIGIN_BYTES_MAX, Origin
 from quorate.crypto.digests import digest
 from quorate.crypto.signing import Identity, RandomBytes
 from quorate.crypto.vault import Vault
@@ -45,6 +46,7 @@ from quorate.errors import (
     MissingKey,
     PolicyRefused,
     UnknownData,
+    UnreadableFile,
     WorldError,
     WrongKey,
 )
@@ -247,6 +249,19 @@ class Keyring:
         except MissingKey:
             return ""
 
+    def save_origins(self, origins: Mapping[JobId, Origin]) -> None:
+        packed = {job.hex(): msgspec.json.encode(origin) for job, origin in origins.items()}
+        write_secrets(self._folder / "origins", packed, ORIGIN_BYTES_MAX)
+
+    def origin_of(self, job: JobId) -> Origin | None:
+        try:
+            return msgspec.json.decode(read_secret(self._folder / "origins" / job.hex(), ORIGIN_BYTES_MAX), type=Origin)
+        except MissingKey:
+            return None
+        except msgspec.DecodeError:
+            path = self._folder / "origins" / job.hex()
+            raise UnreadableFile(f"{path} is damaged", field="job", fix="remove it") from None
+
     def save_earlier_leg(self, job: JobId, earlier: str) -> None:
         write_secret(self._folder / "legs" / job.hex(), earlier.encode())
 
@@ -329,7 +344,7 @@ class Keyring:
 
     def drop(self, job: JobId) -> None:
         """Deletes the files of a job that was refused before anyone took it."""
-        for folder in ("names", "legs", "plans", "models", "splits"):
+        for folder in ("names", "origins", "legs", "plans", "models", "splits"):
             (self._folder / folder / job.hex()).unlink(missing_ok=True)
 
     def claim(self, key: str) -> ProcessLock:

@@ -10,10 +10,10 @@ from __future__ import annotations
 import os
 import re
 import tempfile
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from itertools import count
 from pathlib import Path
-from typing import Literal, NamedTuple
+from typing import Literal, NamedTuple, TypeAlias
 
 from quorate.errors import DISK_FULL_CODES, DiskFull, InvalidField
 from quorate.model.workspace import FILES_MAX, require_paths
@@ -25,28 +25,36 @@ _RUN_UNASKED = re.compile(
     r"|(^|/)(HEAD|(GNUm|m|M)akefile|(Cargo|pyproject)\.toml|rust-toolchain(\.toml)?|go\.(mod|work)|package\.json)$"
 )
 """Hidden files, modules, and the files of build tools. With a `HEAD`, git takes any folder for a repository."""
+Right: TypeAlias = Literal["yes", "no", "unknown"]
+"""Whether a file may replace another. If nobody knows, it does, and the other one is kept under a new name."""
 
 
 class SavedFile(NamedTuple):
     """Where the result's file `path` lies now. `beside`: under another name, because another file has its own.
-    `withheld`: nowhere, because tools might run it."""
+    `withheld`: nowhere, because tools might run it. `backup` is where the replaced file lies now.
+    It `is_guarded` if the user's file would stay even in `out`."""
 
     path: str
     place: Path
     how: Literal["new", "same", "replaced", "beside", "withheld"]
+    backup: Path | None = None
+    is_guarded: bool = False
 
 
-def save_files(files: Mapping[str, bytes], out: Path | None = None) -> list[SavedFile]:
-    """Writes the files, each completely or not at all, for the user's eyes only. In `out` they replace older files.
-    Without it they go to the current folder, where nothing is replaced. Raises DiskFull or InvalidField."""
+def save_files(
+    files: Mapping[str, bytes], out: Path | None = None, right: Callable[[str, Path], Right] = lambda path, place: "yes"
+) -> list[SavedFile]:
+    """Writes the files, each completely or not at all, for the user's eyes only. In `out` they replace older files,
+    if they have the `right`. Without `out` they go to the current folder, where nothing is replaced. Raises DiskFull or
+    InvalidField."""
     require_paths(sorted(files), "result")
     _require_few_folders(files)
     try:
         guarded = out is None or _is_worked_in(out)
-        saved = [_planned(path, files, out, guarded) for path in sorted(files)]
+        saved = [_planned(path, files, out, guarded, right) for path in sorted(files)]
         for file in saved:
             if file.how != "withheld" and not _holds(file.place, files[file.path]):
-                _write(file.place, files[file.path])
+                _write(file.place, files[file.path], file.backup)
     except OSError as fault:
         what = f"{fault.filename or out or '.'}: {fault.strerror}"
         if fault.errno in DISK_FULL_CODES:
@@ -70,7 +78,9 @@ def _is_worked_in(out: Path) -> bool:
     return os.path.lexists(out / ".git") or any(folder.is_relative_to(real) for folder in own)
 
 
-def _planned(path: str, files: Mapping[str, bytes], out: Path | None, guarded: bool) -> SavedFile:
+def _planned(
+    path: str, files: Mapping[str, bytes], out: Path | None, guarded: bool, right: Callable[[str, Path], Right]
+) -> SavedFile:
     root, inner = out or Path(), Path(path)
     place = root / inner
     if guarded and _RUN_UNASKED.search(path):
@@ -82,24 +92,31 @@ def _planned(path: str, files: Mapping[str, bytes], out: Path | None, guarded: b
         return SavedFile(path, place, "new")
     if _holds(place, files[path]):
         return SavedFile(path, place, "same")
-    if out is not None and not place.is_dir():
+    given = "no" if place.is_dir() else right(path, place)
+    may = "no" if out is None else given
+    if may == "yes":
         return SavedFile(path, place, "replaced")
-    names = (inner.with_name(f"{inner.stem}.{number}{inner.suffix}") for number in count(1))
+    old = "" if may == "no" else ".old"
+    names = (inner.with_name(f"{inner.stem}{old}.{number}{inner.suffix}") for number in count(1))
     places = (root / name for name in names if name.as_posix() not in files)
+    if may == "unknown":
+        return SavedFile(path, place, "replaced", next(other for other in places if not os.path.lexists(other)))
     free = next(other for other in places if not os.path.lexists(other) or _holds(other, files[path]))
-    return SavedFile(path, free, "beside")
+    return SavedFile(path, free, "beside", is_guarded=given == "no")
 
 
 def _holds(place: Path, content: bytes) -> bool:
     return place.is_file() and place.stat().st_size == len(content) and place.read_bytes() == content
 
 
-def _write(place: Path, content: bytes) -> None:
+def _write(place: Path, content: bytes, backup: Path | None) -> None:
     place.parent.mkdir(parents=True, exist_ok=True)
     descriptor, temporary = tempfile.mkstemp(prefix=".quorate-", dir=place.parent)
     try:
         with os.fdopen(descriptor, "wb") as file:
             file.write(content)
+        if backup:
+            os.rename(place, backup)
         os.replace(temporary, place)
     except BaseException:
         os.unlink(temporary)

@@ -276,6 +276,8 @@ class Submitter:
         fresh = {each.job_id: (each.job, each.keys) for each in bought if each.keys is not None}
         if names := {each.job_id: draft.name for each, draft in zip(sealed, drafts, strict=True) if draft.name}:
             self._keyring.save_names(names)
+        if origins := {each.job_id: draft.origin for each, draft in zip(sealed, drafts, strict=True) if draft.origin}:
+            self._keyring.save_origins(origins)
         for each, draft in zip(sealed, drafts, strict=True):
             if each.job.parts:
                 self._keyring.save_plan(each.job_id, KeptPlan(plan_in(each.job.core, draft.module), draft.finish))

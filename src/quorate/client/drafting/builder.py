@@ -31,6 +31,7 @@ from quorate.client.drafting.proofs import AskedProof, unprovable
 from quorate.client.drafting.sources import Source, content_of, module_of
 from quorate.client.elements import Given, packed, with_workspace
 from quorate.client.first_demands import FirstDemands
+from quorate.client.origin import OnUnsent, Origin
 from quorate.crypto.data_sealing import uses_of
 from quorate.crypto.digests import blob_digest
 from quorate.errors import (
@@ -200,6 +201,11 @@ class Builder:
         as private as the input is. `name` is the program's name for the user, if that is not the workspace's."""
         self._workspace, self._shown_name = workspace, name or workspace.name
         self._rest["data"] = uses_of(workspace.data)
+        return self
+
+    def drafted(self, origin: Origin, on_unsent: OnUnsent | None) -> Builder:
+        """Where the job comes from, and what follows if it lacks files from there. Both stay with the client."""
+        self._rest |= {"origin": origin, "on_unsent": on_unsent}
         return self
 
     def without(self, *words: str) -> Builder:

@@ -36,6 +36,8 @@ class Need(NamedTuple):
     files: list[LocalFile]
     options: list[tuple[str, str]]
     is_stated: bool = False
+    is_hearsay: bool = False
+    """Whether only the providers say that the script needs it."""
 
 
 def with_needed(request: RunRequest, script_name: str, paths: Sequence[str]) -> RunRequest:
@@ -91,7 +93,7 @@ def _doubt(need: Need) -> str:
         if here == here.parent or not Path(os.path.realpath(file.source)).is_relative_to(here):
             return "outside this folder"
     is_kept = not need.is_stated and any(is_secret(file.source, Path()) for file in need.files)
-    return "keys or credentials" if is_kept else ""
+    return "keys or credentials" if is_kept else "named only by the providers" if need.is_hearsay else ""
 
 
 def _files_of(needs: Iterable[Need]) -> list[LocalFile]:

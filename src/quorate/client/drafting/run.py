@@ -9,8 +9,10 @@ from __future__ import annotations
 
 import os
 import threading
+import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
@@ -22,6 +24,7 @@ from quorate.client.drafting.python.script import Script, packed_script, script_
 from quorate.client.drafting.python.starter import STARTER, Start, starter_file
 from quorate.client.drafting.sources import module_of
 from quorate.client.drafting.toolchains import built
+from quorate.client.drafting.unsent import origin_of, send_unsent
 from quorate.client.keyring import keyring_of
 from quorate.errors import ContradictoryOptions, InvalidField, NotWasm
 from quorate.execute.functions.task import NAME
@@ -96,11 +99,15 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
         )
     if runnable is None and is_model(request.program):
         return model_builder(request, started(request))
+    read_ns = time.time_ns()
     runnable = runnable or _runnable(request)
     builder, workspace = runnable.builder, _workspace(request, runnable)
     _note_unsent(request, workspace)
     if not runnable.pure or workspace.files or workspace.environment or workspace.data:
         builder.workspace(workspace, runnable.name)
+        script = runnable.start.script if runnable.start else ""
+        origin = origin_of(request, workspace, script, read_ns)
+        builder.drafted(origin, partial(send_unsent, request, workspace, script))
     if request.public:
         builder.array(request.inputs)
     else:

@@ -10,11 +10,13 @@ from typing import Any, Generic, TypeVar
 
 from quorate.client.blocking import connect
 from quorate.client.draft import Draft
+from quorate.client.drafting.unsent import RunAgain
 from quorate.client.elements import Element
 from quorate.client.functions.options import FunctionOptions
 from quorate.client.functions.returns import FunctionEnd, FunctionFailed, end_of_call
 from quorate.client.here import run_here
 from quorate.client.result_files import save_files
+from quorate.client.run_record import RunRecord
 from quorate.client.wording.ends import blame_hold
 from quorate.doors.problems import error_named
 from quorate.errors import InvalidField, JobError
@@ -105,6 +107,7 @@ class FunctionCalls(Generic[R]):
         if not places:
             return
         draft = self._draft_of([self._inputs[place] for place in places], self._options)
+        self._origin, self._on_unsent = draft.origin, draft.on_unsent
         if self._options.here:
             ran = run_here(draft, self._options.home)
             self._keep(places, ran.elements, ran.logs)
@@ -118,8 +121,10 @@ class FunctionCalls(Generic[R]):
         self._awaited = places
 
     def _wait(self, timeout_s: float | None = None) -> None:
-        if not self._awaited:
-            return
+        while self._awaited:
+            self._wait_once(timeout_s)
+
+    def _wait_once(self, timeout_s: float | None) -> None:
         try:
             with connect(self._options.home) as compute:
                 elements = compute.wait(self.job, timeout_s, final=False).elements()
@@ -130,6 +135,15 @@ class FunctionCalls(Generic[R]):
         self._keep(self._awaited, elements, logs)
 
     def _keep(self, places: Sequence[int], elements: Sequence[Element], logs: Sequence[bytes]) -> None:
+        record = RunRecord(self._origin, elements)
+        try:
+            record.require_complete(self._on_unsent)
+        except RunAgain as again:
+            self._options = self._options.changed({"files": again.request.files, "dirs": again.request.folders})
+            self._start(places)
+            return
+        for line in record.notes(in_python=True):
+            print(f"quorate: {self._name}: {line}", file=sys.stderr)
         for place, element, log in zip(places, elements, logs, strict=True):
             name = self._name if len(self._inputs) == 1 else f"{self._name}, call {place}"
             end = self._ends[place] = end_of_call(name, element, log)
@@ -140,7 +154,7 @@ class FunctionCalls(Generic[R]):
                 if self._is_shrunk and element.status == "out_of_fuel":
                     blame_hold(end.error, "budget=")
         self._awaited = ()
-        self._save(self._files_of(places))
+        self._save(self._files_of(places), record)
 
     def _files_of(self, places: Sequence[int]) -> dict[str, bytes]:
         """If two calls wrote different files of one name, each call gets a folder, as the runs of `--array` do."""
@@ -153,11 +167,15 @@ class FunctionCalls(Generic[R]):
             for path, content in made.get(place, {}).items()
         }
 
-    def _save(self, files: dict[str, bytes]) -> None:
+    def _save(self, files: dict[str, bytes], record: RunRecord) -> None:
         # Never the current folder unless the user names it: this program imports from there.
         unsaved, fix = sorted(files), 'out="FOLDER"'
         if self._options.out is not None:
-            unsaved = [file.path for file in save_files(files, Path(self._options.out)) if file.how == "withheld"]
+            saved = save_files(files, Path(self._options.out), record.right_to_replace)
+            unsaved = [file.path for file in saved if file.how == "withheld"]
+            for file in saved:
+                if file.how == "beside":
+                    print(f"quorate: kept your {file.path!r}, and wrote {str(file.place)!r}", file=sys.stderr)
             fix = "only an out= folder in which you do not work"
         if unsaved:
             print(f"quorate: {self._name} wrote {unsaved[0][:80]!r}; {fix} saves such files", file=sys.stderr)

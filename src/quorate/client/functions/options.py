@@ -30,6 +30,8 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
     dirs: list[str] = []
     data: list[str] = []
     env: dict[str, str] = {}
+    send_needed: bool = False
+    skip_missing: bool = False
     out: str | None = None
     name: str = ""
     runtime: str = ""
@@ -64,6 +66,8 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
 
     def request(self, program: str, inputs: Sequence[bytes], note: Callable[[str], None]) -> RunRequest:
         run_ms = None if self.hours is None else max(1, round(self.hours * HOUR_MS))
+        if self.send_needed and self.skip_missing:
+            raise ContradictoryOptions("given with skip_missing", field="send_needed", fix="give one of them")
         return RunRequest(
             program=program,
             files=self.files,
@@ -74,6 +78,8 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
             runtime=self.runtime,
             public=self.public,
             limits=AskedLimits(memory_bytes=self.memory_mib and self.memory_mib * MIB, fuel=self.fuel, run_ms=run_ms),
+            needed="send" if self.send_needed else "skip" if self.skip_missing else "ask",
+            readers="" if self.here else "Everyone on the network can read them" if self.public else RunRequest.readers,
             note=note,
         )
 

@@ -8,6 +8,7 @@ are compiled when they are needed:
     for_NAME.py    an adapter. `adapt(module)` runs when the module NAME is imported; `_` stands for a dot.
 """
 
+import atexit
 import os
 import sys
 
@@ -24,7 +25,9 @@ OWN_FILE = "<starter>"
 sources: "dict[str, str]" = {}
 """The text of each other module of this folder."""
 record: "dict[str, Any]" = {}
-"""What the run tells the client, as plain values. It travels as a file of the result."""
+"""What the run tells the client: True, or texts, under each name."""
+RECORD = ".packages/record"
+"""The file of the result that has the record: names and texts in turn, each ended by a NUL byte."""
 
 
 def start(settings: "dict[str, Any]") -> None:
@@ -35,6 +38,8 @@ def start(settings: "dict[str, Any]") -> None:
     folders = [os.path.abspath(folder) for folder in settings["folders"]]
     sys.path[:] = dict.fromkeys([*folders, PACKAGES, *(path for path in sys.path if path.startswith("/usr/"))])
     sys.meta_path.insert(0, Finder(settings["adapted"]))
+    atexit.register(save_record)  # the first to be registered is the last to run
+    os._exit = lambda status, leave=os._exit: save_record() or leave(status)  # type: ignore
     try:
         for name, value in settings["parts"].items():
             part(name).begin(value)
@@ -58,6 +63,15 @@ def run_file(path: str) -> None:
     with open(path, "rb") as file:
         source = file.read()
     exec(compile(source, path, "exec", dont_inherit=True), names)
+
+
+def save_record() -> None:
+    pairs = [(name, text) for name, texts in record.items() for text in ([""] if texts is True else texts)]
+    if pairs:
+        path = os.path.join(FOLDER, RECORD)
+        os.makedirs(os.path.dirname(path), exist_ok=True)
+        with open(path, "wb") as file:
+            file.write(os.fsencode("".join(f"{name}\0{text}\0" for name, text in pairs)))
 
 
 def part(name: str) -> "Any":

@@ -40,7 +40,7 @@ def starter_file(start: Start, parts: Mapping[str, object], files: Iterable[RunF
         "script": start.script,
         "folders": start.folders,
         "main": start.main,
-        "parts": dict(parts),
+        "parts": {**parts, "lookups": None},
         "adapted": adapted,
         "mentioned": [name for name in adapted if _is_mentioned(name, texts)],
         "sources": sources,

@@ -1,0 +1,36 @@
+"""Where on this machine a job was drafted, and what it took along. This stays with the client."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import NamedTuple, TypeAlias
+
+import msgspec
+
+ORIGIN_BYTES_MAX = 2**25
+
+
+class Origin(msgspec.Struct, frozen=True, kw_only=True):
+    """`folder` is the working folder; a job from uploads has none. `sent` has the paths of the job's files, which were
+    read after `read_ns`; those in `renamed` came from another place. The rest is for a script: its name, its folder,
+    whether it names the folder above that, and whether it is to run without the files that were not sent."""
+
+    folder: bytes
+    sent: tuple[str, ...]
+    read_ns: int
+    renamed: tuple[str, ...] = ()
+    script: str = ""
+    script_folder: bytes = b""
+    climbs: bool = False
+    skips_missing: bool = False
+
+
+class Unsent(NamedTuple):
+    """A file or folder that a run lacked: where the job would have it, and where it lies here."""
+
+    path: str
+    source: str
+
+
+OnUnsent: TypeAlias = Callable[[Sequence[Unsent]], None]
+"""Raises an error, unless the result may stand without these."""

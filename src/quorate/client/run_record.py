@@ -1,0 +1,142 @@
+"""Compares what the starter has recorded in a run with this machine. Providers made these bytes: they can make the
+client look for a name, and never read or send a file."""
+
+from __future__ import annotations
+
+import glob
+import os
+import shlex
+from collections.abc import Iterator, Sequence
+from itertools import islice
+from pathlib import Path
+
+from quorate.client.drafting.needed import OPTIONS_MAX, place_of
+from quorate.client.drafting.sieve import Sieve, some
+from quorate.client.elements import Element
+from quorate.client.origin import OnUnsent, Origin, Unsent
+from quorate.client.result_files import Right
+from quorate.client.wording.units import printable
+from quorate.errors import UnsentFiles
+from quorate.model.workspace import FILES_MAX
+
+TEXTS_MAX = 20_000
+NOTES = {
+    "random": "it drew random numbers, and the same command draws the same ones; --seed N draws others",
+    "narrow": "this runtime has 32 bits; numpy's whole numbers were widened to 64, but a library may still overflow",
+}
+
+
+class RunRecord:
+    """The records of all runs of a job."""
+
+    def __init__(self, origin: Origin | None, parts: Sequence[Element]) -> None:
+        self._origin, self._texts = origin, dict[str, dict[str, None]]()
+        self._sent = set(origin.sent) if origin else set()
+        for record in {part.record: None for part in parts}:
+            words = os.fsdecode(record).split("\0", 2 * TEXTS_MAX)[:-1]
+            for name, text in zip(words[::2], words[1::2], strict=False):
+                self._texts.setdefault(name, {})[text] = None
+
+    def unsent(self) -> list[Unsent]:
+        """The files and folders that `python` would have found here, and that the job has not."""
+        origin = self._origin
+        if origin is None or not origin.folder or origin.skips_missing:
+            return []
+        return sorted(set(islice(self._found_here(origin), FILES_MAX + 1)))
+
+    def require_complete(self, on_unsent: OnUnsent | None) -> None:
+        """Without `on_unsent`, raises UnsentFiles if the job lacked files."""
+        if not (unsent := self.unsent()):
+            return
+        if on_unsent:
+            on_unsent(unsent)
+            return
+        assert self._origin is not None
+        sources, folder = [each.source for each in unsent], os.fsdecode(self._origin.folder)
+        said = f"{self._origin.script} looked for {some(sources)}, which the job did not have"
+        kinds = ("--dir" if os.path.isdir(os.path.join(folder, source)) else "--file" for source in sources)
+        options = shlex.join(word for pair in zip(kinds, sources[:OPTIONS_MAX], strict=False) for word in pair)
+        options = "--send-needed" if sources[OPTIONS_MAX:] else printable(options)
+        raise UnsentFiles(
+            said, fix=f"start it again with {options}, or take it as it is: quorate result --skip-missing"
+        )
+
+    def notes(self, *, in_python: bool = False) -> list[str]:
+        """What the user should know of a result that stands."""
+        lines = [line for name, line in NOTES.items() if name in self._texts]
+        lines = (
+            [line.replace("--seed N", "seed=N").replace("command", "call") for line in lines] if in_python else lines
+        )
+        if removed := [path for path in map(_inner, self._of("removed")) if path in self._sent]:
+            lines.append(f"it removed or renamed {some(removed)}, in the job only; on this machine that is not done")
+        return lines
+
+    def as_data(self) -> dict[str, list[str]]:
+        return {"notes": lines} if (lines := self.notes()) else {}
+
+    def in_vain(self) -> list[str]:
+        """For a job from uploads: what it looked for in its working folder and did not find."""
+        paths = [_inner(path) for path in self._of("missing") if path != "matplotlibrc"]
+        patterns = [_inner(pattern) for pattern in (*self._of("globbed"), *self._of("listed"))]
+        return paths + [pattern for pattern in patterns if not any(Path(path).match(pattern) for path in self._sent)]
+
+    def right_to_replace(self, path: str, place: Path) -> Right:
+        """Whether the result's file `path` may replace the user's file at `place`: not if the job would have read it
+        here, or if the user has changed it since."""
+        origin = self._origin
+        folder = Path(os.fsdecode(origin.folder)) if origin and origin.folder else Path()
+        if os.path.realpath(folder / path) != os.path.realpath(place):
+            return "yes"  # a folder for results, which the program does not read
+        if origin is None or path in origin.renamed:
+            return "unknown"
+        if path in self._sent:
+            return "no" if place.lstat().st_mtime_ns > origin.read_ns else "yes"
+        if not origin.script:
+            return "unknown"
+        was_sought = any(f"{path}/".startswith(_inner(missing) + "/") for missing in self._of("missing"))
+        return "no" if was_sought else "yes"
+
+    def _of(self, name: str) -> list[str]:
+        return [text for text in self._texts.get(name, ()) if text and "\0" not in text]
+
+    def _found_here(self, origin: Origin) -> Iterator[Unsent]:
+        patterns = [(glob.escape(path), "missing") for path in self._of("missing")]
+        patterns += [(pattern, name) for name in ("listed", "globbed") for pattern in self._of(name)]
+        for stem in map(glob.escape, self._of("modules")):
+            patterns += [(f"{stem}.py", "globbed"), (f"{stem}/**/*.py", "globbed")]
+        folder = os.fsdecode(origin.folder)
+        has = {*self._sent, *(str(above) for path in self._sent for above in Path(path).parents)}
+        for pattern, kind in patterns:
+            for root in _roots(origin, pattern):
+                matches = glob.iglob(_inner(pattern), root_dir=root, recursive=True, include_hidden=kind != "globbed")
+                for inner in map(os.path.normpath, matches):
+                    source = f"/{inner}" if root == "/" else os.path.relpath(os.path.join(root, inner), folder)
+                    path = place_of(source) if root in ("/", folder) else inner
+                    if path and path not in has and (kind == "missing" or _would_travel(Path(root), inner)):
+                        yield Unsent(path, source)
+
+
+def _would_travel(root: Path, inner: str) -> bool:
+    """Whether `--dir` would send it. A script that lists a folder has not asked for the keys and tools in it."""
+    steps = [root / step for step in (*reversed(Path(inner).parents[:-1]), inner)]
+    return all(Sieve().passes(step, root, is_folder=step.is_dir()) for step in steps)
+
+
+def _roots(origin: Origin, pattern: str) -> list[str]:
+    """What the beginning of a path may stand for here. In a job, the working folder is also the root and the folder
+    above itself, and may be the script's folder."""
+    folder = os.fsdecode(origin.folder)
+    if not pattern.startswith("/"):
+        return [folder]
+    roots = [folder]
+    if origin.script_folder and not origin.script_folder.startswith(origin.folder):
+        roots.append(os.fsdecode(origin.script_folder))
+    top, _, rest = _inner(pattern).partition("/")
+    if not glob.has_magic(top):
+        roots += [os.path.dirname(roots[-1])] if origin.climbs else []
+        roots += ["/"] if rest and top != ".." else []
+    return roots
+
+
+def _inner(path: str) -> str:
+    return path.lstrip("/")

@@ -1,0 +1,144 @@
+"""A run that looked in vain for a file of this machine is not called done, and destroys no file."""
+
+import os
+from pathlib import Path
+
+import pytest
+from tests.support.scripts import run_script, write
+
+from quorate.client.drafting.run import RunRequest, builder_of
+from quorate.client.drafting.unsent import RunAgain
+from quorate.client.elements import Element
+from quorate.client.result_files import save_files
+from quorate.client.run_record import RunRecord
+from quorate.errors import UnsentFiles
+
+HERE = {"in.txt": "1", "sales/a.csv": "2", "sales/b.txt": "3", "sales/.env": "KEY=1", "steps/clean.py": "", "out/x": ""}
+HIDDEN = "import sys\nname = sys.stdin.read()\n"
+"""No reading of the script can tell the name."""
+
+
+def recorded(source, name="", runtime="python-small", **request):
+    write({"job.py": HIDDEN + source})
+    element, log = run_script("job.py", runtime, inputs=[name.encode()], **request)
+    origin = builder_of(RunRequest(program="job.py", **request)).build().origin
+    return RunRecord(origin, [element]), element, log
+
+
+@pytest.mark.parametrize("runtime", ["python-small", "python"])
+@pytest.mark.parametrize(
+    ("source", "name", "unsent"),
+    [
+        ("try: open(name)\nexcept OSError: pass", "in.txt", ["in.txt"]),
+        ("open(name, 'a')", "in.txt", ["in.txt"]),
+        ("import os; os.path.exists(name) or open(name, 'w')", "in.txt", ["in.txt"]),
+        ("import os; os.access(name, os.R_OK); os._exit(0)", "in.txt", ["in.txt"]),
+        ("import pathlib; (pathlib.Path(__file__).parent / name).is_file()", "in.txt", ["in.txt"]),
+        ("import os; os.mkdir('new'); os.chdir('new'); os.path.isdir(name)", "../sales", ["sales"]),
+        ("import os; os.path.exists(name)", "../above.txt", ["../above.txt"]),
+        ("import sqlite3; sqlite3.connect(name)", "in.txt", ["in.txt"]),
+        ("import configparser; configparser.ConfigParser().read(name)", "in.txt", ["in.txt"]),
+        ("import glob; glob.glob(name)", "sales/*.csv", ["sales/a.csv"]),
+        ("import pathlib; list(getattr(pathlib.Path(), 'rglob')(name))", "*.txt", ["in.txt", "sales/b.txt"]),
+        ("import os; list(os.walk(name))", "sales", ["sales/a.csv", "sales/b.txt"]),
+        ("try: __import__(name)\nexcept ImportError: pass", "steps.clean", ["steps/clean.py"]),
+        ("import os; os.path.exists(name)", "nowhere.txt", []),
+        ("open(name, 'w').write('new'); open(name).read()", "in.txt", []),
+        ("import pathlib; pathlib.Path(name).resolve().write_text('new')", "in.txt", []),
+        ("import shutil; shutil.copyfile(__file__, name)", "in.txt", []),
+        ("import os; os.path.exists(name) or os.makedirs(name); open(name + '/x', 'w')", "out", []),
+        ("import importlib.metadata as m; list(m.distributions())", "", []),
+    ],
+)
+def test_what_python_would_have_found_is_named(runtime, source, name, unsent):
+    write({**HERE, "../above.txt": ""})
+    record, element, log = recorded(source, name, runtime)
+    assert (element.status, log, [each.source for each in record.unsent()]) == ("success", "", unsent)
+
+
+def test_libraries_that_replace_older_results_need_nothing():
+    write(dict.fromkeys(["t.csv", "t.png", "t.xlsx", "t.txt", "t.npy"], "old"))
+    source = """import numpy as np, pandas as pd, matplotlib.pyplot as plt
+table = pd.DataFrame({"a": [1.0]}); table.to_csv(name + "csv"); table.to_excel(name + "xlsx"); table.plot()
+plt.savefig(name + "png"); np.savetxt(name + "txt", [1]); np.save(name + "npy", [1])"""
+    record, element, _ = recorded(source, "t.", "python")
+    assert (len(element.files), record.unsent()) == (5, [])
+
+
+def test_a_file_that_was_sent_or_skipped_is_not_missed():
+    write(HERE)
+    for request in ({"files": ["in.txt"]}, {"needed": "skip"}):
+        recorded("import os; os.path.exists(name)", "in.txt", **request)[0].require_complete(None)
+    with pytest.raises(UnsentFiles, match=r"start it again with --file in\.txt"):
+        recorded("import os; os.path.exists(name)", "in.txt")[0].require_complete(None)
+
+
+def told_of(path, source="", **request):
+    """What follows if providers say that the script looked for `path`."""
+    write({"job.py": source})
+    draft = builder_of(RunRequest(program="job.py", **request)).build()
+    element = Element(0, "success", 0, b"", {}, b"missing\0" + path.encode() + b"\0")
+    RunRecord(draft.origin, [element]).require_complete(draft.on_unsent)
+
+
+@pytest.mark.parametrize("path", ["in.txt", "sales/.env", "../above.txt"])
+def test_no_file_is_sent_on_the_word_of_the_providers(path):
+    write({**HERE, "../above.txt": ""})
+    with pytest.raises(UnsentFiles):
+        told_of(path, "for name in ['sales', '../above']: print(name)", needed="send")
+
+
+def test_a_yes_or_a_name_in_the_script_lets_it_run_again_and_a_no_keeps_the_result():
+    write(HERE)
+    for source, request in (("print('sales')", {"needed": "send"}), ("", {"ask": lambda question: True})):
+        with pytest.raises(RunAgain) as again:
+            told_of("sales/a.csv", source, **request)
+        assert list(again.value.request.files) == ["sales/a.csv"]
+    told_of("sales/a.csv", ask=lambda question: False)
+
+
+@pytest.mark.parametrize("record", [b"\xff", b"missing\0", b"listed\0/**\0", b"missing\0\0globbed\0[\0", b"\0" * 10**6])
+def test_a_record_of_any_bytes_is_read(record):
+    write({"job.py": ""})
+    origin = builder_of(RunRequest(program="job.py")).build().origin
+    assert RunRecord(origin, [Element(0, "success", 0, b"", {}, record)]).unsent() == []
+
+
+def saved_here(source, **request):
+    write({"history.csv": "old\n"})
+    record, element, _ = recorded(source, "history.csv", **request)
+    return record, lambda: save_files(element.files, Path(), record.right_to_replace)
+
+
+@pytest.mark.parametrize(
+    ("mode", "request_", "files"),
+    [
+        ("a", {"needed": "skip"}, {"history.csv": "old\n", "history.1.csv": "new\n"}),
+        ("a", {"files": ["history.csv"]}, {"history.csv": "old\nnew\n"}),
+        ("w", {}, {"history.csv": "new\n"}),
+        ("a", {"files": ["history.csv=job.py"]}, {"history.old.1.csv": "old\n"}),
+    ],
+)
+def test_out_replaces_only_what_python_would(mode, request_, files):
+    saved_here(f"open(name, {mode!r}).write('new\\n')", **request_)[1]()
+    assert {name: Path(name).read_text() for name in files} == files
+    assert len(list(Path().glob("history*"))) == max(len(files), 2 * ("history.csv" not in files))
+
+
+def test_out_keeps_a_file_that_the_user_changed_while_the_job_ran():
+    _, save = saved_here("open(name, 'a').write('new\\n')", files=["history.csv"])
+    write({"history.csv": "edited\n"})
+    os.utime("history.csv", (2**32, 2**32))
+    assert [(file.how, file.place.read_text()) for file in save()] == [("beside", "old\nnew\n")]
+    assert Path("history.csv").read_text() == "edited\n"
+
+
+def test_out_keeps_a_copy_if_nobody_knows_what_the_program_read():
+    write({"history.csv": "old"})
+    save_files({"history.csv": b"new"}, Path(), RunRecord(None, []).right_to_replace)
+    assert (Path("history.csv").read_text(), Path("history.old.1.csv").read_text()) == ("new", "old")
+
+
+def test_a_removed_file_is_told_and_kept():
+    record, _ = saved_here("import os; os.rename(name, 'b.csv')", files=["history.csv"])
+    assert ["removed or renamed history.csv" in line for line in record.notes()] == [True]
