@@ -1,0 +1,92 @@
+"""What a script needs of the user's machine besides files: the time zone, times of change, and a seed.
+
+Each is a value for a part of the starter. It is part of the job's input, so it travels only where it can matter.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from quorate.client.drafting.files import listed
+from quorate.client.drafting.python.time_zone import zone_of
+from quorate.errors import BadScript, InvalidField
+from quorate.model.workspace import PACKAGES, RunFile
+
+if TYPE_CHECKING:
+    from quorate.client.drafting.run import RunRequest
+
+_READS_TIMES = (
+    rb"(get|st_|ST_)[mcaMCA](time|TIME)|\bl?stat\([^()]*\)(?!\.st_size)|filecmp|tarfile|make_archive"
+    rb"""|ZipFile\(.*["'][wax]["']"""
+)
+_MAY_DRAW = rb"urandom|uuid|secrets|networkx|statistics"
+"""These draw random numbers in a script that names neither `random` nor a library of numpy."""
+_READS_VARIABLES = rb"environ|getenv|expandvars"
+_ZONE_OF_C = {
+    "SQLite's 'localtime'": rb"""(?i)^[^#\n]*\b(date|\w*time|julianday|unixepoch)\(.*,\s*\\?["']localtime\\?["']""",
+    "numpy's 'today'": rb"""^[^#\n]*datetime64\(\s*["']today["']""",
+    "numpy's timezone='local'": rb"""^[^#\n]*datetime_as_string\(.*["']local["']""",
+}
+"""These ask the C library, which knows only UTC in WebAssembly."""
+
+
+def world_parts(request: RunRequest, script: str, files: Iterable[RunFile]) -> dict[str, object]:
+    """`files` are those of the job, and `script` is the path of one. Raises a UserError."""
+    contents = {file.path: file.content for file in files}
+    code = b"\n".join(content for path, content in contents.items() if path == script or _is_own_code(path))
+    is_secret = request.public or request.anonymous
+    parts = _zone(request, code, is_secret)
+    if re.search(_READS_TIMES, code):
+        if is_secret:
+            request.note("a public or anonymous job gets no times of change: each file has the time of the job there")
+        else:
+            parts["file_times"] = dict(sorted(_times_of_change(request, contents)))
+    # The random bytes of a job follow from its whole input, so a seed only has to be in it.
+    if request.seed is not None or re.search(_MAY_DRAW, code):
+        parts["chance"] = request.seed
+    if re.search(_READS_VARIABLES, code):
+        parts["variables"] = None
+    return parts
+
+
+def _is_own_code(path: str) -> bool:
+    return path.endswith(".value" if path.startswith(PACKAGES) else (".py", ".ipynb"))
+
+
+def _zone(request: RunRequest, code: bytes, is_secret: bool) -> dict[str, object]:
+    given = request.environment.get("TZ")
+    if given is None and is_secret:
+        return {"zone": None}  # also in UTC, which would tell something too
+    try:
+        zone = zone_of(given)
+    except InvalidField:
+        if given is None:
+            return {"zone": None}
+        raise
+    if zone is None:
+        return {}
+    for what, pattern in _ZONE_OF_C.items():
+        if re.search(pattern, code, re.MULTILINE):
+            fix = "take local time from the module datetime, or run in UTC with --env TZ=UTC"
+            raise BadScript(f"{what} would be UTC in the job, not your time zone", field="program", fix=fix)
+    return {"zone": tuple(zone)}
+
+
+def _times_of_change(request: RunRequest, contents: Mapping[str, bytes]) -> Iterator[tuple[str, int]]:
+    """Of the user's files, and of the folders that they lie in."""
+    sources = {file.path: file.source for file in listed(request.files, request.folders)}
+    beside = Path(request.program).parent
+    for path in contents.keys() - sources.keys():  # the script, and what it imports or needs
+        for source in () if path.startswith(PACKAGES) else (beside / path, Path(path)):
+            if source.is_file() and source.stat().st_size == len(contents[path]):
+                sources[path] = source
+    folders: dict[str, Path] = {}
+    for path, source in sorted(sources.items()):
+        folders.update(zip(map(str, Path(path).parents[:-1]), source.absolute().parents, strict=False))
+    for path, source in (sources | folders).items():
+        if path in contents or path in folders:
+            yield path, max(0, os.stat(source).st_mtime_ns)
