@@ -5,15 +5,17 @@ from __future__ import annotations
 import ast
 import re
 from collections.abc import Callable, Iterator
-from importlib import metadata
 from pathlib import Path
 from typing import NamedTuple
 
 from packaging.requirements import InvalidRequirement, Requirement
-from packaging.specifiers import SpecifierSet
 from packaging.utils import canonicalize_name
 
-from quorate.client.drafting.python import dependencies
+from quorate.client.drafting.python.packages.block import declared
+from quorate.client.drafting.python.packages.choice import Importer
+from quorate.client.drafting.python.packages.gathering import Gathering
+from quorate.client.drafting.python.packages.package import Package
+from quorate.client.drafting.python.packages.project import Project
 from quorate.client.drafting.python.reading import parsed
 from quorate.client.drafting.python.script import Script, ScriptSources, report_faults
 from quorate.client.drafting.sources import content_of
@@ -27,7 +29,6 @@ FRAMEWORKS = ("bottle", "django", "falcon", "flask", "flask_cors", "flask_login"
 ASYNC_FRAMEWORKS = ("aiohttp", "fastapi", "litestar", "quart", "sanic", "starlette")
 _FACTORIES = ("create_app", "make_app")
 _FILE_NAME = re.compile(r"\w[\w./-]{0,200}\.(sql|html|css|js|txt|md|csv|json|svg|png|jpg|ico)")
-_INSTALLER_FILES = ("INSTALLER", "RECORD", "REQUESTED", "direct_url.json")
 
 
 class PythonApp(NamedTuple):
@@ -49,14 +50,16 @@ def python_app(path: Path, name: str, runtime: PublishedRuntime, note: Callable[
             fix = "write it with Flask or another WSGI framework"
             raise BadScript(f"{module.name} needs an event loop with sockets", field=module.place, fix=fix)
     entry = f"{path.stem}:{name or _wsgi_name(path.name, tree)}"
-    wanted = _declared(path, source)
+    app = Importer(path.name, source, folder)
+    wanted = declared(path.name, source)[0] if app.has_block else _listed(path.with_name("requirements.txt"))
     named = {canonicalize_name(one.name) for one in wanted}
     frameworks = sorted({module.name for module in imported if module.name in FRAMEWORKS})
     wanted += [Requirement(one) for one in frameworks if canonicalize_name(one) not in named]
-    packages = _installed(wanted, runtime)
-    if packages is None:
+    gathering, wanting = Gathering(app, None, [runtime]), Package(path.name, needs=tuple(wanted))
+    if not gathering.add_if_installed(wanting):
         note(f"fetching {', '.join(one.name for one in wanted)}")
-        packages = dependencies.resolved(wanted, SpecifierSet(), [runtime])[0]
+        gathering.add_fetched(wanting)
+    packages = gathering.files()
     brought = {inner.partition("/")[0].removesuffix(".py") for inner in packages}
     lacking = [module for module in imported if module.name not in brought and not module.name.startswith("_")]
     report_faults([module.missing(runtime.name) for module in lacking], note)
@@ -84,43 +87,17 @@ def _wsgi_name(path: str, tree: ast.Module) -> str:
     raise MissingEntry("it has no `app`, `application` or `create_app`", field=path, fix=f"name it: {path}:NAME")
 
 
-def _declared(path: Path, source: bytes) -> list[Requirement]:
-    """The packages of the `# /// script` block, or else those of a requirements.txt beside the app."""
-    if b"# /// script" in source.splitlines():
-        return dependencies.declared(path.name, source)[0]
-    listed = path.with_name("requirements.txt")
-    text = content_of(listed, "program", INPUT_BYTES_MAX).decode(errors="replace") if listed.is_file() else ""
-    lines = (re.sub(r"#.*|--hash=\S+", "", line).strip() for line in text.replace("\\\n", " ").splitlines())
+def _listed(path: Path) -> list[Requirement]:
+    """An app gets all of its requirements.txt, because frameworks import much by name."""
+    project, fix = Project(path.parent), "write one package on each line, as flask>=3"
+    if path.is_file():
+        project.read_requirements(path)
+    for file, reason in project.faults:
+        raise BadScript(reason, field=str(file), fix=fix)
     try:
-        return [Requirement(line) for line in lines if line]
+        return [Requirement(line) for lines in project.lines.values() for line in lines]
     except InvalidRequirement as fault:
-        reason = str(fault).partition("\n")[0]
-        raise BadScript(reason, field=str(listed), fix="write one package on each line, as flask>=3") from None
-
-
-def _installed(wanted: list[Requirement], runtime: PublishedRuntime) -> dict[str, bytes] | None:
-    """The files of the packages as they are installed beside Quorate. None unless all are there, and pure."""
-    files, due, seen = dict[str, bytes](), list(wanted), set(runtime.packages)
-    for one in due:
-        name = canonicalize_name(one.name)
-        if not dependencies.applies(one, runtime, set()):
-            continue
-        try:
-            package = None if name in runtime.packages else metadata.distribution(name)
-            version = package.version if package else runtime.packages[name]
-            if one.url or one.extras or not one.specifier.contains(version, prereleases=True):
-                return None
-            if package is None or name in seen:
-                continue
-            seen.add(name)
-            paths = [path for path in package.files or () if not {"..", "__pycache__"} & set(path.parts)]
-            if not paths or any(path.suffix in (".so", ".pth") for path in paths):
-                return None
-            files |= {str(path): path.read_binary() for path in paths if path.name not in _INSTALLER_FILES}
-            due += map(Requirement, package.requires or ())
-        except (metadata.PackageNotFoundError, OSError):
-            return None
-    return files
+        raise BadScript(str(fault).partition("\n")[0], field=str(path), fix=fix) from None
 
 
 def _named_files(sources: dict[str, bytes]) -> Iterator[str]:

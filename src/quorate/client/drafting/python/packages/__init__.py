@@ -1,0 +1,15 @@
+"""Chooses the pure Python packages that travel with a script. No code of a package runs on this machine.
+
+    choice.py       the way in: decides what a script needs
+    gathering.py    collects the packages of one job from the sources below
+    block.py        what the script declares in its `# /// script` block
+    project.py      what pyproject.toml, requirements.txt and a lock file declare
+    environments.py where the user's Pythons keep their packages
+    installed.py    packages from there
+    wheels.py       packages from pip's index, and their cache
+    resolution.py   the versions that fit each other and a runtime
+    package.py      what all of these know of one package
+
+A small script must not wait for `packaging` or `resolvelib`. So `choice` and `project` import the others only when
+they need them.
+"""

@@ -1,0 +1,32 @@
+"""Reads the `# /// script` block of a script (PEP 723)."""
+
+from __future__ import annotations
+
+import re
+
+import msgspec
+from packaging.requirements import Requirement
+from packaging.specifiers import SpecifierSet
+
+from quorate.errors import BadScript
+
+_BLOCK = re.compile(r"(?m)^# /// script\n((?:#(?: .*)?\n)*?)# ///$")
+
+
+class _Block(msgspec.Struct, rename="kebab"):
+    dependencies: list[str] = []
+    requires_python: str = ""
+
+
+def declared(path: str, source: bytes) -> tuple[list[Requirement], SpecifierSet]:
+    """The packages and the versions of Python that the block asks for."""
+    blocks = _BLOCK.findall(source.decode("utf-8-sig", "replace").replace("\r\n", "\n"))
+    fix = 'write the lines `# /// script`, `# dependencies = ["NAME"]` and `# ///`, once'
+    if len(blocks) != 1:
+        raise BadScript(f"{len(blocks)} complete `# /// script` blocks", field=path, limit="1", fix=fix)
+    try:
+        block = msgspec.toml.decode(re.sub(r"(?m)^# ?", "", blocks[0]), type=_Block)
+        return list(map(Requirement, block.dependencies)), SpecifierSet(block.requires_python)
+    except (msgspec.MsgspecError, ValueError) as fault:
+        reason = str(fault).partition("\n")[0]
+        raise BadScript(f"its `# /// script` block is wrong: {reason}", field=path, fix=fix) from None

@@ -1,0 +1,128 @@
+"""Decides which packages a script needs, and which runtimes are right with them.
+
+All that the script's block declares travels. Beyond that, only an import that no runtime has makes a package travel.
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.client.drafting.python.checks import ImportedModule, ScriptFault
+from quorate.client.drafting.python.packages.project import COMPILED, Project, nearest_project, normalised
+from quorate.client.drafting.python.reading import Reach
+from quorate.execute.runtimes.published import PublishedRuntime
+
+_PACKAGE_OF = {
+    "PIL": "pillow",
+    "attr": "attrs",
+    "bs4": "beautifulsoup4",
+    "dateutil": "python-dateutil",
+    "mpl_toolkits": "matplotlib",
+    "pylab": "matplotlib",
+    "sklearn": "scikit-learn",
+    "yaml": "pyyaml",
+}
+"""The modules of the runtimes whose packages have other names."""
+
+
+class Importer(NamedTuple):
+    """A script that lies in `folder`. Without one, only its block counts, and nothing else of this machine. One that
+    `is_running` is part of this process, as a function is."""
+
+    path: str
+    source: bytes
+    folder: Path | None
+    is_running: bool = False
+
+    @property
+    def has_block(self) -> bool:
+        return b"# /// script" in self.source.removeprefix(b"\xef\xbb\xbf").splitlines()
+
+
+class ChosenPackages(NamedTuple):
+    """`files` belong into the job's packages. The best of `runtimes` is the last. `refused` says for a module why its
+    package cannot travel."""
+
+    files: dict[str, bytes]
+    runtimes: list[PublishedRuntime]
+    refused: dict[str, ScriptFault]
+
+
+def packages_for(
+    script: Importer, imported: Sequence[ImportedModule], runtimes: list[PublishedRuntime], note: Callable[[str], None]
+) -> ChosenPackages:
+    """`imported` has the imports that are not the user's own. `runtimes` has the smallest first. Raises a UserError if
+    the block cannot be honoured."""
+    strongest = {one.name: one for one in sorted(imported[::-1], key=lambda one: one.reach)}
+    foreign = [one for name, one in strongest.items() if name not in (*sys.stdlib_module_names, "quorate", "__main__")]
+    project = nearest_project(script.folder) if script.folder and not script.has_block else None
+    chosen = ChosenPackages({}, runtimes, {})
+    if script.has_block or (script.folder and any(_is_in_none(one.name, runtimes) for one in foreign)):
+        from quorate.client.drafting.python.packages.gathering import Gathering  # slow to import
+
+        gathering = Gathering(script, project, runtimes)
+        if script.has_block:
+            compiled = {package_of(one.name) for one in foreign if one.reach is Reach.SURELY} & COMPILED
+            gathering.add_block(compiled)
+        gathering.runtimes = _having_most(foreign, gathering.runtimes, gathering.modules)
+        lacking = [one for one in foreign if _is_in_none(one.name, gathering.runtimes)]
+        refused = gathering.add_imports(lacking) if script.folder else {}
+        gathering.report(note)
+        chosen = ChosenPackages(gathering.files(), gathering.runtimes, refused)
+    if project:
+        possible = _having_most(foreign, chosen.runtimes, {path.partition("/")[0] for path in chosen.files})
+        chosen = chosen._replace(runtimes=_by_python(project, chosen.runtimes, possible, note))
+        _note_versions(project, {package_of(one.name) for one in foreign if one.reach}, possible[-1], note)
+    return chosen
+
+
+def package_of(module: str) -> str:
+    """Of a module that a runtime has."""
+    return _PACKAGE_OF.get(module, normalised(module))
+
+
+def _is_in_none(module: str, runtimes: list[PublishedRuntime]) -> bool:
+    return not any(module in each.modules for each in runtimes)
+
+
+def _having_most(
+    imported: list[ImportedModule], runtimes: list[PublishedRuntime], brought: set[str]
+) -> list[PublishedRuntime]:
+    needed = {one.name for one in imported if one.reach} - brought
+    return [each for each in runtimes if not any(needed - each.modules > needed - other.modules for other in runtimes)]
+
+
+def _by_python(
+    project: Project, runtimes: list[PublishedRuntime], possible: list[PublishedRuntime], note: Callable[[str], None]
+) -> list[PublishedRuntime]:
+    """A project's `requires-python` says which runtime is better. It refuses none: few scripts depend on it."""
+    lowest = re.fullmatch(r"(?:>= *3\.(\d+)(?:\.0)?(?:, *<4(?:\.0)*)?)?", project.pythons)
+    if lowest and int(lowest[1] or 0) <= int(possible[-1].runtime.version.partition(".")[2]):
+        return runtimes  # the usual form, which is not worth the time to import `packaging`
+    from packaging.specifiers import InvalidSpecifier, SpecifierSet
+
+    try:
+        allowed = [each for each in possible if SpecifierSet(project.pythons).contains(each.runtime.version)]
+    except InvalidSpecifier:
+        return runtimes
+    if not allowed:
+        note(f"pyproject.toml asks for Python {project.pythons}; the script runs on {possible[-1].title}")
+    return sorted(runtimes, key=allowed.__contains__)
+
+
+def _note_versions(project: Project, names: set[str], runtime: PublishedRuntime, note: Callable[[str], None]) -> None:
+    """One line on the packages that the runtime has in another version than the project asks for."""
+    others = []
+    for name in sorted(names & runtime.packages.keys()):
+        if any(re.search("[<>=]", line) for line in project.bound_lines(name)):
+            from quorate.client.drafting.python.packages.package import allows, applies
+
+            version, bounds = runtime.packages[name], project.bounds(name)
+            unmet = [bound for bound in bounds if applies(bound, runtime) and not allows(bound, version)]
+            others += [f"{name} {version} (not {bound.specifier})" for bound in unmet[:1]]
+    if others:
+        note(f"the runtime has other versions than your project asks for, and uses them: {', '.join(others)}")

@@ -1,0 +1,93 @@
+"""One version of a package, wherever it comes from, and whether it fits a runtime."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from email.parser import HeaderParser
+
+from packaging.requirements import InvalidRequirement, Requirement
+from packaging.specifiers import InvalidSpecifier, SpecifierSet
+from packaging.utils import canonicalize_name
+from packaging.version import InvalidVersion
+
+from quorate.execute.runtimes.published import PublishedRuntime
+
+COMPILED_FIX = "use a pure Python package or one that the runtime has, or --container"
+
+
+@dataclass(frozen=True)
+class Package:
+    """`name` is normalised. `sizes` has the bytes of each file by its path in the job's packages, and `read` gets one.
+    `extras` are those that somebody asked for. `origin` is the folder in which it is installed, if it is."""
+
+    name: str
+    version: str = ""
+    needs: tuple[Requirement, ...] = ()
+    pythons: SpecifierSet = field(default_factory=SpecifierSet)
+    sizes: Mapping[str, int] = field(default_factory=dict)
+    read: Callable[[], dict[str, bytes]] = dict
+    extras: frozenset[str] = frozenset()
+    origin: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.name} {self.version}".strip()
+
+    @property
+    def modules(self) -> set[str]:
+        return {path.partition("/")[0].removesuffix(".py") for path in self.sizes}
+
+    def needs_in(self, runtime: PublishedRuntime) -> list[Requirement]:
+        return [need for need in self.needs if applies(need, runtime, self.extras)]
+
+
+def described(metadata: str) -> Package:
+    """A package without its files, from the text of its METADATA. Old packages have lines that no tool reads today."""
+    headers, needs, pythons = HeaderParser().parsestr(metadata.partition("\n\n")[0]), [], SpecifierSet()
+    for line in headers.get_all("Requires-Dist", []):
+        with suppress(InvalidRequirement):
+            needs.append(Requirement(line))
+    with suppress(InvalidSpecifier):
+        pythons = SpecifierSet(headers.get("Requires-Python", ""))
+    return Package(canonicalize_name(headers.get("Name", "")), headers.get("Version", ""), tuple(needs), pythons)
+
+
+def name_of(requirement: Requirement) -> str:
+    return canonicalize_name(requirement.name)
+
+
+def allows(requirement: Requirement, version: str) -> bool:
+    try:
+        return not requirement.specifier or requirement.specifier.contains(version, prereleases=True)
+    except InvalidVersion:
+        return False
+
+
+def applies(requirement: Requirement, runtime: PublishedRuntime, extras: Iterable[str] = ()) -> bool:
+    version = runtime.runtime.version
+    guest = {
+        "python_version": version,
+        "python_full_version": f"{version}.0",
+        "implementation_version": f"{version}.0",
+        "sys_platform": "wasi",
+        "platform_system": "wasi",
+        "platform_machine": "wasm32",
+        "platform_release": "0",
+    }
+    marker = requirement.marker
+    return marker is None or any(marker.evaluate({**guest, "extra": extra}) for extra in ("", *extras))
+
+
+def also_fit(packages: Iterable[Package], chosen_for: PublishedRuntime, other: PublishedRuntime) -> bool:
+    """Whether packages that were chosen for one runtime are right in another. Its own version of a package counts,
+    because it may have imported that already."""
+    for package in packages:
+        met = package.needs_in(chosen_for)
+        for need in package.needs_in(other):
+            version = other.packages.get(name_of(need))
+            if not (allows(need, version) if version else need in met):
+                return False
+        if not package.pythons.contains(other.runtime.version):
+            return False
+    return True

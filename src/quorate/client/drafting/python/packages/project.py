@@ -1,0 +1,174 @@
+"""Reads what a project declares: pyproject.toml, with Poetry's tables, requirements.txt, and the pins of a lock file.
+
+A project lists more than one script needs. So its lines stay text until one is asked for, and a line or a file that
+cannot be read stops nothing by itself.
+"""
+
+from __future__ import annotations
+
+import codecs
+import os
+import re
+import stat
+import tomllib
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import cached_property
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from packaging.requirements import Requirement
+
+FILE_BYTES_MAX = 2**24
+COMPILED = frozenset(
+    {"contourpy", "kiwisolver", "lxml", "markupsafe", "matplotlib", "numpy", "pandas", "pillow", "pyyaml", "regex"}
+    | {"scikit-learn", "scipy", "statsmodels"}
+)
+"""The larger runtime has these. Asking pip in vain for the smaller one would cost seconds."""
+_NAME = re.compile(r"[A-Za-z0-9][\w.-]*(?=\s*($|[\[(<>=!~;@]))")
+_INCLUDE = re.compile(r"(-r|-c|--requirement|--constraint)[\s=]*(.+)")
+
+
+def normalised(name: str) -> str:
+    return re.sub(r"[-_.]+", "-", name).lower()
+
+
+def folders_above(folder: Path) -> Iterator[Path]:
+    """The folder and those above it that can belong to its project: not beyond a repository or the home folder, and
+    none that all users share, such as /tmp."""
+    for each in (folder, *folder.parents):
+        with suppress(OSError):
+            if each != folder and each.stat().st_mode & stat.S_ISVTX:
+                return
+        yield each
+        if os.path.lexists(each / ".git") or str(each) == os.path.expanduser("~"):
+            return
+
+
+def nearest_project(folder: Path) -> Project | None:
+    for each in folders_above(folder):
+        project = Project(each)
+        for name, read in (("pyproject.toml", project.read_pyproject), ("requirements.txt", project.read_requirements)):
+            if os.path.isfile(each / name):
+                read(each / name)
+        if project.lines or project.name or project.faults:
+            return project
+    return None
+
+
+class Project:
+    """`lines` has the requirements of each package by its normalised name, and `places` the name of their file.
+    `faults` has each file and line that cannot be read, with the reason."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self.name = self.pythons = ""
+        self.lines: dict[str, list[str]] = {}
+        self.places: dict[str, str] = {}
+        self.faults: list[tuple[Path, str]] = []
+        self._constraints: dict[str, list[str]] = {}
+        self._read: set[str] = set()
+
+    def bound_lines(self, name: str) -> list[str]:
+        """All that limits the version of a package, also if only another package needs it."""
+        return [*self.lines.get(name, ()), *self._constraints.get(name, ()), *self._pins.get(name, ())]
+
+    def bounds(self, name: str) -> list[Requirement]:
+        from packaging.requirements import InvalidRequirement, Requirement
+
+        found = []
+        for line in self.bound_lines(name):
+            with suppress(InvalidRequirement):
+                found.append(Requirement(line))
+        return found
+
+    @cached_property
+    def _pins(self) -> dict[str, list[str]]:
+        """A lock file can have megabytes, which tomllib would read for a second. A package with several versions, for
+        several Pythons, gets no pin."""
+        versions: dict[str, list[str]] = {}
+        for path in [self.folder / name for name in ("uv.lock", "poetry.lock") if (self.folder / name).is_file()][:1]:
+            for name, version in re.findall(r'\[\[package]]\nname = "(.+)"\nversion = "(.+)"', self._text(path)):
+                versions.setdefault(normalised(name), []).append(f"{name}=={version}")
+        return {name: lines for name, lines in versions.items() if len(lines) == 1}
+
+    def read_pyproject(self, path: Path) -> None:
+        try:
+            tables = tomllib.loads(self._text(path))
+            project, poetry = tables.get("project", {}), tables.get("tool", {}).get("poetry", {})
+            self.name = normalised(project.get("name") or poetry.get("name") or "")
+            listed = dict(poetry.get("dependencies", {}))
+            self.pythons = str(project.get("requires-python") or _poetry_bounds(listed.pop("python", "*")))
+            for line in project.get("dependencies") or [_poetry_line(*entry) for entry in listed.items()]:
+                self._add(line, path, self.lines)
+            # Groups and extras may exclude each other, so the first line of a package counts.
+            groups = [*project.get("optional-dependencies", {}).values(), *tables.get("dependency-groups", {}).values()]
+            for group in poetry.get("group", {}).values():
+                groups.append([_poetry_line(*entry) for entry in group.get("dependencies", {}).items()])
+            for line in (line for group in groups for line in group if isinstance(line, str)):
+                self._add(line, path, self.lines, is_optional=True)
+        except tomllib.TOMLDecodeError as fault:
+            self.faults.append((path, str(fault)))
+        except (AttributeError, TypeError, ValueError, LookupError):
+            self.faults.append((path, "a table or a list of dependencies has the wrong type"))
+
+    def read_requirements(self, path: Path, *, only_limits: bool = False) -> None:
+        if os.path.realpath(path) in self._read:
+            return
+        self._read.add(os.path.realpath(path))
+        for whole in self._text(path).replace("\\\n", " ").splitlines():
+            line = re.sub(r"(^|\s)#.*|\s--(hash|config-settings|global-option)\b.*", "", whole).strip()
+            if included := _INCLUDE.fullmatch(line):
+                limits = only_limits or included[1] in ("-c", "--constraint")
+                self.read_requirements(path.parent / included[2].strip("\"'"), only_limits=limits)
+            elif egg := re.search(r"(\S+)#egg=([\w.-]+)", line):
+                self._add(f"{egg[2]} @ {egg[1]}", path, self.lines)
+            elif line and not line.startswith(("-", ".", "/")):  # an option, or a folder of the user
+                self._add(line, path, self._constraints if only_limits else self.lines)
+
+    def _add(self, line: str, path: Path, lines: dict[str, list[str]], *, is_optional: bool = False) -> None:
+        named = _NAME.match(line.strip())
+        if not named:
+            self.faults.append((path, f"{re.sub(r'//[^/]*@', '//', line)[:60]!r} names no package"))
+        elif not (is_optional and normalised(named[0]) in lines):
+            lines.setdefault(normalised(named[0]), []).append(line.strip())
+            self.places.setdefault(normalised(named[0]), path.name)
+
+    def _text(self, path: Path) -> str:
+        """PowerShell writes UTF-16 for `pip freeze > requirements.txt`."""
+        try:
+            if not path.is_file():
+                raise FileNotFoundError(0, "it is no file")
+            with path.open("rb") as file:
+                data = file.read(FILE_BYTES_MAX)
+        except OSError as fault:
+            self.faults.append((path, str(fault.strerror)))
+            return ""
+        is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+        return data.decode("utf-16" if is_wide else "utf-8-sig", "replace").replace("\r\n", "\n")
+
+
+def _poetry_line(name: str, wish: Any) -> str:
+    if isinstance(wish, list):  # one for each Python or platform
+        return name
+    table = {"version": wish} if isinstance(wish, str) else wish
+    if address := table.get("git") or table.get("path") or table.get("url"):
+        return f"{name} @ file:{address}"
+    extras = f"[{','.join(table['extras'])}]" if table.get("extras") else ""
+    marker = f"; {table['markers']}" if "markers" in table else ""
+    return f"{name}{extras}{_poetry_bounds(table.get('version', '*'))}{marker}"
+
+
+def _poetry_bounds(text: str) -> str:
+    """Poetry's `^1.2`, `~1.2` and `1.2` in the standard form. That has no `||`, so alternatives limit nothing."""
+    bounds = []
+    for sign, version in () if "|" in text else re.findall(r"([\^~<>=!]*)\s*(\d[\w.*+!-]*)", text):
+        if sign in ("^", "~"):
+            numbers = [int(number) for number in re.findall(r"(?:^|\.)(\d+)", version)]
+            first = next((place for place, number in enumerate(numbers) if number), len(numbers) - 1)
+            kept = first if sign == "^" else min(1, len(numbers) - 1)
+            bounds += [f">={version}", "<" + ".".join(map(str, [*numbers[:kept], numbers[kept] + 1]))]
+        else:
+            bounds.append(("==" if sign in ("", "=") else sign) + version)
+    return ",".join(bounds)

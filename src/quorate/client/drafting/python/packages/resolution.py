@@ -1,0 +1,169 @@
+"""Lets resolvelib choose versions that fit each other and a runtime. What the runtime has is fixed."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Any, NamedTuple
+
+from packaging.requirements import Requirement
+from resolvelib import AbstractProvider, BaseReporter, ResolutionImpossible, ResolutionTooDeep, Resolver
+
+from quorate.client.drafting.python.packages.package import COMPILED_FIX, Package, allows, applies, name_of
+from quorate.client.drafting.python.packages.project import COMPILED
+from quorate.client.drafting.python.packages.wheels import Index, NoWheel
+from quorate.errors import MissingPackage
+from quorate.execute.runtimes.published import PublishedRuntime
+
+VERSIONS_MAX = 30
+"""Of one package. Each costs a download."""
+ROUNDS_MAX = 2000
+_Key = tuple[str, frozenset[str]]
+"""A package with extras is a node of its own, which needs the same version without them."""
+
+
+class Supply(NamedTuple):
+    """Where versions come from. Those of `fixed` travel already. `bounds` hold only for a package that is needed.
+    `installed` gives the user's pure copy of a package, which serves if the index has no wheel."""
+
+    index: Index
+    fixed: Mapping[str, Package] = {}
+    bounds: Callable[[str], Sequence[Requirement]] = lambda name: ()
+    installed: Callable[[str], Package | None] = lambda name: None
+
+
+def resolved(wanting: Package, runtime: PublishedRuntime, supply: Supply) -> dict[str, Package]:
+    """What must travel for the needs of `wanting`, which stands for a script or a project. Raises MissingPackage."""
+    provider = _Provider(runtime, supply)
+    try:
+        result = Resolver(provider, BaseReporter()).resolve(wanting.needs_in(runtime), max_rounds=ROUNDS_MAX)
+    except ResolutionImpossible as fault:
+        raise provider.refusal([(cause.parent or wanting, cause.requirement) for cause in fault.causes]) from None
+    except ResolutionTooDeep:
+        what = f"no versions of the packages of {wanting} were found that fit each other"
+        raise MissingPackage(what, field="dependencies", fix="give each a lowest version") from None
+    chosen: dict[str, Package] = {}
+    for (name, extras), package in result.mapping.items():
+        if name not in runtime.packages:
+            chosen[name] = replace(package, extras=extras | chosen.get(name, package).extras)
+    return dict(sorted(chosen.items()))
+
+
+class _Provider(AbstractProvider[Requirement, Package, _Key]):
+    def __init__(self, runtime: PublishedRuntime, supply: Supply) -> None:
+        self._runtime, self._supply = runtime, supply
+        self._fixed = {**supply.fixed, **{name: Package(name, version) for name, version in runtime.packages.items()}}
+        self._seen: dict[str, dict[str, Package]] = {}
+        self._lacking: dict[str, NoWheel] = {}
+
+    def identify(self, requirement_or_candidate: Requirement | Package) -> _Key:
+        one = requirement_or_candidate
+        return one.name if isinstance(one, Package) else name_of(one), frozenset(one.extras)
+
+    def get_preference(self, identifier: _Key, *_: Any, **__: Any) -> tuple[bool, str, list[str]]:
+        return identifier[0] not in self._fixed, identifier[0], sorted(identifier[1])
+
+    def is_satisfied_by(self, requirement: Requirement, candidate: Package) -> bool:
+        return allows(requirement, candidate.version)
+
+    def get_dependencies(self, candidate: Package) -> list[Requirement]:
+        plain = [Requirement(f"{candidate.name}=={candidate.version}")] if candidate.extras else []
+        return plain + candidate.needs_in(self._runtime)
+
+    def find_matches(
+        self,
+        identifier: _Key,
+        requirements: Mapping[_Key, Iterator[Requirement]],
+        incompatibilities: Mapping[_Key, Iterator[Package]],
+    ) -> Callable[[], Iterator[Package]]:
+        name, extras = identifier
+        needs, failed = list(requirements[identifier]), {each.version for each in incompatibilities[identifier]}
+        if name not in self._fixed:
+            needs += self._bounds(name)
+        return lambda: (
+            replace(package, extras=extras)
+            for package in ([self._fixed[name]] if name in self._fixed else self._versions(name, needs))
+            if package.version not in failed and all(allows(need, package.version) for need in needs)
+        )
+
+    def _bounds(self, name: str) -> list[Requirement]:
+        return [bound for bound in self._supply.bounds(name) if applies(bound, self._runtime)]
+
+    def _versions(self, name: str, needs: list[Requirement]) -> Iterator[Package]:
+        """Those that are here already, and then one download after another, the newest first."""
+        if any(need.url for need in needs):
+            fix = "give its name alone; PIP_FIND_LINKS can name a folder of wheels"
+            raise MissingPackage(f"{name} is given by an address", field="dependencies", fix=fix)
+        if name in COMPILED:
+            raise self._compiled(name, "use the runtime python")
+        python, seen = self._runtime.runtime.version, self._seen.setdefault(name, {})
+        bounds = {str(bound) for need in needs for bound in need.specifier}
+        tried = [each for each in seen.values() if all(allows(need, each.version) for need in needs)]
+        yield from tried
+        while len(tried) < VERSIONS_MAX and not (tried and any(_is_exact(bound) for bound in bounds)):
+            others = sorted(bounds | {f"!={each.version}" for each in tried})
+            found = self._supply.index.newest(name, ",".join(others), python)
+            if isinstance(found, NoWheel):
+                yield from () if tried else self._without_wheel(name, needs, found)
+                return
+            tried.append(found)
+            if found.pythons.contains(python):
+                yield seen.setdefault(found.version, found)
+            else:
+                self._lacking[name] = NoWheel("python")
+
+    def _without_wheel(self, name: str, needs: list[Requirement], no: NoWheel) -> list[Package]:
+        copy = self._supply.installed(name)
+        if copy and all(allows(need, copy.version) for need in needs):
+            return [copy] if copy.pythons.contains(self._runtime.runtime.version) else []
+        if no.cause == "compiled":  # going back until nothing compiled is needed would end at a version of long ago
+            raise self._compiled(name, COMPILED_FIX)
+        self._lacking[name] = no
+        if no.cause == "unreachable":
+            raise self._not_found(name, needs)
+        return []
+
+    def _compiled(self, name: str, fix: str) -> MissingPackage:
+        seen = (each for versions in self._seen.values() for each in versions.values())
+        user = next((each for each in seen if name in map(name_of, each.needs_in(self._runtime))), None)
+        what = f"{user} needs {name}, which" if user else name
+        reason = f"{what} is compiled or has no pure wheel, and the runtime {self._runtime.name} lacks it"
+        return MissingPackage(reason, field="dependencies", fix=fix)
+
+    def _not_found(self, name: str, needs: Iterable[Requirement]) -> MissingPackage:
+        bounds = ",".join(sorted({str(bound) for need in needs for bound in need.specifier}))
+        fix = "check its name and version, and that pip reaches its index"
+        said = self._lacking[name].said
+        return MissingPackage(f"pip did not find {name}{bounds}: {said}", field="dependencies", fix=fix)
+
+    def refusal(self, causes: list[tuple[Package, Requirement]]) -> MissingPackage:
+        """Says who wants what, for the first package that cannot be had."""
+        name = name_of(causes[0][1])
+        causes = [(user, need) for user, need in causes if name_of(need) == name]
+        newest = {user.name: f"{user} needs {name}{need.specifier}" for user, need in reversed(causes)}
+        wishes = [f"{user} needs {name}{need.specifier}" for user, need in causes if not user.version]
+        wishes = list(dict.fromkeys([*wishes, *reversed(newest.values())]))
+        if name in self._runtime.packages:
+            version = self._runtime.packages[name]
+            user, need = next((cause for cause in causes if not allows(cause[1], version)), causes[0])
+            what = f"{name}{need.specifier} is needed{f' by {user}' if user.version else ''}"
+            fix = (
+                f"allow another version of {user.name}" if user.version else f"write {name}=={version}, or {name} alone"
+            )
+            what = f"{what}, but the runtime {self._runtime.name} has {version}"
+            return MissingPackage(what, field="dependencies", fix=fix)
+        wishes += [f"the project allows {name}{bound.specifier}" for bound in self._bounds(name) if bound.specifier]
+        if name in self._fixed:
+            wishes.append(f"{self._fixed[name]} is chosen already")
+        no = self._lacking.get(name)
+        if no and no.cause == "python":
+            what = f"{wishes[0]}, which does not run on the runtime {self._runtime.title}"
+            return MissingPackage(what, field="dependencies", fix="allow another version of it")
+        if no and len(wishes) == 1:
+            return self._not_found(name, [need for _, need in causes])
+        what = f"no version of {name} fits: {', and '.join(wishes)}"
+        return MissingPackage(what, field="dependencies", fix="allow more versions of one of them")
+
+
+def _is_exact(bound: str) -> bool:
+    return bound.startswith("==") and not bound.endswith("*")
