@@ -4,7 +4,6 @@ it."""
 from __future__ import annotations
 
 import ast
-import sys
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
@@ -12,6 +11,7 @@ from typing import NamedTuple
 from quorate import guest
 from quorate.client.drafting.files import Named, placed
 from quorate.client.drafting.python.checks import ImportedModule, ScriptFault, problems_in
+from quorate.client.drafting.python.packages.choice import Importer, packages_for
 from quorate.client.drafting.python.reading import PythonFile, Reach, parsed
 from quorate.client.drafting.sources import content_of
 from quorate.errors import BadScript
@@ -24,7 +24,8 @@ WARNINGS_MAX = 3
 
 class Script(NamedTuple):
     """`path` is its place in the job. Its imports start from `folder` on this machine. The rest is for a function: its
-    name, the `package` and the `whole` source of its module, and the modules that its arguments need."""
+    name, the `package` and the `whole` source of its module, and the modules that its arguments need. A script that
+    `is_alone` gets no package from its project or from this machine."""
 
     path: str
     source: bytes
@@ -33,6 +34,7 @@ class Script(NamedTuple):
     package: str = ""
     whole: bytes = b""
     needs: tuple[str, ...] = ()
+    is_alone: bool = False
 
 
 class PackedScript(NamedTuple):
@@ -52,25 +54,23 @@ def packed_script(script: Script, runtime: str, sent: Sequence[str], note: Calla
     """`runtime` is a name, or empty for any. `sent` has the paths of the job's other files. Raises BadScript or
     MissingPackage."""
     runtimes = [runtime_named(runtime)] if runtime else list(published())
-    packages, is_newer, whole = dict[str, bytes](), False, script.whole or script.source
-    if b"# /// script" in whole.splitlines():
-        from quorate.client.drafting.python import dependencies  # slow to import
-
-        wanted, pythons = dependencies.declared(script.path, whole)
-        is_newer = not pythons.contains("{}.{}.{}".format(*sys.version_info))
-        packages, runtimes = dependencies.resolved(wanted, pythons, runtimes)
-    sources = ScriptSources(script, sent, is_newer)
+    whole = script.whole or script.source
+    importer = Importer(script.path, whole, None if script.is_alone else script.folder, bool(script.function))
+    sources = ScriptSources(script, sent, is_newer=importer.has_block and b"requires-python" in whole)
+    own = {name for path in sent if path.endswith(".py") for name in path[:-3].split("/")}
+    foreign = [module for module in sources.imported if module.name not in own]
+    packages, runtimes, refused = packages_for(importer, foreign, runtimes, note)
     if script.function or any(module.name == "quorate" for module in sources.imported):
         names = "*.py" if script.function else "__init__.py"
         packages |= {f"quorate/{path.name}": path.read_bytes() for path in Path(guest.__file__).parent.glob(names)}
     brought = {path.partition("/")[0].removesuffix(".py") for path in packages}
-    brought |= {name for path in sent if path.endswith(".py") for name in path[:-3].split("/")}
     # The lists of the runtimes have only public modules.
-    needed = [module for module in sources.imported if module.name not in brought and not module.name.startswith("_")]
+    needed = [module for module in foreign if module.name not in brought and not module.name.startswith("_")]
     lacks = {each.name: [module for module in needed if module.name not in each.modules] for each in runtimes}
     worst = {name: sorted((each.reach for each in found if each.reach), reverse=True) for name, found in lacks.items()}
     best = [each for each in reversed(runtimes) if worst[each.name] == min(worst.values())]
-    report_faults([*(module.missing(best[0].name) for module in lacks[best[0].name]), *sources.problems], note)
+    missing = [refused.get(module.name) or module.missing(best[0].name) for module in lacks[best[0].name]]
+    report_faults([*missing, *sources.problems], note)
     return PackedScript(sources.files | {PACKAGES + path: content for path, content in packages.items()}, best)
 
 
