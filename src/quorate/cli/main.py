@@ -47,10 +47,12 @@ def interrupted(given: list[str]) -> int:
 def _run(given: list[str]) -> int:
     from cyclopts import CycloptsError
 
+    from quorate.cli import question
     from quorate.cli.tree import app
     from quorate.cli.usage import WrongUsage, usage_line
     from quorate.errors import QuorateError
 
+    question.typed[:] = given
     # `app.meta` only takes --home and --as out, and doubles the time of reading the command line.
     reader = app.meta if any(word.partition("=")[0] in ("--home", "--as") for word in _own(given)) else app
     try:
@@ -93,7 +95,10 @@ def _name_options(error: QuorateError) -> None:
     import re
 
     from quorate.cli.options import OPTION_OF_FIELD
+    from quorate.errors import UnsentFiles
 
+    if isinstance(error, UnsentFiles):  # its fix is the user's own command, which may name fuel.csv
+        return
     fields = "|".join(rf"(?<!-)\b{name}\b" for name in OPTION_OF_FIELD)
     error.field = OPTION_OF_FIELD.get(error.field, error.field).removeprefix("--")
     error.fix = re.sub(fields, lambda found: OPTION_OF_FIELD[found[0]], error.fix)
