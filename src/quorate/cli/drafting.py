@@ -192,6 +192,7 @@ def request_of(options: JobOptions, words: Sequence[str]) -> RunRequest:
         repeatable=options.repeatable,
         one_in=options.one_in,
         public=options.public,
+        anonymous=options.anonymous,
         without=options.without,
         limits=limits_of(options),
         needed="send" if options.send_needed else "skip" if options.skip_missing else "ask",

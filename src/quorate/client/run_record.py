@@ -6,6 +6,7 @@ from __future__ import annotations
 import glob
 import os
 import shlex
+import time
 from collections.abc import Iterator, Sequence
 from itertools import islice
 from pathlib import Path
@@ -67,6 +68,12 @@ class RunRecord:
         lines = (
             [line.replace("--seed N", "seed=N").replace("command", "call") for line in lines] if in_python else lines
         )
+        if "zone" in self._texts and set(time.tzname) != {"UTC"}:
+            option = 'env={"TZ": ZONE}' if in_python else "--env TZ=ZONE"
+            lines.append(f"its local time was UTC, because your time zone did not travel; {option} sends one")
+        if unsent := [name for name in self._of("variables") if name in os.environ]:
+            option = "env=" if in_python else f"--env {printable(unsent[0])}"
+            lines.append(f"it looked for the variable {some(unsent)}, which is set here only; {option} sends it")
         if removed := [path for path in map(_inner, self._of("removed")) if path in self._sent]:
             lines.append(f"it removed or renamed {some(removed)}, in the job only; on this machine that is not done")
         return lines

@@ -22,6 +22,7 @@ from quorate.client.drafting.files import Named, gathered, listed
 from quorate.client.drafting.programs import is_command
 from quorate.client.drafting.python.script import Script, packed_script, script_at
 from quorate.client.drafting.python.starter import STARTER, Start, starter_file
+from quorate.client.drafting.python.world import world_parts
 from quorate.client.drafting.sources import module_of
 from quorate.client.drafting.toolchains import built
 from quorate.client.drafting.unsent import origin_of, send_unsent
@@ -60,6 +61,8 @@ class RunRequest:
     one_in: int | None = None
     """Of a model: the client runs one job in so many again itself."""
     public: bool = False
+    anonymous: bool = False
+    """Keeps the time zone and the times of change on this machine."""
     without: Sequence[str] = ()
     limits: AskedLimits = field(default_factory=AskedLimits)
     needed: Literal["ask", "send", "skip"] = "ask"
@@ -101,6 +104,8 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
         return model_builder(request, started(request))
     read_ns = time.time_ns()
     runnable = runnable or _runnable(request)
+    if request.seed is not None and not runnable.start:
+        raise InvalidField("only a Python script has a seed", field="seed", fix="leave it out")
     builder, workspace = runnable.builder, _workspace(request, runnable)
     _note_unsent(request, workspace)
     if not runnable.pure or workspace.files or workspace.environment or workspace.data:
@@ -138,6 +143,7 @@ def companions_of(request: RunRequest) -> dict[str, bytes]:
         ("arguments", request.arguments),
         ("array", len(request.inputs) != 1),
         ("without", request.without),
+        ("seed", request.seed is not None),
     ):
         if given:
             fix = "give its input with --input; several arrays go into one .npz"
@@ -171,7 +177,8 @@ def _workspace(request: RunRequest, runnable: Runnable) -> Workspace:
             fix = "give it another name: --file NAME=PATH"
             raise InvalidField(f"{file.path} would cover a file of the program", field="file", fix=fix)
     if runnable.start:
-        files[STARTER] = starter_file(runnable.start, _parts(request), files.values())
+        parts = world_parts(request, runnable.start.script, files.values()) | _parts(request)
+        files[STARTER] = starter_file(runnable.start, parts, files.values())
     environment = tuple(f"{name}={value}" for name, value in sorted(request.environment.items()))
     ordered = tuple(files[path] for path in sorted(files))
     name = STARTER if runnable.start else runnable.name

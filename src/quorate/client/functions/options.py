@@ -35,6 +35,7 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
     out: str | None = None
     name: str = ""
     runtime: str = ""
+    seed: int | None = None
     memory_mib: _Positive | None = None
     fuel: _Positive | None = None
     hours: Annotated[float, msgspec.Meta(gt=0, le=10**6)] | None = None
@@ -76,6 +77,7 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
             environment=self.env,
             inputs=inputs,
             runtime=self.runtime,
+            seed=self.seed,
             public=self.public,
             limits=AskedLimits(memory_bytes=self.memory_mib and self.memory_mib * MIB, fuel=self.fuel, run_ms=run_ms),
             needed="send" if self.send_needed else "skip" if self.skip_missing else "ask",
