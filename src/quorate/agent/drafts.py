@@ -97,7 +97,7 @@ def _is_command(program: bytes) -> bool:
 def _runtimes(
     path: str, source: bytes, runtime: str, sent: tuple[str, ...], memory_bytes: int | None
 ) -> tuple[tuple[Program, bytes], ...]:
-    files, runtimes = packed_script(Script(path, source, NOWHERE, is_alone=True), runtime, sent, lambda line: None)
+    files, runtimes, _ = packed_script(Script(path, source, NOWHERE, is_alone=True), runtime, sent, lambda line: None)
     if more := set(files) - {path, *sent}:
         fix = "import only what the runtime has, or what the step names as an input"
         raise BadText(f"needs {min(more)}, which the authorities have not signed", field=path, fix=fix)

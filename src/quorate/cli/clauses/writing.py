@@ -161,7 +161,7 @@ def _checked_files(file: Path, clause: Clause) -> dict[str, str]:
             require_provable_step(step, contents[step.program])
         elif step.kind == "script":
             script = Script(step.program, contents[step.program], (file.parent / step.program).resolve().parent)
-            packed, _ = packed_script(script._replace(is_alone=True), step.runtime, inputs, lambda line: None)
+            packed, *_ = packed_script(script._replace(is_alone=True), step.runtime, inputs, lambda line: None)
             if loose := sorted(set(packed) - {step.program, *inputs}):
                 said = f"{step.program} imports {loose[0]}, which no signature would bind"
                 raise errors.BadText(said, field=f"{file}: step {step.name}", fix=f'add "{loose[0]}" = "file" to input')

@@ -20,8 +20,9 @@ from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.files import Named, gathered, listed
 from quorate.client.drafting.programs import is_command
-from quorate.client.drafting.python.script import Script, packed_script, script_at
+from quorate.client.drafting.python.script import Script, packed_script
 from quorate.client.drafting.python.starter import STARTER, Start, starter_file
+from quorate.client.drafting.python.starting import is_python, script_of, start_of
 from quorate.client.drafting.python.world import world_parts
 from quorate.client.drafting.sources import module_of
 from quorate.client.drafting.toolchains import built
@@ -80,19 +81,20 @@ class RunRequest:
 
 class Runnable(NamedTuple):
     """A builder that has its program. `name` is the program's first argument, and `files` travel with it, such as a
-    script. A `pure` program has no use for a workspace. `start` is for a script."""
+    script. A `pure` program has no use for a workspace. `start` and its further `parts` are for a script."""
 
     builder: Builder
     name: str
     files: tuple[RunFile, ...] = ()
     pure: bool = False
     start: Start | None = None
+    parts: Mapping[str, object] = {}
 
 
 def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder:
     """A builder with program, input and limits. The caller may add a proof, a budget and demands. Without `runnable`,
     the name of the program says what it is. Raises a UserError."""
-    if request.runtime and Path(request.program).suffix != ".py":
+    if request.runtime and not is_python(request.program):
         raise InvalidField("only a Python script has a runtime", field="runtime", fix="leave it out")
     if request.container:
         request, runnable = _container(request)
@@ -178,7 +180,7 @@ def _workspace(request: RunRequest, runnable: Runnable) -> Workspace:
             raise InvalidField(f"{file.path} would cover a file of the program", field="file", fix=fix)
     if runnable.start:
         parts = world_parts(request, runnable.start.script, files.values()) | _parts(request)
-        files[STARTER] = starter_file(runnable.start, parts, files.values())
+        files[STARTER] = starter_file(runnable.start, {**parts, **runnable.parts}, files.values())
     environment = tuple(f"{name}={value}" for name, value in sorted(request.environment.items()))
     ordered = tuple(files[path] for path in sorted(files))
     name = STARTER if runnable.start else runnable.name
@@ -218,6 +220,8 @@ def _runnable(request: RunRequest) -> Runnable:
     path = Path(request.program)
     if is_function(request.program):
         return _function(request)
+    if is_python(request.program):
+        return python_runnable(request)
     return (_from_source if os.path.isdir(path) else BY_SUFFIX.get(path.suffix, _module))(request)
 
 
@@ -253,15 +257,14 @@ def _module(request: RunRequest) -> Runnable:
 
 def python_runnable(request: RunRequest, script: Script | None = None) -> Runnable:
     """A checked script with what it imports. Without `script`, it is the program of the request."""
-    script = script or script_at(request.program)
+    script = script or script_of(request.program, request.arguments)
     sent = [file.path for file in listed(request.files, request.folders)]
-    files, runtimes = packed_script(script, request.runtime, sent, request.note)
+    files, runtimes, own = packed_script(script, request.runtime, sent, request.note)
     memory = request.limits.memory_bytes
     fitting = [each for each in runtimes if memory is None or memory >= each.runtime.memory_bytes_min] or runtimes[-1:]
     builder = Builder().any_program(*((one.program, one.description) for each in fitting for one in each.editions))
-    start = Start(script.path, (os.path.dirname(script.path), ""), needs=script.needs)
-    start = start._replace(folders=("",), main=("quorate.calling",)) if script.function else start
-    return Runnable(builder, script.path, tuple(RunFile(*file) for file in files.items()), start=start)
+    start, parts = start_of(script, own)
+    return Runnable(builder, script.path, tuple(RunFile(*file) for file in files.items()), start=start, parts=parts)
 
 
 BY_SUFFIX: Mapping[str, Callable[[RunRequest], Runnable]] = {
@@ -270,6 +273,7 @@ BY_SUFFIX: Mapping[str, Callable[[RunRequest], Runnable]] = {
     ".go": _from_source,
     ".rs": _from_source,
     ".py": python_runnable,
+    ".ipynb": python_runnable,
 }
 """How a file becomes a program. A file with another suffix is read as a module."""
 MODEL_SUFFIX = ".onnx"

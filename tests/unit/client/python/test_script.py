@@ -27,7 +27,7 @@ def _own_folder(tmp_path, monkeypatch) -> None:
 def packed(text: str, runtime: str = "", sent=()):
     Path("job.py").write_text(text)
     notes: list[str] = []
-    files, runtimes = packed_script(script_at("job.py"), runtime, sent, notes.append)
+    files, runtimes, _ = packed_script(script_at("job.py"), runtime, sent, notes.append)
     return sorted(files), [each.name for each in runtimes], notes
 
 

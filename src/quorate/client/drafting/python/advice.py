@@ -7,6 +7,7 @@ import re
 import sys
 from typing import NamedTuple
 
+from quorate.client.drafting.python.own_folders import advice_on_own
 from quorate.execute.runtimes.published import published
 
 
@@ -103,6 +104,8 @@ def where_to_get(module: str) -> str:
             return f"--runtime {known.name} has it"
     if module in sys.stdlib_module_names:
         return "do without it, or use --container"
+    if own := advice_on_own(module):
+        return own
     return "name a pure Python package under `dependencies` in a `# /// script` block; a compiled one needs --container"
 
 

@@ -3,29 +3,35 @@ it."""
 
 from __future__ import annotations
 
-import ast
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path, PurePosixPath
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from quorate import guest
 from quorate.client.drafting.files import Named, placed
 from quorate.client.drafting.python.checks import ImportedModule, ScriptFault, problems_in
+from quorate.client.drafting.python.own_folders import Layout, advice_on_own, layout_of
+from quorate.client.drafting.python.own_modules import OwnModule, OwnModules
 from quorate.client.drafting.python.packages.choice import Importer, packages_for
-from quorate.client.drafting.python.reading import PythonFile, Reach, parsed
+from quorate.client.drafting.python.reading import PythonFile, Reach, syntax_of
 from quorate.client.drafting.sources import content_of
 from quorate.errors import BadScript
 from quorate.execute.runtimes.published import PublishedRuntime, published, runtime_named
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.workspace import PACKAGES, path_fault
 
+if TYPE_CHECKING:
+    from quorate.client.drafting.python.notebooks import Notebook
+
 WARNINGS_MAX = 3
+MODULE = "-m"
+"""The path of a script that is a module of the runtime. It is also Python's first argument while it looks for one."""
 
 
 class Script(NamedTuple):
-    """`path` is its place in the job. Its imports start from `folder` on this machine. The rest is for a function: its
-    name, the `package` and the `whole` source of its module, and the modules that its arguments need. A script that
-    `is_alone` gets no package from its project or from this machine."""
+    """`path` is its place in the job. It lies in `folder` on this machine, and in `package`. It `needs` modules that
+    its source does not name. A `function` has the `whole` source of its module. A script that `is_alone` gets no
+    package from its project or from this machine."""
 
     path: str
     source: bytes
@@ -35,19 +41,32 @@ class Script(NamedTuple):
     whole: bytes = b""
     needs: tuple[str, ...] = ()
     is_alone: bool = False
+    project: Layout | None = None
+    """Without it, imports start from `folder` alone."""
+    module: str = ""
+    """Its name, if it runs as `python -m` runs it."""
+    also: tuple[Path | str, ...] = ()
+    """Files and modules that it runs without an import, such as tests."""
+    notebook: Notebook | None = None
+
+    @property
+    def layout(self) -> Layout:
+        return self.project or Layout(self.folder, self.path.rpartition("/")[0])
 
 
 class PackedScript(NamedTuple):
-    """The files to send, and the runtimes that can run them, the richest first."""
+    """The files to send, and the runtimes that can run them, the richest first. `own` has the parsed sources."""
 
     files: dict[str, bytes]
     runtimes: list[PublishedRuntime]
+    own: OwnModules
 
 
 def script_at(named: Named) -> Script:
     path, source = placed(named)
     content = content_of(source, "program", INPUT_BYTES_MAX)
-    return Script(source.name if path_fault(path) else path, content, source.resolve().parent)
+    path, folder = source.name if path_fault(path) else path, source.resolve().parent
+    return Script(path, content, folder, project=layout_of(folder, path.rpartition("/")[0]))
 
 
 def packed_script(script: Script, runtime: str, sent: Sequence[str], note: Callable[[str], None]) -> PackedScript:
@@ -57,6 +76,7 @@ def packed_script(script: Script, runtime: str, sent: Sequence[str], note: Calla
     whole = script.whole or script.source
     importer = Importer(script.path, whole, None if script.is_alone else script.folder, bool(script.function))
     sources = ScriptSources(script, sent, is_newer=importer.has_block and b"requires-python" in whole)
+    runtimes = _new_enough(runtimes, sources.own.needs, script.path)
     own = {name for path in sent if path.endswith(".py") for name in path[:-3].split("/")}
     foreign = [module for module in sources.imported if module.name not in own]
     packages, runtimes, refused = packages_for(importer, foreign, runtimes, note)
@@ -69,9 +89,10 @@ def packed_script(script: Script, runtime: str, sent: Sequence[str], note: Calla
     lacks = {each.name: [module for module in needed if module.name not in each.modules] for each in runtimes}
     worst = {name: sorted((each.reach for each in found if each.reach), reverse=True) for name, found in lacks.items()}
     best = [each for each in reversed(runtimes) if worst[each.name] == min(worst.values())]
-    missing = [refused.get(module.name) or module.missing(best[0].name) for module in lacks[best[0].name]]
-    report_faults([*missing, *sources.problems], note)
-    return PackedScript(sources.files | {PACKAGES + path: content for path, content in packages.items()}, best)
+    missing = [refused.get(module.name) or _missing(module, best[0].name, script) for module in lacks[best[0].name]]
+    report_faults([_told(problem, script) for problem in (*missing, *sources.problems)], note)
+    files = sources.files | {PACKAGES + path: content for path, content in packages.items()}
+    return PackedScript(files, best, sources.own)
 
 
 def report_faults(problems: list[ScriptFault], note: Callable[[str], None]) -> None:
@@ -89,42 +110,57 @@ class ScriptSources:
     """The script and the user's modules that it imports. If it `is_newer` than this Python, its syntax may be too."""
 
     def __init__(self, script: Script, sent: Sequence[str], is_newer: bool) -> None:
-        self._script, self._sent, self._is_newer = script, sent, is_newer
-        self._reached = {script.path: Reach.SURELY}
-        self.files = {} if script.function else {script.path: script.source}
-        self.imported = [ImportedModule(name, script.function, Reach.SURELY) for name in script.needs]
+        self.own = own_modules(script)
+        self.files = {path: module.source for path, module in self.own.found.items()}
+        if script.function or script.path == MODULE:
+            del self.files[script.path]
+        self.imported = [ImportedModule(name, script.function or MODULE, Reach.SURELY) for name in script.needs]
+        most = Reach.PERHAPS if self.own.is_searching else Reach.SURELY
+        for name, place, reach, _ in self.own.foreign:
+            if not (script.notebook and script.notebook.provides(name)):
+                self.imported.append(ImportedModule(name.partition(".")[0], place, min(reach, most)))
         self.problems: list[ScriptFault] = []
-        self._read(script.path, script.source, script.package, Reach.SURELY)
+        for _, _, reach, file in self.own.found.values():
+            if isinstance(file, BadScript):
+                self.problems.append(ScriptFault(min(reach, Reach.PERHAPS) if is_newer else reach, file))
+            else:
+                self.problems += problems_in(file, reach, sent)
 
-    def _read(self, path: str, source: bytes, package: str, reach: Reach) -> None:
-        try:
-            tree = parsed(path, source)
-        except BadScript as fault:
-            self.problems.append(ScriptFault(min(reach, Reach.PERHAPS) if self._is_newer else reach, fault))
-            return
-        is_main = path == self._script.path
-        file = PythonFile(path, tree, is_main=is_main, called=self._script.function if is_main else "")
-        self.problems += problems_in(file, reach, self._sent)
-        searches = any(isinstance(node, ast.Attribute) and file.dotted(node) == "sys.path" for node in file.reach)
-        for name, node in file.imports(package):
-            surely, top = min(reach, file.reach[node]), name.partition(".")[0]
-            own = [] if top == "quorate" else list(self._beside(name))
-            for module in own:
-                self._follow(module, surely)
-            if not own:
-                surely = min(surely, Reach.PERHAPS) if searches else surely
-                self.imported.append(ImportedModule(top, f"{path}, line {node.lineno}", surely))
 
-    def _beside(self, name: str) -> Iterator[PurePosixPath]:
-        """The files in the script's folder that an import of `name` runs."""
-        names = name.split(".")
-        for stem in ("/".join(names[: end + 1]) for end in range(len(names))):
-            found = [path for path in (f"{stem}/__init__.py", f"{stem}.py") if (self._script.folder / path).is_file()]
-            yield from map(PurePosixPath, found[:1])
+def own_modules(script: Script) -> OwnModules:
+    """The script itself is the first of them."""
+    own = OwnModules(script.layout, has_doctests=script.module in ("doctest", "pytest"))
+    local = script.folder / PurePosixPath(script.path).name
+    try:
+        syntax = script.notebook.syntax if script.notebook else syntax_of(script.path, script.source)
+    except BadScript as fault:
+        own.found[script.path] = OwnModule(local, script.source, Reach.SURELY, fault)
+        return own
+    own.needs = syntax.needs
+    own.start_at(PythonFile(script.path, syntax.tree, called=script.function), local, script.source, script.package)
+    for other in (script.module, *script.also):
+        if isinstance(other, Path):
+            own.add_file(other, Reach.PERHAPS)
+        elif other:
+            own.add_module(other)
+    return own
 
-    def _follow(self, module: PurePosixPath, reach: Reach) -> None:
-        path = str(PurePosixPath(self._script.path).parent / module)
-        if self._reached.get(path, -1) < reach:
-            self._reached[path] = reach
-            self.files[path] = content_of(self._script.folder / module, "program", INPUT_BYTES_MAX)
-            self._read(path, self.files[path], ".".join(module.parts[:-1]), reach)
+
+def _new_enough(runtimes: list[PublishedRuntime], needs: tuple[int, ...], path: str) -> list[PublishedRuntime]:
+    if able := [each for each in runtimes if tuple(map(int, each.runtime.version.split("."))) >= needs]:
+        return able
+    what = "it has the syntax of Python {}.{}, which the runtime {} lacks".format(*needs, runtimes[-1].name)
+    raise BadScript(what, field=path, fix="allow a newer one with --runtime or requires-python")
+
+
+def _told(problem: ScriptFault, script: Script) -> ScriptFault:
+    if script.notebook:
+        problem.error.field = script.notebook.place(script.path, problem.error.field)
+    return problem
+
+
+def _missing(module: ImportedModule, runtime: str, script: Script) -> ScriptFault:
+    problem = module.missing(runtime)
+    if module.reach and not any(module.name in each.modules for each in published()):
+        problem.error.fix = advice_on_own(module.name, script.layout.within) or problem.error.fix
+    return problem

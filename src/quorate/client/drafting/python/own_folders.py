@@ -1,0 +1,108 @@
+"""The folders of this machine in which a script's own modules lie, and their places in the job."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections import deque
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from fnmatch import fnmatchcase
+from itertools import islice
+from pathlib import Path
+from typing import NamedTuple
+
+_PROJECT_MARKS = ("pyproject.toml", "setup.py", "setup.cfg", "requirements.txt", ".git")
+_SEARCHED_FOLDERS_MAX, _SEARCHED_NAMES_MAX = 300, 2000
+
+
+class Layout(NamedTuple):
+    """Where the imports of a script start. `folder` lies at `inside` in the job. Python looks into the `first` folders
+    before its own modules, and into the `last` ones after them. It finds the `spare` ones only if the project is
+    installed. Only files `within` these folders travel."""
+
+    folder: Path
+    inside: str
+    first: tuple[Path, ...] = ()
+    last: tuple[Path, ...] = ()
+    spare: tuple[Path, ...] = ()
+    within: tuple[Path, ...] = ()
+
+    def in_job(self, local: Path) -> str:
+        """The path of a file or folder in the job. The job has no folder above its own, so these are all that one."""
+        path = os.path.normpath(os.path.join(self.inside, os.path.relpath(local, self.folder)))
+        return "/".join(name for name in path.split("/") if name not in (".", ".."))
+
+    def holds(self, local: Path) -> bool:
+        return any(map(local.is_relative_to, self.within or (self.folder,)))
+
+
+def layout_of(folder: Path, inside: str, package: Path | None = None) -> Layout:
+    """For imports that start from `folder`. With a `package` in it, the rest of that folder is not the script's."""
+    here, start = Path.cwd(), package or folder
+    project, outermost = _project_of(start), package_root(start / "_")
+    tops = [one for one in (start, *start.parents) if one.parent == outermost]
+    within = tuple(one for one in (start, *tops, project, here) if one == start or one != one.parent)
+    bases = [project, here] if start.is_relative_to(here) else [project]
+    named = (Path(os.path.abspath(one)) for one in os.environ.get("PYTHONPATH", "").split(os.pathsep) if one)
+    first = tuple(one for one in named if any(map(one.is_relative_to, within)) and "site-packages" not in one.parts)
+    last = tuple(base / "src" for base in bases if os.path.isfile(base / "pyproject.toml"))
+    return Layout(folder, inside, first, last, (outermost, *bases, *(base / "src" for base in bases)), within)
+
+
+def _project_of(folder: Path) -> Path:
+    """A home folder is no project, even if it is a repository."""
+    home = Path(os.path.expanduser("~"))
+    above = (one for one in (folder, *folder.parents) if not home.is_relative_to(one))
+    return next((one for one in above if any(os.path.lexists(one / mark) for mark in _PROJECT_MARKS)), folder)
+
+
+def package_root(file: Path) -> Path:
+    """The folder in which the outermost package of a file lies."""
+    return next((folder for folder in file.parents if not os.path.isfile(folder / "__init__.py")), file.parent)
+
+
+def modules_below(folder: Path, pattern: str, *, only_packages: bool = True) -> Iterator[Path]:
+    """The files with such a name. No link is followed, and no hidden folder or virtual environment is entered."""
+    mark, wanted = ("__init__.py", True) if only_packages else ("pyvenv.cfg", False)
+    for inner, folders, names in os.walk(folder):
+        folders[:] = sorted(
+            one for one in folders if one[0] != "." and os.path.isfile(f"{inner}/{one}/{mark}") is wanted
+        )
+        found = (name for name in sorted(names) if fnmatchcase(name, pattern) or (only_packages and name == mark))
+        yield from (path for name in found if not (path := Path(inner, name)).is_symlink())
+
+
+def advice_on_own(module: str, near: Iterable[Path] = ()) -> str:
+    """The fix for a missing module if a file or folder of the user has its name, and otherwise empty. A package of that
+    name in an index would be a stranger's."""
+    here = Path.cwd()
+    for folder in _folders_below([*near, here, here.parent]):
+        file, package = folder / f"{module}.py", folder / module
+        if os.path.isfile(file) or (os.path.isdir(package) and any(package.glob("*.py"))):
+            option, own = ("--file", file) if os.path.isfile(file) else ("--dir", package)
+            shown = os.path.relpath(own)
+            named = shlex.quote(shown if folder == here else f"{own.name}={shown}")
+            if option == "--file" and folder != here and folder.is_relative_to(here):
+                return f"{shown} is your own: put PYTHONPATH={shlex.quote(os.path.dirname(shown))} before the command"
+            return f"{shown} is your own: add {option} {named}"
+    return f"{module} is your own folder: add --dir {module}" if os.path.isdir(module) else ""
+
+
+def _folders_below(starts: list[Path]) -> Iterator[Path]:
+    """Some hundred of each, the nearest first. Below the last one, only its own folders count."""
+    for start in dict.fromkeys(starts):
+        due = deque([start])
+        for _ in range(_SEARCHED_FOLDERS_MAX):
+            if not due:
+                break
+            yield (folder := due.popleft())
+            if (start != starts[-1] or folder == start) and not os.path.isfile(folder / "pyvenv.cfg"):
+                due += _folders_in(folder)
+
+
+def _folders_in(folder: Path) -> list[Path]:
+    with suppress(OSError), os.scandir(folder) as entries:
+        names = (one.name for one in islice(entries, _SEARCHED_NAMES_MAX) if one.is_dir(follow_symlinks=False))
+        return [folder / name for name in sorted(names) if name[0] != "." and not name.endswith("-packages")]
+    return []

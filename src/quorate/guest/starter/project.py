@@ -1,0 +1,30 @@
+"""Lets imports find the user's own modules as they do on the user's machine, and runs a module as `python -m` does."""
+
+import os
+import sys
+
+_shadowing: list[str] = []
+
+
+def begin(value: tuple[list[str], list[str]]) -> None:
+    """`value` has further folders for imports, and the own modules that have the name of one of the runtime."""
+    sys.path += map(os.path.abspath, value[0])
+    _shadowing[:] = value[1]
+    for name in [name for name in sys.modules if name.partition(".")[0] in _shadowing]:
+        del sys.modules[name]  # the runtime has imported it beforehand
+    if set(_shadowing) & set(sys.builtin_module_names):
+        sys.meta_path.insert(0, sys.modules[__name__])
+
+
+def find_spec(name: str, path: object = None, target: object = None) -> object:
+    """This runtime has modules built in that are files on the user's machine."""
+    from importlib.machinery import PathFinder
+
+    return PathFinder.find_spec(name) if name in _shadowing else None
+
+
+def main(module: str) -> None:
+    import runpy
+
+    sys.argv[0] = "-m"
+    runpy._run_module_as_main(module)  # type: ignore[attr-defined]  # what `python -m` calls
