@@ -45,7 +45,7 @@ def files(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 CASES = [
-    ("UnreadableFile", ("--wasm", "{files}/none.wasm"), ("program: ", "No such file", "fix: ")),
+    ("UnreadableFile", ("--wasm", "{files}/none.wasm"), ("none.wasm: No such file", "fix: ")),
     ("UnreadableFile", (*ANSWER, "--input", "{files}"), ("input: ", "directory")),
     ("NotWasm", ("--wasm", "{files}/plain.txt"), ("fix: ",)),
     ("MalformedModule", ("--wasm", "{files}/broken.wasm"), ()),
@@ -59,7 +59,7 @@ CASES = [
     ("AboveCap", (*ANSWER, "--memory-mib", "5000"), ("memory-mib: ", " MiB, the cap", "fix: ")),
     ("AboveCap", (*ANSWER, "--fuel", str(10**16)), ("fuel", "limit: ")),
     ("AboveCap", (*ANSWER, "--run-seconds", "100000"), ("run-seconds", "limit: ")),
-    ("ContradictoryOptions", (*ANSWER, "--proof", "trust", "--replication", "3"), ("replication: ", "fix: ")),
+    ("ContradictoryOptions", (*ANSWER, "--proof", "trust", "--replication", "3"), ("--replication cannot be used with --proof trust", "fix: ")),
     ("ContradictoryOptions", (*ANSWER, "--tier", "light", "--memory-mib", "64"), ("memory", "limit: ")),
     ("ContradictoryOptions", (*ANSWER, "--arg", "word"), ("arguments: ",)),
     ("InvalidField", (*ANSWER, "--cpu-cores", "0"), ("cpu-cores: ", "limit: ", "fix: ")),
@@ -124,7 +124,7 @@ def test_no_network_is_told_with_the_way_out(tmp_path: Path) -> None:
         ("compute", "list"),
         ("compute", "submit", *ANSWER),
     ):
-        is_refused(quorate(tmp_path / "none", *arguments), "NoNetwork", "fix: quorate localnet up")
+        is_refused(quorate(tmp_path / "none", *arguments), "NoNetwork", "fix: ", "quorate localnet up")
     done = quorate(tmp_path / "none", "localnet", "down")
     assert (done.returncode, done.stdout, done.stderr) == (0, "nothing is running\n", "")
     assert not (tmp_path / "none").exists()

@@ -71,7 +71,7 @@ def test_the_receipt_shows_what_was_given_and_without_refuses_it_by_name(cli):
     Path("receipt.json").unlink()
     refused = cli("run", "dice.wat", "--without", "random")
     assert refused.code != 0
-    assert "job: the program called random_get, but was not given `random`; fix: leave out --without" in refused.err
+    assert "error: the program called random_get, but was not given `random`; fix: leave out --without" in refused.err
     cli("receipt")
     report = json.loads(cli("verify", "receipt.json", "--json").out)
     assert (report["outcome"], report["given"]) == ("valid", ["clock"])

@@ -86,7 +86,7 @@ def test_a_refusal_names_its_option_and_costs_nothing(
     run: Cli, client: Quorate, words: tuple[str, ...], said: str
 ) -> None:
     before = len(client.list())
-    assert run("run", *SUMS, *words).err.startswith(f"quorate: error: {said}")
+    assert run("run", *SUMS, *words).err.startswith(f"quorate: error: --{said}")
     assert len(client.list()) == before
 
 

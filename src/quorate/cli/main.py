@@ -82,12 +82,13 @@ def _own(given: list[str]) -> list[str]:
 
 def ended_with(error: QuorateError, given: list[str]) -> int:
     """Prints the error; the answer is its exit code."""
+    from quorate.cli.plain_errors import for_people
     from quorate.doors.problems import exit_code, problem_of
 
     _name_options(error)
     problem = problem_of(error)
     more = {"field": problem.field, "limit": problem.limit, "fix": problem.fix, "detail": problem.detail}
-    return _end(exit_code(error), problem.title, f"error: {error}", given, **more)
+    return _end(exit_code(error), problem.title, f"error: {for_people(error, given)}", given, **more)
 
 
 def _name_options(error: QuorateError) -> None:

@@ -22,7 +22,8 @@ def for_people(error: QuorateError, given: Sequence[str]) -> str:
     at = _place_of_verb(given)
     if at is None:
         return sentence_of(error) if isinstance(error, JobError) and error.field == "job" else str(error)
-    if isinstance(error, NoNetwork) and error.field == "QUORATE_HOME":
+    if isinstance(error, NoNetwork) and error.field == "QUORATE_HOME" and ";" not in error.fix:
+        # A fix of several parts speaks of something that has begun, such as a job that goes on.
         error = NoNetwork(error.message, fix=_here_or(error.fix, given[:at], given[at], given[at + 1 :]))
     return sentence_of(error, _options_in(given))
 

@@ -91,7 +91,7 @@ async def test_the_same_key_is_the_same_job(ask: Asked, desk: BoxedDesk, private
     assert len(desk.jobs) == 1
     other = await ask("submit", *private[:-2], "--key", "monday")
     assert (other.code, len(desk.jobs)) == (34, 1)
-    assert "quorate: error: key: " in other.err
+    assert "quorate: error: --key: " in other.err
 
 
 async def test_status_counts_the_replies_of_a_held_job(ask: Asked, desk: BoxedDesk, private: tuple[str, ...]) -> None:
@@ -123,7 +123,7 @@ async def test_watch_tells_each_change_until_the_end(ask: Asked, desk: BoxedDesk
         "state: timed out",
     ]
     fix = "--run-seconds 300"
-    assert (done.code, done.err) == (56, f"quorate: error: job: no member finished in 30 s; fix: {fix}\n")
+    assert (done.code, done.err) == (56, f"quorate: error: no member finished in 30 s; fix: {fix}\n")
 
 
 async def test_watch_as_json_is_one_document_a_line(ask: Asked, private: tuple[str, ...], desk: BoxedDesk) -> None:
@@ -252,7 +252,7 @@ async def test_run_ends_with_the_error_of_its_job(ask: Asked, desk: BoxedDesk, p
     done = await running
     assert (done.code, done.out) == (52, "")
     assert done.err.splitlines()[-1] == (
-        "quorate: error: job: 1 of 3 claims agree, 3 needed; fix: quorate explain shows who said what"
+        "quorate: error: 1 of 3 claims agree, 3 needed; fix: quorate explain shows who said what"
     )
 
 
@@ -316,7 +316,7 @@ async def test_no_network_is_one_line_with_the_way_out(
     for arguments in (("submit", *private), ("status", "abcd"), ("list",), ("quote", *private)):
         done = await beside(run, "compute", *arguments)
         assert (done.code, done.out) == (61, "")
-        assert done.err.endswith("fix: quorate localnet up, or quorate node join INVITATION\n")
+        assert "fix: quorate localnet up, or quorate node join INVITATION" in done.err
     assert not (tmp_path / "nowhere").exists()
 
 
@@ -365,7 +365,7 @@ async def test_a_result_of_another_kind_than_was_said_is_an_error_behind_its_byt
     assert (told["media_type"], told["status"]) == ("text/plain", "success")
     done = await ask("run", *private, "--output-type", "application/json")
     assert (done.code, bool(done.out)) == (51, True)
-    assert done.err.splitlines()[-1].startswith("quorate: error: job: the result is no application/json; fix: ")
+    assert done.err.splitlines()[-1].startswith("quorate: error: the result is no application/json; fix: ")
 
 
 async def test_a_program_that_needs_more_fuel_is_told_how_much_time_that_takes(
@@ -402,7 +402,7 @@ async def test_a_short_quote_ends_each_sentence(ask: Asked, module: str) -> None
 async def test_more_memory_than_is_offered_names_what_is_offered(ask: Asked, desk: BoxedDesk, module: str) -> None:
     desk.offers = [(party, msgspec.structs.replace(offer, memory_bytes_max=8 << 20)) for party, offer in desk.offers]
     done = await ask("quote", module, "--memory-mib", "16")
-    assert done.err.startswith("quorate: error: memory-mib: ")
+    assert done.err.startswith("quorate: error: --memory-mib: ")
     assert "; fix: --memory-mib 8, " in done.err
 
 
