@@ -6,10 +6,12 @@ On a user's machine a test whose system package is absent skips with the reason.
 
 from __future__ import annotations
 
+import atexit
 import gc
 import os
 import random
 import signal
+import tempfile
 from collections.abc import Generator, Iterator
 from functools import lru_cache
 from typing import Any
@@ -48,6 +50,10 @@ FRESH_SEED = os.environ.setdefault("QUORATE_SEED", str(random.SystemRandom().ran
 os.environ.setdefault("QUORATE_TEST_RUNTIMES", str(RuntimeShelf().folder))
 os.environ["QUORATE_RUNTIMES"] = os.devnull
 """A test sees the runtimes of this machine only if it asks for them: see `tests/support/runtimes.py`."""
+SOCKETS = tempfile.TemporaryDirectory(prefix="q-", dir="/tmp")
+os.environ["XDG_RUNTIME_DIR"] = SOCKETS.name
+"""The warm process of `run --here` ends when this folder goes, at the end of the tests."""
+atexit.register(SOCKETS.cleanup)
 os.environ["QUORATE_GATEWAY_PORT"] = "0"
 """Tests run beside each other, and beside the user's own node. Only one of them could have the usual port."""
 MAKES_OWN = ("MAKEFLAGS", "MAKELEVEL", "MFLAGS", "MAKEOVERRIDES")

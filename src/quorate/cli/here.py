@@ -3,6 +3,7 @@ network, the command stands in for it: the same jail and the same output, but no
 
 from __future__ import annotations
 
+import asyncio
 import dataclasses
 import time
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -22,7 +23,8 @@ from quorate.cli.handing_out import (
     stdout_of,
 )
 from quorate.cli.options import FOR_BUYING, JobOptions
-from quorate.client.here import arun_here
+from quorate.cli.passing_on import PassingOn
+from quorate.client.here import Kept, RanHere, arun_here
 from quorate.client.result_files import save_files
 from quorate.client.run_record import RunRecord
 from quorate.errors import ContradictoryOptions, UserError, WorldError
@@ -35,6 +37,7 @@ from quorate.verify.methods import OWN
 
 if TYPE_CHECKING:
     from quorate.client.draft import Draft
+    from quorate.execute.engine import Glimpse
 
 FOR_NETWORKS = (
     *("public", "replication", "proof", "threshold", "one_in", "allow", "budget", "region", "operators"),
@@ -42,6 +45,9 @@ FOR_NETWORKS = (
     *("no_ray", "label", "away", "name", "anonymous", "metadata", "prove_seconds"),
     *FOR_BUYING,
 )
+
+kept: Kept | None = None
+"""The workers of the warm process, in a fork of it."""
 
 
 class _Terms(NamedTuple):
@@ -93,9 +99,23 @@ def is_for_node(draft: Draft) -> bool:
         return False
 
 
+def _run_shown(draft: Draft, live: PassingOn | None) -> RanHere:
+    async def watch(seen: Glimpse) -> None:
+        if live:
+            await asyncio.to_thread(live.show, seen)  # a slow reader must not stop the pool, which keeps the time
+
+    try:
+        return foreground.run(lambda: arun_here(draft, watch=watch, kept=kept))
+    except BaseException:
+        if live:
+            live.finish()
+        raise
+
+
 def stand_in(draft: Draft, where: Destination, output: OutputOptions) -> int:
     began = time.monotonic()
-    parts, logs, fuel = foreground.run(lambda: arun_here(draft))
+    live = PassingOn(with_output=where.stdout is None and draft.model is None and draft.output_media != CALL_OUTCOME)
+    parts, logs, fuel = _run_shown(draft, None if output.json else live)
     elapsed_ms, log, limits = int(1000 * (time.monotonic() - began)), b"".join(logs), draft.limits
     terms = _Terms(limits.memory_bytes, limits.fuel, limits.run_ms, limits.output_bytes, draft.output_media)
     error, text = bad_end(terms, LIMITS_MAX, parts, log), log.decode(errors="replace")
@@ -114,10 +134,7 @@ def stand_in(draft: Draft, where: Destination, output: OutputOptions) -> int:
         spent = {"elapsed_ms": elapsed_ms, "paid_micro": 0, "fuel": fuel, "log": text, "files": saved_as_data(saved)}
         render.say_json({"state": "failed" if error else "completed", **ends_as_data(parts, None), **facts, **spent})
         return ended(error, parts, where, output)
-    if text:
-        render.note(text.removesuffix("\n"))
-    if where.stdout is None:
-        render.say_bytes(stdout_of(parts), before_notes=True)
+    live.finish(stdout_of(parts) if where.stdout is None else b"", log)
     for line in record.notes():
         render.note_field("note", line)
     if error is not None:

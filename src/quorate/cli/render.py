@@ -58,10 +58,10 @@ def say(line: str = "") -> None:
     print(_tamed(line, sys.stdout), flush=True)
 
 
-def note(line: str) -> None:
+def note(line: str, end: str = "\n") -> None:
     """A line about the answer: progress, hints, warnings. If nobody reads these any more, the command goes on."""
     try:
-        print(_tamed(line, sys.stderr), file=sys.stderr, flush=True)
+        print(_tamed(line, sys.stderr), end=end, file=sys.stderr, flush=True)
     except OSError:
         silence(sys.stderr)
 
@@ -112,11 +112,24 @@ def _plain(item: Any) -> Any:
 def say_bytes(data: bytes, *, before_notes: bool = False) -> None:
     """Writes the bytes, unchanged for a pipe or a file. On a terminal, it ends an unfinished last line, so that the
     prompt starts on a new one. So it does if notes will follow in the same file."""
+    write_output(data)
+    end_output(data, before_notes=before_notes)
+
+
+def write_output(data: bytes) -> None:
     sys.stdout.flush()
     sys.stdout.buffer.write(_tamed(data.decode(errors="replace"), sys.stdout).encode() if sys.stdout.isatty() else data)
     sys.stdout.buffer.flush()
-    if data and not data.endswith(b"\n") and (sys.stdout.isatty() or (before_notes and os.path.sameopenfile(1, 2))):
+
+
+def end_output(last: bytes, *, before_notes: bool) -> None:
+    if last and not last.endswith(b"\n") and (sys.stdout.isatty() or (before_notes and os.path.sameopenfile(1, 2))):
         note("")
+
+
+def write_log(data: bytes) -> None:
+    """A piece of a program's log."""
+    note(data.decode(errors="replace"), end="")
 
 
 def console(stream: IO[str] | None = None) -> Console:

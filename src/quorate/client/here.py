@@ -5,10 +5,11 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 from quorate.client.address import courier_for
 from quorate.client.datasets import blocks_at_node
@@ -19,7 +20,7 @@ from quorate.errors import AboveCap, InvalidField, JobFailed, RunTimeout
 from quorate.execute.arrays import Arrays
 from quorate.execute.containers.engine import Containers, WithContainers, temporary_place
 from quorate.execute.containers.task import ContainerTask
-from quorate.execute.engine import Engine, Execution, Module, RunEnd, Task
+from quorate.execute.engine import Engine, Execution, Glimpse, Module, RunEnd, Task
 from quorate.execute.functions.task import FunctionTask
 from quorate.execute.functions.worker import FunctionWorker
 from quorate.execute.kind import guest_of
@@ -39,6 +40,12 @@ from quorate.node.config import home_folder
 
 _ZEROS = Digest(bytes(DIGEST_BYTES))
 _NOBODY = Parties(_ZEROS, NodeId(_ZEROS), NodeId(_ZEROS))
+LOOK_S = 0.05
+
+Watch: TypeAlias = Callable[[Glimpse], Awaitable[None]]
+"""Is told what a guest has written so far."""
+Kept: TypeAlias = Callable[[Task, Watch], Awaitable[Execution | None]]
+"""Runs a task on a worker that is there already, or returns None."""
 
 
 class RanHere(NamedTuple):
@@ -63,7 +70,13 @@ def run_here(draft: Draft, home: str | None = None) -> RanHere:
         loop.close()
 
 
-async def arun_here(draft: Draft, home: str | None = None) -> RanHere:
+async def _unwatched(seen: Glimpse) -> None:
+    return None
+
+
+async def arun_here(
+    draft: Draft, home: str | None = None, watch: Watch = _unwatched, kept: Kept | None = None
+) -> RanHere:
     """Raises a UserError, or a JobError for an end that would be no vote. Only data sets need a node: the one under
     `home` keeps their chunks."""
     draft = _runnable_here(draft)
@@ -77,10 +90,28 @@ async def arun_here(draft: Draft, home: str | None = None) -> RanHere:
             stack.push_async_callback(courier.close)
             guest = guest._replace(blocks=blocks_at_node(courier, guest.workspace.data))
         task = kind.task(b"here", core, guest)
+        if kept and (execution := await kept(task, watch)):
+            return _ran(execution, core.run_ms_most)
         engine = _engine(task, slots, stack)
         stack.push_async_callback(engine.close)
         await engine.start()
-        return _ran(await Arrays(engine, slots).run(task, core.run_ms_most), core.run_ms_most)
+        arrays = Arrays(engine, slots)
+        execution = await watched(arrays.run(task, core.run_ms_most), lambda: arrays.glimpse(task.id), watch)
+        return _ran(execution, core.run_ms_most)
+
+
+async def watched(running: Awaitable[Execution], glimpse: Callable[[], Glimpse | None], watch: Watch) -> Execution:
+    """Awaits a run, and calls `watch` whenever its guest has written more."""
+    work, shown = asyncio.ensure_future(running), (0, 0)
+    try:
+        while not (await asyncio.wait([work], timeout=LOOK_S))[0]:
+            if (seen := glimpse()) and (ends := (seen.stdout.end, seen.stderr.end)) != shown:
+                shown = ends
+                await watch(seen)
+        return work.result()
+    finally:
+        work.cancel()
+        await asyncio.gather(work, return_exceptions=True)
 
 
 def _runnable_here(draft: Draft) -> Draft:
@@ -99,9 +130,12 @@ def _runnable_here(draft: Draft) -> Draft:
     raise InvalidField(f"the runtime {runtime.name} is not installed on this machine", field="here", fix=fix)
 
 
+def pool_settings(slots: int, memory_bytes: int) -> PoolSettings:
+    return PoolSettings(slots=slots, memory_bytes_max=max(memory_bytes, PoolSettings().memory_bytes_max), niceness=0)
+
+
 def _engine(task: Task, slots: int, stack: AsyncExitStack) -> Engine:
-    memory = max(task.limits.memory_bytes, PoolSettings().memory_bytes_max)
-    settings = PoolSettings(slots=slots, memory_bytes_max=memory, niceness=0)
+    settings = pool_settings(slots, task.limits.memory_bytes)
     pool = WorkerPool(settings, installed=RuntimeShelf().files)
     if isinstance(task, ModelTask | FunctionTask):
         return WithResidents(pool, settings, ModelWorker, FunctionWorker)

@@ -7,6 +7,7 @@
     process        the warm process: it loads, listens, forks, and ends by itself
     preload        what it loads
     fork           the fork that runs one command
+    workers        keeps the workers of `run --here` between commands
 
 The first three are loaded for every command. They use `_socket` and `_signal` and avoid `typing` and `pathlib`, because
 the usual modules would double the time of the front.

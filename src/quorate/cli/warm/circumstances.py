@@ -13,6 +13,8 @@ READ_AT_START = ("PYTHON", "LC_", "LANG", "LD_", "OPENSSL_", "TZ", "TMPDIR", "HO
 """Python and its libraries read the variables whose names begin like this only once."""
 RIGHTS = (b"Uid", b"Gid", b"Groups", b"Cap", b"NoNewPrivs", b"Seccomp", b"Cpus_allowed", b"Mems_allowed")
 """Lines of /proc/PID/status."""
+PLAIN, WITH_NUMPY, WITH_WORKERS = range(3)
+"""The kinds of warm processes: for most commands, for jobs on shares, and for `run --here`."""
 
 
 def start_variables() -> dict[str, str]:
@@ -42,10 +44,10 @@ def confinement(pid: int) -> bytes:
     return ascii((rights, namespaces, limits, root.st_dev, root.st_ino, share, _security_label(place))).encode()
 
 
-def socket_name(with_numpy: bool) -> str:
+def socket_name(kind: int) -> str:
     """The name of the socket for processes like this one. It only finds the warm process: both sides compare the whole
     texts afterwards. Its path is shorter than that of the door, so it fits wherever the door fits."""
-    return f"{zlib.crc32(interpreter() + confinement(os.getpid()), with_numpy):08x}"
+    return f"{zlib.crc32(interpreter() + confinement(os.getpid()), kind):08x}"
 
 
 def peer_of(connection: _socket.socket) -> int:

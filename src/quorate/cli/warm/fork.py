@@ -10,6 +10,7 @@ import select
 import signal
 import socket
 import sys
+from functools import partial
 from typing import NoReturn, TextIO
 
 from quorate.cli.main import interrupted, main
@@ -19,7 +20,7 @@ from quorate.cli.warm.handover import BEGUN, COMMAND_BYTES_MAX, DESCRIPTORS_MAX,
 PATIENCE_S = 10.0
 
 
-def attend(connection: socket.socket, listener: socket.socket) -> NoReturn:
+def attend(connection: socket.socket, listener: socket.socket, keeper: socket.socket | None) -> NoReturn:
     """Runs the command of the front at `connection`. Every refusal just ends the connection; the front then runs the
     command itself."""
     try:
@@ -28,6 +29,8 @@ def attend(connection: socket.socket, listener: socket.socket) -> NoReturn:
         signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
         command, received = _receive(connection)
         own, lifeline, folder, *inherited = _moved_above(max(command.numbers), [connection.detach(), *received])
+        if keeper:
+            _use_workers_of(*_moved_above(max(command.numbers), [keeper.detach()]))
         connection = socket.socket(fileno=own)
         connection.setblocking(True)
         _die_with_front(lifeline)
@@ -60,6 +63,13 @@ def _moved_above(number: int, descriptors: list[int]) -> list[int]:
     for descriptor in descriptors:
         os.close(descriptor)
     return moved
+
+
+def _use_workers_of(keeper: int) -> None:
+    from quorate.cli import here
+    from quorate.cli.warm.workers import run_kept
+
+    here.kept = partial(run_kept, keeper)
 
 
 def _die_with_front(lifeline: int) -> None:

@@ -44,11 +44,14 @@ def hand_over(given: list[str]) -> int | None:
         return None
     try:
         home, numbers = home_path(home), _inherited()
-        if not (has_door(home) and has_todays_format(home)):
+        kind = circumstances.WITH_NUMPY if SHARES in words else circumstances.PLAIN
+        if not kind and words[0] == "run" and "--here" in words:
+            home, kind = _place_without_network(), circumstances.WITH_WORKERS
+        elif not (has_door(home) and has_todays_format(home)):
             return None
         if numbers[:3] != [0, 1, 2] or any(map(_is_device, words)) or circumstances.is_traced():
             return None
-        connection = _connected(os.path.join(home, WARM), idle_s, SHARES in words)
+        connection = _connected(os.path.join(home, WARM), idle_s, kind)
     except OSError:
         return None
     try:
@@ -60,6 +63,12 @@ def hand_over(given: list[str]) -> int | None:
 def _may_be_warm(words: list[str]) -> bool:
     names = [word for word in words if not word.startswith("-")]
     return bool(words) and words[0] in (*GROUPS, SHARES, *JOB_VERBS) and names[:2] != OWN_CODE
+
+
+def _place_without_network() -> str:
+    """`run --here` needs no home, and leaves nothing in one."""
+    folder = os.environ.get("XDG_RUNTIME_DIR") or os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
+    return os.path.abspath(os.path.join(folder, "quorate"))
 
 
 def _idle_s() -> int:
@@ -93,12 +102,12 @@ def _inherited() -> list[int]:
     return sorted(int(name) for name in os.listdir("/proc/self/fd") if os.path.lexists(f"/proc/self/fd/{name}"))
 
 
-def _connected(folder: str, idle_s: int, with_numpy: bool) -> _socket.socket:
+def _connected(folder: str, idle_s: int, kind: int) -> _socket.socket:
     os.makedirs(folder, 0o700, exist_ok=True)
     found = os.lstat(folder)
     if found.st_uid != os.geteuid() or found.st_mode & 0o077:
         raise PermissionError("others may enter the folder")
-    path = os.path.join(folder, circumstances.socket_name(with_numpy))
+    path = os.path.join(folder, circumstances.socket_name(kind))
     connection = _socket.socket(_socket.AF_UNIX, _socket.SOCK_SEQPACKET)
     connection.settimeout(PATIENCE_S)
     connection.setsockopt(_socket.SOL_SOCKET, _socket.SO_PASSCRED, 1)

@@ -2,7 +2,7 @@
 
 It loads the code and forks for each connection. It never reads from a connection and opens no key file, so it has no
 secret to keep. It ends when it is idle, when its socket or the node's door is gone, or when its code has changed.
-Commands that have begun go on without it.
+The one for `run --here` needs no door, but its keeper of workers. Commands that have begun go on without it.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ import time
 from pathlib import Path
 
 from quorate.cli.warm import fork
-from quorate.cli.warm.circumstances import socket_name
+from quorate.cli.warm.circumstances import PLAIN, WITH_NUMPY, WITH_WORKERS, socket_name
 from quorate.cli.warm.preload import preload, preload_shares
 from quorate.node.home import has_door
 
@@ -49,23 +49,39 @@ def _changed_ns(path: str | Path) -> int:
 def serve(listener: socket.socket, path: Path, bound_ns: int, idle_s: int) -> None:
     """Loads the code, and forks for each connection, until there is a reason to end."""
     gc.set_threshold(50_000, 20, 20)
-    chores = (preload_shares() if path.name == socket_name(True) else []) + preload()
-    files, used = LoadedFiles(bound_ns), time.monotonic()
-    while _changed_ns(path) == bound_ns and has_door(str(path.parent.parent)) and time.monotonic() - used < idle_s:
+    chores = (preload_shares() if path.name == socket_name(WITH_NUMPY) else []) + preload()
+    keeper = _fork_keeper(listener) if path.name == socket_name(WITH_WORKERS) else None
+    files, used, home = LoadedFiles(bound_ns), time.monotonic(), str(path.parent.parent)
+    while _changed_ns(path) == bound_ns and (keeper or has_door(home)) and time.monotonic() - used < idle_s:
         if select.select([listener], [], [], 0 if chores else LOOK_S)[0]:
-            if files.have_changed():
+            if files.have_changed() or (keeper and select.select([keeper], [], [], 0)[0]):  # readable once it is gone
                 return
-            _fork_for_next(listener)
+            _fork_for_next(listener, keeper)
             used = time.monotonic()
         elif chores:
             chores.pop(0)()
 
 
-def _fork_for_next(listener: socket.socket) -> None:
+def _fork_keeper(listener: socket.socket) -> socket.socket:
+    """The way to a new keeper of workers."""
+    from quorate.cli import here  # noqa: F401 - loaded for the forks
+    from quorate.cli.warm.workers import keep
+
+    ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
+    with theirs:
+        if os.fork() == 0:
+            gc.freeze()
+            ours.close()
+            os.dup2(sys.stderr.fileno(), listener.fileno())  # no front may queue at a socket that only it holds
+            keep(theirs)
+    return ours
+
+
+def _fork_for_next(listener: socket.socket, keeper: socket.socket | None) -> None:
     with listener.accept()[0] as connection:
         if os.fork() == 0:
             gc.freeze()  # a search for garbage among the inherited objects would copy every page
-            fork.attend(connection, listener)
+            fork.attend(connection, listener, keeper)
 
 
 def _reset_signals() -> None:
@@ -82,7 +98,7 @@ def main() -> None:
     _reset_signals()
     try:
         # The name differs if the front's Python has options that this one lacks.
-        if bound_ns and path.name in (socket_name(False), socket_name(True)):
+        if bound_ns and path.name in map(socket_name, (PLAIN, WITH_NUMPY, WITH_WORKERS)):
             serve(listener, path, bound_ns, idle_s)
     finally:
         if _changed_ns(path) == bound_ns:

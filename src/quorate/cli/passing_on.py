@@ -1,0 +1,69 @@
+"""Prints the output and the log of a run on this machine as they come, and at its end what is still missing.
+
+Nobody has to agree on them, so pipes and files get them too, byte for byte.
+"""
+
+from __future__ import annotations
+
+import codecs
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from quorate.cli import render
+from quorate.model.units import KIB
+
+if TYPE_CHECKING:
+    from quorate.execute.engine import Glimpse, Tail
+
+GAP = b"\n[...]\n"
+"""As in a log that has lost its middle."""
+
+
+class _Stream:
+    """`position` is how far the stream was printed, and `last` has the bytes before it."""
+
+    def __init__(self, write: Callable[[bytes], None]) -> None:
+        self._write = write
+        self.position, self.last = 0, b""
+
+    def show(self, tail: Tail, *, may_skip: bool) -> None:
+        """A program can write faster than anybody looks. Unless it `may_skip`, the stream then waits for the end."""
+        data = tail.between(self.position, tail.end)
+        if tail.end - len(data) > self.position:
+            if not may_skip:
+                return
+            self._write(GAP)
+            self.position, self.last = tail.end - len(data), b""
+        self.add(data[: codecs.utf_8_decode(data, "replace", False)[1]])  # a character may be incomplete
+
+    def add(self, data: bytes) -> None:
+        if data:
+            self._write(data)
+            self.position, self.last = self.position + len(data), (self.last + data)[-KIB:]
+
+    def rest(self, whole: bytes) -> bytes:
+        """A long log has lost its middle, and a run that reached a limit may have lost all, so places may differ."""
+        if whole[: self.position].endswith(self.last) and len(whole) >= self.position:
+            return whole[self.position :]
+        _, gap, tail = whole.rpartition(GAP)
+        _, found, after = tail.rpartition(self.last)
+        return after if found else gap + tail
+
+
+class PassingOn:
+    def __init__(self, *, with_output: bool) -> None:
+        self._with_output = with_output
+        self._output, self._log = _Stream(render.write_output), _Stream(render.write_log)
+
+    def show(self, seen: Glimpse) -> None:
+        self._log.show(seen.stderr, may_skip=True)
+        if self._with_output:
+            self._output.show(seen.stdout, may_skip=False)
+
+    def finish(self, output: bytes = b"", log: bytes = b"") -> None:
+        """Ends the last lines too, so that a note can follow."""
+        self._log.add(self._log.rest(log))
+        if self._log.last and not self._log.last.endswith(b"\n"):
+            render.note("")
+        self._output.add(output[self._output.position :])
+        render.end_output(self._output.last, before_notes=True)

@@ -1,0 +1,132 @@
+"""Keeps the workers of `quorate run --here` between commands, as a provider keeps them between jobs.
+
+Starting a worker and verifying the files of a runtime cost ten times as much as a small script. So a warm process forks
+one keeper, which has an ordinary pool. Only the forks of that warm process can reach it, through a socket without a
+name, and it ends when they and the warm process are gone. If anything is in the way, a command starts its own pool.
+
+    fork    a new connection, as a descriptor; on it the `Order`
+    keeper  any number of `Seen`, then the `Ended`
+
+A connection that closes ends its guest.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+import socket
+from pathlib import Path
+from typing import NoReturn
+
+import msgspec
+
+from quorate.client.drafting.defaults import MEMORY_BYTES
+from quorate.client.here import Watch, pool_settings, watched
+from quorate.errors import QuorateError
+from quorate.execute.engine import Execution, Glimpse, Task
+from quorate.execute.pool.isolate import WorkerPool
+from quorate.execute.runtimes.shelf import RuntimeShelf
+
+SLOTS = 64
+"""No command waits for another. A worker starts only when it is needed."""
+_LENGTH_BYTES = 4
+
+
+class Order(msgspec.Struct, tag=True):
+    task: Task
+    shelf: bytes
+
+
+class Seen(msgspec.Struct, tag=True):
+    glimpse: Glimpse
+
+
+class Ended(msgspec.Struct, tag=True):
+    execution: Execution
+
+
+async def run_kept(keeper: int, task: Task, watch: Watch) -> Execution | None:
+    """Runs a script at the keeper behind this descriptor. None for other tasks, and if it fails: a pool of one's own
+    then says why."""
+    if type(task) is not Task or task.module or task.blocks or task.limits.memory_bytes > MEMORY_BYTES:
+        return None
+    ours, theirs = socket.socketpair()
+    reader, writer = await asyncio.open_connection(sock=ours)
+    with contextlib.closing(writer):
+        try:
+            with theirs, socket.socket(fileno=os.dup(keeper)) as door:
+                socket.send_fds(door, [b"."], [theirs.fileno()])
+        except OSError:
+            return None
+        await _send(writer, Order(task, os.fsencode(RuntimeShelf().folder)))
+        while isinstance(answer := await _received(reader), Seen):
+            await watch(answer.glimpse)
+    return answer.execution if isinstance(answer, Ended) else None
+
+
+async def _send(writer: asyncio.StreamWriter, message: Order | Seen | Ended) -> None:
+    data = msgspec.msgpack.encode(message)
+    writer.write(len(data).to_bytes(_LENGTH_BYTES, "big") + data)
+    with contextlib.suppress(ConnectionError):  # the next read shows it
+        await writer.drain()
+
+
+async def _received(reader: asyncio.StreamReader) -> Order | Seen | Ended | None:
+    """None if the other side has gone."""
+    try:
+        data = await reader.readexactly(int.from_bytes(await reader.readexactly(_LENGTH_BYTES), "big"))
+    except (ConnectionError, asyncio.IncompleteReadError):
+        return None
+    message: Order | Seen | Ended = msgspec.msgpack.decode(data, type=Order | Seen | Ended)
+    return message
+
+
+class _Keeper:
+    def __init__(self) -> None:
+        self._pools: dict[bytes, WorkerPool] = {}
+        self._starting = asyncio.Lock()
+
+    async def serve(self, door: socket.socket) -> None:
+        async with asyncio.TaskGroup() as commands:
+            while descriptors := (await asyncio.to_thread(socket.recv_fds, door, 1, 1))[1]:
+                commands.create_task(self._attend(socket.socket(fileno=descriptors[0])))
+        for pool in self._pools.values():
+            await pool.close()
+
+    async def _attend(self, connection: socket.socket) -> None:
+        reader, writer = await asyncio.open_connection(sock=connection)
+        with contextlib.closing(writer):
+            if isinstance(order := await _received(reader), Order):
+                running = asyncio.create_task(self._run(order, writer))
+                await _received(reader)
+                running.cancel()
+                await asyncio.wait([running])
+
+    async def _run(self, order: Order, writer: asyncio.StreamWriter) -> None:
+        with contextlib.closing(writer), contextlib.suppress(QuorateError):
+            pool = await asyncio.shield(self._pool_for(order.shelf))
+            task = msgspec.structs.replace(order.task, id=os.urandom(16))
+            execution = await watched(
+                pool.run(task), lambda: pool.glimpse(task.id), lambda seen: _send(writer, Seen(seen))
+            )
+            await _send(writer, Ended(execution))
+
+    async def _pool_for(self, shelf: bytes) -> WorkerPool:
+        async with self._starting:
+            if shelf not in self._pools:
+                installed = RuntimeShelf(Path(os.fsdecode(shelf))).files
+                pool = WorkerPool(pool_settings(SLOTS, MEMORY_BYTES), installed=installed)
+                await pool.start()
+                self._pools[shelf] = pool
+            return self._pools[shelf]
+
+
+def keep(door: socket.socket) -> NoReturn:
+    """The life of the keeper."""
+    try:
+        signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+        asyncio.run(_Keeper().serve(door))
+    finally:
+        os._exit(0)
