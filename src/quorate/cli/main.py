@@ -48,6 +48,7 @@ def _run(given: list[str]) -> int:
     from cyclopts import CycloptsError
 
     from quorate.cli import question
+    from quorate.cli.script_words import divided
     from quorate.cli.tree import app
     from quorate.cli.usage import WrongUsage, usage_line
     from quorate.errors import QuorateError
@@ -56,7 +57,8 @@ def _run(given: list[str]) -> int:
     # `app.meta` only takes --home and --as out, and doubles the time of reading the command line.
     reader = app.meta if any(word.partition("=")[0] in ("--home", "--as") for word in _own(given)) else app
     try:
-        answer = reader(given or ["--help"], exit_on_error=False, print_error=False, result_action="return_value")
+        words = divided(given) or ["--help"]
+        answer = reader(words, exit_on_error=False, print_error=False, result_action="return_value")
         return answer if isinstance(answer, int) else 0
     except CycloptsError as error:
         return _end(USAGE, "Usage", f"error: {usage_line(error)}", given)

@@ -43,7 +43,12 @@ def command_with(options: Sequence[str]) -> str:
     verbs = (place + 1 for place, word in enumerate(typed) if word in ("run", "submit", "quote"))
     if not (at := next(verbs, 0)):
         return "add " + " ".join(map(_quoted, options))
-    return " ".join(map(_quoted, ("quorate", *typed[:at], *options, *typed[at:])))
+    return command_of((*typed[:at], *options, *typed[at:]))
+
+
+def command_of(words: Sequence[str]) -> str:
+    """What to type for these words."""
+    return " ".join(map(_quoted, ("quorate", *words)))
 
 
 def _own_count() -> int:

@@ -144,7 +144,7 @@ def test_version_is_one_word(run: Cli) -> None:
         (("compute", "submit"), "PROGRAM: missing"),
         (("compute", "submit", "--wasm", "a.wasm", "--repl", "3"), "Did you mean --replication?"),
         (("compute", "submit", "--wasm", "a.wasm", "--proof", "snark"), "--proof"),
-        (("run", "a.py", "--epochs", "3"), "options of your program go behind --"),
+        (("run", "a.wasm", "--epochs", "3"), "options of your program go behind --"),
         (("run", "a.py", "--fuel", "1.5"), "a whole number, such as"),
         (("run", "a.py", "--fuel", "1e999999999"), "a whole number, such as"),
         (("status", "abcd", "extra"), "extra"),

@@ -1,0 +1,97 @@
+"""A notebook comes back with its outputs, or is refused before it is sent."""
+
+import base64
+import json
+
+import nbformat
+import pytest
+from nbformat.v4 import new_code_cell, new_markdown_cell, new_notebook
+from tests.support.scripts import run_script, write
+from tests.support.wheels import wheel
+
+from quorate.client.drafting.run import RunRequest, builder_of
+from quorate.errors import UserError
+
+
+def notebook_of(*sources, **metadata) -> str:
+    return nbformat.writes(
+        new_notebook(cells=[new_markdown_cell("# Ä"), *map(new_code_cell, sources)], metadata=metadata)
+    )
+
+
+def ran(*sources, runtime="python-small", path="a.ipynb", **request):
+    """The element, the log, and the outputs of each code cell."""
+    write({path: notebook_of(*sources)})
+    element, log = run_script(path, runtime, **request)
+    content = {file.path: file.content for file in element.files}[path]
+    nbformat.validate(json.loads(content))
+    return element, log, [cell.outputs for cell in nbformat.reads(content.decode(), 4).cells[1:]]
+
+
+def test_the_cells_share_their_names_and_get_their_outputs() -> None:
+    write({"book/near.py": "N = 2", "book/n.txt": "7"})
+    element, _, outputs = ran(
+        "%matplotlib inline\n%load_ext autoreload\nimport sys, near\n%time n = near.N\nm = (7\n% n)",
+        "%%time\nprint('a')\nprint('''\n!b''')\nprint('c', file=sys.stderr)\nn + m",
+        "_ * 2;  # hidden",
+        "from IPython.display import HTML\ndisplay(HTML('<b>x</b>'), object())\nopen('n.txt').read()",
+        path="book/a.ipynb",
+        files=["book/n.txt"],
+    )
+    assert (element.status, element.written) == ("success", b"a\n\n!b\n")
+    assert outputs[0] == outputs[2] == []
+    assert [(one.name, one.text) for one in outputs[1][:2]] == [("stdout", "a\n\n!b\n"), ("stderr", "c\n")]
+    assert (outputs[1][2].data, outputs[1][2].execution_count) == ({"text/plain": "3"}, 2)
+    assert outputs[3][0].data["text/html"] == "<b>x</b>"
+    assert [one.data["text/plain"] for one in outputs[3][1:]] == ["<object object>", "'7'"]
+
+
+def test_tables_and_figures_stand_in_their_cells() -> None:
+    element, log, outputs = ran(
+        "import IPython.display, pandas as pd, matplotlib.pyplot as plt\nt = pd.DataFrame({'x': [1, 2]})\nt",
+        "t.plot();",
+        "plt.bar([1], [2])\nplt.show()\nprint('after')",
+        runtime="python",
+    )
+    assert (log, [file.path for file in element.files]) == ("", ["a.ipynb"])
+    assert "<table" in outputs[0][0].data["text/html"]
+    assert [[one.output_type for one in cell] for cell in outputs[1:]] == [["display_data"], ["display_data", "stream"]]
+    assert all(base64.b64decode(cell[0].data["image/png"]).startswith(b"\x89PNG") for cell in outputs[1:])
+
+
+def test_a_failing_cell_ends_the_job_and_is_named() -> None:
+    element, log, outputs = ran("print(1)", "x = 0\n1 / x", "print(2)")
+    assert (element.status != "success", element.written) == (True, b"1\n")
+    assert log.startswith(
+        'a.ipynb: cell 3 failed\nTraceback (most recent call last):\n  File "a.ipynb, cell 3", line 2'
+    )
+    assert (outputs[1][0].ename, outputs[2]) == ("ZeroDivisionError", [])
+
+
+def test_what_a_cell_installs_travels(tmp_path, monkeypatch) -> None:
+    for name, value in {"XDG_CACHE_HOME": tmp_path, "PIP_FIND_LINKS": "wheels", "PIP_NO_INDEX": 1}.items():
+        monkeypatch.setenv(name, str(value))
+    wheel("tiny", {"tiny.py": "N = 3"})
+    assert ran("%pip install -q 'tiny>=1'", "import tiny\ntiny.N")[2][1][0].data == {"text/plain": "3"}
+
+
+@pytest.mark.parametrize(
+    ("content", "said"),
+    [
+        ("print(1)", "a.ipynb: is no JSON"),
+        ("[1]", "a.ipynb: is JSON, but no notebook"),
+        ('{"nbformat": 4, "cells": 3}', "a.ipynb: is no valid notebook"),
+        (notebook_of("1", language_info={"name": "R"}), "its kernel runs R"),
+        (notebook_of("1", "x = 1\n!echo it's"), "cell 3, line 2: a job has no shell for !echo; fix: do it in Python"),
+        (notebook_of("names = !ls"), "cell 2, line 1: a job has no shell for !ls"),
+        (notebook_of("%%bash\nls"), "cell 2: a job has no shell for %%bash"),
+        (notebook_of("%run b.py"), "cell 2, line 1: a job has no IPython for %run"),
+        (notebook_of("!pip install git+file:///x"), "cell 2, line 1: a job cannot install with git"),
+        (notebook_of("1\n2", "1\nx = ("), "cell 3, line 2: syntax error"),
+        (notebook_of("1\n2", "1\nimport absent_here"), "cell 3, line 2: .*no module absent_here"),
+    ],
+)
+def test_what_cannot_run_is_refused_with_its_cell(content, said) -> None:
+    write({"a.ipynb": content})
+    with pytest.raises(UserError, match=said):
+        builder_of(RunRequest(program="a.ipynb"))
