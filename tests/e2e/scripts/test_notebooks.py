@@ -23,7 +23,7 @@ def ran(*sources, runtime="python-small", path="a.ipynb", **request):
     """The element, the log, and the outputs of each code cell."""
     write({path: notebook_of(*sources)})
     element, log = run_script(path, runtime, **request)
-    content = {file.path: file.content for file in element.files}[path]
+    content = element.files[path]
     nbformat.validate(json.loads(content))
     return element, log, [cell.outputs for cell in nbformat.reads(content.decode(), 4).cells[1:]]
 
@@ -53,7 +53,7 @@ def test_tables_and_figures_stand_in_their_cells() -> None:
         "plt.bar([1], [2])\nplt.show()\nprint('after')",
         runtime="python",
     )
-    assert (log, [file.path for file in element.files]) == ("", ["a.ipynb"])
+    assert (log, list(element.files)) == ("", ["a.ipynb"])
     assert "<table" in outputs[0][0].data["text/html"]
     assert [[one.output_type for one in cell] for cell in outputs[1:]] == [["display_data"], ["display_data", "stream"]]
     assert all(base64.b64decode(cell[0].data["image/png"]).startswith(b"\x89PNG") for cell in outputs[1:])
