@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import ast
 import csv
 import os
 import re
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from importlib.metadata import PathDistribution
 from pathlib import Path
@@ -13,7 +15,8 @@ from pathlib import Path
 from quorate.client.drafting.python.packages.environments import Environment, text_of
 from quorate.client.drafting.python.packages.package import COMPILED_FIX, Package, described, name_of
 from quorate.client.drafting.python.packages.project import normalised
-from quorate.errors import MissingPackage, UnreadableFile
+from quorate.client.drafting.python.reading import parsed
+from quorate.errors import BadScript, MissingPackage, UnreadableFile
 from quorate.execute.runtimes.published import PublishedRuntime
 from quorate.model.workspace import path_fault
 
@@ -24,7 +27,9 @@ _ONLY_FASTER = frozenset(
     | {"multidict", "peewee", "pendulum", "propcache", "protobuf", "pymongo", "pyrsistent", "pyyaml", "rapidfuzz"}
     | {"sqlalchemy", "wrapt", "yarl", "zope-interface"}
 )
-"""These work without their compiled part, though the names of their files do not show it."""
+"""These work without their compiled part, though they import it in a roundabout way."""
+LIBRARIES_MAX = 4
+"""A package with more is not searched for a way to do without them."""
 
 
 def owners_of(place: Path, environment: Environment) -> list[str]:
@@ -79,9 +84,11 @@ def files_below(place: Path) -> Iterator[str]:
 def with_files(package: Package, site: Path, paths: list[str]) -> Package:
     """Leaves out a compiled part that only makes the package faster. Raises MissingPackage for any other."""
     known = set(paths)
-    for path in filter(_LIBRARY.search, paths):
-        has_source = re.sub(r"\.[^/]*$", ".py", path) in known
-        if not (has_source or package.name in _ONLY_FASTER or re.search(r"speedups|__mypyc", path)):
+    stems = [re.sub(r"\.[^/]*$", "", path) for path in filter(_LIBRARY.search, paths)]
+    alone = [stem for stem in stems if f"{stem}.py" not in known and not stem.endswith("__mypyc")]
+    if alone and package.name not in _ONLY_FASTER:
+        sources = [text_of(site / path) for path in paths if path.endswith(".py") and len(alone) <= LIBRARIES_MAX]
+        if not all(_is_optional(stem.rpartition("/")[2], sources) for stem in alone):
             raise MissingPackage(f"{package} is compiled", field="dependencies", fix=COMPILED_FIX)
     places = {path: os.path.join(site, path) for path in sorted(known) if not _LIBRARY.search(path)}
     sizes = {path: os.path.getsize(place) for path, place in places.items() if os.path.isfile(place)}
@@ -94,6 +101,21 @@ def with_files(package: Package, site: Path, paths: list[str]) -> Package:
             raise UnreadableFile(what, field="dependencies", fix=f"install {package.name} again") from None
 
     return replace(package, sizes=sizes, read=read, origin=str(site))
+
+
+def _is_optional(library: str, sources: list[str]) -> bool:
+    """Whether some source goes on when the import of a compiled module fails, and none imports it unconditionally."""
+    statement = re.compile(rf"(?m)^(from|import) .*\b{re.escape(library)}\b")
+    sources = [source for source in sources if library in source]
+    if any(map(statement.search, sources)):
+        return False
+    for source in sources:
+        with suppress(BadScript):
+            for node in (node for node in ast.walk(parsed(library, source.encode())) if isinstance(node, ast.Try)):
+                gives_up = any(isinstance(part, ast.Raise) for each in node.handlers for part in ast.walk(each))
+                if node.handlers and not gives_up and any(statement.match(ast.unparse(each)) for each in node.body):
+                    return True
+    return False
 
 
 def with_needs(

@@ -17,6 +17,8 @@ from quorate.execute.runtimes.published import PublishedRuntime
 
 VERSIONS_MAX = 30
 """Of one package. Each costs a download."""
+COMPILED_VERSIONS_MAX = 6
+"""Of a package that needs a compiled one. Further back lie versions that no script of today means."""
 ROUNDS_MAX = 2000
 _Key = tuple[str, frozenset[str]]
 """A package with extras is a node of its own, which needs the same version without them."""
@@ -55,6 +57,7 @@ class _Provider(AbstractProvider[Requirement, Package, _Key]):
         self._fixed = {**supply.fixed, **{name: Package(name, version) for name, version in runtime.packages.items()}}
         self._seen: dict[str, dict[str, Package]] = {}
         self._lacking: dict[str, NoWheel] = {}
+        self._compiled_ones: dict[str, MissingPackage] = {}
 
     def identify(self, requirement_or_candidate: Requirement | Package) -> _Key:
         one = requirement_or_candidate
@@ -100,7 +103,7 @@ class _Provider(AbstractProvider[Requirement, Package, _Key]):
         bounds = {str(bound) for need in needs for bound in need.specifier}
         tried = [each for each in seen.values() if all(allows(need, each.version) for need in needs)]
         yield from tried
-        while len(tried) < VERSIONS_MAX and not (tried and any(_is_exact(bound) for bound in bounds)):
+        while not tried or (not any(map(_is_exact, bounds)) and self._goes_back(tried)):
             others = sorted(bounds | {f"!={each.version}" for each in tried})
             found = self._supply.index.newest(name, ",".join(others), python)
             if isinstance(found, NoWheel):
@@ -112,12 +115,20 @@ class _Provider(AbstractProvider[Requirement, Package, _Key]):
             else:
                 self._lacking[name] = NoWheel("python")
 
+    def _goes_back(self, tried: list[Package]) -> bool:
+        """Whether an older version is worth a download. A package that pins a compiled one is only its other half."""
+        compiled = [need for need in tried[-1].needs_in(self._runtime) if name_of(need) in self._compiled_ones]
+        if any(_is_exact(str(bound)) for need in compiled for bound in need.specifier):
+            self._compiled_ones[tried[-1].name] = self._compiled_ones[name_of(compiled[0])]
+            return False
+        return len(tried) < (COMPILED_VERSIONS_MAX if compiled else VERSIONS_MAX)
+
     def _without_wheel(self, name: str, needs: list[Requirement], no: NoWheel) -> list[Package]:
         copy = self._supply.installed(name)
         if copy and all(allows(need, copy.version) for need in needs):
             return [copy] if copy.pythons.contains(self._runtime.runtime.version) else []
-        if no.cause == "compiled":  # going back until nothing compiled is needed would end at a version of long ago
-            raise self._compiled(name, COMPILED_FIX)
+        if no.cause == "compiled":
+            self._compiled_ones.setdefault(name, self._compiled(name, COMPILED_FIX))
         self._lacking[name] = no
         if no.cause == "unreachable":
             raise self._not_found(name, needs)
@@ -138,6 +149,9 @@ class _Provider(AbstractProvider[Requirement, Package, _Key]):
 
     def refusal(self, causes: list[tuple[Package, Requirement]]) -> MissingPackage:
         """Says who wants what, for the first package that cannot be had."""
+        for _, need in causes:
+            if name_of(need) in self._compiled_ones:
+                return self._compiled_ones[name_of(need)]
         name = name_of(causes[0][1])
         causes = [(user, need) for user, need in causes if name_of(need) == name]
         newest = {user.name: f"{user} needs {name}{need.specifier}" for user, need in reversed(causes)}
