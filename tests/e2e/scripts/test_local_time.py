@@ -6,8 +6,9 @@ import sys
 
 import pytest
 from tests.support.runtimes import runtimes_visible
-from tests.support.scripts import output_of, write
+from tests.support.scripts import output_of, run_script, write
 
+from quorate.client.drafting.python.time_zone import zone_of
 from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.errors import BadScript, InvalidField
 
@@ -25,7 +26,9 @@ for day in (1679788800, 1698537600, 1678579200, 1699142400, 1680307200, 16960320
         local, at = time.localtime(seconds), datetime.fromtimestamp(seconds + 0.25)
         print(local, local.tm_zone, local.tm_gmtoff, time.mktime(local), time.ctime(seconds))
         print(date.fromtimestamp(seconds), datetime.fromtimestamp(seconds, timezone.utc).astimezone())
-        print(time.strftime("%H %Z %z %s %%z", local), at.strftime("%c|%Z|%z"), repr(Own.fromtimestamp(day)))
+        print(time.strftime("%H %Z %z %s %%z", local), at.strftime("%c|%Z|%z"))
+        print(at.hour < 4 or at.strftime("%s"))
+        print(repr(Own.fromtimestamp(day)))
         print(repr(at), at.timestamp(), repr(at.astimezone()), repr(at.astimezone(timezone.utc)))
         print(pickle.dumps(at, 4), type(at + timedelta(1)) is datetime)
         wall = datetime(1970, 1, 1) + timedelta(seconds=seconds)
@@ -105,3 +108,25 @@ def test_the_zone_travels_with_a_secret_user_only_if_asked(secret, monkeypatch):
     assert len(inputs) == 1
     assert output_of(source, **{secret: True}) == "0\n"
     assert output_of(source, environment={"TZ": "Asia/Tokyo"}, **{secret: True}) == "9\n"
+
+
+def test_only_a_runtime_with_zones_tells_a_script_that_a_zone_does_not_exist():
+    source = """import zoneinfo
+for name in ("Asia/Tokyo", "Mars/Olympus"):
+    try:
+        print(zoneinfo.ZoneInfo(name))
+    except Exception:
+        print("unknown")"""
+    assert output_of(source, "python") == "Asia/Tokyo\nunknown\n"
+    element, log = run_script("job.py", "python-small")
+    assert (element.exit_code, element.written) == (1, b"")
+    assert "no time zones for zoneinfo; use --runtime python" in log
+
+
+def test_a_python_with_tzset_gets_the_zone_through_it(tmp_path):
+    begin = f"""from quorate.guest.starter import zone
+zone.PACKAGES = {str(tmp_path)!r}
+zone.begin({tuple(zone_of("America/New_York"))!r})
+assert not zone.built_in
+"""
+    assert plain(begin + STANDARD, "UTC") == plain(STANDARD, "America/New_York")
