@@ -12,6 +12,7 @@ def drawn(source):
     write({"job.py": source})
     element, log = run_script("job.py", "python")
     assert element.status == "success", log
+    assert b"figure-" not in element.record  # else the next run would ask for these files
     return element.files, element.written.decode(), log
 
 

@@ -2,6 +2,7 @@
 
 import atexit
 import os
+import posix
 
 from . import FOLDER
 
@@ -19,8 +20,9 @@ def _write() -> None:
     number = 0
     while _shown:
         number += 1
+        path = os.path.join(FOLDER, f"figure-{number}.png")
         try:
-            with open(os.path.join(FOLDER, f"figure-{number}.png"), "xb") as file:
+            posix.lstat(path)  # os.lstat would record that the script needs the figures of an earlier run
+        except FileNotFoundError:
+            with open(path, "wb") as file:
                 file.write(_shown.pop(0))
-        except FileExistsError:
-            continue
