@@ -7,14 +7,15 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 from quorate.client.drafting.python.checks import ImportedModule, ScriptFault
+from quorate.client.drafting.python.packages.environments import Environment, environments, own_places, text_of
 from quorate.client.drafting.python.packages.project import COMPILED, Project, nearest_project, normalised
 from quorate.client.drafting.python.reading import Reach
-from quorate.execute.runtimes.published import PublishedRuntime
+from quorate.execute.runtimes.published import PublishedRuntime, published
 
 _PACKAGE_OF = {
     "PIL": "pillow",
@@ -31,16 +32,20 @@ _PACKAGE_OF = {
 
 class Importer(NamedTuple):
     """A script that lies in `folder`. Without one, only its block counts, and nothing else of this machine. One that
-    `is_running` is part of this process, as a function is."""
+    `is_running` is part of this process, as a function is. `own` has the user's top-level modules that it imports."""
 
     path: str
     source: bytes
     folder: Path | None
     is_running: bool = False
+    own: frozenset[str] = frozenset()
 
     @property
     def has_block(self) -> bool:
         return b"# /// script" in self.source.removeprefix(b"\xef\xbb\xbf").splitlines()
+
+    def environments(self) -> list[Environment]:
+        return environments(self.folder, is_running=self.is_running) if self.folder else []
 
 
 class ChosenPackages(NamedTuple):
@@ -58,7 +63,7 @@ def packages_for(
     """`imported` has the imports that are not the user's own. `runtimes` has the smallest first. Raises a UserError if
     the block cannot be honoured."""
     strongest = {one.name: one for one in sorted(imported[::-1], key=lambda one: one.reach)}
-    foreign = [one for name, one in strongest.items() if name not in (*sys.stdlib_module_names, "quorate", "__main__")]
+    foreign = [one for name, one in strongest.items() if _is_foreign(name)]
     project = nearest_project(script.folder) if script.folder and not script.has_block else None
     chosen = ChosenPackages({}, runtimes, {})
     if script.has_block or (script.folder and any(_is_in_none(one.name, runtimes) for one in foreign)):
@@ -73,6 +78,8 @@ def packages_for(
         refused = gathering.add_imports(lacking) if script.folder else {}
         gathering.report(note)
         chosen = ChosenPackages(gathering.files(), gathering.runtimes, refused)
+    if "importlib" in strongest:
+        chosen.files.update(_own_metadata(script, project))
     if project:
         possible = _having_most(foreign, chosen.runtimes, {path.partition("/")[0] for path in chosen.files})
         chosen = chosen._replace(runtimes=_by_python(project, chosen.runtimes, possible, note))
@@ -80,12 +87,35 @@ def packages_for(
     return chosen
 
 
+def editable_places(script: Importer, modules: Iterable[str]) -> list[Path]:
+    """Where the user's own code lies for those of `modules` that no runtime has."""
+    unknown = {name for name in modules if _is_foreign(name) and _is_in_none(name, published())}
+    return list(own_places(sorted(unknown), script.environments())) if unknown else []
+
+
+def _own_metadata(script: Importer, project: Project | None) -> dict[str, bytes]:
+    """An installed project often asks `importlib.metadata` for its own version."""
+    names = {*map(normalised, script.own), *([project.name] if project and project.name else [])}
+    files = {}
+    for environment in script.environments()[::-1] if names else ():
+        for name in names & environment.records.keys():
+            record = environment.records[name]
+            if record.suffix == ".egg-info" or (record / "direct_url.json").is_file():
+                about = text_of(record / "METADATA") or text_of(record / "PKG-INFO")
+                files[f"{name.replace('-', '_')}.dist-info/METADATA"] = about.partition("\n\n")[0].encode()
+    return files
+
+
+def _is_foreign(module: str) -> bool:
+    return module not in sys.stdlib_module_names and module not in ("quorate", "__main__")
+
+
 def package_of(module: str) -> str:
     """Of a module that a runtime has."""
     return _PACKAGE_OF.get(module, normalised(module))
 
 
-def _is_in_none(module: str, runtimes: list[PublishedRuntime]) -> bool:
+def _is_in_none(module: str, runtimes: Iterable[PublishedRuntime]) -> bool:
     return not any(module in each.modules for each in runtimes)
 
 

@@ -7,7 +7,7 @@ import os
 import re
 import shutil
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
@@ -66,12 +66,10 @@ def text_of(path: Path) -> str:
         return ""
 
 
-def running_environment() -> Environment:
-    return Environment([Path(entry) for entry in sys.path if entry])
-
-
-def environments(folder: Path) -> list[Environment]:
-    """Those that may run a script in `folder`, the likeliest first."""
+def environments(folder: Path, *, is_running: bool = False) -> list[Environment]:
+    """Those that may run a script in `folder`, the likeliest first. One that `is_running` has this process's."""
+    if is_running:
+        return [Environment([Path(entry).absolute() for entry in sys.path if entry])]
     prefixes = [Path(value) for value in [os.environ.get("VIRTUAL_ENV")] if value]
     conda = [Path(value) for value in [os.environ.get("CONDA_PREFIX")] if value]
     near = (each / name for each in folders_above(folder) for name in (".venv", "venv", "env"))
@@ -81,6 +79,14 @@ def environments(folder: Path) -> list[Environment]:
     first = [Path(entry).absolute() for entry in os.environ.get("PYTHONPATH", "").split(os.pathsep) if entry]
     sites = dict.fromkeys(tuple(_sites(program)) for program in (*programs, Path(sys.executable)))
     return [Environment([*first, *each]) for each in sites if each]
+
+
+def own_places(modules: Iterable[str], among: list[Environment]) -> Iterator[Path]:
+    """The files and folders of those modules that are the user's own code: by an editable install, or PYTHONPATH."""
+    for module in modules:
+        place = next(filter(None, (each.place_of(module) for each in among)), None)
+        if place and not place.parent.name.endswith("-packages") and not any(place.parent.glob("*.dist-info")):
+            yield place
 
 
 def _behind_shim(program: Path, folder: Path) -> Path:

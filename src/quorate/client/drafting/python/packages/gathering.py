@@ -19,7 +19,7 @@ from packaging.specifiers import SpecifierSet
 from quorate.client.drafting.python.advice import obstacle_named
 from quorate.client.drafting.python.checks import ImportedModule, ScriptFault
 from quorate.client.drafting.python.packages.block import declared
-from quorate.client.drafting.python.packages.environments import Environment, environments, running_environment
+from quorate.client.drafting.python.packages.environments import Environment
 from quorate.client.drafting.python.packages.installed import files_below, installed, owners_of, with_files, with_needs
 from quorate.client.drafting.python.packages.package import Package, allows, also_fit, applies, name_of
 from quorate.client.drafting.python.packages.project import Project, normalised
@@ -55,9 +55,7 @@ class Gathering:
 
     @cached_property
     def _environments(self) -> list[Environment]:
-        if self._script.is_running:
-            return [running_environment()]
-        return environments(self._script.folder) if self._script.folder else []
+        return self._script.environments()
 
     def files(self) -> dict[str, bytes]:
         return {path: content for package in self._packages.values() for path, content in package.read().items()}

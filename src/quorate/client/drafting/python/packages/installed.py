@@ -87,7 +87,8 @@ def with_files(package: Package, site: Path, paths: list[str]) -> Package:
     stems = [re.sub(r"\.[^/]*$", "", path) for path in filter(_LIBRARY.search, paths)]
     alone = [stem for stem in stems if f"{stem}.py" not in known and not stem.endswith("__mypyc")]
     if alone and package.name not in _ONLY_FASTER:
-        sources = [text_of(site / path) for path in paths if path.endswith(".py") and len(alone) <= LIBRARIES_MAX]
+        read_ones = [path for path in paths if path.endswith(".py") and not re.search(r"(^|/)tests?/", path)]
+        sources = [text_of(site / path) for path in read_ones if len(alone) <= LIBRARIES_MAX]
         if not all(_is_optional(stem.rpartition("/")[2], sources) for stem in alone):
             raise MissingPackage(f"{package} is compiled", field="dependencies", fix=COMPILED_FIX)
     places = {path: os.path.join(site, path) for path in sorted(known) if not _LIBRARY.search(path)}

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from packaging.requirements import Requirement
+from packaging.version import Version
 from resolvelib import AbstractProvider, BaseReporter, ResolutionImpossible, ResolutionTooDeep, Resolver
 
 from quorate.client.drafting.python.packages.package import COMPILED_FIX, Package, allows, applies, name_of
@@ -18,7 +19,7 @@ from quorate.execute.runtimes.published import PublishedRuntime
 VERSIONS_MAX = 30
 """Of one package. Each costs a download."""
 COMPILED_VERSIONS_MAX = 6
-"""Of a package that needs a compiled one. Further back lie versions that no script of today means."""
+"""Of a package that needs a compiled one, each of another minor release. Older ones suit few scripts."""
 ROUNDS_MAX = 2000
 _Key = tuple[str, frozenset[str]]
 """A package with extras is a node of its own, which needs the same version without them."""
@@ -104,24 +105,39 @@ class _Provider(AbstractProvider[Requirement, Package, _Key]):
         tried = [each for each in seen.values() if all(allows(need, each.version) for need in needs)]
         yield from tried
         while not tried or (not any(map(_is_exact, bounds)) and self._goes_back(tried)):
-            others = sorted(bounds | {f"!={each.version}" for each in tried})
+            others = sorted(bounds | {self._excluding(each) for each in tried})
             found = self._supply.index.newest(name, ",".join(others), python)
             if isinstance(found, NoWheel):
                 yield from () if tried else self._without_wheel(name, needs, found)
                 return
             tried.append(found)
+            if self._pins_compiled(found):
+                return
             if found.pythons.contains(python):
                 yield seen.setdefault(found.version, found)
             else:
                 self._lacking[name] = NoWheel("python")
 
+    def _needs_compiled(self, package: Package) -> bool:
+        return any(name_of(need) in self._compiled_ones for need in package.needs_in(self._runtime))
+
     def _goes_back(self, tried: list[Package]) -> bool:
-        """Whether an older version is worth a download. A package that pins a compiled one is only its other half."""
-        compiled = [need for need in tried[-1].needs_in(self._runtime) if name_of(need) in self._compiled_ones]
-        if any(_is_exact(str(bound)) for need in compiled for bound in need.specifier):
-            self._compiled_ones[tried[-1].name] = self._compiled_ones[name_of(compiled[0])]
-            return False
-        return len(tried) < (COMPILED_VERSIONS_MAX if compiled else VERSIONS_MAX)
+        return len(tried) < (COMPILED_VERSIONS_MAX if self._needs_compiled(tried[-1]) else VERSIONS_MAX)
+
+    def _excluding(self, package: Package) -> str:
+        version = Version(package.version)
+        return f"!={version.major}.{version.minor}.*" if self._needs_compiled(package) else f"!={version}"
+
+    def _pins_compiled(self, package: Package) -> bool:
+        """Such a package is only the other half of a compiled one, and so are its older versions."""
+        for need in package.needs_in(self._runtime):
+            name, bounds = name_of(need), str(need.specifier)
+            if _is_exact(bounds) and name.startswith(package.name) and name not in (package.name, *self._fixed):
+                found = self._supply.index.newest(name, bounds, self._runtime.runtime.version)
+                if isinstance(found, NoWheel) and found.cause == "compiled" and not self._supply.installed(name):
+                    self._compiled_ones[package.name] = self._compiled(name, COMPILED_FIX, package)
+                    return True
+        return False
 
     def _without_wheel(self, name: str, needs: list[Requirement], no: NoWheel) -> list[Package]:
         copy = self._supply.installed(name)
@@ -134,9 +150,9 @@ class _Provider(AbstractProvider[Requirement, Package, _Key]):
             raise self._not_found(name, needs)
         return []
 
-    def _compiled(self, name: str, fix: str) -> MissingPackage:
+    def _compiled(self, name: str, fix: str, user: Package | None = None) -> MissingPackage:
         seen = (each for versions in self._seen.values() for each in versions.values())
-        user = next((each for each in seen if name in map(name_of, each.needs_in(self._runtime))), None)
+        user = user or next((each for each in seen if name in map(name_of, each.needs_in(self._runtime))), None)
         what = f"{user} needs {name}, which" if user else name
         reason = f"{what} is compiled or has no pure wheel, and the runtime {self._runtime.name} lacks it"
         return MissingPackage(reason, field="dependencies", fix=fix)

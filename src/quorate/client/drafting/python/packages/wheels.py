@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 import subprocess
 import tempfile
+import time
 import zipfile
 import zlib
 from collections.abc import Iterator
@@ -28,6 +29,8 @@ from quorate.execute.wasm.artefacts import cache_folder
 from quorate.model.workspace import path_fault
 
 PIP_S = 300
+COMPILED_S = 3600
+"""For so long, a package that was compiled is not asked for again."""
 
 
 class NoWheel(msgspec.Struct):
@@ -35,6 +38,7 @@ class NoWheel(msgspec.Struct):
 
     cause: Literal["compiled", "python", "absent", "unreachable"]
     said: str = ""
+    at_s: float = msgspec.field(default_factory=time.time)
 
 
 class Index:
@@ -63,7 +67,7 @@ class Index:
             no = None if self._asks_again else msgspec.json.decode((folder / "no.json").read_bytes(), type=NoWheel)
         except (OSError, msgspec.MsgspecError):
             return None
-        self.has_old_no |= no is not None
+        self.has_old_no |= no is not None and (no.cause != "compiled" or time.time() - no.at_s > COMPILED_S)
         return no
 
 
