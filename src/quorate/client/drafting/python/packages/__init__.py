@@ -10,6 +10,6 @@
     resolution.py   the versions that fit each other and a runtime
     package.py      what all of these know of one package
 
-A small script must not wait for `packaging` or `resolvelib`. So `choice`, `project` and `environments` import the others
-only when they need them.
+A small script must not wait for `packaging` or `resolvelib`. So `choice`, `project` and `environments` import the
+others only when they need them.
 """

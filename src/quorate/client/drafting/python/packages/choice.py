@@ -62,7 +62,7 @@ def packages_for(
 ) -> ChosenPackages:
     """`imported` has the imports that are not the user's own. `runtimes` has the smallest first. Raises a UserError if
     the block cannot be honoured."""
-    strongest = {one.name: one for one in sorted(imported[::-1], key=lambda one: one.reach)}
+    strongest = {one.name: one for one in sorted(imported, key=lambda one: -one.reach)[::-1]}
     foreign = [one for name, one in strongest.items() if _is_foreign(name)]
     project = nearest_project(script.folder) if script.folder and not script.has_block else None
     chosen = ChosenPackages({}, runtimes, {})
