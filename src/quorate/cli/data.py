@@ -143,6 +143,8 @@ def _in_place(line: str) -> None:
 
 
 def _say_added(added: AddedData) -> None:
+    from quorate.client.drafting.sieve import Sieve
+
     if added.sent_bytes >= added.size_bytes:
         what = "sealed and sent" + ("; it replaces the earlier set of this name" if added.replaced else "")
     else:
@@ -150,6 +152,8 @@ def _say_added(added: AddedData) -> None:
             f"sent the missing {render.file_size(added.sent_bytes)}" if added.sent_bytes else "unchanged, nothing sent"
         )
     render.say(f"{added.name}: {_files(added)} ({render.file_size(added.size_bytes)}), {what}")
+    way = "a job gets one with --file"
+    Sieve(left_out=list(added.left_out)).tell(lambda line: render.note_field("note", line), way)
     render.note_field("use", f"quorate run PROGRAM --data {added.name}")
     render.note_field("private", "the providers that run such a job can read it; others see which jobs share it")
 

@@ -25,7 +25,7 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import QUORUM, AskedLimits
 from quorate.client.drafting.programs import has_function
-from quorate.client.drafting.run import RunRequest, builder_of, is_function, is_model
+from quorate.client.drafting.run import RunRequest, builder_of, is_function, is_model, refuse_script_options
 from quorate.client.drafting.sources import content_of, is_contract
 from quorate.client.elements import lines_of
 from quorate.errors import ContradictoryOptions, InvalidField, UserError
@@ -55,6 +55,7 @@ def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
         from quorate.cli.applying import applied_builder
 
         refuse_contradictions(options)
+        refuse_script_options(_needed(options), options.seed)
         builder = applied_builder(options, program, rest, public=not tier_asked(options).wraps_keys)
         return with_options(builder.everyday(limits_of(options)), options, RunRequest(program=program))
     request = request_of(options, words)
@@ -132,6 +133,8 @@ def tier_asked(options: JobOptions) -> Tier:
             fix = "only a sealed job can be padded; leave out one of them"
             raise ContradictoryOptions(f"given with privacy {tier.name}", field="metadata", fix=fix)
         tier = tier_called(options.metadata)
+    if tier.is_joint or tier.is_split:
+        refuse_script_options(_needed(options), options.seed)
     for name in () if tier.is_joint else FOR_SHARES:
         if getattr(options, name):
             raise ContradictoryOptions("given without --privacy shares", field=name, fix="add that, or leave it out")
@@ -195,7 +198,7 @@ def request_of(options: JobOptions, words: Sequence[str]) -> RunRequest:
         anonymous=options.anonymous,
         without=options.without,
         limits=limits_of(options),
-        needed="send" if options.send_needed else "skip" if options.skip_missing else "ask",
+        needed=_needed(options),
         ask=question.asker(),
         readers=readers,
         command_with=question.command_with,
@@ -203,6 +206,10 @@ def request_of(options: JobOptions, words: Sequence[str]) -> RunRequest:
         note=FewNotes(),
         inputs=_inputs(options),
     )
+
+
+def _needed(options: JobOptions) -> Literal["ask", "send", "skip"]:
+    return "send" if options.send_needed else "skip" if options.skip_missing else "ask"
 
 
 def _readers(options: JobOptions) -> str:
@@ -213,6 +220,7 @@ def _readers(options: JobOptions) -> str:
     count = options.replication or QUORUM.replicas
     providers = "the provider that runs it" if count == 1 else f"the {count} providers that run it"
     words = tier.words.note.format(providers=providers if is_usual else "the providers that run it")
+    words = words.removeprefix("only ")
     return words[0].upper() + words[1:] + (", whose operator can read them" if tier.enclave else "")
 
 

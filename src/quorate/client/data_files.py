@@ -11,6 +11,7 @@ from bisect import bisect_right
 from itertools import accumulate
 
 from quorate.client.drafting.files import LocalFile, Named, listed, placed
+from quorate.client.drafting.sieve import Sieve
 from quorate.crypto.data_sealing import DataCipher
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import InvalidField, TooLarge, UnreadableFile
@@ -23,7 +24,9 @@ class DataSource:
 
     def __init__(self, named: Named) -> None:
         self.origin = placed(named)[1]
-        self._found = listed((), [named]) if self.origin.is_dir() else listed([named])
+        sieve = Sieve()
+        self._found = listed((), [named], sieve) if self.origin.is_dir() else listed([named])
+        self.left_out = tuple(sieve.left_out)
         self._written = [_written_ns(file) for file in self._found]
         self._starts = [0, *accumulate(file.size_bytes for file in self._found)]
         self._digests: list[Digest] = []

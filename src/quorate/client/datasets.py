@@ -51,10 +51,12 @@ class DataView(msgspec.Struct, frozen=True):
 
 
 class AddedData(DataView, frozen=True):
-    """`replaced` says that the name stood for another set before."""
+    """`replaced` says that the name stood for another set before. `left_out` has the files of keys and the folders of
+    tools that a folder had."""
 
     sent_bytes: int
     replaced: bool
+    left_out: tuple[str, ...] = ()
 
 
 class DataSets:
@@ -80,7 +82,8 @@ class DataSets:
                 self._keyring.save_data(name, keys)
             sent = await self._send(source, keys.data, progress)
         replaced = before is not None and before.data.key != keys.data.key
-        return AddedData(**msgspec.structs.asdict(_view(name, keys, 0)), sent_bytes=sent, replaced=replaced)
+        view = msgspec.structs.asdict(_view(name, keys, 0))
+        return AddedData(**view, sent_bytes=sent, replaced=replaced, left_out=source.left_out)
 
     async def _sealed(self, source: DataSource, before: DataKeys | None, progress: DataProgress | None) -> DataKeys:
         for _ in _chunks(source, "reading", progress):

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import os
 import posixpath
+import shlex
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from quorate.client.drafting.files import AS_ARCHIVE, LocalFile, listed, named_as
+from quorate.client.drafting.files import AS_ARCHIVE, LocalFile, named_as
 from quorate.client.drafting.sieve import is_secret, some
 from quorate.client.wording.units import file_size, plural
 from quorate.errors import TooLarge, UnsentFiles
@@ -38,20 +39,8 @@ class Need(NamedTuple):
     is_stated: bool = False
     is_hearsay: bool = False
     """Whether only the providers say that the script needs it."""
-
-
-def with_needed(request: RunRequest, script_name: str, paths: Sequence[str]) -> RunRequest:
-    """`paths` are files or folders of this machine, as the script names them. After a no, the request has
-    `needed="skip"`. It is unchanged if nothing can be added. Raises UnsentFiles with what to type, or TooLarge."""
-    sent = {file.path for file in listed(request.files, request.folders)}
-    needs = []
-    for name in dict.fromkeys(paths):
-        source = Path(os.path.expanduser(name))
-        option, named = "dir" if source.is_dir() else "file", named_as(place_of(name), source)
-        found = listed((), [named]) if option == "dir" else listed([named])
-        if (unsent := [file for file in found if file.path not in sent]) or not (found or named in request.folders):
-            needs.append(Need(name, unsent, [(option, named)]))
-    return with_needs(request, script_name, needs)
+    typed: Sequence[tuple[str, str]] = ()
+    """Options with the same effect that are easier to type."""
 
 
 def place_of(name: str) -> str:
@@ -68,6 +57,7 @@ def place_of(name: str) -> str:
 
 
 def with_needs(request: RunRequest, script_name: str, needs: Sequence[Need]) -> RunRequest:
+    """After a no, the request has `needed="skip"`. Raises UnsentFiles with what to type, or TooLarge."""
     if not needs or request.needed == "skip":
         return request
     _require_room(script_name, needs)
@@ -119,10 +109,18 @@ def _require_room(script_name: str, needs: Sequence[Need]) -> None:
         raise too_many(script_name, max(needs, key=lambda need: len(need.files)).shown)
     if (size := sum(file.size_bytes for file in files)) > INPUT_BYTES_MAX:
         largest = max(needs, key=lambda need: sum(file.size_bytes for file in need.files))
-        top = os.path.commonpath([file.source for file in largest.files]) or "."
-        fix = f"send it once with `quorate data add {top}`, then use --data NAME"
+        fix = f"send it once with `quorate data add {shlex.quote(common_name(largest.files))}`, then use --data NAME"
         what = f"it reads {some([need.shown for need in needs])} ({plural(len(files), 'file')}, {file_size(size)})"
         raise TooLarge(what, field=script_name, limit=f"{file_size(INPUT_BYTES_MAX)} with a job", fix=fix)
+
+
+def common_name(files: Sequence[LocalFile]) -> str:
+    """The value of an option for the one file, or for the innermost folder that has them all."""
+    path = posixpath.commonpath([file.path for file in files])
+    source = files[0].source
+    for _ in range(len(Path(files[0].path).parts) - len(Path(path).parts)):
+        source = source.parent
+    return named_as(path, source)
 
 
 def too_many(script_name: str, shown: str) -> TooLarge:
@@ -131,10 +129,10 @@ def too_many(script_name: str, shown: str) -> TooLarge:
 
 
 def _unsent(request: RunRequest, script_name: str, needs: Sequence[Need], doubtful: Sequence[Need]) -> UnsentFiles:
-    options = list(dict.fromkeys(option for need in doubtful for option in need.options))
+    options = list(dict.fromkeys(option for need in doubtful for option in need.typed or need.options))
     words = [word for option, named in options for word in (f"--{option}", named)]
     if len(options) > OPTIONS_MAX and request.needed == "ask" and request.readers:
-        named = (option for need in needs if _doubt(need) for option in need.options)
+        named = (option for need in needs if _doubt(need) for option in need.typed or need.options)
         words = ["--send-needed", *(word for option, value in named for word in (f"--{option}", value))]
     readers = f". {request.readers}" if request.readers else ""
     what = f"{script_name} reads {_described(doubtful)}, which the job does not have{readers}"

@@ -18,20 +18,24 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import AskedLimits
-from quorate.client.drafting.files import Named, gathered, listed
+from quorate.client.drafting.files import Named, gathered, listed, placed
+from quorate.client.drafting.needed import OUTSIDE, place_of
 from quorate.client.drafting.programs import is_command
+from quorate.client.drafting.python.file_needs import settled
 from quorate.client.drafting.python.script import Script, packed_script
 from quorate.client.drafting.python.starter import STARTER, Start, starter_file
 from quorate.client.drafting.python.starting import is_python, script_of, start_of
 from quorate.client.drafting.python.world import world_parts
+from quorate.client.drafting.sieve import Sieve
 from quorate.client.drafting.sources import module_of
 from quorate.client.drafting.toolchains import built
 from quorate.client.drafting.unsent import origin_of, send_unsent
 from quorate.client.keyring import keyring_of
+from quorate.client.origin import Origin
 from quorate.errors import ContradictoryOptions, InvalidField, NotWasm
 from quorate.execute.functions.task import NAME
 from quorate.model.dataset import DataSet
-from quorate.model.workspace import RunFile, Workspace
+from quorate.model.workspace import RunFile, Workspace, path_fault
 from quorate.node.config import home_folder
 
 if TYPE_CHECKING:
@@ -74,6 +78,8 @@ class RunRequest:
     """Who gets to see the files, for that question. Empty if the job stays on this machine."""
     command_with: Callable[[Sequence[str]], str] | None = None
     """The user's command with more options, for an error to quote. Without it, errors speak of Python's options."""
+    is_uploaded: bool = False
+    """Whether its files come from a form. The current folder is then not the user's, and is never looked into."""
     seed: int | None = None
     """Of a script: another seed gives other random numbers."""
     note: Callable[[str], None] = lambda line: None
@@ -81,7 +87,7 @@ class RunRequest:
 
 class Runnable(NamedTuple):
     """A builder that has its program. `name` is the program's first argument, and `files` travel with it, such as a
-    script. A `pure` program has no use for a workspace. `start` and its further `parts` are for a script."""
+    script. A `pure` program has no use for a workspace. The rest is for a script."""
 
     builder: Builder
     name: str
@@ -89,6 +95,7 @@ class Runnable(NamedTuple):
     pure: bool = False
     start: Start | None = None
     parts: Mapping[str, object] = {}
+    script: Script | None = None
 
 
 def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder:
@@ -103,23 +110,44 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
             "only a container needs it", field="repeatable", fix="leave it out: other programs always are"
         )
     if runnable is None and is_model(request.program):
+        refuse_script_options(request.needed, request.seed)
         return model_builder(request, started(request))
     read_ns = time.time_ns()
     runnable = runnable or _runnable(request)
-    if request.seed is not None and not runnable.start:
-        raise InvalidField("only a Python script has a seed", field="seed", fix="leave it out")
-    builder, workspace = runnable.builder, _workspace(request, runnable)
+    data, folders = _data_sets(request.data), list[str]()
+    if runnable.script:
+        in_data = [file.path for each in data for file in each.files]
+        own = {file.path: file.content for file in runnable.files}
+        request, folders = settled(request, runnable.script, own, in_data)
+    else:
+        refuse_script_options(request.needed, request.seed)
+    builder, workspace = runnable.builder, _workspace(request, runnable, data, folders)
     _note_unsent(request, workspace)
     if not runnable.pure or workspace.files or workspace.environment or workspace.data:
         builder.workspace(workspace, runnable.name)
         script = runnable.start.script if runnable.start else ""
-        origin = origin_of(request, workspace, script, read_ns)
+        if request.is_uploaded:
+            origin = Origin(
+                folder=b"", sent=tuple(file.path for file in workspace.files), read_ns=read_ns, script=script
+            )
+        else:
+            origin = origin_of(request, workspace, script, read_ns)
         builder.drafted(origin, partial(send_unsent, request, workspace, script))
     if request.public:
         builder.array(request.inputs)
     else:
         builder.private_array(request.inputs).with_ownership_proof()
     return builder.arguments(*request.arguments).without(*request.without).everyday(request.limits)
+
+
+def refuse_script_options(needed: str, seed: int | None) -> None:
+    """For a program that is no script."""
+    for name, is_given in (("send-needed", needed == "send"), ("skip-missing", needed == "skip")):
+        if is_given:
+            fix = "leave it out, and name the program's files with --file or --dir"
+            raise InvalidField("Quorate finds only the files of an ordinary Python script", field=name, fix=fix)
+    if seed is not None:
+        raise InvalidField("only an ordinary Python script has a seed", field="seed", fix="leave it out")
 
 
 def is_model(program: str | os.PathLike[str]) -> bool:
@@ -172,32 +200,49 @@ def model_builder(request: RunRequest, start: ModelStart) -> Builder:
     return Builder().started_model(start, public=request.public).everyday(request.limits)
 
 
-def _workspace(request: RunRequest, runnable: Runnable) -> Workspace:
-    files = {file.path: file for file in gathered(request.files, request.folders)}
+def _workspace(request: RunRequest, runnable: Runnable, data: tuple[DataSet, ...], folders: list[str]) -> Workspace:
+    """A script expects the `folders`, even if no file lies in them."""
+    sieve = Sieve(keeps_packages=request.container)
+    named = () if runnable.script else _arguments_in_folders(request)
+    files = {file.path: file for file in gathered([*request.files, *named], request.folders, sieve)}
+    sieve.tell(request.note)
     for file in runnable.files:
         if files.setdefault(file.path, file) != file:
             fix = "give it another name: --file NAME=PATH"
             raise InvalidField(f"{file.path} would cover a file of the program", field="file", fix=fix)
     if runnable.start:
-        parts = world_parts(request, runnable.start.script, files.values()) | _parts(request)
+        filled = {
+            "",
+            *map(os.path.dirname, files),
+            *(os.path.dirname(file.path) for each in data for file in each.files),
+        }
+        empty = sorted({*folders, *sieve.folders} - filled)
+        parts: dict[str, object] = {"folders": empty} if empty else {}
+        parts |= world_parts(request, runnable.start.script, files.values())
+        parts |= {"outside": None} if any(f"{path}/".startswith(OUTSIDE) for path in (*filled, *empty)) else {}
         files[STARTER] = starter_file(runnable.start, {**parts, **runnable.parts}, files.values())
     environment = tuple(f"{name}={value}" for name, value in sorted(request.environment.items()))
     ordered = tuple(files[path] for path in sorted(files))
     name = STARTER if runnable.start else runnable.name
-    return Workspace(name=name, environment=environment, files=ordered, data=_data_sets(request.data))
+    return Workspace(name=name, environment=environment, files=ordered, data=data)
 
 
-def _parts(request: RunRequest) -> dict[str, object]:
-    """What each part of the starter begins with."""
-    return {}
+def _arguments_in_folders(request: RunRequest) -> list[str]:
+    """A file of a sent folder that an argument names is read, whatever it holds."""
+    tops = [
+        Path(os.path.realpath(source)) for path, source in map(placed, request.folders) if path == placed(source)[0]
+    ]
+    words = (word.rpartition("=")[2] for word in request.arguments if tops)
+    files = (word for word in words if not path_fault(word.removeprefix("./")) and os.path.isfile(word))
+    return [word for word in files if any(map(Path(os.path.realpath(word)).is_relative_to, tops))]
 
 
 def _note_unsent(request: RunRequest, workspace: Workspace) -> None:
     """After `--file *.csv`, all names but the first are arguments, and a sum over the files would be too small."""
-    if request.container or request.data:  # the path may be one of the image or of a data set
+    if request.container or request.data or request.is_uploaded:  # the path may be one of the image or of a data set
         return
     sent = {file.path for file in workspace.files}
-    if unsent := [word for word in request.arguments if os.path.isfile(word) and os.path.normpath(word) not in sent]:
+    if unsent := [word for word in request.arguments if os.path.isfile(word) and place_of(word) not in sent]:
         request.note(f"the argument {unsent[0]} is no file in the job; each file needs its own --file, or use --dir")
 
 
@@ -264,7 +309,8 @@ def python_runnable(request: RunRequest, script: Script | None = None) -> Runnab
     fitting = [each for each in runtimes if memory is None or memory >= each.runtime.memory_bytes_min] or runtimes[-1:]
     builder = Builder().any_program(*((one.program, one.description) for each in fitting for one in each.editions))
     start, parts = start_of(script, own)
-    return Runnable(builder, script.path, tuple(RunFile(*file) for file in files.items()), start=start, parts=parts)
+    packed = tuple(RunFile(*file) for file in files.items())
+    return Runnable(builder, script.path, packed, start=start, parts=parts, script=script)
 
 
 BY_SUFFIX: Mapping[str, Callable[[RunRequest], Runnable]] = {

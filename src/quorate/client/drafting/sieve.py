@@ -53,10 +53,9 @@ def is_of_tool(folder: Path, *, keeps_packages: bool = False) -> bool:
 
 @dataclass
 class Sieve:
-    """Decides on each entry of a folder, and keeps account. `is_read` says whether the program asks for a file by its
-    name. A container runs its own interpreter, so it `keeps_packages`."""
+    """Decides on each entry of a folder, and keeps account. A container runs its own interpreter, so it
+    `keeps_packages`."""
 
-    is_read: Callable[[Path], bool] = lambda file: False
     keeps_packages: bool = False
     left_out: list[str] = field(default_factory=list)
     folders: list[str] = field(default_factory=list)
@@ -65,17 +64,17 @@ class Sieve:
     def passes(self, source: Path, within: Path, *, is_folder: bool) -> bool:
         if source.name in NEVER_MISSED:
             return False
-        if is_folder and is_of_tool(source, keeps_packages=self.keeps_packages):
+        if is_folder and (source.name in _SECRET_FOLDERS or is_of_tool(source, keeps_packages=self.keeps_packages)):
             self.left_out.append(f"{source}/")
-        elif not is_folder and is_secret(source, within) and not self.is_read(source):
-            self.left_out.insert(0, str(source))
+        elif not is_folder and is_secret(source, within):
+            self.left_out.append(str(source))
         else:
             return True
         return False
 
     def tell(self, note: Callable[[str], None], way: str = "name one with --file or --dir to send it") -> None:
-        if self.left_out:
-            note(f"left out, as keys, credentials or folders of tools: {some(sorted(set(self.left_out)))}; {way}")
+        if names := sorted(set(self.left_out), key=lambda name: (name.count("/"), name)):
+            note(f"left out, as keys, credentials or folders of tools: {some(names, 8)}; {way}")
 
 
 def some(names: Sequence[str], most: int = 5) -> str:

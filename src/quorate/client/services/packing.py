@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Literal, NamedTuple
 
 from quorate.client.drafting.files import Named, gathered
+from quorate.client.drafting.sieve import PRIVATE_KEY, Sieve
 from quorate.client.drafting.sources import content_of, module_of
 from quorate.client.drafting.toolchains import built
 from quorate.errors import ContradictoryOptions, InvalidField, MalformedBytes, TooLarge, UnreadableFile
@@ -36,10 +37,7 @@ _UNASKED = re.compile(
     r"(?i)(.*\.((db|sqlite3?)(-\w+)?|pem|key|ppk|p12|pfx|jks|kdbx|env|tfstate)|id_(rsa|dsa|ecdsa|ed25519))"
     r"(~|\.(bak|backup|old|orig))?"
 )
-_UNASKED_CONTENT = re.compile(
-    rb"\ASQLite format 3\0|-----BEGIN [A-Z ]*PRIVATE KEY( BLOCK)?-----"
-    rb"(\r?\n[ \t]*[A-Za-z0-9+/\r\n]|(\\r)?\\n[A-Za-z0-9+/]{32})"  # as a file, in YAML, or in a text of JSON
-)
+_UNASKED_CONTENT = re.compile(rb"\ASQLite format 3\0|" + PRIVATE_KEY)
 _SOURCE = re.compile(r"([^/]+/)?([^/]+\.(py|go|rs|php|rb)|package\.json)")
 _TOOLS = ("__pycache__", "node_modules")
 
@@ -76,7 +74,7 @@ def packed(path: str | os.PathLike[str], options: PackOptions | None = None) -> 
     """`path` may be `app.py:name`. The same files give the same release. Raises a UserError."""
     options, left_out = options or PackOptions(), list[str]()
     kind, entry, files = _found(os.fspath(path), options.note, left_out)
-    files |= _further(options.files, files)
+    files |= _further(options.files, files, left_out)
     if left_out := sorted(set(left_out) - set(files)):
         more = f" and {len(left_out) - 3} more" if left_out[3:] else ""
         options.note(f"left out, as hidden, a key or a database: {', '.join(left_out[:3])}{more}")
@@ -158,9 +156,10 @@ def _built(path: Path, note: Callable[[str], None]) -> bytes:
     return built(path)
 
 
-def _further(named: Iterable[Named], taken: dict[str, bytes]) -> dict[str, bytes]:
+def _further(named: Iterable[Named], taken: dict[str, bytes], left_out: list[str]) -> dict[str, bytes]:
     folders = [one for one in named if os.path.isdir(os.fspath(one).rpartition("=")[2])]
-    files = {file.path: file.content for file in gathered([one for one in named if one not in folders], folders)}
+    single, sieve = [one for one in named if one not in folders], Sieve(left_out=left_out)
+    files = {file.path: file.content for file in gathered(single, folders, sieve)}
     for path, content in files.items():
         clashes = (other for other in taken if other.startswith(f"{path}/") or path.startswith(f"{other}/"))
         if taken.get(path, content) != content or any(clashes):

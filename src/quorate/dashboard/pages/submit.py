@@ -17,7 +17,7 @@ from quorate.client.draft import Draft
 from quorate.client.drafting import bytecode
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import QUORUM, AskedLimits, Fitted
-from quorate.client.drafting.run import SUFFIXES, RunRequest, builder_of
+from quorate.client.drafting.run import SUFFIXES, RunRequest, builder_of, refuse_script_options
 from quorate.client.drafting.sources import is_contract
 from quorate.client.proofs.values import named_texts
 from quorate.client.wording.units import money
@@ -122,6 +122,7 @@ def _builder(request: RunRequest, *, is_proved: bool) -> Builder:
     path, (function, *words) = Path(request.program), request.arguments or ("",)
     if not (is_proved or is_contract(path)):
         return builder_of(request)
+    refuse_script_options(request.needed, None)
     if is_proved:
         bytecode.require_kind_with_proofs(path, function)
         if not request.public:
@@ -156,6 +157,8 @@ def _request(asking: Asking, folder: Path) -> RunRequest:
         inputs=[b"".join(file.file.read() for file in asking.files("input"))],
         public=not tier.wraps_keys,
         limits=AskedLimits(**limits),
+        is_uploaded=True,
+        needed="skip" if asking.text("skip-missing") else "ask",
     )
 
 

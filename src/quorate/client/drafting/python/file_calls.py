@@ -1,0 +1,242 @@
+"""What the calls of Python's libraries do with the names of files: how they build them, and which ones they use.
+
+A name is a text. It may hold marks for what the script's text does not tell, and for the folders that it starts from.
+"""
+
+from __future__ import annotations
+
+import ast
+import posixpath
+import re
+import warnings
+from collections.abc import Callable, Mapping
+from typing import Any, Literal, NamedTuple
+
+ANY, SCRIPT_FOLDER, WORKING_FOLDER = "\1", "\2", "\3"
+UP = "\4"
+"""A step to the folder above that Python works out by itself. The file system never sees it, as it sees `..`."""
+UNKNOWN: Any = type("Unknown", (), {})()
+Kind = Literal["read", "change", "check", "list", "write", "mkdir", "chdir"]
+
+
+class PathText(str):
+    """A `pathlib.Path`."""
+
+
+class FileUse(NamedTuple):
+    """`change` needs the old content, and `write` does not. For `list`, `pattern` says which entries of the folder
+    `name` are meant; wildcards match hidden names if it `sees_hidden`. An optional file may be missing."""
+
+    kind: Kind
+    name: str
+    pattern: str = ""
+    sees_hidden: bool = True
+    is_sure: bool = True
+    is_optional: bool = False
+
+
+_READS = (
+    r"read(_\w+|file)?|load(_\w+|txt|mat|arff)?|genfromtxt|from_?(\w+_)?(file|csv|json|yaml|pretrained)|[im]mread"
+    r"|imread|ExcelFile|(open|scan)_\w+|getlines?|truetype|run_path|(iter)?parse|Pdf\w*Reader"
+)
+_WRITES = r"to_(?!datetime|numeric|timedelta|period|sql)\w+|save\w*|write_\w+|im(write|save)|dump|tofile|ExcelWriter"
+_OPENS = r"open|(Zip|Gzip|BZ2|LZMA|Tar)?File|FileIO|memmap"
+_CHECKS = r"l?exists|is_?(file|dir)|get(size|[acm]time)|l?stat|access"
+_NAME_KEYWORDS = r"file|\w*(path|name|dir)|\w+_or_buf\w*|io|fp|src|source|database|top|url|excel_writer|filenames"
+_PATHS = ("pathlib.Path", "pathlib.PurePath", "pathlib.PosixPath", "pathlib.PurePosixPath")
+_TEXT_METHODS = ("lower", "upper", "strip", "lstrip", "rstrip", "replace", "removesuffix", "removeprefix", "zfill")
+_TEXT_METHODS_WHOLE = (*_TEXT_METHODS, "split", "rsplit", "startswith", "endswith")
+
+
+def tree_of(source: bytes) -> ast.Module:
+    with warnings.catch_warnings(action="ignore"):
+        return ast.parse(source)
+
+
+def is_known(value: object) -> bool:
+    if isinstance(value, list):
+        return all(map(is_known, value))
+    return ANY not in value if isinstance(value, str) else value is None or isinstance(value, int | float)
+
+
+def text_of(value: object, form: object = "") -> str:
+    try:
+        is_plain = isinstance(value, str | int | float) and isinstance(form, str) and not re.search(r"\d{3}", form)
+        return format(value, str(form)) if is_plain else ANY
+    except ValueError:
+        return ANY
+
+
+def joined(*parts: object) -> str:
+    whole = ""
+    for part in map(text_of, parts):
+        whole = part if part.startswith((SCRIPT_FOLDER, WORKING_FOLDER)) else posixpath.join(whole, part)
+    return whole
+
+
+def _absolute(name: str) -> str:
+    return name if name.startswith(("/", "~", ANY)) else _normal(joined(WORKING_FOLDER, name))
+
+
+def _normal(name: str) -> str:
+    is_whole = name.startswith((SCRIPT_FOLDER, WORKING_FOLDER))
+    return "/".join(UP if part == ".." and is_whole else part for part in name.split("/") if part != ".")
+
+
+def _parent(name: str) -> str:
+    folder, last = posixpath.split(name.rstrip("/") or name)
+    return f"{name}/{UP}" if last in (UP, "~", SCRIPT_FOLDER, WORKING_FOLDER) else ANY if name == ANY else folder
+
+
+def path_attribute(path: PathText, name: str) -> Any:
+    last = posixpath.basename(path)
+    last = ANY if last in (SCRIPT_FOLDER, WORKING_FOLDER, UP) else last
+    if name == "parents":
+        parents = [path]
+        for _ in range(6):
+            parents.append(PathText(_parent(parents[-1])))
+        return parents[1:]
+    stem, suffix = posixpath.splitext(last)
+    return {"parent": PathText(_parent(path)), "name": last, "stem": stem, "suffix": suffix or ANY}.get(name, UNKNOWN)
+
+
+_BUILDERS: Mapping[str, Callable[..., object]] = {
+    "os.path.join": joined,
+    "os.path.dirname": _parent,
+    "os.path.basename": lambda name: path_attribute(PathText(name), "name"),
+    "os.path.split": lambda name: [_parent(name), posixpath.basename(name)],
+    "os.path.splitext": lambda name: list(posixpath.splitext(name)),
+    "os.getcwd": lambda: WORKING_FOLDER,
+    "pathlib.Path.cwd": lambda: PathText(WORKING_FOLDER),
+    "pathlib.Path.home": lambda: PathText("~"),
+    **dict.fromkeys(("os.path.abspath", "os.path.realpath"), _absolute),
+    "os.path.normpath": _normal,
+    **dict.fromkeys(("str", "os.fspath", "os.path.expanduser"), text_of),
+    **dict.fromkeys(_PATHS, lambda *parts: PathText(joined(*parts))),
+}
+_PATH_METHODS: Mapping[str, Callable[..., str]] = {
+    "joinpath": joined,
+    "resolve": _absolute,
+    "absolute": _absolute,
+    "expanduser": text_of,
+    "as_posix": text_of,
+    "with_name": lambda path, name: joined(_parent(path), name),
+    "with_suffix": lambda path, suffix: posixpath.splitext(path)[0] + suffix,
+}
+
+
+def built_name(called: str, given: list[Any]) -> Any:
+    """What a function of the standard library makes of texts."""
+    try:
+        return _BUILDERS[called](*map(text_of, given)) if called in _BUILDERS else UNKNOWN
+    except TypeError:
+        return UNKNOWN
+
+
+def text_method(text: str, name: str, given: list[Any], named: dict[str, Any]) -> Any:
+    try:
+        if isinstance(text, PathText):
+            return PathText(_PATH_METHODS[name](text, *map(text_of, given)))
+        if name == "format":
+            places = iter(range(len(given)))
+            values = {str(place): value for place, value in enumerate(given)} | named
+            field = r"\{(\w*)(?::([^{}]*))?\}"
+            return re.sub(field, lambda at: text_of(values[at[1] or str(next(places))], at[2] or ""), text)
+        if name == "join" and isinstance(given[0], list):
+            return text.join(map(text_of, given[0]))
+        if name in _TEXT_METHODS_WHOLE and is_known([text, *given]) and not named and len(text) < 1000:
+            return getattr(text, name)(*(tuple(each) if isinstance(each, list) else each for each in given))
+    except (TypeError, ValueError, LookupError, StopIteration):
+        pass
+    return UNKNOWN
+
+
+def percent_format(text: str, values: list[Any]) -> str:
+    rest = iter(values)
+    return re.sub(
+        r"%(\d{0,2})[sdi]|%[^%]", lambda at: text_of(next(rest, UNKNOWN), "?" if at[1] is None else at[1]), text
+    )
+
+
+def uses_of(called: str, given: list[Any], named: dict[str, Any]) -> list[FileUse]:
+    """What a call does with files. The path whose method is called is the first of `given`."""
+    last = called.rpartition(".")[2]
+    by_keyword = [value for key, value in named.items() if re.fullmatch(_NAME_KEYWORDS, key)]
+    names = [*given, *by_keyword]
+    first, second = (text_of(each) for each in (*names, UNKNOWN, UNKNOWN)[:2])
+    if found := _listing(called, first if names else ".", second, named):
+        return [found]
+    if last in ("load_dotenv", "dotenv_values", "find_dotenv"):
+        places = [first] if names and first != ANY else [".env", f"{SCRIPT_FOLDER}/.env"]
+        return [FileUse("read", place, is_optional=True) for place in places]
+    if last in ("extractall", "extract", "unpack_archive") and ".str." not in called:
+        archive = [FileUse("read", first)] if last == "unpack_archive" else []
+        return [*archive, FileUse("write", ANY, is_optional=True)]
+    if not names or called.startswith(("webbrowser.", "dateutil.", "ast.", "urllib.")):
+        return []
+    if called in (".open", ".read", ".parse") and not re.search(r"\.(ini|cfg|conf)", str(names[0])):
+        return [FileUse("read", first, is_sure=False)]  # it may be a member of an archive
+    if called.startswith("shutil.") and last.startswith(("copy", "move")):
+        return [FileUse("read", first), FileUse("write", second)]
+    if called in ("shelve.open", "dbm.open", "dbm.dumb.open"):
+        return [FileUse("change", first + end) for end in ("", ".db", ".dat", ".dir")]
+    if called in ("sqlite3.connect", "duckdb.connect", "sqlalchemy.create_engine"):
+        return [FileUse("change", re.sub(r"^(file:|sqlite:///)([^?]*).*", r"\2", first), pattern="database")]
+    if re.fullmatch(_CHECKS, last):
+        return [FileUse("check", first, is_optional=True)]
+    if last in ("mkdir", "makedirs", "chdir"):
+        return [FileUse("chdir" if last == "chdir" else "mkdir", first)]
+    return _opening(called, names, named)
+
+
+def _opening(called: str, names: list[Any], named: dict[str, Any]) -> list[FileUse]:
+    last, first = called.rpartition(".")[2], text_of(names[0])
+    mode = named.get("mode", named.get("filemode"))
+    if last.endswith("FileHandler") or called == "logging.basicConfig" or re.fullmatch(_OPENS, last):
+        usual = "r" if re.fullmatch(_OPENS, last) else "a"
+        mode = text_of(mode or (names[1] if names[1:] and last != "memmap" else usual))[:2]
+        kind: Kind = "write" if {*mode} & {*"wx"} else "change" if {*mode} & {*"a+"} else "read"
+        return [FileUse(kind, first, is_sure=ANY not in mode, is_optional="a" in mode)]
+    if re.fullmatch(_WRITES, last) or called in (
+        "os.remove",
+        "os.unlink",
+        "Path.unlink",
+        "shutil.rmtree",
+        "Path.touch",
+    ):
+        target = text_of((*names, UNKNOWN)[1]) if last == "dump" else first
+        is_file = target != ANY or re.fullmatch(r"save(txt|z)?|to_(csv|json|pickle|excel)|write_(text|bytes)", last)
+        return [FileUse("change" if mode == "a" else "write", target, is_optional=True)] if is_file else []
+    if re.fullmatch(_READS, last) or called in ("fileinput.input", "fileinput.FileInput"):
+        # Such as json.load(file), whose file was seen when it was opened.
+        several = names[0] if isinstance(names[0], list) else [names[0]]
+        is_plain = called.startswith(("pandas.read_", "numpy.", "Path.")) and last not in ("read_html", "read_json")
+        return [FileUse("read", each, is_optional=not is_plain) for each in several if isinstance(each, str)] or (
+            [FileUse("read", ANY)] if is_plain else []
+        )
+    return []
+
+
+def _listing(called: str, folder: str, second: str, named: dict[str, Any]) -> FileUse | None:
+    if called in ("glob.glob", "glob.iglob"):
+        start = re.match(r"([^*?[]*/)?", folder)[0]  # type: ignore[index]
+        pattern = folder[len(start) :] if named.get("recursive") else folder[len(start) :].replace("**", "*")
+        top = joined(named.get("root_dir") or "", start)
+        return FileUse("list", top, pattern, sees_hidden=named.get("include_hidden") is True)
+    patterns = {
+        **dict.fromkeys(("os.listdir", "os.scandir", "Path.iterdir"), "*"),
+        **dict.fromkeys(("os.walk", "Path.walk"), "**/*"),
+        "Path.glob": second,
+        "Path.rglob": f"**/{second}",
+    }
+    return FileUse("list", folder, patterns[called]) if called in patterns else None
+
+
+def entry_of(called: str, use: FileUse) -> Any:
+    """What stands for each item that a listing yields."""
+    if called == "os.listdir":
+        return ANY
+    if "**" in use.pattern or called == "os.scandir":
+        return UNKNOWN
+    entry = joined(use.name, re.sub(r"[*?]|\[.*?\]", ANY, use.pattern))
+    return PathText(entry) if called.startswith("Path.") else entry
