@@ -52,7 +52,7 @@ def output_of(value: Any) -> dict[str, Any]:
     for name, media in _FORMS.items():
         data[media] = _offered(value, f"_repr_{name}_")
     data |= _offered(value, "_repr_mimebundle_", include=None, exclude=None) or {}
-    if isinstance(value, getattr(sys.modules.get("matplotlib.figure"), "Figure", ())):
+    if (drawing := sys.modules.get("matplotlib.figure")) and isinstance(value, drawing.Figure):
         value.savefig(file := io.BytesIO(), format="png", bbox_inches="tight")
         return _output({"text/plain": data["text/plain"], "image/png": file.getvalue()})
     return _output(data)

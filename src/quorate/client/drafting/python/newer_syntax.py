@@ -78,7 +78,7 @@ class OlderText:
         """Reads one field of an f-string, and returns its end."""
         at = self._end(start, "}:!")
         try:
-            inner = OlderText("(" + self._source[start:at].rstrip().removesuffix("=") + "\n,)")
+            inner = OlderText("(" + self._source[start:at].rstrip().rstrip("=,") + "\n,)")
             tree = ast.parse(inner.text, mode="eval")
         except SyntaxError as fault:
             raise self._fault(f"f-string: {fault.msg}", start) from None

@@ -32,6 +32,8 @@ _BY_PATH = ("run_path", "spec_from_file_location", "SourceFileLoader")
 _BY_FOLDER = ("pkgutil.iter_modules", "pkgutil.walk_packages")
 _ADDS_FOLDER = ("sys.path.insert", "sys.path.append", "sys.path.extend", "site.addsitedir")
 _COMPUTES = re.compile(rb"sys\b.*\bpath|import_?(lib|_)|runpy|pkgutil|pydoc|addsitedir|discover")
+_TELLING = re.compile(r"[^\W_]")
+"""A pattern without a letter or a digit would take along all that lies in the folder."""
 _EXAMPLE = re.compile(r"(?m)^\s*>>> (?:from ([\w.]+) )?import ([\w., ]+)")
 
 
@@ -75,7 +77,7 @@ class OwnModules:
         self.used: dict[Path, None] = {}
         self.needs: tuple[int, ...] = ()
         self.is_searching = False
-        """Whether a file adds a folder to `sys.path` that its text does not show."""
+        """Whether a file adds something to `sys.path` that is no folder here, or that its text does not show."""
 
     @property
     def foreign(self) -> list[Import]:
@@ -114,7 +116,8 @@ class OwnModules:
                 continue
             # The run decides between two folders of `sys.path` that have the module, so both travel.
             for root, rank in sorted(self._roots.items(), key=lambda pair: -pair[1]):
-                if rank is not Rank.SPARE or self._may_be_installed(one, top):
+                may_win = rank is Rank.FIRST or not is_provided(top)
+                if may_win and (rank is not Rank.SPARE or self._may_be_installed(one, top)):
                     self._look(one, root, rank)
 
     def _may_be_installed(self, one: Import, top: str) -> bool:
@@ -124,8 +127,9 @@ class OwnModules:
         return is_needed and not any(any(_files_of(root, [top])) for root in others if ANY not in top)
 
     def _look(self, one: Import, root: Path, rank: Rank) -> None:
-        is_bare = "." not in one.name and not any(_files_of(root, [one.name]))  # a folder without __init__.py
-        for local in _files_of(root, [one.name, ANY] if is_bare and not one.is_guessed else one.name.split(".")):
+        is_name = "." not in one.name and not one.is_guessed and not is_provided(one.name)
+        is_bare = is_name and not any(_files_of(root, [one.name]))  # it may be a folder without __init__.py
+        for local in _files_of(root, [one.name, ANY] if is_bare else one.name.split(".")):
             top = local.relative_to(root).parts[0].removesuffix(".py")
             wins = rank is Rank.FIRST and (local.parent == root or os.path.isfile(root / top / "__init__.py"))
             if self._layout.holds(local) and (wins or not is_provided(top)):
@@ -142,6 +146,8 @@ class OwnModules:
             if known.reach >= reach:
                 return
         if fault := path_fault(path):
+            if reach is not Reach.SURELY:
+                return
             raise BadScript(f"this module {fault}", field=path, fix="rename it, or run it from another folder")
         if len(self.found) > FILES_MAX:
             raise TooLarge("imports too many modules", field=path, limit=f"{FILES_MAX:,} files", fix="import fewer")
@@ -192,12 +198,12 @@ class OwnModules:
             starts = names.values(given[-1]) if called.endswith("import_module") and given[1:] else [""]
             wanted = [_absolute(name.partition(":")[0], start) for name in names.values(given[0]) for start in starts]
             if called in _BY_NAME[:2] and isinstance(given[0], ast.Constant) and ANY not in wanted[0]:
-                self._add(place._replace(name=wanted[0]))
-            if any(not name.strip("*.") for name in wanted):
-                wanted += _texts(file)
-            self._want(name + end for name in wanted if name.strip("*.") for end in ("", ".__main__"))
+                self._add(Import(wanted[0], place.place, min(place.reach, Reach.PERHAPS)))  # the run may write it
+            if not all(map(_TELLING.search, wanted)):
+                wanted = list(filter(_TELLING.search, wanted + _texts(file)))
+            self._want(f"{name}.__main__" if called.startswith("runpy") else name for name in wanted)
             if called == "__import__" and given[1:]:
-                self._want(f"{name}.{one}" for name in wanted for one in names.values(given[-1]) if name.strip("*."))
+                self._want(f"{name}.{one}" for name in wanted for one in names.values(given[-1]))
         elif called.endswith(_BY_PATH):
             for text in names.values(given[0 if called.endswith("run_path") else min(1, len(given) - 1)]):
                 self.add_file(Path(os.path.abspath(text)), min(place.reach, Reach.PERHAPS))
@@ -222,9 +228,10 @@ class OwnModules:
 
     def _add_roots(self, texts: list[str], is_first: bool) -> None:
         for text in texts:
-            self.is_searching |= ANY in text
-            if "\0" not in text and os.path.isdir(text or "."):
+            if os.path.isdir(text or "."):
                 self._add_root(Path(os.path.abspath(text)), is_first)
+            else:
+                self.is_searching = True
 
     def _add_root(self, root: Path, is_first: bool) -> None:
         if self._roots.get(root, -1) < (rank := Rank.FIRST if is_first else Rank.LAST):

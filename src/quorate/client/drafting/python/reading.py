@@ -65,7 +65,7 @@ def _newer(path: str, source: bytes | str, flags: int, fault: SyntaxError) -> Sy
         older = OlderText(source if isinstance(source, str) else decode_source(source))
         tree = _tree(path, older.text, flags)
     except SyntaxError as other:
-        raise other if (other.lineno or 0) > (fault.lineno or 0) else fault from None
+        raise fault if other.lineno == fault.lineno else other from None
     except ValueError:
         raise fault from None
     if older.needs <= sys.version_info[:2]:

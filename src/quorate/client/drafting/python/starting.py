@@ -21,7 +21,9 @@ from quorate.model.job import INPUT_BYTES_MAX
 NOTEBOOK = ".ipynb"
 _SUFFIXES = (".py", ".pyw", NOTEBOOK)
 _COMPILED = (".wasm", ".wat", ".go", ".rs", ".onnx")
-_PYTHON_START = re.compile(rb"(\xef\xbb\xbf)?#!.*(python|pypy|\buv\b)|(?!#!)(.*\n)*?(import|from [\w.]+ import) \w")
+_SHEBANG = re.compile(rb"(\xef\xbb\xbf)?#!.*(python|pypy|\buv\b)")
+_IMPORT = re.compile(rb"(?m)^(from [\w.]+ )?import \w")
+_OTHER = re.compile(rb"#!|\0asm|\s*[(;]")
 _RELATIVE = re.compile(rb"from\s*\.")
 _RUN_FILES = ("doctest", "unittest", "pytest", "cProfile", "profile", "trace", "pdb", "runpy")
 """These modules run the files that their arguments name."""
@@ -39,7 +41,7 @@ def is_python(program: Named) -> bool:
         return path.suffix in _SUFFIXES
     with path.open("rb") as file:
         start = file.read(4096)
-    return bool(_PYTHON_START.match(start if not path.suffix else start[: 200 * start.startswith(b"#!")]))
+    return bool(_SHEBANG.match(start) or (not path.suffix and _IMPORT.search(start) and not _OTHER.match(start)))
 
 
 def script_of(program: Named, arguments: Sequence[str] = ()) -> Script:
@@ -72,7 +74,8 @@ def start_of(script: Script, own: OwnModules) -> tuple[Start, dict[str, object]]
     first = tuple(dict.fromkeys(map(layout.in_job, (layout.folder, *layout.first))))
     last = [folder for folder in dict.fromkeys((*map(layout.in_job, own.used), "")) if folder not in first]
     parts: dict[str, object] = {"project": (last, own.shadowing)} if last or own.shadowing else {}
-    return Start(script.path, first, main, script.needs), parts
+    awaits = script.notebook and any("await" in cell or "async" in cell for cell in script.notebook.cells)
+    return Start(script.path, first, main, (*script.needs, "asyncio") if awaits else script.needs), parts
 
 
 def _needs_package(script: Script) -> bool:

@@ -1,0 +1,85 @@
+"""Which of the user's modules travel with a script, and what is said about those that cannot."""
+
+import pytest
+from tests.support.scripts import write
+
+from quorate.client.drafting.python.advice import advice_for
+from quorate.client.drafting.python.script import packed_script
+from quorate.client.drafting.python.starting import script_of
+from quorate.client.drafting.run import RunRequest, builder_of
+from quorate.errors import BadScript, MissingPackage, UserError
+
+
+@pytest.fixture(autouse=True)
+def _own_folder(tmp_path, monkeypatch) -> None:
+    (tmp_path / "work").mkdir()
+    monkeypatch.chdir(tmp_path / "work")
+
+
+def sent(program="a.py", runtime=""):
+    return sorted(packed_script(script_of(program), runtime, (), lambda line: None).files)
+
+
+def test_nothing_travels_from_outside_the_project() -> None:
+    write({"a.py": "import sys\nsys.path.append('..')\nimport private", "../private.py": ""})
+    with pytest.raises(MissingPackage, match=r"\.\./private.py is your own: add --file private.py=\.\./private.py"):
+        sent()
+    write({"../pyproject.toml": ""})
+    assert sent() == ["a.py", "private.py"]
+
+
+def test_a_package_outside_the_working_folder_takes_no_neighbour_along() -> None:
+    write({"../kit/__init__.py": "", "../kit/__main__.py": "from . import a", "../near.py": ""})
+    write({"../kit/a.py": "def f(): import near"})
+    assert sent("../kit") == ["kit/__init__.py", "kit/__main__.py", "kit/a.py"]
+
+
+def test_a_name_that_only_the_run_knows_takes_nothing_along() -> None:
+    write({"a.py": "import importlib\nimportlib.import_module(f'{input()}_{input()}')", "my_keys.py": ""})
+    assert sent() == ["a.py"]
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["import sys\nsys.path.insert(0, 'made.zip')\nimport made", "import importlib\nimportlib.import_module('made')"],
+)
+def test_a_module_that_the_run_may_bring_is_not_refused(text) -> None:
+    write({"a.py": text})
+    assert sent() == ["a.py"]
+
+
+def test_no_package_is_advised_that_has_the_name_of_an_own_folder() -> None:
+    write({"a.py": "import steps.clean", "code/deep/steps/clean.py": ""})
+    with pytest.raises(MissingPackage, match=r"fix: code/deep/steps is your own: add --dir steps=code/deep/steps$"):
+        sent()
+    assert "is your own" in advice_for(
+        b"Traceback (most recent call last)\nModuleNotFoundError: No module named 'steps'"
+    )
+
+
+def test_a_long_circle_of_imports_ends() -> None:
+    write({"a.py": "import m0"} | {f"m{number}.py": f"import m{(number + 1) % 400}" for number in range(400)})
+    assert len(sent()) == 401
+
+
+def test_newer_syntax_chooses_the_runtime_and_hides_no_error() -> None:
+    write({"a.py": "print(t'{1}')", "b.py": 'type N = int\nprint(f"{d["a"]}")\nx = ('})
+    assert [each.name for each in packed_script(script_of("a.py"), "", (), print).runtimes] == ["python"]
+    with pytest.raises(BadScript, match=r"b\.py, line 3: syntax error: '\(' was never closed"):
+        sent("b.py")
+
+
+@pytest.mark.parametrize(
+    ("program", "said"),
+    [
+        ("kit", "the package kit has no __main__.py; fix: add one"),
+        ("-m kit", "the package kit has no __main__.py"),
+        ("-m kit.absent", "no module kit.absent"),
+        ("-m kit/a.py", "is no name of a module; fix: leave out -m"),
+        ("tool", "of no known kind"),
+    ],
+)
+def test_what_is_no_python_program_is_refused(program, said) -> None:
+    write({"kit/__init__.py": "", "kit/a.py": "", "tool": "#!/bin/sh\nimport a.png"})
+    with pytest.raises(UserError, match=said):
+        builder_of(RunRequest(program=program))
