@@ -84,7 +84,9 @@ def _adapt_os(module: "Any") -> None:
 def _adapt_global(module: "Any", state: "Any", set_state: str) -> None:
     _watch(state)
     for name in ("seed", set_state):
-        _after(module, name, lambda _, seed=None, *rest: seed is None and _watch(state), lambda *_: _settle(state))
+        _after(
+            module, name, lambda _, seed=None, *rest: _watch(state) if seed is None else None, lambda *_: _settle(state)
+        )
 
 
 def _adapt_random(module: "Any") -> None:

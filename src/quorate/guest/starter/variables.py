@@ -26,4 +26,4 @@ def begin(_: None) -> None:
                 record.setdefault("variables", {})[os.fsdecode(name)] = None
             raise
 
-    os._Environ.__getitem__ = watched  # type: ignore[assignment]
+    os._Environ.__getitem__ = watched  # type: ignore[method-assign]

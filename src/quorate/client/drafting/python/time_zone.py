@@ -62,7 +62,7 @@ def _file_of(name: str) -> bytes:
     from zoneinfo import TZPATH
 
     package = find_spec("tzdata")
-    packaged = package and package.origin and os.path.join(os.path.dirname(package.origin), "zoneinfo")
+    packaged = os.path.join(os.path.dirname(package.origin), "zoneinfo") if package and package.origin else None
     for folder in filter(None, (os.environ.get("TZDIR"), *TZPATH, packaged)):
         path = os.path.join(folder, name)
         if os.path.isfile(path) and os.access(path, os.R_OK):
