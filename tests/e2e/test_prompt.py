@@ -101,6 +101,13 @@ def test_recursion_without_end_is_named(run: Cli) -> None:
     assert "ran out of stack; fix: " in run("run", "deep.wat").err
 
 
+@pytest.mark.usefixtures("_python")
+def test_the_exit_code_of_a_script_is_passed_on_if_asked(run: Cli) -> None:
+    Path("three.py").write_text("print('before'); raise SystemExit(3)")
+    done = run("run", "--exit-code", "three.py", *ONE, *SMALL)
+    assert (done.code, done.out, run("result").code, run("result", "--exit-code").code) == (3, "before\n", 51, 3)
+
+
 def test_the_same_network_again_is_no_error(run: Cli) -> None:
     done = run("localnet", "up", "--nodes", "4")
     assert (done.code, "was up already: 4 providers" in done.out) == (0, True)

@@ -12,9 +12,23 @@ from tests.support import guests
 from quorate.cli import render
 from quorate.cli.drafting import draft_of
 from quorate.cli.options import JobOptions
-from quorate.cli.summary import FewNotes, files_parts, sent_line
+from quorate.cli.summary import FewNotes, files_parts, limit_matters, sent_line
 from quorate.client.drafting.defaults import SMALL_QUORUM
 from quorate.client.result_files import SavedFile
+
+
+@pytest.mark.parametrize(
+    ("options", "matters"),
+    [
+        ({}, False),
+        ({"fuel": 10**9}, False),
+        ({"hours": 6}, True),
+        ({"budget": 5_000}, True),
+        ({"buy": "auction"}, True),
+    ],
+)
+def test_the_limit_of_the_price_is_named_only_if_it_matters(options: dict[str, object], matters: bool) -> None:
+    assert limit_matters(draft_of(JobOptions(**options), (str(guests.ANSWER),))) == matters
 
 
 def test_the_first_line_says_if_only_three_providers_fit() -> None:
