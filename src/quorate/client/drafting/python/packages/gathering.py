@@ -131,10 +131,10 @@ class Gathering:
                 if one.name not in self.modules and not self._add_from_machine(one) and one.reach:
                     self._add_from_project(one, before)
             except (UserError, WorldError) as fault:
-                fault.field = one.place
                 # For these, the usual advice is better.
                 if not obstacle_named(one.name) and not any(one.name in each.modules for each in published()):
-                    refused[one.name] = ScriptFault(one.reach, fault)  # type: ignore[arg-type]
+                    error = MissingPackage(fault.message, field=one.place, limit=fault.limit, fix=fault.fix)
+                    refused[one.name] = ScriptFault(one.reach, error)
             if not one.reach:  # the script can do without it, so it must not cost a runtime
                 self.runtimes = runtimes
         return refused
@@ -148,18 +148,20 @@ class Gathering:
                 loose = with_files(Package(normalised(one.name)), place.parent, list(files_below(place)))
                 self._add(lambda _: {loose.name: loose}, loose)  # noqa: B023
                 return True
-            if owners and one.reach and self._is_outdated(owners[0], environment):
-                with suppress(UserError, WorldError):
-                    self.add_fetched(self._wanting(owners[:1]), Reach.PERHAPS)
-                    return True
-            faults = [
-                self._fault_of(partial(self._add_installed, self._wanting([name]), environment)) for name in owners
-            ]
-            if faults and faults[0] and all(faults):
-                raise faults[0]
             if owners:
+                self._add_owners(owners, environment, one.reach)
                 return True
         return False
+
+    def _add_owners(self, owners: list[str], environment: Environment, reach: Reach) -> None:
+        """One that can travel is enough. If the project lists it, another version may take its place."""
+        is_listed = reach and self._project and owners[0] in self._project.lines
+        fetch = partial(self.add_fetched, self._wanting(owners[:1]), Reach.PERHAPS)
+        if is_listed and self._is_outdated(owners[0], environment) and not self._fault_of(fetch):
+            return
+        faults = [self._fault_of(partial(self._add_installed, self._wanting([one]), environment)) for one in owners]
+        if faults[0] and all(faults) and not (is_listed and reach is Reach.SURELY and not self._fault_of(fetch)):
+            raise faults[0]
 
     def _is_outdated(self, name: str, environment: Environment) -> bool:
         """Whether the project asks for another version than is installed."""
@@ -236,10 +238,10 @@ class Gathering:
                 return
 
     @staticmethod
-    def _fault_of(step: Callable[[], None]) -> UserError | None:
+    def _fault_of(step: Callable[[], None]) -> UserError | WorldError | None:
         try:
             step()
-        except UserError as fault:
+        except (UserError, WorldError) as fault:
             return fault
         return None
 
