@@ -304,6 +304,7 @@ def python_runnable(request: RunRequest, script: Script | None = None) -> Runnab
     """A checked script with what it imports. Without `script`, it is the program of the request."""
     script = script or script_of(request.program, request.arguments)
     sent = [file.path for file in listed(request.files, request.folders)]
+    script = script._replace(is_alone=request.is_uploaded)
     files, runtimes, own = packed_script(script, request.runtime, sent, request.note)
     memory = request.limits.memory_bytes
     fitting = [each for each in runtimes if memory is None or memory >= each.runtime.memory_bytes_min] or runtimes[-1:]

@@ -70,7 +70,7 @@ class OwnModules:
         self._has_doctests = has_doctests
         self._roots = dict.fromkeys(layout.spare, Rank.SPARE) | dict.fromkeys(layout.last, Rank.LAST)
         self._roots |= dict.fromkeys((layout.folder, *layout.first), Rank.FIRST)
-        self._tops: set[str] = set()
+        self.tops: set[str] = set()
         self._imports: dict[Import, bool] = {}
         self._due: deque[Import] = deque()
         self.found: dict[str, OwnModule] = {}
@@ -86,7 +86,7 @@ class OwnModules:
     @property
     def shadowing(self) -> list[str]:
         """The own modules that have the name of one of Python or of a runtime."""
-        return sorted(filter(is_provided, self._tops))
+        return sorted(filter(is_provided, self.tops))
 
     def start_at(self, file: PythonFile, local: Path, source: bytes, package: str) -> None:
         self.found[file.path] = OwnModule(local, source, Reach.SURELY, file)
@@ -123,7 +123,7 @@ class OwnModules:
     def _may_be_installed(self, one: Import, top: str) -> bool:
         """A script that can do without a module must not get one that `python` would not find."""
         others = (root for root, rank in self._roots.items() if rank is not Rank.SPARE)
-        is_needed = one.reach is not Reach.HARMLESS or top in self._tops
+        is_needed = one.reach is not Reach.HARMLESS or top in self.tops
         return is_needed and not any(any(_files_of(root, [top])) for root in others if ANY not in top)
 
     def _look(self, one: Import, root: Path, rank: Rank) -> None:
@@ -135,7 +135,7 @@ class OwnModules:
             if self._layout.holds(local) and (wins or not is_provided(top)):
                 self._read(local, root, min(one.reach, Reach.PERHAPS) if is_bare else one.reach)
                 self._imports[one], self.used[root] = True, None
-                self._tops.add(top)
+                self.tops.add(top)
 
     def _read(self, local: Path, root: Path, reach: Reach) -> None:
         path = self._layout.in_job(local)

@@ -12,7 +12,7 @@ from quorate.client.drafting.files import Named, placed
 from quorate.client.drafting.python.checks import ImportedModule, ScriptFault, problems_in
 from quorate.client.drafting.python.own_folders import Layout, advice_on_own, layout_of
 from quorate.client.drafting.python.own_modules import OwnModule, OwnModules
-from quorate.client.drafting.python.packages.choice import Importer, packages_for
+from quorate.client.drafting.python.packages.choice import Importer, editable_places, packages_for
 from quorate.client.drafting.python.reading import PythonFile, Reach, syntax_of
 from quorate.client.drafting.sources import content_of
 from quorate.errors import BadScript
@@ -75,7 +75,8 @@ def packed_script(script: Script, runtime: str, sent: Sequence[str], note: Calla
     runtimes = [runtime_named(runtime)] if runtime else list(published())
     whole = script.whole or script.source
     importer = Importer(script.path, whole, None if script.is_alone else script.folder, bool(script.function))
-    sources = ScriptSources(script, sent, is_newer=importer.has_block and b"requires-python" in whole)
+    sources = _sources_of(script, importer, sent, note)
+    importer = importer._replace(own=frozenset(sources.own.tops))
     runtimes = _new_enough(runtimes, sources.own.needs, script.path)
     own = {name for path in sent if path.endswith(".py") for name in path[:-3].split("/")}
     foreign = [module for module in sources.imported if module.name not in own]
@@ -144,6 +145,18 @@ def own_modules(script: Script) -> OwnModules:
         elif other:
             own.add_module(other)
     return own
+
+
+def _sources_of(script: Script, importer: Importer, sent: Sequence[str], note: Callable[[str], None]) -> ScriptSources:
+    """An editable install is the user's own code, wherever it lies."""
+    is_newer = importer.has_block and b"requires-python" in importer.source
+    sources, layout = ScriptSources(script, sent, is_newer), script.layout
+    places = editable_places(importer, (one.name for one in sources.imported))
+    if not (places := [place for place in places if place not in layout.within]):
+        return sources
+    note(f"taking your own code from {', '.join(map(str, places))}")
+    last, within = (*layout.last, *(place.parent for place in places)), (*(layout.within or [layout.folder]), *places)
+    return _sources_of(script._replace(project=layout._replace(last=last, within=within)), importer, sent, note)
 
 
 def _new_enough(runtimes: list[PublishedRuntime], needs: tuple[int, ...], path: str) -> list[PublishedRuntime]:
