@@ -34,8 +34,9 @@ SETTLING_S = 2.0
 """How long a result waits for its payment, so that the last line can name the price."""
 
 PROGRAM_HELP = (
-    "A .py, .wasm, .wat, .go, .rs or .onnx file, or a function that providers sell. Then its arguments; those that "
-    "begin with - go behind --. Or a contract, and then the name of its function."
+    "A .py, .ipynb, .wasm, .wat, .go, .rs or .onnx file, a Python package or -m MODULE, or a function that providers "
+    "sell. Then its arguments. A Python script gets the options that Quorate does not know; all behind -- is the "
+    "program's. Or a contract, and then the name of its function."
 )
 HERE_HELP = "Run it on this machine, in the same runtime and jail. That needs no network and costs nothing."
 SUBMIT_HERE_HELP = "Let your own node run it, free. The node must have been started with --runs-jobs."

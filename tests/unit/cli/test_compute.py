@@ -407,4 +407,4 @@ async def test_more_memory_than_is_offered_names_what_is_offered(ask: Asked, des
 
 
 async def test_data_in_place_of_the_program_is_told_what_can_run(ask: Asked, data: str) -> None:
-    assert "input.json is of no known kind; limit: .go, .onnx, .py, " in (await ask("run", data)).err
+    assert "input.json is of no known kind; limit: .go, .ipynb, .onnx, .py, " in (await ask("run", data)).err

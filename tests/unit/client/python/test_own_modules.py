@@ -1,5 +1,7 @@
 """Which of the user's modules travel with a script, and what is said about those that cannot."""
 
+import json
+
 import pytest
 from tests.support.scripts import write
 
@@ -7,7 +9,7 @@ from quorate.client.drafting.python.advice import advice_for
 from quorate.client.drafting.python.script import packed_script
 from quorate.client.drafting.python.starting import script_of
 from quorate.client.drafting.run import RunRequest, builder_of
-from quorate.errors import BadScript, MissingPackage, UserError
+from quorate.errors import BadScript, MissingPackage, UnsentFiles, UserError
 
 
 @pytest.fixture(autouse=True)
@@ -83,3 +85,26 @@ def test_what_is_no_python_program_is_refused(program, said) -> None:
     write({"kit/__init__.py": "", "kit/a.py": "", "tool": "#!/bin/sh\nimport a.png"})
     with pytest.raises(UserError, match=said):
         builder_of(RunRequest(program=program))
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "from importlib.resources import files\n(files('kit') / 'data' / 't.txt').read_text()",
+        "import importlib.resources as r\nr.files('kit.data').joinpath('t.txt').open()",
+        "import pkgutil\npkgutil.get_data(__package__, 'data/t.txt')",
+        "type N = int\nopen('kit/data/t.txt')",
+    ],
+)
+def test_the_data_of_a_package_is_asked_for_before_the_run(line) -> None:
+    write({"kit/__init__.py": "", "kit/__main__.py": "import kit.part", "kit/part.py": line, "kit/data/t.txt": "1"})
+    with pytest.raises(UnsentFiles, match=r"kit/data/t\.txt"):
+        builder_of(RunRequest(program="-m kit"))
+
+
+def test_a_notebook_reads_from_its_own_folder() -> None:
+    cell = {"cell_type": "code", "metadata": {}, "source": "%matplotlib inline\nopen('../data/t.txt'), open('u.txt')"}
+    write({"book/a.ipynb": json.dumps({"nbformat": 4, "nbformat_minor": 4, "metadata": {}, "cells": [cell]})})
+    write({"data/t.txt": "1", "book/u.txt": "2"})
+    with pytest.raises(UnsentFiles, match=r"data/t\.txt.*book/u\.txt|book/u\.txt.*data/t\.txt"):
+        builder_of(RunRequest(program="book/a.ipynb"))

@@ -12,6 +12,8 @@ import warnings
 from collections.abc import Callable, Mapping
 from typing import Any, Literal, NamedTuple
 
+from quorate.client.drafting.python.reading import syntax_of
+
 ANY, SCRIPT_FOLDER, WORKING_FOLDER = "\1", "\2", "\3"
 UP = "\4"
 """A step to the folder above that Python works out by itself. The file system never sees it, as it sees `..`."""
@@ -49,8 +51,12 @@ _TEXT_METHODS_WHOLE = (*_TEXT_METHODS, "split", "rsplit", "startswith", "endswit
 
 
 def tree_of(source: bytes) -> ast.Module:
-    with warnings.catch_warnings(action="ignore"):
-        return ast.parse(source)
+    """Raises BadScript."""
+    try:
+        with warnings.catch_warnings(action="ignore"):
+            return ast.parse(source)
+    except SyntaxError:
+        return syntax_of("", source, ast.PyCF_ALLOW_TOP_LEVEL_AWAIT).tree
 
 
 def is_known(value: object) -> bool:

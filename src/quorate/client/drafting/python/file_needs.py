@@ -71,7 +71,7 @@ class _Needs:
         return f"{SCRIPT_FOLDER}/{posixpath.relpath(path, self._places.inside or '.')}"
 
     def _placed(self, uses: Sequence[FileUse]) -> Iterator[tuple[FileUse, Place]]:
-        base: str | None = ""
+        base: str | None = SCRIPT_FOLDER if self._script.notebook and self._places.inside else ""  # as in Jupyter
         for use in dict.fromkeys(uses):
             if place := self._places.of(use, base):
                 yield use, place

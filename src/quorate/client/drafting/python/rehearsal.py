@@ -17,7 +17,9 @@ from typing import Any, NamedTuple
 
 from quorate.client.drafting.python import file_calls
 from quorate.client.drafting.python.file_calls import ANY, UNKNOWN, FileUse, PathText, is_known, joined, text_of
+from quorate.client.drafting.python.resource_calls import RESOURCE_CALL, resource_of
 from quorate.client.drafting.python.script_options import ScriptParser, converted
+from quorate.errors import BadScript
 
 STEPS_MAX = 30_000
 ITEMS_MAX = 64
@@ -137,7 +139,8 @@ class _Rehearsal:
     def _module(self, path: str, names: _Names) -> _Names:
         self._modules[path], names.path = names, path
         names.values["__file__"] = self._stage.file_of(path)
-        with suppress(SyntaxError, ValueError):
+        names.values["__package__"] = posixpath.dirname(path).replace("/", ".")
+        with suppress(BadScript, ValueError):
             self._block(file_calls.tree_of(self._stage.sources[path]).body, names)
         return names
 
@@ -419,6 +422,9 @@ class _Rehearsal:
             return self._call_back(called.name, given[0], given[1:])
         if called.name in ("os.getenv", "os.environ.get"):
             return self._container_method(dict(self._stage.environment), "get", given)
+        if RESOURCE_CALL.fullmatch(called.name):
+            path = resource_of(given, self._stage.sources, self._stage.file_of) or UNKNOWN
+            return path if called.name.endswith(".files") else self._use(_Library("open"), [path], {})
         return self._use(called, given, named)
 
     def _call_back(self, caller: str, function: _Function, given: list[Any]) -> Any:
