@@ -5,9 +5,10 @@ from __future__ import annotations
 
 import glob
 import os
+import re
 import shlex
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from pathlib import Path
 
@@ -74,6 +75,8 @@ class RunRecord:
         if unsent := [name for name in self._of("variables") if name in os.environ]:
             option = "env=" if in_python else f"--env {printable(unsent[0])}"
             lines.append(f"it looked for the variable {some(unsent)}, which is set here only; {option} sends it")
+        if locales := _locales(self._texts.get("locales", ())):
+            lines.append(f"a job has no locale {some(locales)}: numbers, dates and sorting follow the locale C")
         if removed := [path for path in map(_inner, self._of("removed")) if path in self._sent]:
             lines.append(f"it removed or renamed {some(removed)}, in the job only; on this machine that is not done")
         return lines
@@ -143,6 +146,12 @@ def _roots(origin: Origin, pattern: str) -> list[str]:
         roots += [os.path.dirname(roots[-1])] if origin.climbs else []
         roots += ["/"] if rest and top != ".." else []
     return roots
+
+
+def _locales(chosen: Iterable[str]) -> list[str]:
+    """Those that differ from C. An empty name stands for the user's own."""
+    own = next(filter(None, map(os.environ.get, ("LC_ALL", "LC_NUMERIC", "LC_TIME", "LANG"))), "C")
+    return [name or own for name in chosen if not re.match(r"(C|POSIX)\b", name or own)]
 
 
 def _inner(path: str) -> str:

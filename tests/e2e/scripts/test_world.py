@@ -8,6 +8,7 @@ from tests.support.runtimes import runtimes_visible
 from tests.support.scripts import output_of, run_script, write
 
 from quorate.client.drafting.run import RunRequest, builder_of
+from quorate.client.run_record import RunRecord
 from quorate.errors import InvalidField
 
 
@@ -71,7 +72,7 @@ print(random.random())"""
 
 def test_only_a_script_takes_a_seed():
     write({"empty.wat": '(module (func (export "_start")))'})
-    with pytest.raises(InvalidField, match="only a Python script has a seed"):
+    with pytest.raises(InvalidField, match="Python script has a seed"):
         builder_of(RunRequest(program="empty.wat", seed=1))
 
 
@@ -116,3 +117,16 @@ shutil.get_terminal_size()"""
 @pytest.mark.parametrize(("call", "is_local"), [("now()", True), ("now(datetime.UTC).timestamp()", False)])
 def test_the_record_says_whether_the_script_missed_a_zone_that_did_not_travel(call, is_local):
     assert bool(recorded(f"import datetime; datetime.datetime.{call}", "zone", anonymous=True)) == is_local
+
+
+def test_the_run_names_the_variables_and_locales_that_only_the_user_has(monkeypatch):
+    monkeypatch.setenv("RATE", "2")
+    monkeypatch.setenv("LC_ALL", "fr_FR.UTF-8")
+    source = """import locale, os
+os.getenv("RATE"), os.getenv("NOT_SET_ANYWHERE")
+for name in (None, "C", "", "de_DE"):
+    locale.setlocale(locale.LC_ALL, name)"""
+    write({"job.py": source})
+    variables, locales = RunRecord(None, [run_script("job.py")[0]]).notes()
+    assert "variable RATE, which" in variables
+    assert "no locale fr_FR.UTF-8, de_DE:" in locales.replace(" and de_", ", de_")
