@@ -50,12 +50,15 @@ def test_tables_and_figures_stand_in_their_cells() -> None:
     element, log, outputs = ran(
         "import IPython.display, pandas as pd, matplotlib.pyplot as plt\nt = pd.DataFrame({'x': [1, 2]})\nt",
         "t.plot();",
+        "fig, axes = plt.subplots()\nfig.show()",
         "plt.bar([1], [2])\nplt.show()\nprint('after')",
         runtime="python",
     )
     assert (log, list(element.files)) == ("", ["a.ipynb"])
     assert "<table" in outputs[0][0].data["text/html"]
-    assert [[one.output_type for one in cell] for cell in outputs[1:]] == [["display_data"], ["display_data", "stream"]]
+    assert [[one.output_type for one in cell] for cell in outputs[1:]] == [["display_data"]] * 2 + [
+        ["display_data", "stream"]
+    ]
     assert all(base64.b64decode(cell[0].data["image/png"]).startswith(b"\x89PNG") for cell in outputs[1:])
 
 

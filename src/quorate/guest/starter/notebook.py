@@ -116,9 +116,9 @@ def _as_in_jupyter() -> None:
 def _show_figures() -> None:
     if pyplot := sys.modules.get("matplotlib.pyplot"):
         for figure in map(pyplot.figure, pyplot.get_fignums()):
-            if len(figure.get_children()) > 1:  # more than the background
+            is_shown = getattr(figure.canvas.manager, "is_open", False)  # closing then delivers its last view
+            if not is_shown and len(figure.get_children()) > 1:  # more than the background
                 notebook_display.display(figure)
-            figure.canvas.manager.is_open = False  # or closing would show it again
         pyplot.close("all")
 
 
