@@ -27,7 +27,7 @@ from quorate.cli.passing_on import PassingOn
 from quorate.client.here import Kept, RanHere, arun_here
 from quorate.client.result_files import save_files
 from quorate.client.run_record import RunRecord
-from quorate.errors import ContradictoryOptions, UserError, WorldError
+from quorate.errors import ContradictoryOptions, UnsentFiles, UserError, WorldError
 from quorate.model.call import CALL_OUTCOME
 from quorate.model.network import LIMITS_MAX
 from quorate.model.offer import tiers_of
@@ -108,19 +108,29 @@ def _run_shown(draft: Draft, live: PassingOn | None) -> RanHere:
         return foreground.run(lambda: arun_here(draft, watch=watch, kept=kept))
     except BaseException:
         if live:
+            live.release()
             live.finish()
         raise
+    finally:
+        if live:
+            live.stop()
 
 
-def stand_in(draft: Draft, where: Destination, output: OutputOptions) -> int:
+def passing_on(draft: Draft, where: Destination) -> PassingOn:
+    return PassingOn(with_output=where.stdout is None and draft.model is None and draft.output_media != CALL_OUTCOME)
+
+
+def stand_in(draft: Draft, where: Destination, output: OutputOptions, live: PassingOn) -> int:
     began = time.monotonic()
-    live = PassingOn(with_output=where.stdout is None and draft.model is None and draft.output_media != CALL_OUTCOME)
     parts, logs, fuel = _run_shown(draft, None if output.json else live)
     elapsed_ms, log, limits = int(1000 * (time.monotonic() - began)), b"".join(logs), draft.limits
     terms = _Terms(limits.memory_bytes, limits.fuel, limits.run_ms, limits.output_bytes, draft.output_media)
     error, text = bad_end(terms, LIMITS_MAX, parts, log), log.decode(errors="replace")
     record = RunRecord(draft.origin, parts)
     record.require_complete(where.on_unsent)
+    if not live.fits(stdout_of(parts)):
+        said = "the output so far is that of a run that lacked files, and with them it is another"
+        raise UnsentFiles(said, fix="run it again, with --file or --dir for the files that the note above names")
     facts: dict[str, Any] = record.as_data()
     if draft.model is not None:
         parts, facts = shown_model(parts[0], draft.model.labels, where)

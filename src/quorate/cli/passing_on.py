@@ -6,10 +6,15 @@ Nobody has to agree on them, so pipes and files get them too, byte for byte.
 from __future__ import annotations
 
 import codecs
+import contextlib
+import sys
+import threading
 from collections.abc import Callable
+from hashlib import blake2b
 from typing import TYPE_CHECKING
 
 from quorate.cli import render
+from quorate.errors import QuorateError
 from quorate.model.units import KIB
 
 if TYPE_CHECKING:
@@ -17,6 +22,8 @@ if TYPE_CHECKING:
 
 GAP = b"\n[...]\n"
 """As in a log that has lost its middle."""
+HOLD_S = 1.0
+"""So long the first output for a pipe waits. Most runs that lack a file have ended by then, and can run again."""
 
 
 class _Stream:
@@ -24,7 +31,7 @@ class _Stream:
 
     def __init__(self, write: Callable[[bytes], None]) -> None:
         self._write = write
-        self.position, self.last = 0, b""
+        self.position, self.last, self.digest = 0, b"", blake2b()
 
     def show(self, tail: Tail, *, may_skip: bool) -> None:
         """A program can write faster than anybody looks. Unless it `may_skip`, the stream then waits for the end."""
@@ -39,6 +46,7 @@ class _Stream:
     def add(self, data: bytes) -> None:
         if data:
             self._write(data)
+            self.digest.update(data)
             self.position, self.last = self.position + len(data), (self.last + data)[-KIB:]
 
     def rest(self, whole: bytes) -> bytes:
@@ -52,13 +60,49 @@ class _Stream:
 
 class PassingOn:
     def __init__(self, *, with_output: bool) -> None:
-        self._with_output = with_output
+        self._with_output = self._shows_output = with_output
         self._output, self._log = _Stream(render.write_output), _Stream(render.write_log)
+
+        self._lock, self._earlier = threading.Lock(), False
+        self._held: list[Tail] = []
+        self._hold = None if sys.stdout.isatty() else threading.Timer(HOLD_S, self.release)
 
     def show(self, seen: Glimpse) -> None:
         self._log.show(seen.stderr, may_skip=True)
-        if self._with_output:
-            self._output.show(seen.stdout, may_skip=False)
+        with self._lock:
+            if self._with_output and self._hold is None:
+                self._output.show(seen.stdout, may_skip=False)
+            elif self._with_output and self._hold and seen.stdout.end:
+                if not self._held:
+                    self._hold.start()
+                self._held.append(seen.stdout)
+
+    def release(self) -> None:
+        with self._lock, contextlib.suppress(OSError, QuorateError):  # the next write meets it again
+            for tail in self._held if self._with_output else ():
+                self._output.show(tail, may_skip=False)
+            self._hold, self._held = None, []
+
+    def stop(self) -> None:
+        """The run has ended. What is held stays unprinted."""
+        with self._lock:
+            self._with_output = False
+            if self._hold:
+                self._hold.cancel()
+
+    def again(self) -> None:
+        """For a second run. A terminal shows its output anew. A pipe cannot take back what it got, and waits for the
+        rest."""
+        self._log, self._earlier = _Stream(render.write_log), not sys.stdout.isatty()
+        if sys.stdout.isatty():
+            self._output, self._with_output = _Stream(render.write_output), self._shows_output
+        elif not self._output.position:
+            self._with_output, self._held, self._earlier = self._shows_output, [], False
+            self._hold = threading.Timer(HOLD_S, self.release)
+
+    def fits(self, output: bytes) -> bool:
+        """Whether `output` begins with what an earlier run has printed."""
+        return not self._earlier or blake2b(output[: self._output.position]).digest() == self._output.digest.digest()
 
     def finish(self, output: bytes = b"", log: bytes = b"") -> None:
         """Ends the last lines too, so that a note can follow."""

@@ -121,18 +121,22 @@ def run(
 
         here = is_on_own_server(options, key)
     if here:
-        from quorate.cli.here import forced_here, is_for_node, stand_in
+        from quorate.cli.here import forced_here, is_for_node, passing_on, stand_in
 
         options = forced_here(options, key)
     draft = _draft(options, words, key, output)
+    live = passing_on(draft, where) if here else None
     while True:
         try:
             # A key names one job, so there is no second one with more files.
             where = where._replace(on_unsent=None if key else draft.on_unsent)
-            if here and not is_for_node(draft):
-                return stand_in(draft, where, output)
+            if live and not is_for_node(draft):
+                return stand_in(draft, where, output, live)
             return _run_as_job(draft, options, where, key, output)
         except RunAgain as again:
+            render.note_field("again", "that run lacked files, so its result does not count; it runs again with them")
+            if live:
+                live.again()
             draft = with_options(builder_of(again.request), options, again.request)
 
 

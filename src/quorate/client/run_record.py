@@ -84,10 +84,12 @@ class RunRecord:
     def as_data(self) -> dict[str, list[str]]:
         return {"notes": lines} if (lines := self.notes()) else {}
 
-    def in_vain(self) -> list[str]:
-        """For a job from uploads: what it looked for in its working folder and did not find."""
-        paths = [_inner(path) for path in self._of("missing") if path != "matplotlibrc"]
-        patterns = [_inner(pattern) for pattern in (*self._of("globbed"), *self._of("listed"))]
+    def lacked(self) -> list[str]:
+        """Like `unsent`. Of a job from uploads nobody knows what the user has: then it is all that was not found."""
+        if self._origin is None or self._origin.folder or self._origin.skips_missing:
+            return [each.source for each in self.unsent()]
+        paths = [_inner(path) for path in self._of("missing") if "matplotlib" not in path and _inner(path)]
+        patterns = [_inner(pattern) for pattern in (*self._of("globbed"), *self._of("listed")) if _inner(pattern)]
         return paths + [pattern for pattern in patterns if not any(Path(path).match(pattern) for path in self._sent)]
 
     def right_to_replace(self, path: str, place: Path) -> Right:
@@ -128,7 +130,7 @@ class RunRecord:
 
 def _would_travel(root: Path, inner: str) -> bool:
     """Whether `--dir` would send it. A script that lists a folder has not asked for the keys and tools in it."""
-    steps = [root / step for step in (*reversed(Path(inner).parents[:-1]), inner)]
+    steps = [root / step for step in (*reversed(Path(inner).parents[:-1]), Path(inner))]
     return all(Sieve().passes(step, root, is_folder=step.is_dir()) for step in steps)
 
 

@@ -16,6 +16,7 @@ from quorate.client.elements import Element
 from quorate.client.models.results import ModelResult
 from quorate.client.models.showing import shown_outputs
 from quorate.client.results import Result
+from quorate.client.run_record import RunRecord
 from quorate.client.wording.units import file_size, readable
 from quorate.client.wording.values import plain_value, value_lines
 from quorate.dashboard.page import Asking
@@ -46,7 +47,8 @@ class Preview(NamedTuple):
 
 @dataclass
 class OpenedJob:
-    """A fault says why the result or the receipt is missing. `wrong` are operators whose shares did not fit.
+    """A fault says why the result or the receipt is missing. `lacked` has the files that a script looked for in vain.
+    `wrong` are operators whose shares did not fit.
     `check_line` and `is_wrong` tell of this machine's own run of a model. `proved` is what a proof has shown here."""
 
     output: Preview | None = None
@@ -54,6 +56,8 @@ class OpenedJob:
     files: dict[str, int] = field(default_factory=dict)
     files_left_out: int = 0
     runs_failed: int = 0
+    lacked: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
     wrong: tuple[str, ...] = ()
     check_line: str = ""
     is_wrong: bool = False
@@ -110,6 +114,8 @@ async def _open_result(client: Client, job: JobView, found: OpenedJob) -> None:
         found.files = {path: len(files[path]) for path in islice(files, FILES_MAX)}
         found.files_left_out = len(files) - len(found.files)
         found.runs_failed = sum(not run.ok for run in result.elements())
+        record = RunRecord(client.origin_of(job.job), result.elements())
+        found.lacked, found.notes = await asyncio.to_thread(record.lacked), record.notes()
         found.log = end_of(await client.logs(job.job))
 
 

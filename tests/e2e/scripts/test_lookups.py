@@ -4,14 +4,18 @@ import os
 from pathlib import Path
 
 import pytest
+from tests.support.commands import quorate
+from tests.support.runtimes import runtimes_visible
 from tests.support.scripts import run_script, write
 
+from quorate.cli.passing_on import PassingOn
 from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.client.drafting.unsent import RunAgain
 from quorate.client.elements import Element
 from quorate.client.result_files import save_files
 from quorate.client.run_record import RunRecord
 from quorate.errors import UnsentFiles
+from quorate.execute.engine import Glimpse, Tail
 
 HERE = {"in.txt": "1", "sales/a.csv": "2", "sales/b.txt": "3", "sales/.env": "KEY=1", "steps/clean.py": "", "out/x": ""}
 HIDDEN = "import sys\nname = sys.stdin.read()\n"
@@ -142,3 +146,27 @@ def test_out_keeps_a_copy_if_nobody_knows_what_the_program_read():
 def test_a_removed_file_is_told_and_kept():
     record, _ = saved_here("import os; os.rename(name, 'b.csv')", files=["history.csv"])
     assert ["removed or renamed history.csv" in line for line in record.notes()] == [True]
+
+
+def test_a_job_from_uploads_names_all_that_it_did_not_find():
+    source = "import glob, os; os.path.exists(name); glob.glob(name + '*'); glob.glob('*.py')"
+    assert recorded(source, "in.txt", is_uploaded=True)[0].lacked() == ["in.txt", "in.txt*"]
+
+
+def test_a_pipe_gets_only_the_output_of_the_second_run(tmp_path):
+    write({"in.txt": "", "name": "in.txt", "job.py": f"import os\n{HIDDEN}print(os.path.exists(name))"})
+    with runtimes_visible("python-small"):
+        done = quorate(tmp_path / "home", "run", "--here", "--runtime", "python-small", "--input", "name", "job.py")
+    assert (done.returncode, done.stdout) == (0, "True\n"), done.stderr
+
+
+def test_what_a_pipe_got_from_the_first_run_must_begin_the_output_of_the_second(capfdbinary):
+    live = PassingOn(with_output=True)
+    live.show(Glimpse(stdout=Tail(6, b"begun\n")))
+    live.release()
+    live.stop()
+    live.again()
+    live.show(Glimpse(stdout=Tail(9, b"other\n42\n")))
+    assert (live.fits(b"other\n42\n"), live.fits(b"begun\n42\n")) == (False, True)
+    live.finish(b"begun\n42\n")
+    assert capfdbinary.readouterr().out == b"begun\n42\n"

@@ -31,7 +31,6 @@ from quorate.client.drafting.sources import module_of
 from quorate.client.drafting.toolchains import built
 from quorate.client.drafting.unsent import origin_of, send_unsent
 from quorate.client.keyring import keyring_of
-from quorate.client.origin import Origin
 from quorate.errors import ContradictoryOptions, InvalidField, NotWasm
 from quorate.execute.functions.task import NAME
 from quorate.model.dataset import DataSet
@@ -126,12 +125,7 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
     if not runnable.pure or workspace.files or workspace.environment or workspace.data:
         builder.workspace(workspace, runnable.name)
         script = runnable.start.script if runnable.start else ""
-        if request.is_uploaded:
-            origin = Origin(
-                folder=b"", sent=tuple(file.path for file in workspace.files), read_ns=read_ns, script=script
-            )
-        else:
-            origin = origin_of(request, workspace, script, read_ns)
+        origin = origin_of(request, workspace, script, read_ns)
         builder.drafted(origin, partial(send_unsent, request, workspace, script))
     if request.public:
         builder.array(request.inputs)

@@ -33,7 +33,7 @@ def origin_of(request: RunRequest, workspace: Workspace, script: str, read_ns: i
     elsewhere += [file.path for file in own if not os.path.lexists(file.path)]
     source = next((file.content for file in own if file.path == script), b"")
     return Origin(
-        folder=os.getcwdb(),
+        folder=b"" if request.is_uploaded else os.getcwdb(),
         sent=(*(file.path for file in own), *(file.path for data in workspace.data for file in data.files)),
         read_ns=read_ns,
         renamed=tuple(elsewhere),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 
+from quorate.client.drafting.sieve import some
 from quorate.client.proofs.files import PROOF_SUFFIX
 from quorate.client.wording.units import short
 from quorate.dashboard import job_words, opening
@@ -95,6 +96,9 @@ def _doubt(job: JobView, found: opening.OpenedJob) -> Headline | None:
         return Headline("warn", "The job is done, but its result does not open here", found.result_fault)
     if found.receipt_fault:
         return Headline("warn", "There is a result, but no receipt confirms it", found.receipt_fault)
+    if found.lacked:
+        said = f"It looked for {some(found.lacked)}. If you have such files, its result may be wrong: send them too."
+        return Headline("warn", "The script lacked files", said)
     if found.runs_failed:
         return Headline("warn", f"{found.runs_failed:,} of {job.elements:,} runs failed", "The log may say why.")
     return None

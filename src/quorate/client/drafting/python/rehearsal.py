@@ -28,7 +28,10 @@ _Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 _COMPARISONS: Mapping[type, Callable[[Any, Any], Any]] = {
     **dict.fromkeys((ast.Eq, ast.Is), operator.eq),
     **dict.fromkeys((ast.NotEq, ast.IsNot), operator.ne),
-    ast.Lt: operator.lt, ast.LtE: operator.le, ast.Gt: operator.gt, ast.GtE: operator.ge,
+    ast.Lt: operator.lt,
+    ast.LtE: operator.le,
+    ast.Gt: operator.gt,
+    ast.GtE: operator.ge,
     ast.In: lambda item, items: item in items,
     ast.NotIn: lambda item, items: item not in items,
 }
