@@ -122,7 +122,10 @@ def test_the_python_of_a_project_is_preferred_and_stops_nothing() -> None:
 
 def test_a_script_that_needs_no_package_imports_no_resolver() -> None:
     write(
-        {"job.py": "import csv, numpy", "pyproject.toml": '[project]\nname = "a"\ndependencies = ["torch>2", "numpy"]'}
+        {
+            "job.py": "import csv, numpy\ntry: import torch\nexcept ImportError: pass",
+            "pyproject.toml": '[project]\nname = "a"\ndependencies = ["torch>2", "numpy"]',
+        }
     )
     code = "import sys; from quorate.client.drafting.python.script import *\n"
     code += "packed_script(script_at('job.py'), '', (), print); print({'resolvelib', 'packaging'} & set(sys.modules))"

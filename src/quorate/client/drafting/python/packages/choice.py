@@ -66,7 +66,7 @@ def packages_for(
     foreign = [one for name, one in strongest.items() if _is_foreign(name)]
     project = nearest_project(script.folder) if script.folder and not script.has_block else None
     chosen = ChosenPackages({}, runtimes, {})
-    if script.has_block or (script.folder and any(_is_in_none(one.name, runtimes) for one in foreign)):
+    if script.has_block or any(_may_be_found(one, script) for one in foreign if _is_in_none(one.name, runtimes)):
         from quorate.client.drafting.python.packages.gathering import Gathering  # slow to import
 
         gathering = Gathering(script, project, runtimes)
@@ -104,6 +104,11 @@ def _own_metadata(script: Importer, project: Project | None) -> dict[str, bytes]
                 about = text_of(record / "METADATA") or text_of(record / "PKG-INFO")
                 files[f"{name.replace('-', '_')}.dist-info/METADATA"] = about.partition("\n\n")[0].encode()
     return files
+
+
+def _may_be_found(one: ImportedModule, script: Importer) -> bool:
+    """Nothing is fetched for an import that may fail."""
+    return bool(script.folder and (one.reach or any(each.place_of(one.name) for each in script.environments()[:1])))
 
 
 def _is_foreign(module: str) -> bool:

@@ -113,8 +113,8 @@ def _sites(program: Path) -> list[Path]:
     named = re.match(r"python3\.\d+", program.name)
     versions = [named[0]] if named else [path.name for path in sorted(prefix.glob("lib/python3.*"))[-1:]]
     user = Path(os.environ.get("PYTHONUSERBASE") or os.path.expanduser("~/.local"))
-    places = ("local/lib/{}/dist-packages", "local/lib/{}/site-packages", "lib/python3/dist-packages")
-    places += ("lib64/{}/site-packages", "lib/{}/site-packages")
+    places = ["local/lib/{}/dist-packages", "local/lib/{}/site-packages", "lib/python3/dist-packages"]
+    places += ["lib64/{}/site-packages", "lib/{}/site-packages"]
     return [
         site
         for version in versions

@@ -18,6 +18,7 @@ from packaging.specifiers import SpecifierSet
 
 from quorate.client.drafting.python.advice import obstacle_named
 from quorate.client.drafting.python.checks import ImportedModule, ScriptFault
+from quorate.client.drafting.python.own_folders import advice_on_own
 from quorate.client.drafting.python.packages.block import declared
 from quorate.client.drafting.python.packages.environments import Environment
 from quorate.client.drafting.python.packages.installed import files_below, installed, owners_of, with_files, with_needs
@@ -178,7 +179,7 @@ class Gathering:
         names = [name for name in project.lines if name not in self.runtimes[-1].packages and name not in before]
         names = [name for name in names if not self._is_own(name.replace("-", "_"), project)]
         names.sort(key=lambda name: (name != module, module not in name, -SequenceMatcher(None, module, name).ratio()))
-        if one.reach is not Reach.SURELY:
+        if one.reach is not Reach.SURELY or advice_on_own(one.name, [project.folder]):
             names = [name for name in names if module in (*name.split("-"), name, name.removeprefix("py"))]
         runtimes, first = self.runtimes, None
         for name in names[:TRIES_MAX]:

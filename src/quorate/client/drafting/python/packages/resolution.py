@@ -29,7 +29,7 @@ class Supply(NamedTuple):
     """Where versions come from. Those of `fixed` travel already. `bounds` hold only for a package that is needed.
     `installed` gives the user's pure copy of a package, which serves if the index has no wheel."""
 
-    index: Index
+    wheels: Index
     fixed: Mapping[str, Package] = {}
     bounds: Callable[[str], Sequence[Requirement]] = lambda name: ()
     installed: Callable[[str], Package | None] = lambda name: None
@@ -106,7 +106,7 @@ class _Provider(AbstractProvider[Requirement, Package, _Key]):
         yield from tried
         while not tried or (not any(map(_is_exact, bounds)) and self._goes_back(tried)):
             others = sorted(bounds | {self._excluding(each) for each in tried})
-            found = self._supply.index.newest(name, ",".join(others), python)
+            found = self._supply.wheels.newest(name, ",".join(others), python)
             if isinstance(found, NoWheel):
                 yield from () if tried else self._without_wheel(name, needs, found)
                 return
@@ -133,7 +133,7 @@ class _Provider(AbstractProvider[Requirement, Package, _Key]):
         for need in package.needs_in(self._runtime):
             name, bounds = name_of(need), str(need.specifier)
             if _is_exact(bounds) and name.startswith(package.name) and name not in (package.name, *self._fixed):
-                found = self._supply.index.newest(name, bounds, self._runtime.runtime.version)
+                found = self._supply.wheels.newest(name, bounds, self._runtime.runtime.version)
                 if isinstance(found, NoWheel) and found.cause == "compiled" and not self._supply.installed(name):
                     self._compiled_ones[package.name] = self._compiled(name, COMPILED_FIX, package)
                     return True
