@@ -1,0 +1,48 @@
+"""Whole numbers in a runtime of 32 bits are those of this machine."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from tests.support.scripts import output_of, run_script, write
+
+IDIOMS = Path(__file__).with_name("whole_number_idioms.txt").read_text().splitlines()[1:]
+PROBE = """
+import ast, io, pickle, sys, warnings
+from collections import defaultdict
+import numpy as np, pandas as pd
+from scipy import signal, sparse, special, stats
+from sklearn.preprocessing import LabelEncoder
+
+warnings.simplefilter("ignore")
+csv = lambda: io.StringIO("id,cents\\n4100000001,1500000000\\n4100000002,1500000000\\n")
+orders, mask = pd.read_csv(csv()).assign(shop=["a", "a"]), np.ones(70_000, bool)
+
+def raised(compute):
+    try:
+        with np.errstate(all="raise"):
+            return compute()
+    except FloatingPointError as error:
+        return str(error)
+
+def shown(value):
+    if isinstance(value, (tuple, list)):
+        return [shown(each) for each in value]
+    return (value.tolist(), str(value.dtype)) if hasattr(value, "tolist") else value
+
+for idiom in IDIOMS:
+    *steps, last = ast.parse(idiom).body
+    try:
+        exec(compile(ast.Module(steps, []), "idiom", "exec"))
+        print(shown(eval(compile(ast.Expression(last.value), "idiom", "eval"))))
+    except Exception as error:
+        print("stops:", ascii(error))
+"""
+
+
+def test_everyday_idioms_give_the_values_and_types_of_64_bits():
+    there = output_of(f"IDIOMS = {IDIOMS!r}\n{PROBE}", "python").splitlines()
+    here = subprocess.run([sys.executable, "job.py"], capture_output=True, text=True, check=True).stdout.splitlines()
+    assert not [line for line in here if line.startswith("stops:")]
+    assert dict(zip(IDIOMS, there, strict=True)) == dict(zip(IDIOMS, here, strict=True))
