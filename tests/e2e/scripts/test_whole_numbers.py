@@ -46,3 +46,30 @@ def test_everyday_idioms_give_the_values_and_types_of_64_bits():
     here = subprocess.run([sys.executable, "job.py"], capture_output=True, text=True, check=True).stdout.splitlines()
     assert not [line for line in here if line.startswith("stops:")]
     assert dict(zip(IDIOMS, there, strict=True)) == dict(zip(IDIOMS, here, strict=True))
+
+
+@pytest.mark.parametrize(
+    ("line", "error"),
+    [
+        ("np.array([1e19]).astype(int)", "1e+19 does not fit into int64"),
+        ("np.array(np.array([3e9]), dtype=np.int32)", "3000000000.0 does not fit into int32"),
+        ("pd.Series([3e9]).astype('int32')", "3000000000.0 does not fit into int32"),
+        ("np.take([1, 2], np.array([2**32]))", "4294967296 does not fit into int32"),
+        ("a = pd.Index([1, 2, 3]).argsort(); a *= 2_000_000_000", "4000000000 does not fit into int32"),
+    ],
+)
+def test_a_value_that_does_not_fit_stops_the_script(line, error):
+    write({"job.py": f"import numpy as np, pandas as pd\n{line}"})
+    element, log = run_script("job.py", "python")
+    assert (element.exit_code, log.splitlines()[-1]) == (1, f"OverflowError: {error}")
+
+
+@pytest.mark.parametrize("runtime", ["python-small", "python"])
+def test_maxsize_is_above_large_numbers_and_still_a_size(runtime):
+    source = """
+import csv, itertools, sys
+from sys import maxsize
+csv.field_size_limit(maxsize)
+print(min(sys.maxsize, 5_000_000_000), 3e9 < maxsize, -maxsize - 1, *itertools.islice("abc"[:maxsize], 1, maxsize))
+"""
+    assert output_of(source, runtime) == f"5000000000 True {-(2**63)} b c\n"

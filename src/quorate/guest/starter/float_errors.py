@@ -21,7 +21,7 @@ _WORDS = {"divide": "divide by zero", "over": "overflow", "under": "underflow", 
 def watching(real: Any) -> Any:
     def call(*given: Any, **named: Any) -> Any:
         if "raise" in (*given, *named.values()) and not wide_numpy.watch:
-            _install(sys._getframe(2).f_globals)
+            _install(sys._getframe(1).f_globals)
         return real(*given, **named)
 
     return call

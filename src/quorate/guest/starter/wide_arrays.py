@@ -24,7 +24,8 @@ _SUMMED_AS = {**dict.fromkeys("?bhil", np.int64), **dict.fromkeys("BHIL", np.uin
 _GROWING = ("mul", "pow", "lshift")
 _INDICES = {"take": (0, "indices"), "repeat": (0, "repeats"), "put": (0, "indices"), "searchsorted": (2, "sorter")}
 _COUNTS = {"binomial": ("n",), "hypergeometric": ("ngood", "nbad", "nsample")}
-_DRAWN = "choice permutation poisson geometric multinomial negative_binomial zipf logseries random_integers"
+_UNBOUNDED = ("geometric", "negative_binomial")
+_DRAWN = (*_UNBOUNDED, "choice", "permutation", "poisson", "multinomial", "zipf", "logseries", "random_integers")
 
 
 def install() -> None:
@@ -50,11 +51,11 @@ def install() -> None:
     replace(np.vectorize, "_get_ufunc_and_otypes", _vectorizing)
     arrayprint._typelessdata.append(np.int64)  # type: ignore[attr-defined]
     replace(np.random.RandomState, "randint", _drawing_between)
-    for name in (*_COUNTS, *_DRAWN.split()):
+    for name in (*_COUNTS, *_DRAWN):
         replace(np.random.RandomState, name, _drawing)
     for name in ("permutation", "integers"):
         replace(np.random.Generator, name, _drawing)
-    for name in _COUNTS:
+    for name in ("randint", *_COUNTS, *_DRAWN):  # the module has them as bound methods
         setattr(np.random, name, getattr(np.random.mtrand._rand, name))
 
 
@@ -109,6 +110,8 @@ def _casting(old: Any, name: str) -> Any:
         if script_calls(name):
             dtype = meant(dtype)
             self = self if given or "casting" in named else castable(self, dtype)
+        elif named.get("casting") == "safe" and dtype is np.intp:
+            self = as_index(self)
         elif dtype is int and self.dtype.char in "fdqQ" and (abs(np.asarray(self)) >= 2**31).any():
             dtype = np.int64  # a library casts the script's values, and 32 bits would cut them
         return old(self, dtype, *given, **named)
@@ -190,24 +193,19 @@ def _vectorizing(old: Any, name: str) -> Any:
     def method(self: Any, func: Any, args: Any) -> Any:
         ufunc, types = old(self, func, args)
         is_own = not getattr(getattr(self.pyfunc, "__code__", None), "co_filename", "").startswith("/usr/")
-        return ufunc, "".join(types).replace("l", "q") if is_own else types
+        return ufunc, [WIDER.get(np.dtype(each).char, each) for each in types] if is_own else types
 
     return method
 
 
 def _drawing_between(old: Any, name: str) -> Any:
     def method(self: Any, low: Any, high: Any = None, size: Any = None, dtype: Any = int) -> Any:
-        if not script_calls(name):
+        if not script_calls():
             return old(self, low, high, size, dtype)
-        return between(self, low, high, size, dtype)
+        drawn = old(self, low, high, size, meant(dtype))
+        return int(drawn) if dtype is int and isinstance(drawn, np.generic) else drawn
 
     return method
-
-
-def between(state: Any, low: Any, high: Any = None, size: Any = None, dtype: Any = int) -> Any:
-    """The script's `randint`."""
-    drawn = state.randint(low, high, size, meant(dtype))
-    return int(drawn) if dtype is int and isinstance(drawn, np.generic) else drawn
 
 
 def _drawing(old: Any, name: str) -> Any:
@@ -217,10 +215,13 @@ def _drawing(old: Any, name: str) -> Any:
         if counts:
             given = (*map(as_index, given[: len(counts)]), *given[len(counts) :])
             named = {word: as_index(each) if word in counts else each for word, each in named.items()}
-        if not script_calls(name):
+        if not script_calls():
             return old(self, *given, **named)
         if "dtype" in named:
             named["dtype"] = meant(named["dtype"])
-        return widened(old(self, *given, **named))
+        drawn = old(self, *given, **named)
+        if name in _UNBOUNDED and np.any(drawn == 2**31 - 1):
+            raise OverflowError(f"{name} drew a number that does not fit into int32: use np.random.default_rng()")
+        return widened(drawn)
 
     return method

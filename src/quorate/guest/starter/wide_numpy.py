@@ -11,32 +11,34 @@ from typing import Any
 import numpy as np
 
 from . import record
-from .wide_arrays import between, castable, with_sum_type
+from .wide_arrays import castable, with_sum_type
 from .wide_types import LIBRARIES, WIDER, as_data, as_index, as_operands, meant, widened
 
-_USERS = ("numpy", "pandas", "scipy", "sklearn", "statsmodels")
+_USERS = ("numpy", "pandas", "scipy", "sklearn", "statsmodels", "pylab")
 _TYPES = {"int_": np.int64, "long": np.int64, "uint": np.uint64, "ulong": np.uint64}
 _TYPES |= {"int32": np.intc, "uint32": np.uintc}
-_CLASSES = ("dtype", "iinfo", "matrix")
+_CLASSES = ("dtype", "iinfo", "matrix", "poly1d")
 _INDEXED = ("r_", "c_", "mgrid", "ogrid")
 _TYPE_AT = {
     **dict.fromkeys(("dtype", "iinfo", "result_type"), 0),
-    **dict.fromkeys("array asarray asanyarray ascontiguousarray matrix astype zeros ones empty identity".split(), 1),
-    **dict.fromkeys("zeros_like ones_like empty_like fromiter frombuffer fromfile loadtxt genfromtxt".split(), 1),
+    **dict.fromkeys(["array", "asarray", "asanyarray", "ascontiguousarray", "matrix", "astype", "zeros", "ones", "empty", "identity"], 1),
+    **dict.fromkeys(["zeros_like", "ones_like", "empty_like", "fromiter", "frombuffer", "fromfile", "loadtxt", "genfromtxt"], 1),
     **dict.fromkeys(("full", "full_like"), 2),
 }
 """The place of the type among a function's arguments. Elsewhere a text may be data."""
 _CASTS = ("array", "asarray", "asanyarray", "ascontiguousarray", "astype")
-_SUMS = "sum prod cumsum cumprod nansum nanprod nancumsum nancumprod cumulative_sum cumulative_prod".split()
+_SUMS = ["sum", "prod", "cumsum", "cumprod", "nansum", "nanprod", "nancumsum", "nancumprod", "cumulative_sum", "cumulative_prod"]
 _OPERANDS = {
-    **dict.fromkeys("diff ediff1d ptp vander poly polyder matrix_power trace average full_like insert pad".split(), 1),
-    **dict.fromkeys("dot vdot inner outer tensordot kron cross convolve correlate trapezoid".split(), 2),
-    **dict.fromkeys("polyval polymul polyadd polysub".split(), 2),
+    **dict.fromkeys(["diff", "ediff1d", "ptp", "vander", "poly", "polyder", "matrix_power", "trace", "average", "full_like", "insert", "pad"], 1),
+    **dict.fromkeys(["dot", "vdot", "inner", "outer", "tensordot", "kron", "cross", "convolve", "correlate", "trapezoid"], 2),
+    **dict.fromkeys(["polyval", "polymul", "polyadd", "polysub"], 2),
+    **dict.fromkeys(["percentile", "quantile", "nanpercentile", "nanquantile", "poly1d"], 1),
     "where": 3,
     "einsum": 32,
 }
 """Functions that compute before they return, and how many of their first arguments are numbers."""
 _AS_STORED = ("load", "memmap", "frombuffer", "fromfile")
+_FLOATS = {float, np.float64, np.dtypes.Float64DType, np.dtypes.Float32DType}
 watch: list[Callable[..., None]] = []
 """Each is called with a ufunc's name, its operands and its result."""
 
@@ -50,7 +52,7 @@ def install() -> None:
         if level or top not in _USERS or sys._getframe(1).f_code.co_filename.startswith(LIBRARIES):
             return module
         record["narrow"] = True
-        return view_of(module) if top == "numpy" else module
+        return view_of(module) if top in ("numpy", "pylab") else module
 
     builtins.__import__ = importing
     np.issubdtype = _knowing_int(np.issubdtype)
@@ -63,22 +65,25 @@ def _knowing_int(plain: Any) -> Any:
 
 @cache
 def view_of(module: ModuleType) -> ModuleType:
-    if module.__name__.partition(".")[2] not in ("", "random", "linalg", "ma"):
+    if module.__name__.partition(".")[2] not in ("", "linalg", "ma"):
         return module
     view = ModuleType(module.__name__)
 
     def find(name: str) -> Any:
-        found = vars(view)[name] = _seen(name, getattr(module, name))
+        real = getattr(module, name)
+        is_foreign = module.__name__ == "pylab" and vars(np).get(name) is not real and real is not np
+        found = vars(view)[name] = real if is_foreign else _seen(name, real)
         return found
 
     vars(view).update({name: each for name, each in vars(module).items() if name.startswith("__")})
     vars(view).update(__getattr__=find, __dir__=lambda: dir(module))
+    vars(view).setdefault("__all__", [name for name in vars(module) if name[0] != "_"])
     return view
 
 
 def _seen(name: str, real: Any) -> Any:
     if isinstance(real, ModuleType):
-        return view_of(real) if real.__name__.startswith("numpy.") else real
+        return view_of(real) if real.__name__.startswith("numpy") else real
     if name in _TYPES:
         return _TYPES[name]
     if name in ("seterr", "errstate"):
@@ -95,12 +100,21 @@ def _seen(name: str, real: Any) -> Any:
     return real
 
 
+def _dtype_of(value: Any) -> type:
+    """For the short way that floats take: a loop over small arrays would feel the long one."""
+    return type(value.dtype) if type(value) is np.ndarray else type(value)
+
+
 def _calling(name: str, real: Any) -> Any:
-    if name == "randint":
-        return lambda *given, **named: between(np.random.mtrand._rand, *given, **named)
     place, operands = _TYPE_AT.get(name), _OPERANDS.get(name, 0)
 
     def call(*given: Any, **named: Any) -> Any:
+        if not named and name not in _AS_STORED and _FLOATS.issuperset(map(_dtype_of, given)):
+            return widened(real(*given))
+        if not given and "a" in named:
+            given = (named.pop("a"),)
+        if "weights" in named:
+            named["weights"] = as_data(named["weights"])
         dtype = named.get("dtype")
         if dtype is not None:
             dtype = named["dtype"] = meant(dtype)
@@ -140,6 +154,8 @@ def _prepared(name: str, given: tuple[Any, ...], named: dict[str, Any], dtype: A
 
 def _applying(real: Any, count: int) -> Any:
     def call(*given: Any, **named: Any) -> Any:
+        if not named and not watch and not _FLOATS.isdisjoint(map(_dtype_of, given)):
+            return real(*given)
         if "dtype" in named:
             named["dtype"] = meant(named["dtype"])
         if len(given) == count and "out" not in named:
@@ -159,8 +175,7 @@ class Function:
         self.__wrapped__, self._call, self.__doc__ = real, call, real.__doc__
         self.__module__ = getattr(real, "__module__", "numpy")
 
-    def __call__(self, /, *given: Any, **named: Any) -> Any:
-        return self._call(*given, **named)
+    __call__ = property(operator.attrgetter("_call"))  # costs less than a method that passes the call on
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self.__wrapped__, name)
@@ -183,6 +198,9 @@ class Function:
 
     def __reduce_ex__(self, protocol: Any) -> Any:
         return operator.getitem, ((self.__wrapped__,), 0)
+
+    def __deepcopy__(self, memo: Any) -> Any:
+        return self
 
     def __instancecheck__(self, value: Any) -> bool:
         return isinstance(value, self.__wrapped__)

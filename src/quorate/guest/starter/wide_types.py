@@ -83,11 +83,11 @@ def check_fit(values: Any, dtype: Any) -> None:
             raise OverflowError(f"{value} does not fit into {dtype}")
 
 
-def script_calls(name: str) -> bool:
+def script_calls(name: str = "") -> bool:
     """Whether the script calls the method that asks. Compiled code has no frame, so it shows as its own caller: that
-    one must also name the method."""
+    one must also have the `name` of a method that compiled code may call."""
     code = sys._getframe(2).f_code
-    return name in code.co_names and not code.co_filename.startswith(LIBRARIES)
+    return (not name or name in code.co_names) and not code.co_filename.startswith(LIBRARIES)
 
 
 def script_computes() -> bool:
