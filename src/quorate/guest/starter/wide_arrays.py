@@ -77,7 +77,7 @@ def _reducing_at(old: Any, name: str) -> Any:
 
 
 def with_sum_type(array: Any, given: tuple[Any, ...], named: dict[str, Any], place: int) -> tuple[Any, ...]:
-    """Puts the type of a sum of `array` among the arguments, where it has that `place`. Returns those without a name."""
+    """Puts the type of a sum of `array` among the arguments, where it has that `place`. Returns the unnamed ones."""
     usual = _SUMMED_AS.get(char_of(array))
     if len(given) > place:
         return (*given[:place], usual if given[place] is None else meant(given[place]), *given[place + 1 :])
@@ -120,7 +120,7 @@ def _casting(old: Any, name: str) -> Any:
 
 
 def castable(values: Any, dtype: Any) -> Any:
-    """`values`, ready for a cast to `dtype`. WebAssembly would give its own answers to those that do not fit, silently."""
+    """`values`, ready for a cast to `dtype`. WebAssembly has its own, silent answers for those that do not fit."""
     source = char_of(values)
     if source not in "efdqQ" or (target := np.dtype(dtype)).kind not in "iu":
         return values

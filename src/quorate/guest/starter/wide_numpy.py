@@ -19,20 +19,20 @@ _TYPES = {"int_": np.int64, "long": np.int64, "uint": np.uint64, "ulong": np.uin
 _TYPES |= {"int32": np.intc, "uint32": np.uintc}
 _CLASSES = ("dtype", "iinfo", "matrix", "poly1d")
 _INDEXED = ("r_", "c_", "mgrid", "ogrid")
+_CASTS = ("array", "asarray", "asanyarray", "ascontiguousarray", "astype")
 _TYPE_AT = {
     **dict.fromkeys(("dtype", "iinfo", "result_type"), 0),
-    **dict.fromkeys(["array", "asarray", "asanyarray", "ascontiguousarray", "matrix", "astype", "zeros", "ones", "empty", "identity"], 1),
-    **dict.fromkeys(["zeros_like", "ones_like", "empty_like", "fromiter", "frombuffer", "fromfile", "loadtxt", "genfromtxt"], 1),
+    **dict.fromkeys((*_CASTS, "matrix", "zeros", "ones", "empty", "identity", "zeros_like", "ones_like"), 1),
+    **dict.fromkeys(("empty_like", "fromiter", "frombuffer", "fromfile", "loadtxt", "genfromtxt"), 1),
     **dict.fromkeys(("full", "full_like"), 2),
 }
 """The place of the type among a function's arguments. Elsewhere a text may be data."""
-_CASTS = ("array", "asarray", "asanyarray", "ascontiguousarray", "astype")
-_SUMS = ["sum", "prod", "cumsum", "cumprod", "nansum", "nanprod", "nancumsum", "nancumprod", "cumulative_sum", "cumulative_prod"]
+_SUMS = [kind + name for kind in ("", "cum", "nan", "nancum", "cumulative_") for name in ("sum", "prod")]
 _OPERANDS = {
-    **dict.fromkeys(["diff", "ediff1d", "ptp", "vander", "poly", "polyder", "matrix_power", "trace", "average", "full_like", "insert", "pad"], 1),
-    **dict.fromkeys(["dot", "vdot", "inner", "outer", "tensordot", "kron", "cross", "convolve", "correlate", "trapezoid"], 2),
-    **dict.fromkeys(["polyval", "polymul", "polyadd", "polysub"], 2),
-    **dict.fromkeys(["percentile", "quantile", "nanpercentile", "nanquantile", "poly1d"], 1),
+    **dict.fromkeys(("diff", "ediff1d", "ptp", "average", "percentile", "quantile", "nanpercentile", "nanquantile"), 1),
+    **dict.fromkeys(("vander", "poly", "poly1d", "polyder", "matrix_power", "full_like", "insert", "pad"), 1),
+    **dict.fromkeys(("dot", "vdot", "inner", "outer", "tensordot", "kron", "cross", "convolve", "correlate"), 2),
+    **dict.fromkeys(("trapezoid", "polyval", "polymul", "polyadd", "polysub"), 2),
     "where": 3,
     "einsum": 32,
 }
