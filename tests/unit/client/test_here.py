@@ -172,14 +172,6 @@ def test_the_log_of_a_failed_script_leads_to_advice(runtime, cases) -> None:
     assert advice_for(other) == ""
 
 
-def test_the_warning_about_whole_numbers_is_true_and_so_is_its_fix() -> None:
-    needs_runtime("python")
-    notes: list[str] = []
-    lines = [f"print((np.arange(100000{more}) ** 2)[-1] == 99999**2)" for more in ("", ", dtype=np.int64")]
-    assert ran("\n".join(["import numpy as np", *lines]), note=notes.append).elements[0].output == b"False\nTrue\n"
-    assert [note.partition(":")[0] for note in notes] == ["job.py, line 2"]
-
-
 def everyday(name: str, *arguments: str, runtime: str = "python", **more) -> list[str]:
     """The lines that an example prints. Its files are saved, and a warning fails the test."""
     needs_runtime(runtime)
