@@ -158,7 +158,7 @@ WITH_LIBRARIES = {
     "import pandas; pandas.read_parquet('a')": "use CSV",
     "from PIL import Image; Image.new('L', (1, 1)).save('a.jpg')": "use PNG",
     "import numpy; numpy.arange(3) * 2**40": "np.int64",
-    "import numpy; numpy.repeat([1], numpy.ones(1, 'i8'))": "np.intp",
+    "import numpy as n; n.copyto(n.ones(1, n.intp), n.ones(1, 'i8'), 'safe')": "np.intp",
     "import urllib.request; urllib.request.urlopen('http://localhost')": "no network",
 }
 
