@@ -59,9 +59,9 @@ def tree_of(source: bytes) -> ast.Module:
         return syntax_of("", source, ast.PyCF_ALLOW_TOP_LEVEL_AWAIT).tree
 
 
-def is_known(value: object) -> bool:
+def is_known(value: object, depth: int = 2) -> bool:
     if isinstance(value, list):
-        return all(map(is_known, value))
+        return depth > 0 and all(is_known(each, depth - 1) for each in value)
     return ANY not in value if isinstance(value, str) else value is None or isinstance(value, int | float)
 
 

@@ -18,7 +18,8 @@ from quorate.client.drafting.files import LocalFile, Named, listed, named_as, pl
 from quorate.client.drafting.needed import OPTIONS_MAX, OUTSIDE, Need, common_name, too_many, with_needs
 from quorate.client.drafting.python.file_calls import ANY, SCRIPT_FOLDER, UNKNOWN, FileUse
 from quorate.client.drafting.python.file_places import Place, Places, base_after, covers, kind_of, matches
-from quorate.client.drafting.python.rehearsal import ITEMS_MAX, Stage, file_uses
+from quorate.client.drafting.python.rehearsal import Stage, file_uses
+from quorate.client.drafting.python.rehearsed_values import ITEMS_MAX
 from quorate.client.drafting.python.script import Script
 from quorate.client.drafting.sieve import Sieve, is_secret, some
 from quorate.errors import BadScript, UnsentFiles

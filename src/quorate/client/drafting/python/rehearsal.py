@@ -12,19 +12,31 @@ import operator
 import posixpath
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from quorate.client.drafting.python import file_calls
-from quorate.client.drafting.python.file_calls import ANY, UNKNOWN, FileUse, PathText, is_known, joined, text_of
+from quorate.client.drafting.python.file_calls import ANY, UNKNOWN, FileUse, PathText, is_known, text_of
+from quorate.client.drafting.python.rehearsed_values import (
+    ITEMS_MAX,
+    Foreign,
+    OwnFunction,
+    Scope,
+    Several,
+    agreed_on,
+    bounded,
+    builtin_result,
+    combined,
+    forget,
+    held,
+    item_of,
+    truth_of,
+)
 from quorate.client.drafting.python.resource_calls import RESOURCE_CALL, resource_of
 from quorate.client.drafting.python.script_options import ScriptParser, converted
 from quorate.errors import BadScript
 
 STEPS_MAX = 30_000
-ITEMS_MAX = 64
 DEPTH_MAX = 8
-_Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 _COMPARISONS: Mapping[type, Callable[[Any, Any], Any]] = {
     **dict.fromkeys((ast.Eq, ast.Is), operator.eq),
     **dict.fromkeys((ast.NotEq, ast.IsNot), operator.ne),
@@ -48,38 +60,6 @@ class Stage(NamedTuple):
     answer: Callable[[str, str, Sequence[FileUse]], bool | None]
 
 
-@dataclass(eq=False)
-class _Names:
-    """A module, a class, an object or a call. What it lacks is looked up in `outer`."""
-
-    values: dict[str, Any] = field(default_factory=dict)
-    outer: _Names | None = None
-    path: str = ""
-    is_class: bool = False
-
-    def get(self, name: str, default: Any = UNKNOWN) -> Any:
-        return self.values[name] if name in self.values else self.outer.get(name, default) if self.outer else default
-
-
-class _Function(NamedTuple):
-    node: _Definition
-    names: _Names
-    bound: tuple[Any, ...] = ()
-
-
-class _Library(NamedTuple):
-    """Something that the user has not written, by its full name. For a method, `owner` is its object."""
-
-    name: str
-    owner: Any = None
-
-
-class _Some(NamedTuple):
-    """Any number of items, for each of which `item` stands."""
-
-    item: Any
-
-
 class _Leave(Exception):
     """The rest of a block is not run."""
 
@@ -100,38 +80,23 @@ def file_uses(stage: Stage, script: str, function: str = "", calls: Sequence[Any
     return rehearsal.uses
 
 
-def _truth(value: Any) -> bool | None:
-    return bool(value) if is_known(value) else None
-
-
-def _plain(value: Any) -> Any:
-    """A value of the running program as the rehearsal holds it."""
-    if isinstance(value, list | tuple) and len(value) <= ITEMS_MAX:
-        return [_plain(each) for each in value]
-    if isinstance(value, dict):
-        return {key: _plain(each) for key, each in value.items() if isinstance(key, str)}
-    return (
-        PathText(value) if hasattr(value, "__fspath__") else value if isinstance(value, str | int | None) else UNKNOWN
-    )
-
-
 class _Rehearsal:
     def __init__(self, stage: Stage) -> None:
         self.uses: list[FileUse] = []
         self._stage = stage
-        self._modules: dict[str, _Names] = {}
-        self._uncalled: dict[ast.AST, _Function] = {}
+        self._modules: dict[str, Scope] = {}
+        self._uncalled: dict[ast.AST, OwnFunction] = {}
         self._calling: list[ast.AST] = []
         self._steps = 0
         self._is_sure, self._is_exact, self._is_guarded = True, True, False
         self._argv = list(stage.argv)
 
     def whole(self, script: str, function: str, calls: Sequence[Any]) -> None:
-        main = _Names({"__name__": "__main__", **_plain(calls[0] if calls else {})})
+        main = Scope({"__name__": "__main__", **held(calls[0] if calls else {})})
         with suppress(_Leave):
             self._module(script, main)
             for given, named in calls[1:]:
-                self._call(main.get(function), list(map(_plain, given)), _plain(named))
+                self._call(main.get(function), list(map(held, given)), held(named))
         self._is_sure, self._is_exact, count = False, False, len(self.uses)
         while self._uncalled:
             with suppress(_Leave):
@@ -139,7 +104,7 @@ class _Rehearsal:
         # A call may have been overlooked, so what these functions write may be there before anything is read.
         self.uses[:0] = [use for use in self.uses[count:] if use.kind == "write" and use.name.strip(ANY + "/")]
 
-    def _module(self, path: str, names: _Names) -> _Names:
+    def _module(self, path: str, names: Scope) -> Scope:
         self._modules[path], names.path = names, path
         names.values["__file__"] = self._stage.file_of(path)
         names.values["__package__"] = posixpath.dirname(path).replace("/", ".")
@@ -153,10 +118,10 @@ class _Rehearsal:
         ends = (f"/{stem}.py", f"/{stem}/__init__.py")
         paths = (path for path in self._stage.sources if f"/{path}".endswith(ends))
         if not (path := min(paths, key=len, default="")):
-            return _Library(name)
-        return self._modules.get(path) or self._module(path, _Names({"__name__": name}))
+            return Foreign(name)
+        return self._modules.get(path) or self._module(path, Scope({"__name__": name}))
 
-    def _import(self, node: ast.Import | ast.ImportFrom, names: _Names) -> None:
+    def _import(self, node: ast.Import | ast.ImportFrom, names: Scope) -> None:
         for alias in node.names:
             if isinstance(node, ast.Import):
                 whole, top = self._imported(alias.name), alias.name.partition(".")[0]
@@ -166,23 +131,23 @@ class _Rehearsal:
             module = self._imported(node.module or "", folder)
             inner = self._imported(f"{node.module or ''}.{alias.name}".strip("."), folder)
             if alias.name != "*":
-                value = inner if isinstance(inner, _Names) else self._attribute(module, alias.name)
+                value = inner if isinstance(inner, Scope) else self._attribute(module, alias.name)
                 names.values[alias.asname or alias.name] = value
-            elif isinstance(module, _Names):
+            elif isinstance(module, Scope):
                 names.values |= {name: value for name, value in module.values.items() if name[0] != "_"}
 
-    def _block(self, body: Sequence[ast.stmt], names: _Names) -> None:
+    def _block(self, body: Sequence[ast.stmt], names: Scope) -> None:
         for node in body:
             self._statement(node, names)
 
-    def _statement(self, node: ast.stmt, names: _Names) -> None:
+    def _statement(self, node: ast.stmt, names: Scope) -> None:
         match node:
             case ast.Import() | ast.ImportFrom():
                 self._import(node, names)
             case ast.FunctionDef() | ast.AsyncFunctionDef():
-                names.values[node.name] = self._uncalled[node] = _Function(node, names)
+                names.values[node.name] = self._uncalled[node] = OwnFunction(node, names)
             case ast.ClassDef():
-                names.values[node.name] = inner = _Names({}, names, names.path, is_class=True)
+                names.values[node.name] = inner = Scope({}, names, names.path, is_class=True)
                 self._block(node.body, inner)
             case ast.Assign(targets, value):
                 result = self._value(value, names)
@@ -203,16 +168,16 @@ class _Rehearsal:
             case _:
                 self._compound(node, names)
 
-    def _compound(self, node: ast.stmt, names: _Names) -> None:
+    def _compound(self, node: ast.stmt, names: Scope) -> None:
         match node:
             case ast.If(test, body, orelse):
-                if (holds := _truth(self._value(test, names))) is not None:
+                if (holds := truth_of(self._value(test, names))) is not None:
                     self._block(body if holds else orelse, names)
                 else:
                     self._perhaps([body, orelse], names)
             case ast.For(target, items, body) | ast.AsyncFor(target, items, body):
                 self._loop(target, self._value(items, names), lambda: self._block(body, names), names)
-            case ast.While(test, body) if _truth(self._value(test, names)) is not False:
+            case ast.While(test, body) if truth_of(self._value(test, names)) is not False:
                 self._loop(ast.Constant(None), UNKNOWN, lambda: self._block(body, names), names)
             case ast.With(items, body) | ast.AsyncWith(items, body):
                 for item in items:
@@ -225,7 +190,7 @@ class _Rehearsal:
             case ast.Match(_, cases):
                 self._perhaps([[], *(case.body for case in cases)], names)
 
-    def _guarded(self, body: Sequence[ast.stmt], names: _Names, catches: bool) -> None:
+    def _guarded(self, body: Sequence[ast.stmt], names: Scope, catches: bool) -> None:
         before, self._is_guarded = self._is_guarded, self._is_guarded or catches
         try:
             self._block(body, names)
@@ -242,7 +207,7 @@ class _Rehearsal:
         finally:
             self._is_sure, self._is_exact = before
 
-    def _perhaps(self, bodies: list[list[ast.stmt]], names: _Names, *, first_is_sure: bool = False) -> None:
+    def _perhaps(self, bodies: list[list[ast.stmt]], names: Scope, *, first_is_sure: bool = False) -> None:
         """One of the bodies runs. A variable stays known if all that go on agree on it."""
         before, ends, may_skip = names.values, [], False
         for place, body in enumerate(bodies):
@@ -255,15 +220,15 @@ class _Rehearsal:
                 # A script seldom gives up, but it often passes over an item, or has its answer early.
                 gives_up = left.how is ast.Raise or (left.how is ast.Return and isinstance(left.value, int | None))
                 may_skip |= not gives_up and not (first_is_sure and place)
-        names.values = _agreed(ends or [before])
+        names.values = agreed_on(ends or [before])
         if may_skip or not ends:
             self._is_sure = self._is_exact = False
 
-    def _loop(self, target: ast.expr, items: Any, body: Callable[[], object], names: _Names) -> None:
+    def _loop(self, target: ast.expr, items: Any, body: Callable[[], object], names: Scope) -> None:
         items = list(items) if isinstance(items, dict) else items
         is_counted = isinstance(items, list) and len(items) <= ITEMS_MAX and self._steps < STEPS_MAX // 3
         before, state = dict(names.values), (self._is_sure, self._is_exact)
-        for item in items if is_counted else [items.item if isinstance(items, _Some) else UNKNOWN]:
+        for item in items if is_counted else [items.item if isinstance(items, Several) else UNKNOWN]:
             self._is_exact &= is_counted and item is not UNKNOWN
             self._assign(target, item, names)
             try:
@@ -274,10 +239,10 @@ class _Rehearsal:
                 if left.how is not ast.Continue:
                     raise
         if not self._is_exact:
-            names.values = _agreed([names.values | before, names.values])
+            names.values = agreed_on([names.values | before, names.values])
         self._is_sure, self._is_exact = state
 
-    def _assign(self, target: ast.expr | None, value: Any, names: _Names) -> None:
+    def _assign(self, target: ast.expr | None, value: Any, names: Scope) -> None:
         match target:
             case ast.Name(name):
                 names.values[name] = value
@@ -287,12 +252,12 @@ class _Rehearsal:
                     self._assign(part, each, names)
             case ast.Starred(inner):
                 self._assign(inner, UNKNOWN, names)
-            case ast.Attribute(owner, name) if isinstance(whose := self._value(owner, names), _Names):
+            case ast.Attribute(owner, name) if isinstance(whose := self._value(owner, names), Scope):
                 whose.values[name] = value if self._is_exact else UNKNOWN
             case ast.Subscript(owner):
-                _forget(self._value(owner, names))
+                forget(self._value(owner, names))
 
-    def _value(self, node: ast.expr, names: _Names) -> Any:
+    def _value(self, node: ast.expr, names: Scope) -> Any:
         self._steps += 1
         if self._steps > STEPS_MAX:
             raise _TooLong
@@ -300,7 +265,7 @@ class _Rehearsal:
             case ast.Constant(value):
                 return value if isinstance(value, str | int | None) else UNKNOWN
             case ast.Name(name):
-                return names.get(name, _Library(name))
+                return names.get(name, Foreign(name))
             case ast.Attribute(owner, name):
                 return self._attribute(self._value(owner, names), name)
             case ast.Call(function, arguments, keywords):
@@ -311,12 +276,12 @@ class _Rehearsal:
                     given, named = [UNKNOWN], named | {"**": UNKNOWN}
                 return self._call(called, given, named)
             case ast.JoinedStr(parts):
-                return _bounded("".join(text_of(self._value(part, names)) for part in parts))
+                return bounded("".join(text_of(self._value(part, names)) for part in parts))
             case ast.FormattedValue(value, conversion, form):
                 text = text_of(self._value(value, names), self._value(form, names) if form else "")
                 return text if conversion in (-1, ord("s")) else ANY
             case ast.BinOp(left, op, right):
-                return _bounded(_combined(self._value(left, names), op, self._value(right, names)))
+                return bounded(combined(self._value(left, names), op, self._value(right, names)))
             case ast.List(items) | ast.Tuple(items) | ast.Set(items):
                 return self._items(items, names)
             case ast.Dict(keys, values):
@@ -326,11 +291,11 @@ class _Rehearsal:
                 ]
                 return dict(pairs) if all(isinstance(key, str) for key, _ in pairs) else UNKNOWN
             case ast.Subscript(owner, index):
-                return _item(self._value(owner, names), self._value(index, names))
+                return item_of(self._value(owner, names), self._value(index, names))
             case ast.Slice(lower, upper, step):
                 return slice(*(part and self._value(part, names) for part in (lower, upper, step)))
             case ast.Lambda():
-                return _Function(node, names)
+                return OwnFunction(node, names)
             case ast.NamedExpr(target, value):
                 self._assign(target, result := self._value(value, names), names)
                 return result
@@ -338,10 +303,10 @@ class _Rehearsal:
                 return self._value(value, names)
         return self._choice(node, names)
 
-    def _choice(self, node: ast.expr, names: _Names) -> Any:
+    def _choice(self, node: ast.expr, names: Scope) -> Any:
         match node:
             case ast.UnaryOp(ast.Not(), operand):
-                return UNKNOWN if (holds := _truth(self._value(operand, names))) is None else not holds
+                return UNKNOWN if (holds := truth_of(self._value(operand, names))) is None else not holds
             case ast.UnaryOp(ast.USub(), ast.Constant(int(number))):
                 return -number
             case ast.Compare(left, [op], [right]):
@@ -349,12 +314,12 @@ class _Rehearsal:
                 with suppress(TypeError):
                     return _COMPARISONS[type(op)](*pair) if is_known(pair) else UNKNOWN
             case ast.BoolOp(op, [first, *rest]):
-                holds = _truth(value := self._value(first, names))
+                holds = truth_of(value := self._value(first, names))
                 if not rest or holds is isinstance(op, ast.Or):
                     return value
                 return self._value(ast.BoolOp(op, rest), names) if holds is not None else self._either(rest, names)
             case ast.IfExp(test, body, orelse):
-                holds = _truth(self._value(test, names))
+                holds = truth_of(self._value(test, names))
                 return (
                     self._either([body, orelse], names)
                     if holds is None
@@ -366,12 +331,12 @@ class _Rehearsal:
                 self._items([part for part in ast.iter_child_nodes(node) if isinstance(part, ast.expr)], names)
         return UNKNOWN
 
-    def _either(self, nodes: list[ast.expr], names: _Names) -> Any:
+    def _either(self, nodes: list[ast.expr], names: Scope) -> Any:
         with self._inexact(is_sure=False):
             self._items(nodes, names)
         return UNKNOWN
 
-    def _comprehension(self, node: ast.ListComp | ast.SetComp | ast.GeneratorExp | ast.DictComp, names: _Names) -> Any:
+    def _comprehension(self, node: ast.ListComp | ast.SetComp | ast.GeneratorExp | ast.DictComp, names: Scope) -> Any:
         """It is rehearsed as the loops that it stands for."""
         item = ast.Tuple([node.key, node.value]) if isinstance(node, ast.DictComp) else node.elt
         body: ast.stmt = ast.Expr(ast.Call(ast.Attribute(ast.Name(ANY), "append"), [item], []))
@@ -379,41 +344,41 @@ class _Rehearsal:
             for test in reversed(each.ifs):
                 body = ast.If(test, [body], [])
             body = ast.For(each.target, each.iter, [body], [])
-        inner = _Names({ANY: (items := list[Any]())}, names, names.path)
+        inner = Scope({ANY: (items := list[Any]())}, names, names.path)
         self._statement(body, inner)
         return UNKNOWN if isinstance(node, ast.DictComp) else items
 
-    def _items(self, nodes: Sequence[ast.expr], names: _Names) -> list[Any]:
+    def _items(self, nodes: Sequence[ast.expr], names: Scope) -> list[Any]:
         return [self._value(node, names) for node in nodes]
 
     def _attribute(self, owner: Any, name: str) -> Any:
-        if isinstance(owner, _Names):
+        if isinstance(owner, Scope):
             holder = owner.outer if name not in owner.values and owner.outer and owner.outer.is_class else owner
             value = holder.values.get(name, UNKNOWN)
-            if isinstance(value, _Function) and holder.is_class and not isinstance(value.node, ast.Lambda):
+            if isinstance(value, OwnFunction) and holder.is_class and not isinstance(value.node, ast.Lambda):
                 marks = [getattr(each, "id", "") for each in value.node.decorator_list]
                 is_bound = "classmethod" in marks or (holder is not owner and "staticmethod" not in marks)
                 return UNKNOWN if "property" in marks else value._replace(bound=(owner,) * is_bound)
-            return _Library(f".{name}", UNKNOWN) if value is UNKNOWN else value
-        if isinstance(owner, _Library) and owner.owner is None:
+            return Foreign(f".{name}", UNKNOWN) if value is UNKNOWN else value
+        if isinstance(owner, Foreign) and owner.owner is None:
             known = {"sys.argv": self._argv, "os.environ": dict(self._stage.environment), "os.sep": "/"}
             known |= {"os.pardir": "..", "os.curdir": ".", "os.path.sep": "/"}
-            return known.get(f"{owner.name}.{name}", _Library(f"{owner.name}.{name}"))
+            return known.get(f"{owner.name}.{name}", Foreign(f"{owner.name}.{name}"))
         if isinstance(owner, PathText) and (value := file_calls.path_attribute(owner, name)) is not UNKNOWN:
             return value
-        return _Library(f"{'Path' if isinstance(owner, PathText) else ''}.{name}", UNKNOWN if owner is None else owner)
+        return Foreign(f"{'Path' if isinstance(owner, PathText) else ''}.{name}", UNKNOWN if owner is None else owner)
 
     def _call(self, called: Any, given: list[Any], named: dict[str, Any]) -> Any:
-        if isinstance(called, _Function):
+        if isinstance(called, OwnFunction):
             return self._run(called, given, named)
-        if isinstance(called, _Names) and called.is_class:
-            made = _Names({}, called, called.path)
+        if isinstance(called, Scope) and called.is_class:
+            made = Scope({}, called, called.path)
             if "__init__" in called.values:
                 self._call(self._attribute(made, "__init__"), given, named)
             else:  # a dataclass, whose defaults hold unless others are given
                 made.values = dict.fromkeys(called.values if given else (), UNKNOWN) | named
             return made
-        if not isinstance(called, _Library):
+        if not isinstance(called, Foreign):
             return UNKNOWN
         if called.name in ("sys.exit", "exit", "quit", "os._exit"):
             raise _Leave(ast.Raise)
@@ -421,24 +386,24 @@ class _Rehearsal:
             return self._parse(called.owner, called.name[1:], given, named)
         if isinstance(called.owner, list | dict):
             return self._container_method(called.owner, called.name[1:], given)
-        if called.name.endswith(("map", ".submit", ".run", ".Fire")) and given and isinstance(given[0], _Function):
+        if called.name.endswith(("map", ".submit", ".run", ".Fire")) and given and isinstance(given[0], OwnFunction):
             return self._call_back(called.name, given[0], given[1:])
         if called.name in ("os.getenv", "os.environ.get"):
             return self._container_method(dict(self._stage.environment), "get", given)
         if RESOURCE_CALL.fullmatch(called.name):
             path = resource_of(given, self._stage.sources, self._stage.file_of) or UNKNOWN
-            return path if called.name.endswith(".files") else self._use(_Library("open"), [path], {})
+            return path if called.name.endswith(".files") else self._use(Foreign("open"), [path], {})
         return self._use(called, given, named)
 
-    def _call_back(self, caller: str, function: _Function, given: list[Any]) -> Any:
+    def _call_back(self, caller: str, function: OwnFunction, given: list[Any]) -> Any:
         if caller.endswith("map") and len(given) == 1:
-            inner = _Names()
+            inner = Scope()
             self._loop(ast.Name(ANY), given[0], lambda: self._run(function, [inner.get(ANY)], {}), inner)
         else:
             self._run(function, given if caller.endswith(".submit") else None, {})
         return UNKNOWN
 
-    def _run(self, function: _Function, given: list[Any] | None, named: dict[str, Any]) -> Any:
+    def _run(self, function: OwnFunction, given: list[Any] | None, named: dict[str, Any]) -> Any:
         """Without `given`, the arguments are unknown."""
         node, signature, outer = function.node, function.node.args, function.names
         if node in self._calling or len(self._calling) >= DEPTH_MAX:
@@ -446,7 +411,7 @@ class _Rehearsal:
         self._uncalled.pop(node, None)
         ordered = [each.arg for each in (*signature.posonlyargs, *signature.args)]
         every = (each.arg for each in ast.walk(signature) if isinstance(each, ast.arg))
-        names = _Names(dict.fromkeys(every, UNKNOWN), outer.outer if outer.is_class else outer, outer.path)
+        names = Scope(dict.fromkeys(every, UNKNOWN), outer.outer if outer.is_class else outer, outer.path)
         is_wrapped = "(" in "".join(map(ast.unparse, getattr(node, "decorator_list", ())))  # such as click.option
         if given is not None and "**" not in named and not is_wrapped:
             defaults = [*zip(reversed(ordered), reversed(signature.defaults), strict=False)]
@@ -482,7 +447,7 @@ class _Rehearsal:
         elif name == "get" and given and isinstance(owner, dict) and ANY not in owner and ANY not in text_of(given[0]):
             return owner.get(*given[:2])
         elif name not in ("sort", "get", "index", "count", "copy"):
-            _forget(owner)
+            forget(owner)
         return UNKNOWN
 
     def _parse(self, parser: ScriptParser, name: str, given: list[Any], named: dict[str, Any]) -> Any:
@@ -496,25 +461,25 @@ class _Rehearsal:
             raise _Leave(ast.Raise)
         elif name.startswith("parse_"):
             words = (*given, named.get("args"))[0]
-            options = _Names(parser.parsed(self._argv[1:] if words is None else words))
+            options = Scope(parser.parsed(self._argv[1:] if words is None else words))
             for option, value in options.values.items():
-                kind = parser.types.get(option) or _Library("str")
-                if isinstance(kind, _Library) and kind.name == "argparse.FileType" and isinstance(value, str):
-                    self._use(_Library("open"), [value, kind.owner], {})
-                options.values[option] = converted(value, kind.name if isinstance(kind, _Library) else "")
+                kind = parser.types.get(option) or Foreign("str")
+                if isinstance(kind, Foreign) and kind.name == "argparse.FileType" and isinstance(value, str):
+                    self._use(Foreign("open"), [value, kind.owner], {})
+                options.values[option] = converted(value, kind.name if isinstance(kind, Foreign) else "")
             return [options, UNKNOWN] if "known" in name else options
         return parser if name.endswith("_group") else UNKNOWN
 
-    def _use(self, called: _Library, given: list[Any], named: dict[str, Any]) -> Any:
+    def _use(self, called: Foreign, given: list[Any], named: dict[str, Any]) -> Any:
         name, owner = called
         if name == "argparse.FileType":
-            return _Library(name, (*given, named.get("mode", "r"))[0])
+            return Foreign(name, (*given, named.get("mode", "r"))[0])
         if (
             isinstance(owner, str)
             and (text := file_calls.text_method(owner, name.rpartition(".")[2], given, named)) is not UNKNOWN
         ):
-            return _bounded(text)
-        if (value := _builtin(name, given)) is not UNKNOWN:
+            return bounded(text)
+        if (value := builtin_result(name, given)) is not UNKNOWN:
             return value
         given = [owner, *given] if isinstance(owner, PathText) else given
         if owner is UNKNOWN and name in (".read_text", ".read_bytes", ".write_text", ".write_bytes"):
@@ -525,68 +490,5 @@ class _Rehearsal:
             is_sure, is_optional = use.is_sure and self._is_sure, use.is_optional or self._is_guarded
             self.uses.append(use._replace(is_sure=is_sure, is_optional=is_optional))
         if uses and uses[0].kind == "list":
-            return _Some(file_calls.entry_of(name, uses[0]))
+            return Several(file_calls.entry_of(name, uses[0]))
         return UNKNOWN if answer is None else answer
-
-
-def _builtin(name: str, given: list[Any]) -> Any:
-    match name, given:
-        case "argparse.ArgumentParser", _:
-            return ScriptParser()
-        case "sorted" | "list" | "tuple" | "set" | "reversed" | "tqdm.tqdm", [list() | _Some() as items]:
-            return list(items) if isinstance(items, list) else items
-        case "enumerate", [list(items), *_]:
-            return [[UNKNOWN, item] for item in items]
-        case "enumerate", [_Some(item), *_]:
-            return _Some([UNKNOWN, item])
-        case "len", [list(items)] if UNKNOWN not in items:
-            return len(items)
-        case "int", [str(text)]:
-            return converted(text, "int")
-        case "range", [*bounds] if 0 < len(bounds) < 3 and all(isinstance(each, int) for each in bounds):
-            return list(range(*bounds)) if bounds[-1] - sum(bounds[:-1]) <= ITEMS_MAX else UNKNOWN
-    return file_calls.built_name(name, given)
-
-
-def _combined(left: Any, op: ast.operator, right: Any) -> Any:
-    if isinstance(op, ast.Div) and (isinstance(left, PathText) or isinstance(right, str)):
-        return PathText(joined(left, right))
-    if isinstance(op, ast.Mod) and isinstance(left, str):
-        return file_calls.percent_format(left, right if isinstance(right, list) else [right])
-    if isinstance(op, ast.Add) and (isinstance(left, str) or isinstance(right, str)):
-        return text_of(left) + text_of(right)
-    if isinstance(op, ast.Add) and type(left) is type(right) and isinstance(left, int | list):
-        return left + right
-    return left - right if isinstance(op, ast.Sub) and isinstance(left, int) and isinstance(right, int) else UNKNOWN
-
-
-def _bounded(value: Any) -> Any:
-    return UNKNOWN if isinstance(value, str | list) and len(value) > 2000 else value
-
-
-def _item(owner: Any, index: Any) -> Any:
-    if isinstance(owner, _Some):
-        return owner if isinstance(index, slice) else owner.item
-    with suppress(TypeError, LookupError, ValueError):
-        if isinstance(owner, dict) or (isinstance(owner, list) and UNKNOWN not in owner) or is_known(owner):
-            return owner[index]
-    return UNKNOWN
-
-
-def _forget(container: Any) -> None:
-    if isinstance(container, list):
-        container[:] = [UNKNOWN]
-    elif isinstance(container, dict):
-        container.clear()
-        container[ANY] = UNKNOWN
-
-
-def _agreed(ends: list[dict[str, Any]]) -> dict[str, Any]:
-    """A name that only some of them have, such as a module that is imported with care, keeps its value."""
-    agreed: dict[str, Any] = {}
-    for values in ends:
-        for name, value in values.items():
-            first = agreed.setdefault(name, value)
-            if first is not value and not (isinstance(value, str | int) and first == value):
-                agreed[name] = first if isinstance(first, _Library) and first.owner is None else UNKNOWN
-    return agreed
