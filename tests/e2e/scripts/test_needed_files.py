@@ -7,10 +7,12 @@ import sys
 from pathlib import Path
 
 import pytest
+from tests.support.runtimes import runtimes_visible
 from tests.support.scripts import output_of, run_script, write
 
+import quorate
 from quorate.client.drafting.files import listed
-from quorate.errors import InvalidField
+from quorate.errors import InvalidField, UnsentFiles
 
 both = pytest.mark.parametrize("runtime", ["python-small", "python"])
 LISTS = "import os\nprint(*sorted(os.path.join(top, name)[2:] for top, a, b in os.walk('.') for name in b + a))\n"
@@ -37,6 +39,12 @@ def test_files_outside_the_folder_open_under_their_names(runtime, tmp_path, monk
     assert output_of(OUTSIDE, runtime, arguments=arguments, ask=lambda words: not asked.append(words)) == plain
     assert len(asked) == 1
     assert "../data/a.csv [outside this folder]" in asked[0]
+
+
+def test_numpy_and_pandas_open_outside_files():
+    write({"../n.txt": "1\n2\n"})
+    source = "import numpy, pandas\nprint(numpy.loadtxt('../n.txt').sum(), pandas.read_csv('../n.txt').shape)"
+    assert output_of(source, "python", files=["../n.txt"]) == "3.0 (1, 1)\n"
 
 
 def test_an_outside_file_that_is_named_needs_no_question_and_cannot_be_changed():
@@ -77,7 +85,7 @@ def test_empty_folders_and_those_that_are_written_into_exist():
     assert output_of(source, folders=["in"]) == "['in', 'job.py', 'made', 'out'] ['a.txt', 'empty']\n"
 
 
-def quorate(tmp_path, *words, **streams):
+def started(tmp_path, *words, **streams):
     environment = {**os.environ, "QUORATE_HOME": str(tmp_path / "home")}
     command = [sys.executable, "-m", "quorate", *words]
     return subprocess.Popen(
@@ -87,7 +95,7 @@ def quorate(tmp_path, *words, **streams):
 
 def test_without_a_terminal_the_error_has_the_command_to_type(tmp_path):
     write({"job.py": "open('fuel.csv'), open('my notes.txt')", "fuel.csv": "", "my notes.txt": ""})
-    said = quorate(tmp_path, "submit", "job.py", "--", "-v", stderr=subprocess.PIPE).communicate("", 60)[1]
+    said = started(tmp_path, "submit", "job.py", "--", "-v", stderr=subprocess.PIPE).communicate("", 60)[1]
     typed = ["quorate", "submit", "--file", "fuel.csv", "--file", "my notes.txt", "job.py", "--", "-v"]
     assert shlex.split(said.rpartition("type: ")[2]) == typed
 
@@ -96,9 +104,24 @@ def test_the_terminal_is_asked_while_standard_input_is_a_pipe(tmp_path):
     write({"job.py": "open('a.csv')", "a.csv": "1"})
     ours, theirs = os.openpty()
     os.write(ours, b"what\ny\n")
-    quorate(tmp_path, "run", "job.py", stderr=theirs).communicate("n\n", 60)
+    started(tmp_path, "run", "job.py", stderr=theirs).communicate("n\n", 60)
     said = os.read(ours, 10_000).decode()
     os.close(ours)
     os.close(theirs)
     assert "job.py reads a.csv (1 file, 1 byte). The 4 providers that run it can read them. Send? [Y/n]" in said
     assert "Please answer y or n." in said
+
+
+def test_a_function_takes_the_files_that_its_globals_and_arguments_name(capsys):
+    write({"a.txt": "1", "b.txt": "2", "c.txt": "3"})
+    first = "a.txt"
+
+    @quorate.job(runtime="python-small")
+    def both_texts(second):
+        return Path(first).read_text() + Path(second).read_text()
+
+    with runtimes_visible("python-small"):
+        with pytest.raises(UnsentFiles, match=r"give files=\['a.txt', 'b.txt'\]"):
+            both_texts("b.txt")
+        assert both_texts.options(here=True)("b.txt") == "12"
+    assert "both_texts reads a.txt, b.txt (2 files, 2 bytes): taken along" in capsys.readouterr().err

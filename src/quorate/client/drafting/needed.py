@@ -140,8 +140,14 @@ def _unsent(request: RunRequest, script_name: str, needs: Sequence[Need], doubtf
         way = "give --skip-missing in place of --send-needed" if request.needed == "send" else "add --skip-missing"
         return UnsentFiles(what, fix=f"to run without them, {way}; to send them, type: {request.command_with(words)}")
     lists = {
-        "files": [*map(os.fspath, request.files), *(named for option, named in options if option == "file")],
-        "dirs": [*map(os.fspath, request.folders), *(named for option, named in options if option == "dir")],
+        "files": [
+            *(os.fspath(named) for named in request.files),
+            *(named for option, named in options if option == "file"),
+        ],
+        "dirs": [
+            *(os.fspath(named) for named in request.folders),
+            *(named for option, named in options if option == "dir"),
+        ],
     }
     given = ", ".join(f"{name}={values!r}" for name, values in lists.items() if values)
     given = "send_needed=True" if words == ["--send-needed"] else given

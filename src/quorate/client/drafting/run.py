@@ -16,6 +16,8 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
+import msgspec
+
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.files import Named, gathered, listed, placed
@@ -31,6 +33,7 @@ from quorate.client.drafting.sources import module_of
 from quorate.client.drafting.toolchains import built
 from quorate.client.drafting.unsent import origin_of, send_unsent
 from quorate.client.keyring import keyring_of
+from quorate.client.origin import Origin
 from quorate.errors import ContradictoryOptions, InvalidField, NotWasm
 from quorate.execute.functions.task import NAME
 from quorate.model.dataset import DataSet
@@ -113,19 +116,18 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
         return model_builder(request, started(request))
     read_ns = time.time_ns()
     runnable = runnable or _runnable(request)
-    data, folders = _data_sets(request.data), list[str]()
+    data, sieve = _data_sets(request.data), Sieve(keeps_packages=request.container)
     if runnable.script:
-        in_data = [file.path for each in data for file in each.files]
         own = {file.path: file.content for file in runnable.files}
-        request, folders = settled(request, runnable.script, own, in_data)
+        request, sieve = settled(request, runnable.script, own, _paths_in(data))
     else:
         refuse_script_options(request.needed, request.seed)
-    builder, workspace = runnable.builder, _workspace(request, runnable, data, folders)
+    builder, workspace = runnable.builder, _workspace(request, runnable, data, sieve)
     _note_unsent(request, workspace)
     if not runnable.pure or workspace.files or workspace.environment or workspace.data:
         builder.workspace(workspace, runnable.name)
         script = runnable.start.script if runnable.start else ""
-        origin = origin_of(request, workspace, script, read_ns)
+        origin = _origin(request, workspace, script, read_ns, sieve.folders)
         builder.drafted(origin, partial(send_unsent, request, workspace, script))
     if request.public:
         builder.array(request.inputs)
@@ -194,9 +196,8 @@ def model_builder(request: RunRequest, start: ModelStart) -> Builder:
     return Builder().started_model(start, public=request.public).everyday(request.limits)
 
 
-def _workspace(request: RunRequest, runnable: Runnable, data: tuple[DataSet, ...], folders: list[str]) -> Workspace:
-    """A script expects the `folders`, even if no file lies in them."""
-    sieve = Sieve(keeps_packages=request.container)
+def _workspace(request: RunRequest, runnable: Runnable, data: tuple[DataSet, ...], sieve: Sieve) -> Workspace:
+    """A script finds each folder that `sieve` has listed, even if no file lies in it."""
     named = () if runnable.script else _arguments_in_folders(request)
     files = {file.path: file for file in gathered([*request.files, *named], request.folders, sieve)}
     sieve.tell(request.note)
@@ -205,12 +206,8 @@ def _workspace(request: RunRequest, runnable: Runnable, data: tuple[DataSet, ...
             fix = "give it another name: --file NAME=PATH"
             raise InvalidField(f"{file.path} would cover a file of the program", field="file", fix=fix)
     if runnable.start:
-        filled = {
-            "",
-            *map(os.path.dirname, files),
-            *(os.path.dirname(file.path) for each in data for file in each.files),
-        }
-        empty = sorted({*folders, *sieve.folders} - filled)
+        filled = {"", *(os.path.dirname(path) for path in (*files, *_paths_in(data)))}
+        empty = sorted({*sieve.folders} - filled)
         parts: dict[str, object] = {"folders": empty} if empty else {}
         parts |= world_parts(request, runnable.start.script, files.values())
         parts |= {"outside": None} if any(f"{path}/".startswith(OUTSIDE) for path in (*filled, *empty)) else {}
@@ -219,6 +216,15 @@ def _workspace(request: RunRequest, runnable: Runnable, data: tuple[DataSet, ...
     ordered = tuple(files[path] for path in sorted(files))
     name = STARTER if runnable.start else runnable.name
     return Workspace(name=name, environment=environment, files=ordered, data=data)
+
+
+def _paths_in(data: Sequence[DataSet]) -> list[str]:
+    return [file.path for each in data for file in each.files]
+
+
+def _origin(request: RunRequest, workspace: Workspace, script: str, read_ns: int, folders: Sequence[str]) -> Origin:
+    origin = origin_of(request, workspace, script, read_ns)
+    return msgspec.structs.replace(origin, sent=(*origin.sent, *filter(None, folders)))
 
 
 def _arguments_in_folders(request: RunRequest) -> list[str]:
@@ -297,8 +303,8 @@ def _module(request: RunRequest) -> Runnable:
 def python_runnable(request: RunRequest, script: Script | None = None) -> Runnable:
     """A checked script with what it imports. Without `script`, it is the program of the request."""
     script = script or script_of(request.program, request.arguments)
+    script = script._replace(project=None, is_alone=True) if request.is_uploaded else script
     sent = [file.path for file in listed(request.files, request.folders)]
-    script = script._replace(is_alone=request.is_uploaded)
     files, runtimes, own = packed_script(script, request.runtime, sent, request.note)
     memory = request.limits.memory_bytes
     fitting = [each for each in runtimes if memory is None or memory >= each.runtime.memory_bytes_min] or runtimes[-1:]

@@ -33,6 +33,8 @@ def begin(_: None) -> None:
     for name, opener in (("bz2", "_builtin_open"), ("tokenize", "_builtin_open"), ("tarfile", "bltn_open")):
         if name in sys.modules:
             setattr(sys.modules[name], opener, io.open)
+    if numpy := sys.modules.get("numpy.lib._datasource"):
+        numpy._file_openers._file_openers[None] = io.open
     import _sqlite3
 
     for module in filter(None, (_sqlite3, sys.modules.get("sqlite3"), sys.modules.get("sqlite3.dbapi2"))):

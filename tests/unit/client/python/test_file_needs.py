@@ -159,6 +159,12 @@ def test_an_upload_is_never_compared_with_the_current_folder():
     assert notes == ["job.py looks for set.ini, and will not find that among the files"]
 
 
+def test_an_upload_takes_no_module_from_the_current_folder():
+    write({"../upload/job.py": "import runpy\nrunpy.run_path('private.py')", "private.py": "WORD = 'not for them'"})
+    request = RunRequest(program="../upload/job.py", is_uploaded=True, needed="skip")
+    assert b"not for them" not in builder_of(request).build().input
+
+
 @pytest.mark.parametrize(
     ("given", "name"),
     [({"needed": "send"}, "send-needed"), ({"needed": "skip"}, "skip-missing"), ({"seed": 0}, "seed")],

@@ -38,21 +38,26 @@ _FROM_ABOVE = "start the command in a folder that has that path below it, and us
 
 def settled(
     request: RunRequest, script: Script, own: Mapping[str, bytes], in_data: Sequence[str]
-) -> tuple[RunRequest, list[str]]:
-    """The request with the files that the script needs, and the folders of this machine that it expects. `own` has the
-    files that travel with the script, and `in_data` the paths of the data sets. Raises a UserError."""
+) -> tuple[RunRequest, Sieve]:
+    """The request with the files that the script needs, and a sieve with the folders that it expects and the files
+    that its patterns do not get. `own` has the files that travel with the script, and `in_data` the paths of the data
+    sets. Raises a UserError."""
     needs = _Needs(request, script, own, in_data)
     if request.is_uploaded:
         needs.require_uploads()
-        return request, []
+        return request, Sieve()
     found = list(needs.found())
-    needs.sieve.tell(request.note, "name one with --file to send it")
-    return with_needs(needs.request, script.function or script.path, found), sorted(needs.folders)
+    request = with_needs(needs.request, script.function or script.path, found)
+    folders = needs.folders | (set() if request.needed == "skip" else needs.listed_folders)
+    named = {os.path.abspath(placed(each)[1]) for each in request.files} if needs.sieve.left_out else set()
+    left_out = [name for name in needs.sieve.left_out if os.path.abspath(name) not in named]
+    return request, Sieve(left_out=left_out, folders=sorted(folders))
 
 
 class _Needs:
     def __init__(self, request: RunRequest, script: Script, own: Mapping[str, bytes], in_data: Sequence[str]) -> None:
         self.request, self.folders, self.sieve = request, set[str](), Sieve()
+        self.listed_folders = set[str]()
         self._script, self._name = script, script.function or script.path
         self._given = listed(request.files, request.folders, walked := Sieve())
         self._sources = {file.path: file.source for file in self._given}
@@ -153,7 +158,7 @@ class _Needs:
             if path in self._has or path_fault(path) or any(_makes(*maker, path) for maker in makers):
                 continue
             if (kind := kind_of(source)) == "dir" and use.kind == "list":
-                self.folders.add(path)
+                self.listed_folders.add(path)
             elif kind == "file" and (wants_secrets or self.sieve.passes(source, place.source, is_folder=False)):
                 files.append(LocalFile(path, source, source.stat().st_size, "file"))
             if len(files) > FILES_MAX:

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from quorate.client.drafting.needed import OUTSIDE, place_of
 from quorate.client.drafting.python.file_calls import ANY, SCRIPT_FOLDER, UP, WORKING_FOLDER, FileUse
-from quorate.client.drafting.sieve import NEVER_MISSED, is_of_tool
+from quorate.client.drafting.sieve import Sieve
 
 GUESSED_ENTRIES_MAX = 3000
 _OF_THE_MACHINE = r"/(dev|proc|sys|run)(/|$)|/\.docker"
@@ -103,8 +103,8 @@ def kind_of(source: Path) -> str:
 
 
 def matches(place: Place, *, sees_hidden: bool) -> Iterator[str]:
-    """What the pattern matches, from the place's folder on. Wildcards enter no folder of a tool, and `**` no link. A
-    guess is not worth the walk through a large folder."""
+    """What the pattern matches, from the place's folder on. Wildcards enter no folder of tools or keys, and `**` no
+    link. A guess is not worth the walk through a large folder."""
     return _below(place, "", [each for each in place.pattern.split("/") if each], sees_hidden)
 
 
@@ -123,7 +123,7 @@ def _below(place: Place, inner: str, steps: Sequence[str], sees_hidden: bool) ->
         name, is_folder = entry.name, entry.is_dir(follow_symlinks=step != "**")
         if (name[0] == "." and step[0] != "." and not sees_hidden) or not fnmatchcase(name, step):
             continue
-        if is_folder and (name in NEVER_MISSED or is_of_tool(Path(entry))):
+        if is_folder and not Sieve().passes(Path(entry), place.source, is_folder=True):
             continue
         if is_folder or not (rest or step == "**"):
             yield from _below(place, posixpath.join(inner, name), steps if step == "**" else rest, sees_hidden)
