@@ -60,43 +60,6 @@ def test_what_may_not_be_reached_is_a_warning_and_what_is_caught_is_none() -> No
     assert packed("from PIL import Image\nImage.open('a.png')", sent=["a.jpg"])[2] == []
 
 
-OVERFLOWING = """np.arange(100000) ** 2
-a = np.arange(n); a * a
-N = 10**6; np.arange(N).reshape(2, -1).sum()
-np.array([100000, 2]) * 100000
-np.array([i * i for i in range(5000)]).sum()
-np.sum(np.full(1000, 10**7))
-np.prod(np.arange(1, 20))
-2 ** np.arange(40)
-x.astype(int) ** 2
-table["id"].fillna(0).astype(int)
-(100 * table["euros"]).astype("int")
-np.random.randint(0, 10**6, size=10**4).sum()"""
-HARMLESS = """np.arange(100000, dtype=np.int64) ** 2
-np.arange(100000).astype(float) ** 2
-np.arange(100000.0) ** 2
-np.arange(0, n, 0.1) ** 2
-(np.arange(100) ** 2).sum()
-np.arange(n) * step + np.arange(n) * 2
-np.array([1.5, 2]) ** 40
-np.array([10**12]) * 2
-(x > 0).astype(int).sum()
-table["id"].astype("int64"), table["id"].isna().astype(int)
-a = np.arange(n); a = a / 2; a * a
-100000**2 + sum(range(10**6))"""
-
-
-@pytest.mark.parametrize("line", OVERFLOWING.split("\n"))
-def test_whole_numbers_that_may_overflow_get_a_warning(line) -> None:
-    (note,) = packed(f"import numpy as np\n{line}")[2]
-    assert note.startswith("job.py, line 2: this may overflow")
-    assert "dtype=np.int64" in note
-
-
-def test_harmless_whole_numbers_get_none() -> None:
-    assert packed(f"import numpy as np\n{HARMLESS}")[2] == []
-
-
 def test_an_argument_that_names_a_file_which_stays_here_gets_a_note() -> None:
     for name in ("job.py", "a.csv", "b.csv"):
         Path(name).touch()

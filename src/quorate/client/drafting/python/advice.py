@@ -28,10 +28,10 @@ JPEG = Obstacle(
     r"(?i:coder jpeg not available|cannot identify image file .*\.jpe?g|KeyError: 'JPEG')",
 )
 NARROW = Obstacle(
-    "numpy's whole numbers have 32 bits in the runtime",
-    "give dtype=np.int64",
+    "sizes, and the whole numbers inside libraries, have 32 bits in the runtime",
+    "give arrays with dtype=np.int64, and sizes below 2**31",
     r"(?!)",
-    r"out of bounds for int32|too large to convert to C long|to int32 is not supported",
+    r"out of bounds for int32|too large to convert to C long|to int32 is not supported|convert to C ssize_t",
 )
 OBSTACLES = (
     Obstacle(

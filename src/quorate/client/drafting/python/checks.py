@@ -6,12 +6,10 @@ from __future__ import annotations
 import ast
 import re
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
 from typing import NamedTuple
 
-from quorate.client.drafting.python.advice import JPEG, NARROW, obstacle_named, where_to_get
+from quorate.client.drafting.python.advice import JPEG, obstacle_named, where_to_get
 from quorate.client.drafting.python.reading import PythonFile, Reach
-from quorate.client.drafting.python.whole_numbers import overflowing_lines
 from quorate.errors import BadScript, MissingPackage, UserError
 
 _JPEG_NAME = re.compile(r"(?i)(.*\.)?jpe?g")
@@ -57,10 +55,6 @@ def problems_in(file: PythonFile, reach: Reach, sent: Iterable[str]) -> Iterator
         if obstacle:
             place = f"{file.path}, line {call.lineno}"
             yield ScriptFault(surely, BadScript(obstacle.what, field=place, fix=obstacle.instead))
-    what = f"this may overflow, and all providers would agree on the wrong number: {NARROW.what}"
-    with suppress(RecursionError):  # a generated formula of a thousand terms
-        for line in overflowing_lines(file):
-            yield ScriptFault(Reach.PERHAPS, BadScript(what, field=f"{file.path}, line {line}", fix=NARROW.instead))
 
 
 def _end_of(node: ast.expr) -> str:

@@ -14,8 +14,8 @@ from quorate.model.workspace import PACKAGES, RunFile
 STARTER = PACKAGES + "start.py"
 _NAME = "_starter"
 _BRINGS_NUMPY = rb"numpy|pandas|scipy|sklearn|matplotlib|pylab|seaborn|statsmodels|patsy|networkx|joblib|pickle"
-_MENTIONS = {"numpy": _BRINGS_NUMPY, "pandas": _BRINGS_NUMPY}
-"""A script gets the values of these modules from others too."""
+_MENTIONS = {"numpy": _BRINGS_NUMPY, "pandas": _BRINGS_NUMPY, "sys": rb"maxsize\b(?! ?=[^=])"}
+"""A script gets the values of numpy and pandas from others too. Of `sys`, only one name is adapted."""
 
 
 class Start(NamedTuple):
