@@ -11,7 +11,29 @@ import sys
 from .values import NoPlainValue, pack, unpack
 
 FUNCTION, RETURNED, RAISED = "function.value", "returned.value", "raised.value"
-PLAIN_VALUES = "use numbers, text, bytes, dates, lists, tuples, sets, dicts, numpy arrays or pandas tables"
+PLAIN_VALUES = "use numbers, text, bytes, dates, lists, tuples, sets, dicts, dataclasses, enums, arrays or tables"
+
+
+class _Source:
+    """Gives `linecache` the source, which is in no file."""
+
+    def __init__(self, source: str) -> None:
+        self.get_source = lambda name: source
+
+
+def _name_of(kind: type) -> str:
+    from .own_values import name_of
+
+    return name_of(kind, "__main__")
+
+
+def _class_named(name: str) -> type:
+    """The client has put each class of the arguments into the source, or an import of its module."""
+    module, _, path = name.partition(":")
+    found: object = sys.modules[module or "__main__"]
+    for step in path.split("."):
+        found = getattr(found, step)
+    return found  # type: ignore[return-value]
 
 
 def main() -> None:
@@ -19,15 +41,15 @@ def main() -> None:
         path, source, name, values = unpack(file.read())
     # Dataclasses and pickle look for a class in the module that it names.
     module = sys.modules["__main__"] = type(sys)("__main__")
-    vars(module).update(values, __file__="/" + path)
+    vars(module).update(values, __file__="/" + path, __loader__=_Source(source))
     try:
         exec(compile(source, path, "exec", dont_inherit=True), vars(module))
-        arguments, keywords, _ = unpack(sys.stdin.buffer.read())
+        arguments, keywords, _ = unpack(sys.stdin.buffer.read(), _class_named)
         result = getattr(module, name)(*arguments, **keywords)
     except BaseException as error:
         _fail(error, _traceback(error, path, source))
     try:
-        _save(RETURNED, pack(result, "result"))
+        _save(RETURNED, pack(result, "result", _name_of))
     except NoPlainValue as fault:
         _fail(TypeError(f"{fault}; fix: {PLAIN_VALUES}"), f"TypeError: {fault}\n")
 

@@ -1,15 +1,19 @@
 """Arguments and results of functions as bytes. Client and guest use this one file.
 
 A value is a letter, a count of four bytes, and then that many bytes or values. Dates, arrays and tables are a name and
-a dict of plainer parts. The name chooses from a fixed table, so bytes can never name code to run. Nothing is allocated
-for a count before its bytes are there.
+a dict of plainer parts. The name chooses from a fixed table, or among the classes that the reader offers, so bytes
+can never name code to run. Nothing is allocated for a count before its bytes are there.
 """
 
 from __future__ import annotations
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from typing import Any
+
+    Naming = Callable[[type], str] | None
+    Finding = Callable[[str], type] | None
 
 DEPTH_MAX = 64
 EQUAL_HASHES_MAX = 256
@@ -27,14 +31,24 @@ class NoPlainValue(TypeError):
         return f"{self.where[:120]} {self.args[0]}"
 
 
-def pack(value: object, name: str = "value") -> bytes:
-    """Raises NoPlainValue, whose text calls the value `name`."""
-    out = bytearray()
+class UnknownClass(ValueError):
+    """A value has a class that its reader does not offer."""
+
+
+class _Output(bytearray):
+    name_of: Naming = None
+
+
+def pack(value: object, name: str = "value", name_of: Naming = None) -> bytes:
+    """Raises NoPlainValue, whose text calls the value `name`. With `name_of`, which names their classes, dataclasses,
+    named tuples and enums travel too."""
+    out = _Output()
+    out.name_of = name_of
     _write_at(out, value, 0, "{}", name)
     return bytes(out)
 
 
-def _write_at(out: bytearray, value: object, depth: int, form: str, step: object) -> None:
+def _write_at(out: _Output, value: object, depth: int, form: str, step: object) -> None:
     try:
         _write(out, value, depth + 1)
     except NoPlainValue as fault:
@@ -42,7 +56,7 @@ def _write_at(out: bytearray, value: object, depth: int, form: str, step: object
         raise
 
 
-def _write(out: bytearray, value: Any, depth: int) -> None:
+def _write(out: _Output, value: Any, depth: int) -> None:
     kind = type(value)
     if depth > DEPTH_MAX:
         raise NoPlainValue(f"contains itself, or is nested more than {DEPTH_MAX} deep")
@@ -61,7 +75,7 @@ def _write(out: bytearray, value: Any, depth: int) -> None:
     else:
         from .composed import taken_apart
 
-        parts = taken_apart(value)
+        parts = taken_apart(value, out.name_of)
         if parts is None:
             raise NoPlainValue(f"has the type {f'{kind.__module__}.{kind.__qualname__}'.removeprefix('builtins.')}")
         _write_pairs(out, b"x", parts, depth, ".{}")
@@ -75,18 +89,19 @@ def _simple(value: int | float | str | bytes) -> tuple[bytes, bytes]:
     return (b"s", value.encode("utf-8", "surrogatepass")) if isinstance(value, str) else (b"b", value)
 
 
-def _write_pairs(out: bytearray, letter: bytes, pairs: dict[Any, Any], depth: int, form: str) -> None:
+def _write_pairs(out: _Output, letter: bytes, pairs: dict[Any, Any], depth: int, form: str) -> None:
     out += letter + (2 * len(pairs)).to_bytes(4)
     for place, (key, item) in enumerate(pairs.items()):
         _write_at(out, key, depth, ".keys()[{}]", place)
         _write_at(out, item, depth, form, key)
 
 
-def unpack(data: bytes) -> Any:
-    """Raises ValueError for bytes that are no value, and ImportError if the value needs numpy or pandas."""
+def unpack(data: bytes, class_named: Finding = None) -> Any:
+    """Raises ValueError for bytes that are no value, and ImportError if the value needs numpy or pandas. `class_named`
+    undoes the `name_of` of `pack`."""
     try:
-        value, end = _read(data, 0, 1)
-    except (ImportError, MemoryError):
+        value, end = _read(data, 0, 1, class_named)
+    except (ImportError, MemoryError, UnknownClass):
         raise
     except Exception as fault:  # each library refuses wrong parts with errors of its own
         raise ValueError(f"{type(fault).__name__}: {str(fault)[:100]!r}") from None
@@ -95,7 +110,7 @@ def unpack(data: bytes) -> Any:
     return value
 
 
-def _read(data: bytes, at: int, depth: int) -> tuple[Any, int]:
+def _read(data: bytes, at: int, depth: int, class_named: Finding) -> tuple[Any, int]:
     letter, count, at = data[at : at + 1], int.from_bytes(data[at + 1 : at + 5]), at + 5
     if depth > DEPTH_MAX or at + (0 if letter == b"c" else count) > len(data):
         raise ValueError("the value is cut off or nested too deeply")
@@ -105,7 +120,7 @@ def _read(data: bytes, at: int, depth: int) -> tuple[Any, int]:
         return _read_simple(letter, data[at : at + count]), at + count
     items = []
     for _ in range(count):
-        item, at = _read(data, at, depth + 1)
+        item, at = _read(data, at, depth + 1, class_named)
         items.append(item)
     if letter not in b"dx":
         return _GROUP_OF[letter](items if letter in b"lt" else _keys(items)), at
@@ -114,7 +129,7 @@ def _read(data: bytes, at: int, depth: int) -> tuple[Any, int]:
         return pairs, at
     from .composed import put_together
 
-    return put_together(pairs), at
+    return put_together(pairs, class_named), at
 
 
 def _read_simple(letter: bytes, data: bytes) -> object:

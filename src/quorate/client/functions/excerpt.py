@@ -13,7 +13,8 @@ import linecache
 import logging
 import re
 import symtable
-from collections.abc import Callable, Iterable, Iterator
+import sys
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -71,9 +72,12 @@ def _parses(text: str) -> bool:
     return False
 
 
-def excerpt_of(function: Callable[..., object], origin: Origin, decorator: object) -> Excerpt:
-    """Leaves `decorator` out. Raises InvalidField for a name whose value can neither travel nor be made again."""
-    return _Cutter(inspect.unwrap(function), origin).cut(decorator)
+def excerpt_of(
+    function: Callable[..., object], origin: Origin, decorator: object, classes: Mapping[str, type] | None = None
+) -> Excerpt:
+    """Leaves `decorator` out, and takes the `classes` of the arguments along, by the names with which they travel.
+    Raises InvalidField for a name whose value can neither travel nor be made again."""
+    return _Cutter(inspect.unwrap(function), origin).cut(decorator, classes or {})
 
 
 class _Cutter:
@@ -87,7 +91,7 @@ class _Cutter:
         self._values: dict[str, object] = {}
         self._made_again: dict[str, NoPlainValue] = {}
 
-    def cut(self, decorator: object) -> Excerpt:
+    def cut(self, decorator: object, classes: Mapping[str, type]) -> Excerpt:
         name = self._function.__name__
         named = [node for node in ast.walk(self._tree) if isinstance(node, ast.FunctionDef) and node.name == name]
         if not named:
@@ -98,10 +102,27 @@ class _Cutter:
         del node.decorator_list[: max(ours, default=-1) + 1]
         self._seen[name] = self._function
         self._take(node, self._function)
+        imports = sorted({self._bring(*pair, node) for pair in classes.items()})
         self._refuse_shared_objects()
         future = [each for each in self._module if isinstance(each, ast.ImportFrom) and each.module == "__future__"]
         text = _laid_out([*future, *sorted(self._taken, key=_place)], self._origin.text)
-        return Excerpt(text, self._values, list(self._settings()))
+        return Excerpt(text + "".join(imports), self._values, list(self._settings()))
+
+    def _bring(self, name: str, kind: type, node: ast.stmt) -> str:
+        """Takes the statement that makes the class of an argument, or returns the line that imports its module."""
+        module, _, path = name.partition(":")
+        outer, *inner = path.split(".")
+        if module:
+            is_there = hasattr(sys.modules.get(module), outer)
+        else:
+            names = self._function.__globals__
+            scope = self._module if outer in names and "<locals>" not in kind.__qualname__ else self._around(node)
+            if is_there := any(outer in _names_bound(each) for each in scope):
+                self._need(outer, self._seen.get(outer, names.get(outer) if inner else kind), scope)
+        if not is_there:
+            fix = f"define it at the top of a file, as {outer}"
+            raise InvalidField(f"the job cannot find the class {path}", field=self._function.__name__, fix=fix)
+        return f"import {module} as _module_of_an_argument\n" if module else ""
 
     def _settings(self) -> Iterator[int]:
         for node in self._tree.body:

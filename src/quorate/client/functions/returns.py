@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import builtins
 import re
+from collections.abc import Callable
 from functools import cache
 from typing import Any, NamedTuple
 
@@ -12,7 +13,7 @@ from quorate.client.elements import Element
 from quorate.client.terminal import CONTROLS
 from quorate.errors import JobFailed
 from quorate.guest.calling import RAISED, RETURNED
-from quorate.guest.values import unpack
+from quorate.guest.values import UnknownClass, unpack
 
 _MORE_MEMORY = "a higher memory_mib=, or work in parts"
 _LIMITS = {
@@ -44,13 +45,15 @@ class FunctionEnd(NamedTuple):
     files: dict[str, bytes]
 
 
-def end_of_call(name: str, element: Element, log: bytes) -> FunctionEnd:
+def end_of_call(
+    name: str, element: Element, log: bytes, class_named: Callable[[str], type] | None = None
+) -> FunctionEnd:
     files, logged = dict(element.files), _harmless(log.decode(errors="replace"))
     returned, raised = files.pop(RETURNED, None), files.pop(RAISED, None)
     value, error = None, None
     try:
         if element.ok and returned is not None:
-            value = unpack(returned)
+            value = unpack(returned, class_named)
         elif raised:
             error = _raised(name, unpack(raised))
             logged = logged.removesuffix(error.trace)
@@ -61,6 +64,10 @@ def end_of_call(name: str, element: Element, log: bytes) -> FunctionEnd:
     except ImportError as fault:
         fix = f"pip install {fault.name}, or return lists and dicts"
         error = FunctionFailed(f"its result needs {fault.name}, which is not installed here", field=name, fix=fix)
+    except UnknownClass as fault:
+        what = f"its result has the class {str(fault).lstrip(':').replace(':', '.')[:80]!a}"
+        fix = "define or import that class at the top of the function's file"
+        error = FunctionFailed(f"{what}, which your module does not know", field=name, fix=fix)
     except ValueError as fault:
         error = FunctionFailed(f"its result is no value: {fault}", field=name, fix="the receipt shows who agreed on it")
     return FunctionEnd(value, error, _harmless(element.written.decode(errors="replace")), logged, files)
