@@ -1,0 +1,46 @@
+"""Where there are no sockets and no threads, asyncio gets a loop that needs neither."""
+
+from __future__ import annotations
+
+import sys
+
+from . import for_concurrent_futures, for_threading, part
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+ROUND_S = 0.00002
+"""A round of the loop counts as this long, so that timers end while a task is always ready."""
+
+
+def adapt(asyncio: Any) -> None:
+    if not for_threading.LACKS_THREADS:
+        return
+    for_concurrent_futures.adapt(sys.modules["concurrent.futures"])
+    kind = asyncio.selector_events.BaseSelectorEventLoop
+
+    def begin(loop: Any, selector: object = None) -> None:
+        asyncio.BaseEventLoop.__init__(loop)
+        loop._selector, loop._transports = Selector(loop), {}
+
+    kind.__init__ = begin
+    kind.time = lambda loop: part("turns").now
+    kind._close_self_pipe = kind._write_to_self = lambda loop: None
+    # A job gets no signals.
+    asyncio.SelectorEventLoop.add_signal_handler = lambda *_: None
+
+
+class Selector:
+    def __init__(self, loop: Any) -> None:
+        self._loop, self._turns = loop, part("turns")
+
+    def select(self, timeout: float | None) -> list[object]:
+        if timeout == 0:
+            self._turns.now += ROUND_S
+        if timeout != 0 or len(self._turns.tasks) > 1:
+            self._turns.block(lambda: self._loop._ready, timeout)
+        return []
+
+    def close(self) -> None:
+        pass
