@@ -22,7 +22,8 @@ from quorate.cli.handing_out import (
     shown_model,
     stdout_of,
 )
-from quorate.cli.options import FOR_BUYING, JobOptions
+from quorate.cli.network_options import FOR_NETWORKS
+from quorate.cli.options import JobOptions
 from quorate.cli.passing_on import PassingOn
 from quorate.client.here import Kept, RanHere, arun_here
 from quorate.client.result_files import save_files
@@ -39,12 +40,6 @@ if TYPE_CHECKING:
     from quorate.client.draft import Draft
     from quorate.execute.engine import Glimpse
 
-FOR_NETWORKS = (
-    *("public", "replication", "proof", "threshold", "one_in", "allow", "budget", "region", "operators"),
-    *("cpu_cores", "storage_mib", "bandwidth_kib", "gpu_units", "match_seconds", "transfer_seconds", "verify_seconds"),
-    *("no_ray", "label", "away", "name", "anonymous", "metadata", "prove_seconds"),
-    *FOR_BUYING,
-)
 
 kept: Kept | None = None
 """The workers of the warm process, in a fork of it."""

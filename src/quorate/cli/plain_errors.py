@@ -9,6 +9,7 @@ import re
 import shlex
 from collections.abc import Sequence
 
+from quorate.cli.network_options import FOR_NETWORKS
 from quorate.errors import JobError, NoNetwork, QuorateError
 
 TAKE_PROGRAMS = ("run", "submit", "quote")
@@ -56,8 +57,6 @@ def _options_in(words: Sequence[str]) -> list[str]:
 
 def _here_or(fix: str, before: Sequence[str], verb: str, after: Sequence[str]) -> str:
     """Puts the user's own command with `--here` before the ways to get a network."""
-    from quorate.cli.here import FOR_NETWORKS
-
     typed = _options_in(after)
     if "--data" in typed or (verb == "run" and "--here" in typed):  # data sets are kept by a node
         return fix

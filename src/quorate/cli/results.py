@@ -35,7 +35,15 @@ class Handing:
     exit_code: Annotated[bool, Parameter(help=EXIT_CODE_HELP)] = False
 
 
-AS_USUAL = Handing()
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class LaterHanding(Handing):
+    """Those of `result`. A command that starts a job has --skip-missing among the job's options."""
+
+    skip_missing: Annotated[bool, Parameter(help=SKIP_HELP)] = False
+
+
+AS_USUAL, LATER_AS_USUAL = Handing(), LaterHanding()
 RECEIPT = Path("receipt.json")
 RESULT_PAGE = epilogue(
     "quorate result > counts.txt\nquorate result 3fa41b2c --out results",
@@ -62,8 +70,7 @@ RECEIPT_PAGE = epilogue(
 def result(
     job: JobArgument = None,
     *,
-    handing: Handing = AS_USUAL,
-    skip_missing: Annotated[bool, Parameter(help=SKIP_HELP)] = False,
+    handing: LaterHanding = LATER_AS_USUAL,
     sealed: bool = False,
     decrypt: bool = False,
     privacy: OfPrivacy = None,
@@ -80,11 +87,11 @@ def result(
     """
     from quorate.cli.handing_out import destination, hand_out
 
-    if sealed and (decrypt or handing != AS_USUAL):
-        said = "given with --out, --exit-code or --decrypt"
+    if sealed and (decrypt or handing != LATER_AS_USUAL):
+        said = "given with --out, --exit-code, --skip-missing or --decrypt"
         raise errors.ContradictoryOptions(said, field="sealed", fix="leave it out")
     where = destination(handing.out, older=decrypt)._replace(exit_code=handing.exit_code)
-    where = where._replace(on_unsent=lambda unsent: None) if skip_missing else where
+    where = where._replace(on_unsent=lambda unsent: None) if handing.skip_missing else where
 
     async def work(client: Client) -> int:
         view = await job_named(client, job, privacy)
