@@ -141,9 +141,9 @@ def test_a_table_chooses_its_runtime_and_comes_back_the_same() -> None:
 
 
 ANYWHERE = {
-    "import threading; threading.Thread().start()": "threads",
+    "import _thread; _thread.start_new_thread(print, ())": "kind of thread",
     "import subprocess; subprocess.run('ls')": "processes",
-    "import multiprocessing; multiprocessing.Pool()": "processes",
+    "import multiprocessing.shared_memory": "processes",
     "import socket; socket.socket()": "no network",
     "input()": "< FILE",
     "import sqlite3; sqlite3.connect('a').execute('create table t(n)'); file = open('a', 'r+b', 0); file.seek(18); "

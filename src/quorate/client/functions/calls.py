@@ -35,7 +35,9 @@ class FunctionCalls(Generic[R]):
         inputs: Sequence[bytes],
         options: FunctionOptions,
         draft_of: Callable[[Sequence[bytes], FunctionOptions], Draft],
+        class_named: Callable[[str], type] | None = None,
     ) -> None:
+        self._class_named = class_named
         self.jobs: list[str] = []
         self._name, self._inputs, self._options, self._draft_of = name, inputs, options, draft_of
         self._ends: dict[int, FunctionEnd] = {}
@@ -146,7 +148,7 @@ class FunctionCalls(Generic[R]):
             print(f"quorate: {self._name}: {line}", file=sys.stderr)
         for place, element, log in zip(places, elements, logs, strict=True):
             name = self._name if len(self._inputs) == 1 else f"{self._name}, call {place}"
-            end = self._ends[place] = end_of_call(name, element, log)
+            end = self._ends[place] = end_of_call(name, element, log, self._class_named)
             sys.stdout.write(end.printed)
             sys.stderr.write(end.logged)
             if end.error is not None:

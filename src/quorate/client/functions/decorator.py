@@ -21,6 +21,7 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.python.script import Script
 from quorate.client.drafting.run import builder_of, python_runnable
 from quorate.client.functions.calls import FunctionCalls
+from quorate.client.functions.classes import OwnClasses, require_returnable
 from quorate.client.functions.excerpt import excerpt_of, origin_of
 from quorate.client.functions.options import FunctionOptions
 from quorate.errors import InvalidField, WrongArguments
@@ -71,7 +72,8 @@ class JobFunction(Generic[P, R]):
 
     def submit(self, /, *arguments: P.args, **keywords: P.kwargs) -> FunctionCalls[R]:
         """Starts one call and does not wait for it."""
-        return self._start([self._packed(arguments, keywords, self._name)])
+        classes = OwnClasses(self._function, self._origin.folder)
+        return self._start([self._packed(classes, arguments, keywords)], classes)
 
     def submit_map(self, column: Iterable[Any], /, *columns: Iterable[Any], **shared: Any) -> FunctionCalls[R]:
         """Starts a `map` and does not wait for it."""
@@ -82,7 +84,8 @@ class JobFunction(Generic[P, R]):
         if len(set(map(len, lists))) > 1:
             raise WrongArguments(f"the lists have {list(map(len, lists))} items", field="map", fix="give equally many")
         rows = enumerate(zip(*lists, strict=True))
-        return self._start([self._packed(row, shared, f"{self._name}, call {place}", place) for place, row in rows])
+        classes = OwnClasses(self._function, self._origin.folder)
+        return self._start([self._packed(classes, row, shared, place) for place, row in rows], classes)
 
     def options(self, **options: Any) -> JobFunction[P, R]:
         """The same function with other options."""
@@ -90,25 +93,29 @@ class JobFunction(Generic[P, R]):
         vars(other).update(vars(self), _options=self._options.changed(options))
         return other
 
-    def _packed(self, arguments: Sequence[object], keywords: Mapping[str, object], field: str, place: int = 0) -> bytes:
+    def _packed(
+        self, classes: OwnClasses, arguments: Sequence[object], keywords: Mapping[str, object], place: int | None = None
+    ) -> bytes:
         """Random numbers follow from the input. With `place` in it, equal calls of a map draw different ones."""
+        field = self._name if place is None else f"{self._name}, call {place}"
         try:
             named = self._signature.bind(*arguments, **keywords).arguments
         except TypeError as fault:
             raise WrongArguments(str(fault), field=field, fix=f"call {self._name}{self._signature}") from None
         try:
             try:
-                return pack((arguments, keywords, place), "list")
+                return pack((arguments, keywords, place or 0), "list", classes.name_of)
             except NoPlainValue:
                 for name, value in named.items():  # once more, to learn the name
-                    pack(value, name)
+                    pack(value, name, classes.name_of)
                 raise
         except NoPlainValue as fault:
             raise WrongArguments(f"the argument {fault}", field=field, fix=PLAIN_VALUES) from None
 
-    def _start(self, inputs: list[bytes]) -> FunctionCalls[R]:
+    def _start(self, inputs: list[bytes], classes: OwnClasses) -> FunctionCalls[R]:
+        require_returnable(self._function)
         origin = self._origin
-        text, values, settings = excerpt_of(self._function, origin, job)
+        text, values, settings = excerpt_of(self._function, origin, job, classes.sent)
         for line in settings:
             self._note(
                 f"{origin.name}, line {line}: this setting does not reach the job; fix: move it into {self._name}"
@@ -124,7 +131,7 @@ class JobFunction(Generic[P, R]):
             files = (*runnable.files, RunFile(PACKAGES + FUNCTION, packed))
             return options.applied(builder_of(request, runnable._replace(name=self._name, files=files))).build()
 
-        return FunctionCalls(self._name, inputs, self._options, draft_of)
+        return FunctionCalls(self._name, inputs, self._options, draft_of, classes.class_named)
 
     def _note(self, line: str) -> None:
         if line not in self._noted:

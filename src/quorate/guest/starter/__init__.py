@@ -109,6 +109,8 @@ class Finder:
             return None
         specs = (finder.find_spec(name, path, target) for finder in sys.meta_path if finder is not self)
         spec = next(filter(None, specs), None)
+        if spec is None and name == "multiprocessing":  # its adapter fills it
+            return type(sys.__spec__)(name, self, is_package=True)  # type: ignore[arg-type]
         if spec and spec.loader and (spec.origin or "").startswith(("/usr/", PACKAGES)):  # not the user's own module
             self._loaders[name], spec.loader = spec.loader, self  # type: ignore[assignment]
         return spec
@@ -121,6 +123,8 @@ class Finder:
         if spec.name in self._loaders:
             spec.loader = module.__loader__ = self._loaders.pop(spec.name)
             spec.loader.exec_module(module)
+            adapt(spec.name)
+        elif spec.name in self._adapted:
             adapt(spec.name)
         else:
             source = sources[spec.name.partition(".")[2]]

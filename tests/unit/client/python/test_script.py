@@ -40,9 +40,7 @@ def packed(text: str, runtime: str = "", sent=()):
         ("def f():\n import pyarrow\nif __name__ == '__main__': f()", MissingPackage, "use CSV"),
         ("import pandas as pd\npd.read_parquet('a')", BadScript, "Parquet.*use CSV"),
         ("from PIL import Image\nImage.open('a.JPG')", BadScript, "no JPEG.*use PNG"),
-        ("from threading import Thread as T\nT()", BadScript, "threads.*map"),
-        ("import multiprocessing as mp\nmp.Pool()", BadScript, "processes.*map"),
-        ("import asyncio\nasyncio.run(main())", BadScript, "asyncio.*plain functions"),
+        ("from subprocess import run as start\nstart('ls')", BadScript, "processes.*--container"),
         ("import socket\nsocket.socket()", BadScript, "no network.*--file"),
     ],
 )

@@ -12,7 +12,8 @@ from quorate.execute.runtimes.published import published
 
 
 class Obstacle(NamedTuple):
-    """`names` matches the full names of calls and of modules. `logged` matches an error in a log."""
+    """`names` matches the full names of calls and of modules. `logged` matches an error, which is followed by the
+    place that raised it."""
 
     what: str
     instead: str
@@ -20,7 +21,6 @@ class Obstacle(NamedTuple):
     logged: str
 
 
-_SPLIT = "use a plain loop, or split the work with the map of @quorate.job"
 JPEG = Obstacle(
     "Pillow in the runtime has no JPEG",
     "use PNG, or a Go or Rust program",
@@ -38,33 +38,40 @@ OBSTACLES = (
         "the runtime has no pyarrow, so no Parquet or Feather",
         "use CSV, SQLite or .npy, such as pd.read_parquet(FILE).to_csv(...) on this machine",
         r".*\.(read|to)_(parquet|feather|orc)|pyarrow|fastparquet",
-        r"pyarrow|fastparquet",
+        r"^(Import|ModuleNotFound)Error: (?s:.*?)(pyarrow|fastparquet)",
     ),
     Obstacle(
-        "a job cannot start threads",
-        _SPLIT,
-        r"threading\.(Thread|Timer)|_thread\.start_new_thread|concurrent\.futures\.ThreadPoolExecutor",
+        "threads take turns in a job, and this one cannot pause in a comprehension, a generator or a library",
+        "wait in a plain loop of the thread's own function",
+        r"(?!)",
+        r"this one cannot pause",
+    ),
+    Obstacle(
+        "the script waits for something that no thread or process will ever do",
+        "end the workers, such as with a last item in their queue, or give the wait a timeout",
+        r"(?!)",
+        r"no thread or process will ever do",
+    ),
+    Obstacle(
+        "a job cannot start this kind of thread",
+        "use threading.Thread with a function of your own, or a pool",
+        r"_thread\.start_new_thread",
         r"can't start new thread|thread is not supported",
     ),
     Obstacle(
-        "a job cannot start processes",
-        f"{_SPLIT}; other programs need --container",
+        "a job cannot start processes of the system",
+        "use multiprocessing.Pool for Python functions; other programs need --container",
         r"subprocess\.(run|Popen|call|check_\w+|get\w*output)|os\.(system|fork|popen|exec[lv]\w*|spawn\w+)"
-        r"|multiprocessing(\.(\w+\.)?(\w*Pool|Process|Manager))?|concurrent\.futures\.ProcessPoolExecutor",
-        r"not support processes|'_?multiprocessing'|_posixsubprocess|'os' has no attribute '(fork|system|pipe)'",
-    ),
-    Obstacle(
-        "asyncio needs a socket, and a job has none",
-        "call plain functions instead",
-        r"asyncio\.run",
-        r"_make_self_pipe|no attribute '_ssock'",
+        r"|asyncio\.create_subprocess_\w+",
+        r"not support processes|'_?multiprocessing[.']|_posix(subprocess|shmem)"
+        r"|'os' has no attribute '(fork|system|pipe)'",
     ),
     Obstacle(
         "a job has no sockets and no network",
         "download on this machine, and send the file with --file",
         r"socket\.(socket|create_\w+)|urllib\.request\.url(open|retrieve)|http\.client\.HTTPS?Connection"
         r"|(requests|httpx)(\.(get|post))?|sklearn\.datasets\.fetch_\w+",
-        r"URLError|'_?socket' has no attribute|socket\.py\", line \d+.*\n( .*\n)*OSError",
+        r"URLError|'_?socket' has no attribute|^OSError(?s:.*)\n  File \".*\bsocket\.py",
     ),
     Obstacle(
         "SQLite cannot open a file that is missing, damaged or in WAL mode",
@@ -89,12 +96,23 @@ OBSTACLES = (
         r"(?!)",
         r"Cannot cast .*dtype\('int64'\) to dtype\('int32'\)",
     ),
-    Obstacle("the script calls itself too deeply", "end the recursion, or use a loop", r"(?!)", r"RecursionError"),
+    Obstacle("the script calls itself too deeply", "end the recursion, or use a loop", r"(?!)", r"^RecursionError"),
 )
+WITHOUT_STARTER = (
+    Obstacle(
+        "a step cannot start threads or processes",
+        "use a plain loop",
+        r"threading\.(Thread|Timer)|concurrent\.futures\.(Thread|Process)PoolExecutor"
+        r"|multiprocessing(\.(\w+\.)?(\w*Pool|Process|Manager))?",
+        r"(?!)",
+    ),
+    Obstacle("asyncio needs a socket, and a step has none", "call plain functions instead", r"asyncio\.run", r"(?!)"),
+)
+"""The starter removes these. A step of a clause runs without it."""
 
 
-def obstacle_named(name: str) -> Obstacle | None:
-    return next((obstacle for obstacle in OBSTACLES if re.fullmatch(obstacle.names, name)), None)
+def obstacle_named(name: str, among: tuple[Obstacle, ...] = OBSTACLES) -> Obstacle | None:
+    return next((obstacle for obstacle in among if re.fullmatch(obstacle.names, name)), None)
 
 
 def where_to_get(module: str) -> str:
@@ -114,7 +132,13 @@ def advice_for(log: bytes) -> str:
     _, traced, end = log[-16_000:].decode(errors="replace").rpartition("Traceback (most recent call last)")
     if not traced:
         return ""
-    end = end[-1500:]
+    # Frames and their lines of source are indented, and the error is not. Its text may go on, indented or not.
+    lines = re.sub(r"(?m)^ +\| ", "", end).split("\n")[1:]  # a group of errors has a margin
+    first = next((place for place, line in enumerate(lines) if line[:1].strip() and line != "..."), len(lines))
+    places = [line for line in lines[:first] if line.startswith("  File ")]
+    end = "\n".join(["\n".join(lines[first:])[:1500], *places[-1:]])
+    if end.startswith("FileNotFoundError"):  # the rest is a name that the user chose
+        return ""
     for obstacle in OBSTACLES:
         if re.search(obstacle.logged, end):
             return f"{obstacle.what}: {obstacle.instead}"

@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from quorate.client.drafting.python.advice import JPEG, obstacle_named, where_to_get
+from quorate.client.drafting.python.advice import JPEG, OBSTACLES, WITHOUT_STARTER, obstacle_named, where_to_get
 from quorate.client.drafting.python.reading import PythonFile, Reach
 from quorate.errors import BadScript, MissingPackage, UserError
 
@@ -34,8 +34,10 @@ class ImportedModule(NamedTuple):
         return ScriptFault(self.reach, MissingPackage(what, field=self.place, fix=fix))
 
 
-def problems_in(file: PythonFile, reach: Reach, sent: Iterable[str]) -> Iterator[ScriptFault]:
-    """`reach` says how surely the file is imported. `sent` has the paths of the job's files."""
+def problems_in(file: PythonFile, reach: Reach, sent: Iterable[str], is_alone: bool = False) -> Iterator[ScriptFault]:
+    """`reach` says how surely the file is imported. `sent` has the paths of the job's files. A script that
+    `is_alone` runs without the starter."""
+    obstacles = (*OBSTACLES, *WITHOUT_STARTER) if is_alone else OBSTACLES
     for module, statement in file.imports(""):
         if f"{module}.".startswith("quorate.shares."):
             what = "this is written for shares, but in an ordinary job each provider would read your files"
@@ -45,7 +47,7 @@ def problems_in(file: PythonFile, reach: Reach, sent: Iterable[str]) -> Iterator
     has_pillow = any(name.startswith(("PIL", "matplotlib")) for name, _ in file.imports(""))
     for call in sorted((node for node in file.reach if isinstance(node, ast.Call)), key=lambda node: node.lineno):
         name, surely = file.dotted(call.func), min(reach, file.reach[call])
-        obstacle = obstacle_named(name)
+        obstacle = obstacle_named(name, obstacles)
         if has_pillow and name.endswith(("Image.open", ".save", ".savefig", ".imread", ".imsave")):
             texts = [_end_of(given) for given in (*call.args, *(keyword.value for keyword in call.keywords))]
             if any(map(_JPEG_NAME.fullmatch, texts)):

@@ -79,6 +79,7 @@ def packed_script(script: Script, runtime: str, sent: Sequence[str], note: Calla
     importer = importer._replace(own=frozenset(sources.own.tops))
     runtimes = _new_enough(runtimes, sources.own.needs, script.path)
     own = {name for path in sent if path.endswith(".py") for name in path[:-3].split("/")}
+    own |= set() if script.is_alone else {"multiprocessing"}  # the starter has it
     foreign = [module for module in sources.imported if module.name not in own]
     packages, runtimes, refused = packages_for(importer, foreign, runtimes, note)
     if script.function or any(module.name == "quorate" for module in sources.imported):
@@ -125,7 +126,7 @@ class ScriptSources:
             if isinstance(file, BadScript):
                 self.problems.append(ScriptFault(min(reach, Reach.PERHAPS) if is_newer else reach, file))
             else:
-                self.problems += problems_in(file, reach, sent)
+                self.problems += problems_in(file, reach, sent, script.is_alone)
 
 
 def own_modules(script: Script) -> OwnModules:
