@@ -248,6 +248,8 @@ def test_a_job_is_sent_once_and_only_at_its_price(board: Dashboard, client: Quor
         ({"fuel": "-1"}, {}, "fuel: '-1'"),
         ({"arguments": "'"}, {}, "arguments:"),
         ({}, {"file": ("../out", b"")}, "cannot name a file"),
+        ({}, {"program": ("a.py", b"open('in.csv')")}, "a.py reads in.csv, which is not among the files"),
+        ({"skip-missing": "yes"}, {}, "ordinary Python script"),
         ({}, {"program": ("a.txt", b"words")}, "program: a.txt"),
     ],
 )

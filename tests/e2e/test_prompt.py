@@ -180,7 +180,7 @@ def test_the_advised_option_mends_the_failure(run: Cli, script: str, limit: tupl
 
 @pytest.mark.usefixtures("_python")
 def test_a_script_that_fails_shows_its_traceback_its_reason_and_the_fix(run: Cli) -> None:
-    done = run("run", "sales.py", *ONE, *SMALL)
+    done = run("run", "sales.py", "--skip-missing", *ONE, *SMALL)
     assert (done.code, done.err.count("Traceback")) == (51, 1)
     assert re.search(r"exit code 1: FileNotFoundError: .*sales.csv'; fix: send the file with --file", done.err)
     followed = run("logs", "-f")
