@@ -91,7 +91,7 @@ def _run(source: str, name: str, flags: int, count: int) -> int:
             names["_"] = names[f"_{count}"] = value
             shown = notebook_display.output_of(value)
             notebook_display.add({**shown, "output_type": "execute_result", "execution_count": count})
-    return flags | (code.co_flags & __future__.annotations.compiler_flag)
+    return flags | int(code.co_flags & __future__.annotations.compiler_flag)
 
 
 def _value_of(code: Any, names: dict[str, Any]) -> Any:

@@ -27,4 +27,6 @@ def main(module: str) -> None:
     import runpy
 
     sys.argv[0] = "-m"
+    if module == "pytest" and sys.platform == "wasi":  # its defaults need os.dup and os.umask
+        sys.argv[1:1] = ["--capture=sys", "-p", "no:faulthandler", "-p", "no:cacheprovider"]
     runpy._run_module_as_main(module)  # type: ignore[attr-defined]  # what `python -m` calls

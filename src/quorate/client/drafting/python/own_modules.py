@@ -187,8 +187,9 @@ class OwnModules:
             elif isinstance(node, ast.Assign | ast.AugAssign):
                 target = node.targets[0] if isinstance(node, ast.Assign) else node.target
                 if file.dotted(target.value if isinstance(target, ast.Subscript) else target) == "sys.path":
-                    lists = [part for part in ast.walk(node.value) if isinstance(part, ast.List)] or [node.value]
-                    self._add_roots([text for one in lists for text in names.values(one)], isinstance(node, ast.Assign))
+                    lists = [part for part in ast.walk(node.value) if isinstance(part, ast.List)]
+                    added = [text for one in lists or [node.value] for text in names.values(one)]
+                    self._add_roots(added, isinstance(node, ast.Assign))
 
     def _call(self, call: ast.Call, file: PythonFile, names: ComputedNames, place: Import) -> None:
         called, given = file.dotted(call.func), [*call.args, *(keyword.value for keyword in call.keywords)]

@@ -3,6 +3,7 @@ it."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Sequence
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, NamedTuple
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
     from quorate.client.drafting.python.notebooks import Notebook
 
 WARNINGS_MAX = 3
+_ASKS_FOR_NEWER = re.compile(rb"requires-python.*[>=]=? *3\.(1[2-9]|[2-9]\d)")
 MODULE = "-m"
 """The path of a script that is a module of the runtime. It is also Python's first argument while it looks for one."""
 
@@ -150,7 +152,7 @@ def own_modules(script: Script) -> OwnModules:
 
 def _sources_of(script: Script, importer: Importer, sent: Sequence[str], note: Callable[[str], None]) -> ScriptSources:
     """An editable install is the user's own code, wherever it lies."""
-    is_newer = importer.has_block and b"requires-python" in importer.source
+    is_newer = importer.has_block and bool(_ASKS_FOR_NEWER.search(importer.source))
     sources, layout = ScriptSources(script, sent, is_newer), script.layout
     places = editable_places(importer, (one.name for one in sources.imported))
     if not (places := [place for place in places if place not in layout.within]):
