@@ -64,7 +64,7 @@ CASES = [
     ("ContradictoryOptions", (*ANSWER, "--arg", "word"), ("arguments: ",)),
     ("InvalidField", (*ANSWER, "--cpu-cores", "0"), ("cpu-cores: ", "limit: ", "fix: ")),
     ("InvalidField", (*ANSWER, "--bandwidth-kib", "-1"), ("bandwidth-kib: ", "limit: ")),
-    ("ContradictoryOptions", (*ANSWER, "--gpu-units", "1"), ("gpu_units: ", "fix: ")),
+    ("ContradictoryOptions", (*ANSWER, "--gpu-units", "1"), ("--gpu-units: ", "fix: ")),
     ("ContradictoryOptions", (*ANSWER, "--storage-mib", "1"), ("storage-mib: ", "limit: ", "--output-kib")),
     ("InvalidField", (*ANSWER, "--run-seconds", "0"), ("run-seconds: ", "limit: ")),
     ("InvalidField", (*ANSWER, "--allow", "enclave"), ("allow: ", "sim-")),
