@@ -32,8 +32,8 @@ def _install(names: dict[str, Any]) -> None:
     view = wide_numpy.view_of(np)
     for holder in (vars(view), names):  # the script may have fetched a ufunc already
         for name, each in list(holder.items()):
-            if type(each) is np.ufunc and getattr(np, each.__name__, None) is each:
-                holder[name] = view.__getattr__(each.__name__)
+            if type(each) is np.ufunc and getattr(np, own := each.__name__, None) is each:
+                holder[name] = view.__getattr__(own)
     for owner in (np.ndarray, np.float64, np.float32, np.int64):
         for name in _OPERATORS:
             for side in ("", "r", "i") if owner is np.ndarray else ("", "r"):

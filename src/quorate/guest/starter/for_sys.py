@@ -27,7 +27,7 @@ def adapt(module: "Any") -> None:
         def __new__(cls, items: "Any", *bounds: "Any") -> "Any":
             return super().__new__(cls, items, *map(_as_size, bounds))
 
-    itertools.islice = islice  # type: ignore[misc, assignment]
+    itertools.islice = islice  # type: ignore[misc]
 
 
 def _missing(name: str) -> int:

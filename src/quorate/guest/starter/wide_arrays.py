@@ -49,7 +49,7 @@ def install() -> None:
     for name in ("__eq__", "__ne__"):
         replace(type(np.dtype(np.int64)), name, _comparing)
     replace(np.vectorize, "_get_ufunc_and_otypes", _vectorizing)
-    arrayprint._typelessdata.append(np.int64)  # type: ignore[attr-defined]
+    arrayprint._typelessdata.append(np.int64)
     replace(np.random.RandomState, "randint", _drawing_between)
     for name in (*_COUNTS, *_DRAWN):
         replace(np.random.RandomState, name, _drawing)
