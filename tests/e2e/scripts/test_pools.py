@@ -62,3 +62,8 @@ def test_the_error_of_a_worker_shows_its_line(runtime):
     assert "return 1 / n" in log
     assert log.endswith("ZeroDivisionError: division by zero\n")
     assert "<starter>" not in log
+
+
+def test_the_first_loop_is_made_on_demand_as_before_python_3_14():
+    source = "import asyncio\nboth = asyncio.gather(asyncio.sleep(1, 'a'), asyncio.sleep(0, 'b'))\n"
+    assert output_of(source + "print(asyncio.get_event_loop().run_until_complete(both))", "python") == "['a', 'b']\n"

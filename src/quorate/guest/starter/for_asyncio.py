@@ -29,6 +29,20 @@ def adapt(asyncio: Any) -> None:
     kind._close_self_pipe = kind._write_to_self = lambda loop: None
     # A job gets no signals.
     asyncio.SelectorEventLoop.add_signal_handler = lambda *_: None
+    existing = asyncio.get_event_loop
+
+    def get_event_loop() -> Any:
+        """Before 3.14, Python makes the main thread's loop at this call. Most scripts were written for that."""
+        try:
+            return existing()
+        except RuntimeError:
+            if for_threading.ident:
+                raise
+        asyncio.set_event_loop(loop := asyncio.new_event_loop())
+        return loop
+
+    if sys.version_info >= (3, 14):
+        asyncio.get_event_loop = asyncio.events.get_event_loop = get_event_loop
 
 
 class Selector:
