@@ -12,8 +12,8 @@ from packaging.requirements import InvalidRequirement, Requirement
 from packaging.utils import canonicalize_name
 
 from quorate.client.drafting.python.packages.block import declared
-from quorate.client.drafting.python.packages.choice import Importer
 from quorate.client.drafting.python.packages.gathering import Gathering
+from quorate.client.drafting.python.packages.importer import Importer
 from quorate.client.drafting.python.packages.package import Package
 from quorate.client.drafting.python.packages.project import Project
 from quorate.client.drafting.python.reading import parsed

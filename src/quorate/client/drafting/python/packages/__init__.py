@@ -2,6 +2,7 @@
 
     choice.py       the way in: decides what a script needs
     gathering.py    collects the packages of one job from the sources below
+    importer.py     the script that they are for
     block.py        what the script declares in its `# /// script` block
     project.py      what pyproject.toml, requirements.txt and a lock file declare
     environments.py where the user's Pythons keep their packages

@@ -12,7 +12,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.client.drafting.python.checks import ImportedModule, ScriptFault
-from quorate.client.drafting.python.packages.environments import Environment, environments, own_places, text_of
+from quorate.client.drafting.python.packages.environments import own_places, text_of
+from quorate.client.drafting.python.packages.importer import Importer
 from quorate.client.drafting.python.packages.project import COMPILED, Project, nearest_project, normalised
 from quorate.client.drafting.python.reading import Reach
 from quorate.execute.runtimes.published import PublishedRuntime, published
@@ -28,24 +29,6 @@ _PACKAGE_OF = {
     "yaml": "pyyaml",
 }
 """The modules of the runtimes whose packages have other names."""
-
-
-class Importer(NamedTuple):
-    """A script that lies in `folder`. Without one, only its block counts, and nothing else of this machine. One that
-    `is_running` is part of this process, as a function is. `own` has the user's top-level modules that it imports."""
-
-    path: str
-    source: bytes
-    folder: Path | None
-    is_running: bool = False
-    own: frozenset[str] = frozenset()
-
-    @property
-    def has_block(self) -> bool:
-        return b"# /// script" in self.source.removeprefix(b"\xef\xbb\xbf").splitlines()
-
-    def environments(self) -> list[Environment]:
-        return environments(self.folder, is_running=self.is_running) if self.folder else []
 
 
 class ChosenPackages(NamedTuple):

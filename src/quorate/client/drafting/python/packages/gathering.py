@@ -11,7 +11,6 @@ from contextlib import suppress
 from difflib import SequenceMatcher
 from functools import cached_property, partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
@@ -21,6 +20,7 @@ from quorate.client.drafting.python.checks import ImportedModule, ScriptFault
 from quorate.client.drafting.python.own_folders import advice_on_own
 from quorate.client.drafting.python.packages.block import declared
 from quorate.client.drafting.python.packages.environments import Environment
+from quorate.client.drafting.python.packages.importer import Importer
 from quorate.client.drafting.python.packages.installed import files_below, installed, owners_of, with_files, with_needs
 from quorate.client.drafting.python.packages.package import Package, allows, also_fit, applies, name_of
 from quorate.client.drafting.python.packages.project import Project, normalised
@@ -31,9 +31,6 @@ from quorate.errors import MissingPackage, TooLarge, UserError, WorldError
 from quorate.execute.runtimes.published import PublishedRuntime, published
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.workspace import FILES_MAX
-
-if TYPE_CHECKING:
-    from quorate.client.drafting.python.packages.choice import Importer
 
 TRIES_MAX = 8
 """How many of a project's packages are fetched in search of a module that has the name of none."""
