@@ -22,7 +22,7 @@ from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.workspace import FILES_MAX, RESERVED_NAMES
 
 if TYPE_CHECKING:
-    from quorate.client.drafting.run import RunRequest
+    from quorate.client.drafting.request import RunRequest
 
 OUTSIDE = ".outside/"
 """Files travel in this folder if the script calls them by a name that no job has. The starter leads it there."""

@@ -11,16 +11,15 @@ import os
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.defaults import AskedLimits
-from quorate.client.drafting.files import Named, gathered, listed, placed
+from quorate.client.drafting.files import gathered, listed, placed
 from quorate.client.drafting.needed import OUTSIDE, place_of
 from quorate.client.drafting.programs import is_command
 from quorate.client.drafting.python.file_needs import settled
@@ -28,6 +27,7 @@ from quorate.client.drafting.python.script import Script, packed_script
 from quorate.client.drafting.python.starter import STARTER, Start, starter_file
 from quorate.client.drafting.python.starting import is_python, script_of, start_of
 from quorate.client.drafting.python.world import world_parts
+from quorate.client.drafting.request import RunRequest as RunRequest
 from quorate.client.drafting.sieve import Sieve
 from quorate.client.drafting.sources import module_of
 from quorate.client.drafting.toolchains import built
@@ -45,46 +45,6 @@ if TYPE_CHECKING:
 
 SLOW_BUILD_S = 3
 PYTHONS = ("python", "python3")
-
-
-@dataclass(frozen=True, kw_only=True)
-class RunRequest:
-    """What a user wants to run. `inputs` has the standard input of each run; several make an array. `note` gets
-    warnings and news of slow steps, one line each. `data` has names of the data sets under QUORATE_HOME, or sets from
-    `Client.data`."""
-
-    program: str | os.PathLike[str]
-    arguments: Sequence[str] = ()
-    files: Sequence[Named] = ()
-    folders: Sequence[Named] = ()
-    data: Sequence[str | DataSet] = ()
-    environment: Mapping[str, str] = field(default_factory=dict, repr=False)
-    inputs: Sequence[bytes] = field(default=(b"",), repr=False)
-    runtime: str = ""
-    container: bool = False
-    """Whether `program` is a saved image. `arguments` are then the whole command, or empty for the image's own."""
-    repeatable: bool = False
-    """Says that every run of the container writes the same bytes, so that providers can vote."""
-    one_in: int | None = None
-    """Of a model: the client runs one job in so many again itself."""
-    public: bool = False
-    anonymous: bool = False
-    """Keeps the time zone and the times of change on this machine."""
-    without: Sequence[str] = ()
-    limits: AskedLimits = field(default_factory=AskedLimits)
-    needed: Literal["ask", "send", "skip"] = "ask"
-    """What happens if a script needs files of this machine that are not named. Without `ask`, asking is an error."""
-    ask: Callable[[str], bool] | None = None
-    """Puts a question to the user, and returns whether the answer is yes."""
-    readers: str = "The providers that run it can read them"
-    """Who gets to see the files, for that question. Empty if the job stays on this machine."""
-    command_with: Callable[[Sequence[str]], str] | None = None
-    """The user's command with more options, for an error to quote. Without it, errors speak of Python's options."""
-    is_uploaded: bool = False
-    """Whether its files come from a form. The current folder is then not the user's, and is never looked into."""
-    seed: int | None = None
-    """Of a script: another seed gives other random numbers."""
-    note: Callable[[str], None] = lambda line: None
 
 
 class Runnable(NamedTuple):

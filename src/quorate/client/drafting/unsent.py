@@ -16,7 +16,7 @@ from quorate.guest.calling import FUNCTION
 from quorate.model.workspace import PACKAGES, Workspace
 
 if TYPE_CHECKING:
-    from quorate.client.drafting.run import RunRequest
+    from quorate.client.drafting.request import RunRequest
 
 
 class RunAgain(Exception):

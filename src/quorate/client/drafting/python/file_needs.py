@@ -28,7 +28,7 @@ from quorate.guest.values import unpack
 from quorate.model.workspace import FILES_MAX, PACKAGES, path_fault
 
 if TYPE_CHECKING:
-    from quorate.client.drafting.run import RunRequest
+    from quorate.client.drafting.request import RunRequest
 
 VALUE_BYTES_MAX = 20_000
 _HIDES_ARGUMENTS = rb"(?m)^\s*(import|from) .*\b(click|typer|fire|docopt|fileinput|optparse|getopt|cyclopts)\b"

@@ -1,0 +1,52 @@
+"""What a user wants to run, before it becomes a job."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Literal
+
+from quorate.client.drafting.defaults import AskedLimits
+from quorate.client.drafting.files import Named
+from quorate.model.dataset import DataSet
+
+
+@dataclass(frozen=True, kw_only=True)
+class RunRequest:
+    """What a user wants to run. `inputs` has the standard input of each run; several make an array. `note` gets
+    warnings and news of slow steps, one line each. `data` has names of the data sets under QUORATE_HOME, or sets from
+    `Client.data`."""
+
+    program: str | os.PathLike[str]
+    arguments: Sequence[str] = ()
+    files: Sequence[Named] = ()
+    folders: Sequence[Named] = ()
+    data: Sequence[str | DataSet] = ()
+    environment: Mapping[str, str] = field(default_factory=dict, repr=False)
+    inputs: Sequence[bytes] = field(default=(b"",), repr=False)
+    runtime: str = ""
+    container: bool = False
+    """Whether `program` is a saved image. `arguments` are then the whole command, or empty for the image's own."""
+    repeatable: bool = False
+    """Says that every run of the container writes the same bytes, so that providers can vote."""
+    one_in: int | None = None
+    """Of a model: the client runs one job in so many again itself."""
+    public: bool = False
+    anonymous: bool = False
+    """Keeps the time zone and the times of change on this machine."""
+    without: Sequence[str] = ()
+    limits: AskedLimits = field(default_factory=AskedLimits)
+    needed: Literal["ask", "send", "skip"] = "ask"
+    """What happens if a script needs files of this machine that are not named. Without `ask`, asking is an error."""
+    ask: Callable[[str], bool] | None = None
+    """Puts a question to the user, and returns whether the answer is yes."""
+    readers: str = "The providers that run it can read them"
+    """Who gets to see the files, for that question. Empty if the job stays on this machine."""
+    command_with: Callable[[Sequence[str]], str] | None = None
+    """The user's command with more options, for an error to quote. Without it, errors speak of Python's options."""
+    is_uploaded: bool = False
+    """Whether its files come from a form. The current folder is then not the user's, and is never looked into."""
+    seed: int | None = None
+    """Of a script: another seed gives other random numbers."""
+    note: Callable[[str], None] = lambda line: None
