@@ -123,7 +123,7 @@ class Entries:
 
     def __next__(self) -> "Any":
         entry = next(self._entries)
-        return Entry(entry, os.path.join(self._top, entry.name)) if self._top else entry
+        return LedEntry(entry, os.path.join(self._top, entry.name)) if self._top else entry
 
     def __enter__(self) -> "Entries":
         return self
@@ -132,7 +132,7 @@ class Entries:
         self.close()
 
 
-class Entry:
+class LedEntry:
     def __init__(self, entry: "os.DirEntry[str]", path: str) -> None:
         self._entry, self.path = entry, path
 

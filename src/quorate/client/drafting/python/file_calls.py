@@ -18,18 +18,18 @@ ANY, SCRIPT_FOLDER, WORKING_FOLDER = "\1", "\2", "\3"
 UP = "\4"
 """A step to the folder above that Python works out by itself. The file system never sees it, as it sees `..`."""
 UNKNOWN: Any = type("Unknown", (), {})()
-Kind = Literal["read", "change", "check", "list", "write", "mkdir", "chdir"]
+UseKind = Literal["read", "change", "check", "list", "write", "mkdir", "chdir"]
 
 
 class PathText(str):
     """A `pathlib.Path`."""
 
 
-class FileUse(NamedTuple):
+class PathUse(NamedTuple):
     """`change` needs the old content, and `write` does not. For `list`, `pattern` says which entries of the folder
     `name` are meant; wildcards match hidden names if it `sees_hidden`. An optional file may be missing."""
 
-    kind: Kind
+    kind: UseKind
     name: str
     pattern: str = ""
     sees_hidden: bool = True
@@ -164,7 +164,7 @@ def percent_format(text: str, values: list[Any]) -> str:
     )
 
 
-def uses_of(called: str, given: list[Any], named: dict[str, Any]) -> list[FileUse]:
+def uses_of(called: str, given: list[Any], named: dict[str, Any]) -> list[PathUse]:
     """What a call does with files. The path whose method is called is the first of `given`."""
     last = called.rpartition(".")[2]
     by_keyword = [value for key, value in named.items() if re.fullmatch(_NAME_KEYWORDS, key)]
@@ -174,35 +174,35 @@ def uses_of(called: str, given: list[Any], named: dict[str, Any]) -> list[FileUs
         return [found]
     if last in ("load_dotenv", "dotenv_values", "find_dotenv"):
         places = [first] if names and first != ANY else [".env", f"{SCRIPT_FOLDER}/.env"]
-        return [FileUse("read", place, is_optional=True) for place in places]
+        return [PathUse("read", place, is_optional=True) for place in places]
     if last in ("extractall", "extract", "unpack_archive") and ".str." not in called:
-        archive = [FileUse("read", first)] if last == "unpack_archive" else []
-        return [*archive, FileUse("write", ANY, is_optional=True)]
+        archive = [PathUse("read", first)] if last == "unpack_archive" else []
+        return [*archive, PathUse("write", ANY, is_optional=True)]
     if not names or called.startswith(("webbrowser.", "dateutil.", "ast.", "urllib.")):
         return []
     if called in (".open", ".read", ".parse") and not re.search(r"\.(ini|cfg|conf)", str(names[0])):
-        return [FileUse("read", first, is_sure=False)]  # it may be a member of an archive
+        return [PathUse("read", first, is_sure=False)]  # it may be a member of an archive
     if called.startswith("shutil.") and last.startswith(("copy", "move")):
-        return [FileUse("read", first), FileUse("write", second)]
+        return [PathUse("read", first), PathUse("write", second)]
     if called in ("shelve.open", "dbm.open", "dbm.dumb.open"):
-        return [FileUse("change", first + end) for end in ("", ".db", ".dat", ".dir")]
+        return [PathUse("change", first + end) for end in ("", ".db", ".dat", ".dir")]
     if called in ("sqlite3.connect", "duckdb.connect", "sqlalchemy.create_engine"):
-        return [FileUse("change", re.sub(r"^(file:|sqlite:///)([^?]*).*", r"\2", first), pattern="database")]
+        return [PathUse("change", re.sub(r"^(file:|sqlite:///)([^?]*).*", r"\2", first), pattern="database")]
     if re.fullmatch(_CHECKS, last):
-        return [FileUse("check", first, is_optional=True)]
+        return [PathUse("check", first, is_optional=True)]
     if last in ("mkdir", "makedirs", "chdir"):
-        return [FileUse("chdir" if last == "chdir" else "mkdir", first)]
+        return [PathUse("chdir" if last == "chdir" else "mkdir", first)]
     return _opening(called, names, named)
 
 
-def _opening(called: str, names: list[Any], named: dict[str, Any]) -> list[FileUse]:
+def _opening(called: str, names: list[Any], named: dict[str, Any]) -> list[PathUse]:
     last, first = called.rpartition(".")[2], text_of(names[0])
     mode = named.get("mode", named.get("filemode"))
     if last.endswith("FileHandler") or called == "logging.basicConfig" or re.fullmatch(_OPENS, last):
         usual = "r" if re.fullmatch(_OPENS, last) else "a"
         mode = text_of(mode or (names[1] if names[1:] and last != "memmap" else usual))[:2]
-        kind: Kind = "write" if {*mode} & {*"wx"} else "change" if {*mode} & {*"a+"} else "read"
-        return [FileUse(kind, first, is_sure=ANY not in mode, is_optional="a" in mode)]
+        kind: UseKind = "write" if {*mode} & {*"wx"} else "change" if {*mode} & {*"a+"} else "read"
+        return [PathUse(kind, first, is_sure=ANY not in mode, is_optional="a" in mode)]
     if re.fullmatch(_WRITES, last) or called in (
         "os.remove",
         "os.unlink",
@@ -212,33 +212,33 @@ def _opening(called: str, names: list[Any], named: dict[str, Any]) -> list[FileU
     ):
         target = text_of((*names, UNKNOWN)[1]) if last == "dump" else first
         is_file = target != ANY or re.fullmatch(r"save(txt|z)?|to_(csv|json|pickle|excel)|write_(text|bytes)", last)
-        return [FileUse("change" if mode == "a" else "write", target, is_optional=True)] if is_file else []
+        return [PathUse("change" if mode == "a" else "write", target, is_optional=True)] if is_file else []
     if re.fullmatch(_READS, last) or called in ("fileinput.input", "fileinput.FileInput"):
         # Such as json.load(file), whose file was seen when it was opened.
         several = names[0] if isinstance(names[0], list) else [names[0]]
         is_plain = called.startswith(("pandas.read_", "numpy.", "Path.")) and last not in ("read_html", "read_json")
-        return [FileUse("read", each, is_optional=not is_plain) for each in several if isinstance(each, str)] or (
-            [FileUse("read", ANY)] if is_plain else []
+        return [PathUse("read", each, is_optional=not is_plain) for each in several if isinstance(each, str)] or (
+            [PathUse("read", ANY)] if is_plain else []
         )
     return []
 
 
-def _listing(called: str, folder: str, second: str, named: dict[str, Any]) -> FileUse | None:
+def _listing(called: str, folder: str, second: str, named: dict[str, Any]) -> PathUse | None:
     if called in ("glob.glob", "glob.iglob"):
         start = re.match(r"([^*?[]*/)?", folder)[0]  # type: ignore[index]
         pattern = folder[len(start) :] if named.get("recursive") else folder[len(start) :].replace("**", "*")
         top = joined(named.get("root_dir") or "", start)
-        return FileUse("list", top, pattern, sees_hidden=named.get("include_hidden") is True)
+        return PathUse("list", top, pattern, sees_hidden=named.get("include_hidden") is True)
     patterns = {
         **dict.fromkeys(("os.listdir", "os.scandir", "Path.iterdir"), "*"),
         **dict.fromkeys(("os.walk", "Path.walk"), "**/*"),
         "Path.glob": second,
         "Path.rglob": f"**/{second}",
     }
-    return FileUse("list", folder, patterns[called]) if called in patterns else None
+    return PathUse("list", folder, patterns[called]) if called in patterns else None
 
 
-def entry_of(called: str, use: FileUse) -> Any:
+def entry_of(called: str, use: PathUse) -> Any:
     """What stands for each item that a listing yields."""
     if called == "os.listdir":
         return ANY

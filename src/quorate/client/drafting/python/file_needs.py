@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.client.drafting.files import LocalFile, Named, listed, named_as, placed
 from quorate.client.drafting.needed import OPTIONS_MAX, OUTSIDE, Need, common_name, too_many, with_needs
-from quorate.client.drafting.python.file_calls import ANY, SCRIPT_FOLDER, UNKNOWN, FileUse
-from quorate.client.drafting.python.file_places import Place, Places, base_after, covers, kind_of, matches
-from quorate.client.drafting.python.rehearsal import Stage, file_uses
+from quorate.client.drafting.python.file_calls import ANY, SCRIPT_FOLDER, UNKNOWN, PathUse
+from quorate.client.drafting.python.file_places import Locator, Target, base_after, covers, kind_of, matches
+from quorate.client.drafting.python.rehearsal import Scene, file_uses
 from quorate.client.drafting.python.rehearsed_values import ITEMS_MAX
 from quorate.client.drafting.python.script import Script
 from quorate.client.drafting.sieve import Sieve, is_secret, some
@@ -64,11 +64,11 @@ class _Needs:
         self._has = {*self._sources, *own, *in_data}
         self._has_folders = {*walked.folders, *(top for path in self._has for top in _folders_of(path))}
         self._named = {os.path.abspath(placed(named)[1]): named for named in (*request.files, *request.folders)}
-        self._places = Places(posixpath.dirname(script.path), script.folder)
+        self._places = Locator(posixpath.dirname(script.path), script.folder)
         source = "\n".join(script.notebook.cells).encode() if script.notebook else script.source
         modules = {path: text for path, text in own.items() if path.endswith(".py") and not path.startswith(PACKAGES)}
         self._code = modules | {script.path: source}
-        stage = Stage(self._code, self._file_of, [script.path, *request.arguments], request.environment, self._answer)
+        stage = Scene(self._code, self._file_of, [script.path, *request.arguments], request.environment, self._answer)
         uses = file_uses(stage, script.path, script.function, _calls(request, own) if script.function else ())
         self._uses = list(self._placed(uses))
         self._uses += self._placed(list(self._arguments()))
@@ -76,20 +76,20 @@ class _Needs:
     def _file_of(self, path: str) -> str:
         return f"{SCRIPT_FOLDER}/{posixpath.relpath(path, self._places.inside or '.')}"
 
-    def _placed(self, uses: Sequence[FileUse]) -> Iterator[tuple[FileUse, Place]]:
+    def _placed(self, uses: Sequence[PathUse]) -> Iterator[tuple[PathUse, Target]]:
         base: str | None = SCRIPT_FOLDER if self._script.notebook and self._places.inside else ""  # as in Jupyter
         for use in dict.fromkeys(uses):
             if place := self._places.of(use, base):
                 yield use, place
             base = base_after(use, base)
 
-    def _answer(self, called: str, name: str, uses: Sequence[FileUse]) -> bool | None:
+    def _answer(self, called: str, name: str, uses: Sequence[PathUse]) -> bool | None:
         """What `exists` and its kind would say to `python` here. None if the run decides that."""
         if ANY in name or not re.search(r"(exists|is_?file|is_?dir)$", called) or len(uses) > 300:
             return None
         *before, (use, place) = [
-            (FileUse("mkdir", ""), Place("", Path())),
-            *self._placed([*uses, FileUse("check", name, "?")]),
+            (PathUse("mkdir", ""), Target("", Path())),
+            *self._placed([*uses, PathUse("check", name, "?")]),
         ]
         if use.pattern != "?" or any(_makes(each, where, place.path) for each, where in before[1:]):
             return None
@@ -97,7 +97,7 @@ class _Needs:
         kind = kind or ("" if self.request.is_uploaded else kind_of(place.source))
         return bool(kind) and called.endswith((kind, "exists"))
 
-    def _arguments(self) -> Iterator[FileUse]:
+    def _arguments(self) -> Iterator[PathUse]:
         """Arguments that the rehearsal has lost sight of are probably what the script reads by unknown names."""
         unknown = {use.kind for use, _ in self._uses if use.name.startswith(ANY)}
         is_hidden = not self._script.source or any(re.search(_HIDES_ARGUMENTS, text) for text in self._code.values())
@@ -110,9 +110,9 @@ class _Needs:
                 continue
             is_sure = Path(os.path.normpath(word)) not in seen and word != ""
             if kind == "file":
-                yield FileUse("read", word, is_sure=is_sure and (is_hidden or "read" in unknown))
+                yield PathUse("read", word, is_sure=is_sure and (is_hidden or "read" in unknown))
             elif is_sure and "list" in unknown:
-                yield FileUse("list", word, "**/*", sees_hidden=False)
+                yield PathUse("list", word, "**/*", sees_hidden=False)
             if "write" in unknown or not self._script.source:  # a later argument may be the output
                 unknown, is_hidden = set(), False
 
@@ -135,7 +135,7 @@ class _Needs:
                 self._has.update(file.path for file in files)
                 yield _need(place, files)
 
-    def _lists(self, use: FileUse, place: Place) -> bool:
+    def _lists(self, use: PathUse, place: Target) -> bool:
         """Whether the matches of a pattern count. If the user has chosen among those that the script may pass over,
         the run will tell."""
         if not use.is_sure or (place.is_guess and use.kind not in ("read", "list")):
@@ -145,7 +145,7 @@ class _Needs:
         chosen = (path for path in self._has if path not in self._code and not path.startswith(PACKAGES))
         return not (place.is_guess and any(covers(place, path) for path in chosen))
 
-    def _unsent(self, use: FileUse, place: Place, makers: list[tuple[FileUse, Place]]) -> list[LocalFile]:
+    def _unsent(self, use: PathUse, place: Target, makers: list[tuple[PathUse, Target]]) -> list[LocalFile]:
         files: list[LocalFile] = []
         sees_hidden = use.sees_hidden and not place.is_guess
         wants_secrets = not place.pattern or is_secret(
@@ -187,7 +187,7 @@ class _Needs:
             return False
         return not any(place.path == placed(named)[0] or place.is_vague for _, place in self._uses)
 
-    def _expect_folder(self, use: FileUse, place: Place) -> None:
+    def _expect_folder(self, use: PathUse, place: Target) -> None:
         """Unless the script makes it, and may fail if it is there."""
         is_inside = use.kind in ("write", "change") and not place.pattern
         path, source = (posixpath.dirname(place.path), place.source.parent) if is_inside else place[:2]
@@ -197,14 +197,14 @@ class _Needs:
         if not is_made and (not place.is_outside or (use.kind in ("check", "list") and path.count("/") > 2)):
             self.folders.add(path)
 
-    def _require_same(self, place: Place) -> None:
+    def _require_same(self, place: Target) -> None:
         sent = self._sources[place.path]
         is_foreign = place.source.parts[:1] == ("..",) and kind_of(place.source) == "file"
         if is_foreign and sent == Path(place.path) and not sent.samefile(place.source):
             what = f"it reads {place.source}, which would be the same file as {place.path} in the job"
             raise BadScript(what, field=self._name, fix=_FROM_ABOVE)
 
-    def _require_way(self, use: FileUse, place: Place) -> None:
+    def _require_way(self, use: PathUse, place: Target) -> None:
         """A job can read an outside file, but nothing that it writes there would come back."""
         if not place.is_outside or use.kind not in ("write", "change", "chdir") or use.pattern == "database":
             return
@@ -217,7 +217,7 @@ class _Needs:
             return
         raise BadScript(f"{what}, and a job has only its working folder for that", field=self._name, fix=_FROM_ABOVE)
 
-    def _may_write(self, place: Place, folder: Path) -> bool:
+    def _may_write(self, place: Target, folder: Path) -> bool:
         """Temporary files and caches need not come back, and a script may make a folder of any name in its job."""
         name = place.path.removeprefix(OUTSIDE)
         if name.startswith("up"):
@@ -253,13 +253,13 @@ class _Needs:
             self.request.note(f"{self._name} looks for {some(names)}, and will not find that among the files")
 
 
-def _makes(use: FileUse, place: Place, path: str) -> bool:
+def _makes(use: PathUse, place: Target, path: str) -> bool:
     return use.kind in ("write", "change", "mkdir") and (
         place.path == path if use.kind == "mkdir" else covers(place, path)
     )
 
 
-def _need(place: Place, files: list[LocalFile]) -> Need:
+def _need(place: Target, files: list[LocalFile]) -> Need:
     options = [("file", named_as(file.path, file.source)) for file in files]
     typed = [("file", named_as(placed(file.source)[0], file.source)) for file in files if file.path.startswith(OUTSIDE)]
     is_clear = len({placed(named)[0].casefold() for _, named in typed}) == len(files)

@@ -14,14 +14,14 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.client.drafting.needed import OUTSIDE, place_of
-from quorate.client.drafting.python.file_calls import ANY, SCRIPT_FOLDER, UP, WORKING_FOLDER, FileUse
+from quorate.client.drafting.python.file_calls import ANY, SCRIPT_FOLDER, UP, WORKING_FOLDER, PathUse
 from quorate.client.drafting.sieve import Sieve
 
 GUESSED_ENTRIES_MAX = 3000
 _OF_THE_MACHINE = r"/(dev|proc|sys|run)(/|$)|/\.docker"
 
 
-class Place(NamedTuple):
+class Target(NamedTuple):
     """`path` is in the job and `source` on this machine. Below them lies `pattern`, if the script lists files or
     computes their names. In the second case it `is_guess`: the script may need only some of the matches."""
 
@@ -41,13 +41,13 @@ class Place(NamedTuple):
         return f"{self.path}/".startswith(OUTSIDE)
 
 
-class Places(NamedTuple):
+class Locator(NamedTuple):
     """The script's folder in the job, and on this machine."""
 
     inside: str
     folder: Path
 
-    def of(self, use: FileUse, base: str | None) -> Place | None:
+    def of(self, use: PathUse, base: str | None) -> Target | None:
         """`base` is the name of the folder that the script has changed to; None if that is unknown."""
         name, is_guess = use.name, ANY in use.name + use.pattern
         if not name.startswith(("/", "~", SCRIPT_FOLDER, WORKING_FOLDER)) or name.startswith(WORKING_FOLDER):
@@ -62,7 +62,7 @@ class Places(NamedTuple):
         pattern = re.sub(f"{ANY}+", "*", "/".join(filter(None, (*rest, use.pattern if use.kind == "list" else ""))))
         is_bare = all(each in ("", ".", "..", "~", "tmp", UP, SCRIPT_FOLDER, WORKING_FOLDER) for each in names[:stated])
         path, source = self._ends("/".join(names[:stated]) or ("/" if name.startswith("/") else "."))
-        return Place(path, source, pattern, is_guess, is_guess and is_bare and pattern.startswith("*"))
+        return Target(path, source, pattern, is_guess, is_guess and is_bare and pattern.startswith("*"))
 
     def _ends(self, name: str) -> tuple[str, Path]:
         first, _, rest = name.partition("/")
@@ -76,7 +76,7 @@ class Places(NamedTuple):
         return place_of(path), Path(os.path.relpath(folder / rest.replace(UP, "..").lstrip("/")))
 
 
-def base_after(use: FileUse, base: str | None) -> str | None:
+def base_after(use: PathUse, base: str | None) -> str | None:
     """The current folder of the script after this use."""
     if use.kind != "chdir":
         return base
@@ -86,7 +86,7 @@ def base_after(use: FileUse, base: str | None) -> str | None:
     return use.name if is_whole else posixpath.join(base, use.name.replace(WORKING_FOLDER, ".", 1))
 
 
-def covers(place: Place, path: str) -> bool:
+def covers(place: Target, path: str) -> bool:
     """Whether the path in the job is that place, lies in it, or may match its pattern."""
     if not place.pattern:
         return f"{path}/".startswith(f"{place.path}/")
@@ -102,13 +102,13 @@ def kind_of(source: Path) -> str:
     return ""
 
 
-def matches(place: Place, *, sees_hidden: bool) -> Iterator[str]:
+def matches(place: Target, *, sees_hidden: bool) -> Iterator[str]:
     """What the pattern matches, from the place's folder on. Wildcards enter no folder of tools or keys, and `**` no
     link. A guess is not worth the walk through a large folder."""
     return _below(place, "", [each for each in place.pattern.split("/") if each], sees_hidden)
 
 
-def _below(place: Place, inner: str, steps: Sequence[str], sees_hidden: bool) -> Iterator[str]:
+def _below(place: Target, inner: str, steps: Sequence[str], sees_hidden: bool) -> Iterator[str]:
     if not steps:
         yield inner
         return

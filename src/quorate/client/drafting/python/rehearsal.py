@@ -15,12 +15,12 @@ from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
 
 from quorate.client.drafting.python import file_calls
-from quorate.client.drafting.python.file_calls import ANY, UNKNOWN, FileUse, PathText, is_known, text_of
+from quorate.client.drafting.python.file_calls import ANY, UNKNOWN, PathText, PathUse, is_known, text_of
 from quorate.client.drafting.python.rehearsed_values import (
     ITEMS_MAX,
+    Bindings,
     Foreign,
     OwnFunction,
-    Scope,
     Several,
     agreed_on,
     bounded,
@@ -49,7 +49,7 @@ _COMPARISONS: Mapping[type, Callable[[Any, Any], Any]] = {
 }
 
 
-class Stage(NamedTuple):
+class Scene(NamedTuple):
     """What a script finds around it. `sources` has it and its modules by their paths in the job. `file_of` gives the
     `__file__` of each. `answer` says whether a name exists, is a file or is a folder, given the uses so far."""
 
@@ -57,7 +57,7 @@ class Stage(NamedTuple):
     file_of: Callable[[str], str]
     argv: Sequence[str]
     environment: Mapping[str, str]
-    answer: Callable[[str, str, Sequence[FileUse]], bool | None]
+    answer: Callable[[str, str, Sequence[PathUse]], bool | None]
 
 
 class _Leave(Exception):
@@ -71,7 +71,7 @@ class _TooLong(Exception):
     pass
 
 
-def file_uses(stage: Stage, script: str, function: str = "", calls: Sequence[Any] = ()) -> list[FileUse]:
+def file_uses(stage: Scene, script: str, function: str = "", calls: Sequence[Any] = ()) -> list[PathUse]:
     """With `function`, the script only defines it, and `calls` has its globals, then the arguments and the keywords of
     each call."""
     rehearsal = _Rehearsal(stage)
@@ -81,10 +81,10 @@ def file_uses(stage: Stage, script: str, function: str = "", calls: Sequence[Any
 
 
 class _Rehearsal:
-    def __init__(self, stage: Stage) -> None:
-        self.uses: list[FileUse] = []
+    def __init__(self, stage: Scene) -> None:
+        self.uses: list[PathUse] = []
         self._stage = stage
-        self._modules: dict[str, Scope] = {}
+        self._modules: dict[str, Bindings] = {}
         self._uncalled: dict[ast.AST, OwnFunction] = {}
         self._calling: list[ast.AST] = []
         self._steps = 0
@@ -92,7 +92,7 @@ class _Rehearsal:
         self._argv = list(stage.argv)
 
     def whole(self, script: str, function: str, calls: Sequence[Any]) -> None:
-        main = Scope({"__name__": "__main__", **held(calls[0] if calls else {})})
+        main = Bindings({"__name__": "__main__", **held(calls[0] if calls else {})})
         with suppress(_Leave):
             self._module(script, main)
             for given, named in calls[1:]:
@@ -104,7 +104,7 @@ class _Rehearsal:
         # A call may have been overlooked, so what these functions write may be there before anything is read.
         self.uses[:0] = [use for use in self.uses[count:] if use.kind == "write" and use.name.strip(ANY + "/")]
 
-    def _module(self, path: str, names: Scope) -> Scope:
+    def _module(self, path: str, names: Bindings) -> Bindings:
         self._modules[path], names.path = names, path
         names.values["__file__"] = self._stage.file_of(path)
         names.values["__package__"] = posixpath.dirname(path).replace("/", ".")
@@ -119,9 +119,9 @@ class _Rehearsal:
         paths = (path for path in self._stage.sources if f"/{path}".endswith(ends))
         if not (path := min(paths, key=len, default="")):
             return Foreign(name)
-        return self._modules.get(path) or self._module(path, Scope({"__name__": name}))
+        return self._modules.get(path) or self._module(path, Bindings({"__name__": name}))
 
-    def _import(self, node: ast.Import | ast.ImportFrom, names: Scope) -> None:
+    def _import(self, node: ast.Import | ast.ImportFrom, names: Bindings) -> None:
         for alias in node.names:
             if isinstance(node, ast.Import):
                 whole, top = self._imported(alias.name), alias.name.partition(".")[0]
@@ -131,23 +131,23 @@ class _Rehearsal:
             module = self._imported(node.module or "", folder)
             inner = self._imported(f"{node.module or ''}.{alias.name}".strip("."), folder)
             if alias.name != "*":
-                value = inner if isinstance(inner, Scope) else self._attribute(module, alias.name)
+                value = inner if isinstance(inner, Bindings) else self._attribute(module, alias.name)
                 names.values[alias.asname or alias.name] = value
-            elif isinstance(module, Scope):
+            elif isinstance(module, Bindings):
                 names.values |= {name: value for name, value in module.values.items() if name[0] != "_"}
 
-    def _block(self, body: Sequence[ast.stmt], names: Scope) -> None:
+    def _block(self, body: Sequence[ast.stmt], names: Bindings) -> None:
         for node in body:
             self._statement(node, names)
 
-    def _statement(self, node: ast.stmt, names: Scope) -> None:
+    def _statement(self, node: ast.stmt, names: Bindings) -> None:
         match node:
             case ast.Import() | ast.ImportFrom():
                 self._import(node, names)
             case ast.FunctionDef() | ast.AsyncFunctionDef():
                 names.values[node.name] = self._uncalled[node] = OwnFunction(node, names)
             case ast.ClassDef():
-                names.values[node.name] = inner = Scope({}, names, names.path, is_class=True)
+                names.values[node.name] = inner = Bindings({}, names, names.path, is_class=True)
                 self._block(node.body, inner)
             case ast.Assign(targets, value):
                 result = self._value(value, names)
@@ -168,7 +168,7 @@ class _Rehearsal:
             case _:
                 self._compound(node, names)
 
-    def _compound(self, node: ast.stmt, names: Scope) -> None:
+    def _compound(self, node: ast.stmt, names: Bindings) -> None:
         match node:
             case ast.If(test, body, orelse):
                 if (holds := truth_of(self._value(test, names))) is not None:
@@ -190,7 +190,7 @@ class _Rehearsal:
             case ast.Match(_, cases):
                 self._perhaps([[], *(case.body for case in cases)], names)
 
-    def _guarded(self, body: Sequence[ast.stmt], names: Scope, catches: bool) -> None:
+    def _guarded(self, body: Sequence[ast.stmt], names: Bindings, catches: bool) -> None:
         before, self._is_guarded = self._is_guarded, self._is_guarded or catches
         try:
             self._block(body, names)
@@ -207,7 +207,7 @@ class _Rehearsal:
         finally:
             self._is_sure, self._is_exact = before
 
-    def _perhaps(self, bodies: list[list[ast.stmt]], names: Scope, *, first_is_sure: bool = False) -> None:
+    def _perhaps(self, bodies: list[list[ast.stmt]], names: Bindings, *, first_is_sure: bool = False) -> None:
         """One of the bodies runs. A variable stays known if all that go on agree on it."""
         before, ends, may_skip = names.values, [], False
         for place, body in enumerate(bodies):
@@ -224,7 +224,7 @@ class _Rehearsal:
         if may_skip or not ends:
             self._is_sure = self._is_exact = False
 
-    def _loop(self, target: ast.expr, items: Any, body: Callable[[], object], names: Scope) -> None:
+    def _loop(self, target: ast.expr, items: Any, body: Callable[[], object], names: Bindings) -> None:
         items = list(items) if isinstance(items, dict) else items
         is_counted = isinstance(items, list) and len(items) <= ITEMS_MAX and self._steps < STEPS_MAX // 3
         before, state = dict(names.values), (self._is_sure, self._is_exact)
@@ -242,7 +242,7 @@ class _Rehearsal:
             names.values = agreed_on([names.values | before, names.values])
         self._is_sure, self._is_exact = state
 
-    def _assign(self, target: ast.expr | None, value: Any, names: Scope) -> None:
+    def _assign(self, target: ast.expr | None, value: Any, names: Bindings) -> None:
         match target:
             case ast.Name(name):
                 names.values[name] = value
@@ -252,12 +252,12 @@ class _Rehearsal:
                     self._assign(part, each, names)
             case ast.Starred(inner):
                 self._assign(inner, UNKNOWN, names)
-            case ast.Attribute(owner, name) if isinstance(whose := self._value(owner, names), Scope):
+            case ast.Attribute(owner, name) if isinstance(whose := self._value(owner, names), Bindings):
                 whose.values[name] = value if self._is_exact else UNKNOWN
             case ast.Subscript(owner):
                 forget(self._value(owner, names))
 
-    def _value(self, node: ast.expr, names: Scope) -> Any:
+    def _value(self, node: ast.expr, names: Bindings) -> Any:
         self._steps += 1
         if self._steps > STEPS_MAX:
             raise _TooLong
@@ -303,7 +303,7 @@ class _Rehearsal:
                 return self._value(value, names)
         return self._choice(node, names)
 
-    def _choice(self, node: ast.expr, names: Scope) -> Any:
+    def _choice(self, node: ast.expr, names: Bindings) -> Any:
         match node:
             case ast.UnaryOp(ast.Not(), operand):
                 return UNKNOWN if (holds := truth_of(self._value(operand, names))) is None else not holds
@@ -331,12 +331,14 @@ class _Rehearsal:
                 self._items([part for part in ast.iter_child_nodes(node) if isinstance(part, ast.expr)], names)
         return UNKNOWN
 
-    def _either(self, nodes: list[ast.expr], names: Scope) -> Any:
+    def _either(self, nodes: list[ast.expr], names: Bindings) -> Any:
         with self._inexact(is_sure=False):
             self._items(nodes, names)
         return UNKNOWN
 
-    def _comprehension(self, node: ast.ListComp | ast.SetComp | ast.GeneratorExp | ast.DictComp, names: Scope) -> Any:
+    def _comprehension(
+        self, node: ast.ListComp | ast.SetComp | ast.GeneratorExp | ast.DictComp, names: Bindings
+    ) -> Any:
         """It is rehearsed as the loops that it stands for."""
         item = ast.Tuple([node.key, node.value]) if isinstance(node, ast.DictComp) else node.elt
         body: ast.stmt = ast.Expr(ast.Call(ast.Attribute(ast.Name(ANY), "append"), [item], []))
@@ -344,15 +346,15 @@ class _Rehearsal:
             for test in reversed(each.ifs):
                 body = ast.If(test, [body], [])
             body = ast.For(each.target, each.iter, [body], [])
-        inner = Scope({ANY: (items := list[Any]())}, names, names.path)
+        inner = Bindings({ANY: (items := list[Any]())}, names, names.path)
         self._statement(body, inner)
         return UNKNOWN if isinstance(node, ast.DictComp) else items
 
-    def _items(self, nodes: Sequence[ast.expr], names: Scope) -> list[Any]:
+    def _items(self, nodes: Sequence[ast.expr], names: Bindings) -> list[Any]:
         return [self._value(node, names) for node in nodes]
 
     def _attribute(self, owner: Any, name: str) -> Any:
-        if isinstance(owner, Scope):
+        if isinstance(owner, Bindings):
             holder = owner.outer if name not in owner.values and owner.outer and owner.outer.is_class else owner
             value = holder.values.get(name, UNKNOWN)
             if isinstance(value, OwnFunction) and holder.is_class and not isinstance(value.node, ast.Lambda):
@@ -371,8 +373,8 @@ class _Rehearsal:
     def _call(self, called: Any, given: list[Any], named: dict[str, Any]) -> Any:
         if isinstance(called, OwnFunction):
             return self._run(called, given, named)
-        if isinstance(called, Scope) and called.is_class:
-            made = Scope({}, called, called.path)
+        if isinstance(called, Bindings) and called.is_class:
+            made = Bindings({}, called, called.path)
             if "__init__" in called.values:
                 self._call(self._attribute(made, "__init__"), given, named)
             else:  # a dataclass, whose defaults hold unless others are given
@@ -397,7 +399,7 @@ class _Rehearsal:
 
     def _call_back(self, caller: str, function: OwnFunction, given: list[Any]) -> Any:
         if caller.endswith("map") and len(given) == 1:
-            inner = Scope()
+            inner = Bindings()
             self._loop(ast.Name(ANY), given[0], lambda: self._run(function, [inner.get(ANY)], {}), inner)
         else:
             self._run(function, given if caller.endswith(".submit") else None, {})
@@ -411,7 +413,7 @@ class _Rehearsal:
         self._uncalled.pop(node, None)
         ordered = [each.arg for each in (*signature.posonlyargs, *signature.args)]
         every = (each.arg for each in ast.walk(signature) if isinstance(each, ast.arg))
-        names = Scope(dict.fromkeys(every, UNKNOWN), outer.outer if outer.is_class else outer, outer.path)
+        names = Bindings(dict.fromkeys(every, UNKNOWN), outer.outer if outer.is_class else outer, outer.path)
         is_wrapped = "(" in "".join(map(ast.unparse, getattr(node, "decorator_list", ())))  # such as click.option
         if given is not None and "**" not in named and not is_wrapped:
             defaults = [*zip(reversed(ordered), reversed(signature.defaults), strict=False)]
@@ -461,7 +463,7 @@ class _Rehearsal:
             raise _Leave(ast.Raise)
         elif name.startswith("parse_"):
             words = (*given, named.get("args"))[0]
-            options = Scope(parser.parsed(self._argv[1:] if words is None else words))
+            options = Bindings(parser.parsed(self._argv[1:] if words is None else words))
             for option, value in options.values.items():
                 kind = parser.types.get(option) or Foreign("str")
                 if isinstance(kind, Foreign) and kind.name == "argparse.FileType" and isinstance(value, str):

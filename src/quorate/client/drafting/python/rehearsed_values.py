@@ -16,11 +16,11 @@ _Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 
 
 @dataclass(eq=False)
-class Scope:
+class Bindings:
     """A module, a class, an object or a call. What it lacks is looked up in `outer`."""
 
     values: dict[str, Any] = field(default_factory=dict)
-    outer: Scope | None = None
+    outer: Bindings | None = None
     path: str = ""
     is_class: bool = False
 
@@ -30,7 +30,7 @@ class Scope:
 
 class OwnFunction(NamedTuple):
     node: _Definition
-    names: Scope
+    names: Bindings
     bound: tuple[Any, ...] = ()
 
 
