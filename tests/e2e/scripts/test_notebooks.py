@@ -98,3 +98,7 @@ def test_what_cannot_run_is_refused_with_its_cell(content, said) -> None:
     write({"a.ipynb": content})
     with pytest.raises(UserError, match=said):
         builder_of(RunRequest(program="a.ipynb"))
+
+
+def test_a_cell_may_await() -> None:
+    assert ran("async def five(): return 5", "await five()")[2][1][0].data == {"text/plain": "5"}
