@@ -124,7 +124,7 @@ def where_to_get(module: str) -> str:
         return "do without it, or use --container"
     if own := advice_on_own(module):
         return own
-    return "name a pure Python package under `dependencies` in a `# /// script` block; a compiled one needs --container"
+    return "install its package here, or name it in a `# /// script` block; a compiled one needs --container"
 
 
 def advice_for(log: bytes) -> str:
