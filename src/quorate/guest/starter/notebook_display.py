@@ -64,8 +64,7 @@ def _offered(value: Any, method: str, **keywords: Any) -> Any:
     try:
         form = getattr(value, method)(**keywords)
     except Exception as fault:  # in Jupyter, this does not end the cell
-        if not isinstance(fault, NotImplementedError | AttributeError):
-            print(f"{type(value).__name__}.{method} failed: {fault!r}", file=sys.stderr)
+        print(f"{type(value).__name__}.{method} failed: {fault!r}", file=sys.stderr)
         return None
     return form[0] if isinstance(form, tuple) else form
 
