@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from quorate.client.drafting.files import AS_ARCHIVE, LocalFile, named_as
 from quorate.client.drafting.sieve import is_secret, some
-from quorate.client.wording.units import file_size, plural
+from quorate.client.file_words import file_size, plural
 from quorate.errors import TooLarge, UnsentFiles
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.workspace import FILES_MAX, RESERVED_NAMES

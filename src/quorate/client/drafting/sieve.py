@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from quorate.client.wording.units import printable
+from quorate.client.file_words import printable
 
 NEVER_MISSED = frozenset({".git", ".hg", ".svn", "__pycache__"})
 CACHES = frozenset(

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from quorate.client.file_words import file_size as file_size
+from quorate.client.file_words import plural as plural
+from quorate.client.file_words import printable as printable
+
 SHORT_ID = 12
 PARTS = 10**9
 
@@ -26,31 +30,9 @@ def duration(milliseconds: float) -> str:
     return f"{minutes // 60} h {minutes % 60} min"
 
 
-def file_size(count: int) -> str:
-    """The size of a user's files, as a file manager shows it: 99 bytes, 3.8 kB, 340 kB, 480 MB."""
-    for unit, factor in (("GB", 10**9), ("MB", 10**6), ("kB", 10**3)):
-        if count >= 0.9995 * factor:
-            return f"{count / factor:.{int(count < 10 * factor)}f}".removesuffix(".0") + f" {unit}"
-    return plural(count, "byte")
-
-
 def money(micro: int) -> str:
     """An amount of money with its unit."""
     return f"{micro:,} micro-credits"
-
-
-def plural(count: int, noun: str) -> str:
-    """`3 jobs`, `1 job`, `4 processes`, `2 copies`."""
-    if count == 1:
-        return f"1 {noun}"
-    if noun.endswith("s"):
-        return f"{count:,} {noun}es"
-    return f"{count:,} {noun[:-1]}ies" if noun.endswith("y") and noun[-2:-1] not in "aeou" else f"{count:,} {noun}s"
-
-
-def printable(text: str) -> str:
-    """The text without characters that would steer a terminal. Names of files may come from strangers."""
-    return "".join(character if character.isprintable() else "?" for character in text)
 
 
 def short(text: str) -> str:

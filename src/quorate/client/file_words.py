@@ -1,0 +1,25 @@
+"""Sizes, counts and names of files in words. Drafting needs them, and `wording` builds on drafting."""
+
+from __future__ import annotations
+
+
+def file_size(count: int) -> str:
+    """The size of a user's files, as a file manager shows it: 99 bytes, 3.8 kB, 340 kB, 480 MB."""
+    for unit, factor in (("GB", 10**9), ("MB", 10**6), ("kB", 10**3)):
+        if count >= 0.9995 * factor:
+            return f"{count / factor:.{int(count < 10 * factor)}f}".removesuffix(".0") + f" {unit}"
+    return plural(count, "byte")
+
+
+def plural(count: int, noun: str) -> str:
+    """`3 jobs`, `1 job`, `4 processes`, `2 copies`."""
+    if count == 1:
+        return f"1 {noun}"
+    if noun.endswith("s"):
+        return f"{count:,} {noun}es"
+    return f"{count:,} {noun[:-1]}ies" if noun.endswith("y") and noun[-2:-1] not in "aeou" else f"{count:,} {noun}s"
+
+
+def printable(text: str) -> str:
+    """The text without characters that would steer a terminal. Names of files may come from strangers."""
+    return "".join(character if character.isprintable() else "?" for character in text)
