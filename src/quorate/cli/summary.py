@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING
 from quorate.cli import render
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, QUORUM, SMALL_QUORUM
 from quorate.client.split.wording import cut_line
+from quorate.execute.kinds import kind_of
 from quorate.market.amounts import in_credits
 from quorate.model.call import CALL_OUTCOME
 from quorate.model.codec import decode
-from quorate.model.program import FUNCTION
 from quorate.model.workspace import PACKAGES, RUN_INPUT, RunInput
 from quorate.verify.methods import method_named, method_of
 
@@ -62,7 +62,9 @@ def limit_matters(draft: Draft) -> bool:
     """The usual limit is the same for every program, and thousands of times what a small one costs. It tells the user
     something only if the user has moved it, or if the job has prices of its own."""
     is_usual = draft.hold == "usual" and draft.budget_micro <= BUDGET_DEFAULT_MICRO
-    has_own_prices = draft.buy or draft.model or draft.program.kind == FUNCTION or method_of(draft.proof).is_proved
+    has_own_prices = (
+        draft.buy or draft.model or kind_of(draft.program).has_own_prices or method_of(draft.proof).is_proved
+    )
     return bool(has_own_prices) or not is_usual
 
 

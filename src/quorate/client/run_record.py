@@ -24,7 +24,7 @@ from quorate.model.workspace import FILES_MAX
 TEXTS_MAX = 20_000
 NOTES = {
     "random": "it drew random numbers, and the same command draws the same ones; --seed N draws others",
-    "narrow": "this runtime has 32 bits; numpy's whole numbers were widened to 64, but a library may still overflow",
+    "narrow": "this runtime has 32 bits; the script's own whole numbers have 64, but those inside a library may overflow",
 }
 
 
@@ -118,14 +118,13 @@ class RunRecord:
             patterns += [(f"{stem}.py", "globbed"), (f"{stem}/**/*.py", "globbed")]
         folder = os.fsdecode(origin.folder)
         has = {*self._sent, *(str(above) for path in self._sent for above in Path(path).parents)}
-        for pattern, kind in patterns:
-            for root in _roots(origin, pattern):
-                matches = glob.iglob(_inner(pattern), root_dir=root, recursive=True, include_hidden=kind != "globbed")
-                for inner in map(os.path.normpath, matches):
-                    source = f"/{inner}" if root == "/" else os.path.relpath(os.path.join(root, inner), folder)
-                    path = place_of(source) if root in ("/", folder) else inner
-                    if path and path not in has and (kind == "missing" or _would_travel(Path(root), inner)):
-                        yield Unsent(path, source)
+        for root, pattern, kind in ((root, *each) for each in patterns for root in _roots(origin, each[0])):
+            matches = glob.iglob(_inner(pattern), root_dir=root, recursive=True, include_hidden=kind != "globbed")
+            for inner in map(os.path.normpath, matches):
+                source = f"/{inner}" if root == "/" else os.path.relpath(os.path.join(root, inner), folder)
+                path = place_of(source) if root in ("/", folder) else inner
+                if path and path not in has and (kind == "missing" or _would_travel(Path(root), inner)):
+                    yield Unsent(path, source)
 
 
 def _would_travel(root: Path, inner: str) -> bool:

@@ -94,6 +94,8 @@ class ProgramKind(ABC):
     """What a requester has to know before paying. Quote and receipt say it."""
     differs = ""
     """Why a program is not `is_repeatable`. It continues "a container ..."."""
+    has_own_prices = False
+    """Whether providers name a price for the program, and not for what it uses."""
     runs_in_client = True
     """Whether its jail is good enough that a client may run a job again unasked, for a spot check."""
     instead_of_votes = ""

@@ -5,9 +5,11 @@ from __future__ import annotations
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from typing import Any
 
-    from .values import Finding, Naming
+    Naming = Callable[[type], str] | None
+    Finding = Callable[[str], type] | None
 
 _OWN = "own"
 

@@ -9,11 +9,9 @@ from __future__ import annotations
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
     from typing import Any
 
-    Naming = Callable[[type], str] | None
-    Finding = Callable[[str], type] | None
+    from .composed import Finding, Naming
 
 DEPTH_MAX = 64
 EQUAL_HASHES_MAX = 256

@@ -1,3 +1,5 @@
+"""Each test of a script works in an empty folder of its own."""
+
 import pytest
 
 

@@ -25,6 +25,7 @@ METERED = (
 class FunctionKind(ProgramKind):
     word = FUNCTION
     suffix = ".txt"
+    has_own_prices = True
     profiles = (PURE, REPEATABLE)
     other_engines = "Nobody has voted on the result, so the provider could use any build of the function."
     caveats = (NAMED, METERED)

@@ -6,7 +6,6 @@ from typing import Any
 
 import numpy as np
 
-from . import wide_numpy
 from .wide_types import as_operands, replace, script_computes
 
 _OPERATORS = {"add": "add", "sub": "subtract", "mul": "multiply", "truediv": "divide", "floordiv": "floor_divide"}
@@ -18,18 +17,19 @@ _NOT_BY_ELEMENT = ("matmul", "matvec", "vecmat", "vecdot", "outer")
 _WORDS = {"divide": "divide by zero", "over": "overflow", "under": "underflow", "invalid": "invalid value"}
 
 
-def watching(real: Any) -> Any:
+def watching(real: Any, watch: list[Any], view: Any) -> Any:
+    """`view` is the script's numpy, whose ufuncs call all that is in `watch`."""
+
     def call(*given: Any, **named: Any) -> Any:
-        if "raise" in (*given, *named.values()) and not wide_numpy.watch:
-            _install(sys._getframe(1).f_globals)
+        if "raise" in (*given, *named.values()) and not watch:
+            watch.append(_check)
+            _install(view, sys._getframe(1).f_globals)
         return real(*given, **named)
 
     return call
 
 
-def _install(names: dict[str, Any]) -> None:
-    wide_numpy.watch.append(_check)
-    view = wide_numpy.view_of(np)
+def _install(view: Any, names: dict[str, Any]) -> None:
     for holder in (vars(view), names):  # the script may have fetched a ufunc already
         for name, each in list(holder.items()):
             if type(each) is np.ufunc and getattr(np, own := each.__name__, None) is each:

@@ -89,7 +89,7 @@ def _seen(name: str, real: Any) -> Any:
     if name in ("seterr", "errstate"):
         from .float_errors import watching
 
-        return Function(real, watching(real))
+        return Function(real, watching(real, watch, view_of(np)))
     if isinstance(real, np.ufunc):
         is_whole = any(types[-1] == "l" for types in real.types)
         return Ufunc(real, _applying(real, real.nin)) if is_whole or watch else real
