@@ -161,6 +161,7 @@ const (
 	UnlinkedImport       Kind = "UnlinkedImport"
 	UnreadableFile       Kind = "UnreadableFile"
 	UnsafeEnclave        Kind = "UnsafeEnclave"
+	UnsentFiles          Kind = "UnsentFiles"
 	UnsupportedMachine   Kind = "UnsupportedMachine"
 	UnsupportedOperator  Kind = "UnsupportedOperator"
 	UnusedDependency     Kind = "UnusedDependency"
@@ -333,6 +334,7 @@ var families = map[Kind]Kind{
 	UnlinkedImport:       UserError,
 	UnreadableFile:       UserError,
 	UnsafeEnclave:        EvidenceRefused,
+	UnsentFiles:          UserError,
 	UnsupportedMachine:   WorldError,
 	UnsupportedOperator:  UserError,
 	UnusedDependency:     UserError,

@@ -24,7 +24,7 @@ from quorate.model.workspace import FILES_MAX
 TEXTS_MAX = 20_000
 NOTES = {
     "random": "it drew random numbers, and the same command draws the same ones; --seed N draws others",
-    "narrow": "this runtime has 32 bits; the script's own whole numbers have 64, but those inside a library may overflow",
+    "narrow": "this runtime has 32 bits; your own whole numbers have 64, but those inside a library may overflow",
 }
 
 

@@ -806,6 +806,7 @@ export const DESCRIBED: unknown = {
   "OwnerShape": {"status":422,"exit_code":123},
   "OwnerRange": {"status":422,"exit_code":124},
   "RevealingPlan": {"status":422,"exit_code":125},
+  "UnsentFiles": {"status":422,"exit_code":192},
   "NotProvable": {"status":422,"exit_code":193},
   "CannotRunHere": {"status":422,"exit_code":194},
   "NoSuchFunction": {"status":422,"exit_code":195},

@@ -141,6 +141,7 @@ export class UnknownReservation extends UserError { override name = "UnknownRese
 export class UnknownTicketKey extends UserError { override name = "UnknownTicketKey"; }
 export class UnlinkedImport extends UserError { override name = "UnlinkedImport"; }
 export class UnreadableFile extends UserError { override name = "UnreadableFile"; }
+export class UnsentFiles extends UserError { override name = "UnsentFiles"; }
 export class UnsupportedMachine extends WorldError { override name = "UnsupportedMachine"; }
 export class UnsupportedOperator extends UserError { override name = "UnsupportedOperator"; }
 export class UnusedDependency extends UserError { override name = "UnusedDependency"; }
