@@ -59,7 +59,11 @@ CASES = [
     ("AboveCap", (*ANSWER, "--memory-mib", "5000"), ("memory-mib: ", " MiB, the cap", "fix: ")),
     ("AboveCap", (*ANSWER, "--fuel", str(10**16)), ("fuel", "limit: ")),
     ("AboveCap", (*ANSWER, "--run-seconds", "100000"), ("run-seconds", "limit: ")),
-    ("ContradictoryOptions", (*ANSWER, "--proof", "trust", "--replication", "3"), ("--replication cannot be used with --proof trust", "fix: ")),
+    (
+        "ContradictoryOptions",
+        (*ANSWER, "--proof", "trust", "--replication", "3"),
+        ("--replication cannot be used with --proof trust", "fix: "),
+    ),
     ("ContradictoryOptions", (*ANSWER, "--tier", "light", "--memory-mib", "64"), ("memory", "limit: ")),
     ("ContradictoryOptions", (*ANSWER, "--arg", "word"), ("arguments: ",)),
     ("InvalidField", (*ANSWER, "--cpu-cores", "0"), ("cpu-cores: ", "limit: ", "fix: ")),

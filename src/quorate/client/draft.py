@@ -21,6 +21,7 @@ from quorate.model import job as model
 from quorate.model.buying import Buy
 from quorate.model.call import ContractCall
 from quorate.model.cause import UNLABELLED, Cause, JobLabels, require_labels
+from quorate.model.codec import decode, encode
 from quorate.model.dataset import DataUse
 from quorate.model.demands import Demands, Proof, Timeouts
 from quorate.model.listing import checked_name
@@ -28,6 +29,7 @@ from quorate.model.program import Program
 from quorate.model.resources import Resources
 from quorate.model.split import SplitTerms
 from quorate.model.units import AMOUNT_MAX, Digest, Fuel, MicroCredits, Millis
+from quorate.model.workspace import RunInput
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import tier_named
 from quorate.verify.methods import method_of
@@ -212,5 +214,15 @@ class Draft:
         rest["program"] = self.variants[0].program
         limits = msgspec.structs.asdict(self.limits)
         rest["limits"] = {name: amount for name, amount in limits.items() if name not in self.left_open}
-        given = rest.pop("split").fingerprint if self.split else blob_digest(self.input)
+        given = rest.pop("split").fingerprint if self.split else blob_digest(self._own_input())
+        rest |= {"seed": self.origin.seed} if self.origin and self.origin.seed else {}
         return digest("draft", msgspec.json.encode(rest, order="deterministic"), given)
+
+    def _own_input(self) -> bytes:
+        """The input without a script's starter, which changes with each release and with the times of the files."""
+        if not (self.origin and self.origin.script):
+            return self.input
+        given = decode(self.input, RunInput)
+        files = tuple(file for file in given.workspace.files if file.path != given.workspace.name)
+        workspace = msgspec.structs.replace(given.workspace, name=self.origin.script, files=files)
+        return encode(msgspec.structs.replace(given, workspace=workspace))

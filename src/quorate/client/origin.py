@@ -23,6 +23,7 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     script_folder: bytes = b""
     climbs: bool = False
     skips_missing: bool = False
+    seed: str = ""
 
 
 class Unsent(NamedTuple):

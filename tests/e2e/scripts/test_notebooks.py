@@ -102,3 +102,15 @@ def test_what_cannot_run_is_refused_with_its_cell(content, said) -> None:
 
 def test_a_cell_may_await() -> None:
     assert ran("async def five(): return 5", "await five()")[2][1][0].data == {"text/plain": "5"}
+
+
+def test_a_value_is_written_as_in_jupyter() -> None:
+    _, _, outputs = ran("type(1), {3, -1}, (type(None),)", "{'a': ['x' * 40, 'y' * 40]}", "a = [1]; a.append(a); a[:1]")
+    long = f"{{'a': ['{'x' * 40}',\n  '{'y' * 40}']}}"
+    assert [cell[0].data["text/plain"] for cell in outputs] == ["(int, {-1, 3}, (NoneType,))", long, "[1]"]
+
+
+def test_a_shown_figure_is_cropped_like_one_that_is_left_open() -> None:
+    drawing = "import matplotlib.pyplot as plt\nplt.figure(figsize=(2, 2)); plt.plot([1, 2]);"
+    _, _, (left, shown) = ran(drawing, drawing + "plt.show()", runtime="python")
+    assert left[0].data["image/png"] == shown[0].data["image/png"]

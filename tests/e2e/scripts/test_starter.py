@@ -3,6 +3,8 @@
 import pytest
 from tests.support.scripts import output_of, run_script, write
 
+from quorate.client.drafting.run import RunRequest, builder_of
+
 both = pytest.mark.parametrize("runtime", ["python-small", "python"])
 
 
@@ -20,3 +22,23 @@ def test_a_traceback_has_only_the_frames_of_the_script(runtime):
     element, log = run_script("job.py", runtime)
     assert element.exit_code == 1
     assert [line.split('"')[1] for line in log.splitlines() if line.startswith("  File")] == ["job.py", "job.py"]
+
+
+def test_a_missing_module_gets_no_advice_on_virtual_environments():
+    write({"job.py": "import json.absent"})
+    assert run_script("job.py", "python")[1].endswith("No module named 'json.absent'\n")
+
+
+def test_numbers_that_follow_from_32_bits_get_a_note():
+    notes = []
+    output_of("class A:\n    def __hash__(self): return hash(1)\nprint(hash(1.5))", note=notes.append)
+    assert [note.partition(", so")[0] for note in notes] == ["job.py, line 3: this runtime has 32 bits"]
+
+
+def test_a_key_names_the_same_job_in_any_zone_but_not_with_another_seed(monkeypatch):
+    def fingerprint(zone, **request):
+        monkeypatch.setenv("TZ", zone)
+        return builder_of(RunRequest(program="job.py", **request)).build().fingerprint
+
+    write({"job.py": "import time"})
+    assert fingerprint("UTC") == fingerprint("Asia/Tokyo") != fingerprint("UTC", seed=0)

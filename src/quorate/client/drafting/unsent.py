@@ -40,6 +40,7 @@ def origin_of(request: RunRequest, workspace: Workspace, script: str, read_ns: i
         script=script,
         script_folder=os.fsencode(Path(request.program).resolve().parent),
         climbs=bool(re.search(rb"parent\.parent|parents\[|dirname\(.*dirname\(", source)),
+        seed="" if request.seed is None else str(request.seed),
         skips_missing=request.needed == "skip",
     )
 

@@ -53,6 +53,8 @@ def start(settings: "dict[str, Any]") -> None:
     except SystemExit:
         raise
     except BaseException as fault:
+        if isinstance(fault, ModuleNotFoundError):
+            fault.name = "sys"  # or Python 3.15 would advise a virtual environment
         sys.excepthook(type(fault), fault, without_own_frames(fault))
         sys.exit(1)
 

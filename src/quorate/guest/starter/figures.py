@@ -6,6 +6,8 @@ import posix
 
 from . import FOLDER
 
+bbox: "str | None" = None
+"""What a picture shows of its figure, in matplotlib's words. A notebook crops it."""
 _shown: list[bytes] = []
 
 

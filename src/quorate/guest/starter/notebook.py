@@ -45,6 +45,7 @@ def main(text: str, *sources: str) -> None:
     vars(builtins)["display"] = notebook_display.display
     if any("IPython" in source for source in sources):
         notebook_display.stand_in_for_ipython()
+    figures.bbox = "tight"
     figures.deliver = lambda png: notebook_display.display(notebook_display.Image(png))
     sys.stdout, sys.stderr = _Stream("stdout"), _Stream("stderr")
     try:

@@ -20,6 +20,8 @@ _FORMS = {
 }
 _ADDRESS = re.compile(r" at 0x[0-9a-f]+(?=>)")
 """Providers need not agree on it."""
+_BRACKETS = {list: "[]", tuple: "()", set: "{}", dict: "{}"}
+_WIDTH = 79
 _clears_soon = False
 
 
@@ -48,7 +50,7 @@ def clear_output(wait: bool = False) -> None:
 
 def output_of(value: Any) -> dict[str, Any]:
     """The forms that a value offers."""
-    data = {"text/plain": _ADDRESS.sub("", repr(value))}
+    data = {"text/plain": _ADDRESS.sub("", _plain(value))}
     for name, media in _FORMS.items():
         data[media] = _offered(value, f"_repr_{name}_")
     data |= _offered(value, "_repr_mimebundle_", include=None, exclude=None) or {}
@@ -56,6 +58,31 @@ def output_of(value: Any) -> dict[str, Any]:
         value.savefig(file := io.BytesIO(), format="png", bbox_inches="tight")
         return _output({"text/plain": data["text/plain"], "image/png": file.getvalue()})
     return _output(data)
+
+
+def _plain(value: Any, indent: int = 0, above: tuple[int, ...] = ()) -> str:
+    """As Jupyter writes it: a class by its name, a set in order, and a long collection with an item on each line."""
+    kind, inner = type(value), (*above, id(value))
+    if isinstance(value, type) and type(value).__repr__ is type.__repr__:
+        return f"{value.__module__}.{value.__qualname__}".removeprefix("builtins.")
+    if kind not in _BRACKETS or not value or id(value) in above:
+        return repr(value)
+    if kind is dict:
+        items = [f"{_plain(key)}: {_plain(each, indent + 1, inner)}" for key, each in value.items()]
+    else:
+        items = [_plain(each, indent + 1, inner) for each in (_in_order(value) if kind is set else value)]
+    first, last = _BRACKETS[kind][0], _BRACKETS[kind][1]
+    text = ", ".join(items) + "," * (kind is tuple and len(items) == 1)
+    if items[1:] and ("\n" in text or indent + len(text) + 2 > _WIDTH):
+        text = (",\n" + " " * (indent + 1)).join(items)
+    return first + text + last
+
+
+def _in_order(items: set[Any]) -> list[Any]:
+    try:
+        return sorted(items)
+    except TypeError:
+        return sorted(items, key=str)
 
 
 def _offered(value: Any, method: str, **keywords: Any) -> Any:

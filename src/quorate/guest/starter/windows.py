@@ -95,7 +95,7 @@ class Window(FigureManagerBase):
 
     def _png(self) -> bytes:
         file = io.BytesIO()
-        with matplotlib.rc_context({"savefig.bbox": None}):
+        with matplotlib.rc_context({"savefig.bbox": figures.bbox}):
             self.canvas.print_figure(file, format="png", dpi="figure", facecolor="auto", edgecolor="auto")
         return file.getvalue()
 

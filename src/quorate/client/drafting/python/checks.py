@@ -13,6 +13,7 @@ from quorate.client.drafting.python.reading import PythonFile, Reach
 from quorate.errors import BadScript, MissingPackage, UserError
 
 _JPEG_NAME = re.compile(r"(?i)(.*\.)?jpe?g")
+_OF_32_BITS = ("hash", "sys.getsizeof", "struct.calcsize")
 
 
 class ScriptFault(NamedTuple):
@@ -45,6 +46,8 @@ def problems_in(file: PythonFile, reach: Reach, sent: Iterable[str], is_alone: b
             yield ScriptFault(Reach.SURELY, BadScript(what, field=place, fix="add --privacy shares"))
     has_jpeg = any(map(_JPEG_NAME.fullmatch, sent))
     has_pillow = any(name.startswith(("PIL", "matplotlib")) for name, _ in file.imports(""))
+    methods = (node for node in file.reach if isinstance(node, ast.FunctionDef) and node.name == "__hash__")
+    unseen = {node for method in methods for node in ast.walk(method)}
     for call in sorted((node for node in file.reach if isinstance(node, ast.Call)), key=lambda node: node.lineno):
         name, surely = file.dotted(call.func), min(reach, file.reach[call])
         obstacle = obstacle_named(name, obstacles)
@@ -54,6 +57,9 @@ def problems_in(file: PythonFile, reach: Reach, sent: Iterable[str], is_alone: b
                 obstacle = JPEG
             elif has_jpeg and name.endswith("open") and not any(texts):
                 obstacle, surely = JPEG, min(surely, Reach.PERHAPS)
+        if name in _OF_32_BITS and call not in unseen:
+            what = f"this runtime has 32 bits, so {name}() gives other numbers than on your machine"
+            yield ScriptFault(Reach.PERHAPS, BadScript(what, field=f"{file.path}, line {call.lineno}"))
         if obstacle:
             place = f"{file.path}, line {call.lineno}"
             yield ScriptFault(surely, BadScript(obstacle.what, field=place, fix=obstacle.instead))

@@ -47,7 +47,7 @@ def settled(
         needs.require_uploads()
         return request, Sieve()
     found = list(needs.found())
-    request = with_needs(needs.request, script.function or script.path, found)
+    request = with_needs(needs.request, script.function or script.module or script.path, found)
     folders = needs.folders | (set() if request.needed == "skip" else needs.listed_folders)
     named = {os.path.abspath(placed(each)[1]) for each in request.files} if needs.sieve.left_out else set()
     left_out = [name for name in needs.sieve.left_out if os.path.abspath(name) not in named]
@@ -58,7 +58,7 @@ class _Needs:
     def __init__(self, request: RunRequest, script: Script, own: Mapping[str, bytes], in_data: Sequence[str]) -> None:
         self.request, self.folders, self.sieve = request, set[str](), Sieve()
         self.listed_folders = set[str]()
-        self._script, self._name = script, script.function or script.path
+        self._script, self._name = script, script.function or script.module or script.path
         self._given = listed(request.files, request.folders, walked := Sieve())
         self._sources = {file.path: file.source for file in self._given}
         self._has = {*self._sources, *own, *in_data}

@@ -187,7 +187,7 @@ class OwnModules:
             elif isinstance(node, ast.Assign | ast.AugAssign):
                 target = node.targets[0] if isinstance(node, ast.Assign) else node.target
                 if file.dotted(target.value if isinstance(target, ast.Subscript) else target) == "sys.path":
-                    lists = [part for part in ast.walk(node.value) if isinstance(part, ast.List)]
+                    lists: list[ast.expr] = [part for part in ast.walk(node.value) if isinstance(part, ast.List)]
                     added = [text for one in lists or [node.value] for text in names.values(one)]
                     self._add_roots(added, isinstance(node, ast.Assign))
 

@@ -13,7 +13,8 @@ from quorate.client.drafting.files import Named, placed
 from quorate.client.drafting.python.checks import ImportedModule, ScriptFault, problems_in
 from quorate.client.drafting.python.own_folders import Layout, advice_on_own, layout_of
 from quorate.client.drafting.python.own_modules import OwnModule, OwnModules
-from quorate.client.drafting.python.packages.choice import Importer, editable_places, packages_for
+from quorate.client.drafting.python.packages.choice import editable_places, packages_for
+from quorate.client.drafting.python.packages.importer import Importer
 from quorate.client.drafting.python.reading import PythonFile, Reach, syntax_of
 from quorate.client.drafting.sources import content_of
 from quorate.errors import BadScript

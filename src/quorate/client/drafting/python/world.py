@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
-from typing import Protocol
 
-from quorate.client.drafting.files import Named, listed
+from quorate.client.drafting.files import listed
 from quorate.client.drafting.python.time_zone import zone_of
+from quorate.client.drafting.request import RunRequest
 from quorate.errors import BadScript, InvalidField
 from quorate.model.workspace import PACKAGES, RunFile
 
@@ -31,28 +31,7 @@ _ZONE_OF_C = {
 """These ask the C library, which knows only UTC in WebAssembly."""
 
 
-class Request(Protocol):
-    """What counts here of a RunRequest."""
-
-    @property
-    def program(self) -> str | os.PathLike[str]: ...
-    @property
-    def files(self) -> Sequence[Named]: ...
-    @property
-    def folders(self) -> Sequence[Named]: ...
-    @property
-    def environment(self) -> Mapping[str, str]: ...
-    @property
-    def public(self) -> bool: ...
-    @property
-    def anonymous(self) -> bool: ...
-    @property
-    def seed(self) -> int | None: ...
-    @property
-    def note(self) -> Callable[[str], None]: ...
-
-
-def world_parts(request: Request, script: str, files: Iterable[RunFile]) -> dict[str, object]:
+def world_parts(request: RunRequest, script: str, files: Iterable[RunFile]) -> dict[str, object]:
     """`files` are those of the job, and `script` is the path of one. Raises a UserError."""
     contents = {file.path: file.content for file in files}
     code = b"\n".join(content for path, content in contents.items() if path == script or _is_own_code(path))
@@ -75,7 +54,7 @@ def _is_own_code(path: str) -> bool:
     return path.endswith(".value" if path.startswith(PACKAGES) else (".py", ".ipynb"))
 
 
-def _zone(request: Request, code: bytes, is_secret: bool) -> dict[str, object]:
+def _zone(request: RunRequest, code: bytes, is_secret: bool) -> dict[str, object]:
     given = request.environment.get("TZ")
     if given is None and is_secret:
         return {"zone": None}  # also in UTC, which would tell something too
@@ -94,7 +73,7 @@ def _zone(request: Request, code: bytes, is_secret: bool) -> dict[str, object]:
     return {"zone": tuple(zone)}
 
 
-def _times_of_change(request: Request, contents: Mapping[str, bytes]) -> Iterator[tuple[str, int]]:
+def _times_of_change(request: RunRequest, contents: Mapping[str, bytes]) -> Iterator[tuple[str, int]]:
     """Of the user's files, and of the folders that they lie in."""
     sources = {file.path: file.source for file in listed(request.files, request.folders)}
     beside = Path(request.program).parent
