@@ -111,7 +111,7 @@ async def hand_out(
         facts |= _shown_proof(found.proved, output)
     plaintext = stdout_of(parts)
     # The files come first, because a reader such as `head` may end this command.
-    saved = save_files(files_of(parts), where.folder, record.right_to_replace)
+    saved = save_files(files_of(parts), where.folder, record.right_to_replace, record.is_expected)
     if where.stdout is not None:
         write_whole(where.stdout, plaintext, secret=True)
     if output.json:

@@ -132,7 +132,7 @@ def stand_in(draft: Draft, where: Destination, output: OutputOptions, live: Pass
     if draft.output_media == CALL_OUTCOME:
         parts, facts, trap = shown_call(parts[0], with_notes=not output.json)
         error = trap or error
-    saved = save_files(files_of(parts), where.folder, record.right_to_replace)
+    saved = save_files(files_of(parts), where.folder, record.right_to_replace, record.is_expected)
     if where.stdout is not None:
         write_whole(where.stdout, stdout_of(parts), secret=True)
     if output.json:

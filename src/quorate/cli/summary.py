@@ -8,6 +8,7 @@ There are never more than ten. Everything else is in `explain` and in the receip
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
@@ -167,6 +168,8 @@ def files_parts(saved: Sequence[SavedFile]) -> list[str]:
         if files := [file for file in saved if file.how == how]:
             places, paths = _some([str(file.place) for file in files]), _some([file.path for file in files])
             parts.append(form.format(files="files" if len(files) > 1 else "file", places=places, paths=paths))
+    if any(re.match(r"outside/\d+/", file.path) for file in saved):
+        parts.append("outside/N/ has what it wrote N folders above this one")
     if backups := [str(file.backup) for file in saved if file.backup]:
         parts.append(f"kept what was there as {_some(backups)}, since the job did not have it")
     return parts

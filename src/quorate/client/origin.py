@@ -7,21 +7,26 @@ from typing import NamedTuple, TypeAlias
 
 import msgspec
 
+from quorate.client.job_paths import JobFolders
+
 ORIGIN_BYTES_MAX = 2**25
 
 
 class Origin(msgspec.Struct, frozen=True, kw_only=True):
     """`folder` is the working folder; a job from uploads has none. `sent` has the paths of the job's files, which were
-    read after `read_ns`; those in `renamed` came from another place. The rest is for a script: its name, its folder,
-    whether it names the folder above that, and whether it is to run without the files that were not sent."""
+    read after `read_ns`; those in `renamed` came from another place. The user was told what is `left_out`. The rest is
+    for a script: its name; its folder, if that is elsewhere and it asks for it; its folders in the job; patterns for
+    what it `writes` outside; and whether it is to run without the files that were not sent."""
 
     folder: bytes
     sent: tuple[str, ...]
     read_ns: int
     renamed: tuple[str, ...] = ()
+    left_out: tuple[str, ...] = ()
     script: str = ""
     script_folder: bytes = b""
-    climbs: bool = False
+    job: JobFolders = JobFolders()
+    writes: tuple[str, ...] = ()
     skips_missing: bool = False
     seed: str = ""
 

@@ -11,10 +11,12 @@ import os
 import re
 import tempfile
 from collections.abc import Callable, Mapping
+from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import Literal, NamedTuple, TypeAlias
 
+from quorate.client.job_paths import name_of
 from quorate.errors import DISK_FULL_CODES, DiskFull, InvalidField
 from quorate.model.workspace import FILES_MAX, require_paths
 
@@ -25,7 +27,7 @@ _RUN_UNASKED = re.compile(
     r"|(^|/)(HEAD|(GNUm|m|M)akefile|(Cargo|pyproject)\.toml|rust-toolchain(\.toml)?|go\.(mod|work)|package\.json)$"
 )
 """Hidden files, modules, and the files of build tools. With a `HEAD`, git takes any folder for a repository."""
-Right: TypeAlias = Literal["yes", "no", "unknown"]
+MayReplace: TypeAlias = Literal["yes", "no", "unknown"]
 """Whether a file may replace another. If nobody knows, it does, and the other one is kept under a new name."""
 
 
@@ -42,25 +44,41 @@ class SavedFile(NamedTuple):
 
 
 def save_files(
-    files: Mapping[str, bytes], out: Path | None = None, right: Callable[[str, Path], Right] = lambda path, place: "yes"
+    files: Mapping[str, bytes],
+    out: Path | None = None,
+    right: Callable[[str, Path], MayReplace] = lambda path, place: "yes",
+    is_expected: Callable[[str], bool] = lambda path: False,
 ) -> list[SavedFile]:
     """Writes the files, each completely or not at all, for the user's eyes only. In `out` they replace older files,
-    if they have the `right`. Without `out` they go to the current folder, where nothing is replaced. Raises DiskFull or
-    InvalidField."""
+    if they have the `right`. Without `out` they go to the current folder, where nothing is replaced. A file from above
+    the working folder goes there only if it `is_expected`, and else into `outside/`. Raises a UserError."""
     require_paths(sorted(files), "result")
     _require_few_folders(files)
     try:
         guarded = out is None or _is_worked_in(out)
-        saved = [_planned(path, files, out, guarded, right) for path in sorted(files)]
+        paths = {_name(path, out, is_expected): path for path in sorted(files)}
+        if len(paths) < len(files):
+            raise InvalidField("two of its files have one name", field="result", fix="let the program rename one")
+        named = {name: files[path] for name, path in paths.items()}
+        saved = [_planned(name, named, out, guarded, partial(right, path)) for name, path in paths.items()]
         for file in saved:
-            if file.how != "withheld" and not _holds(file.place, files[file.path]):
-                _write(file.place, files[file.path], file.backup)
+            if file.how != "withheld" and not _holds(file.place, named[file.path]):
+                _write(file.place, named[file.path], file.backup)
     except OSError as fault:
         what = f"{fault.filename or out or '.'}: {fault.strerror}"
         if fault.errno in DISK_FULL_CODES:
             raise DiskFull(what, field="out", fix="free some space, then: quorate result") from None
         raise _in_the_way(what) from None
     return saved
+
+
+def _name(path: str, out: Path | None, is_expected: Callable[[str], bool]) -> str:
+    """The program may be a stranger's, so nothing lands in a folder of the system."""
+    if not (name := name_of(path)).startswith(".."):
+        return name
+    above = Path(os.path.abspath("../" * Path(name).parts.count("..")))
+    is_near = len(above.parts) > 2 and os.path.realpath(out or ".") == os.getcwd()
+    return name if is_near and is_expected(path) else path.removeprefix(".")
 
 
 def _require_few_folders(files: Mapping[str, bytes]) -> None:
@@ -79,11 +97,11 @@ def _is_worked_in(out: Path) -> bool:
 
 
 def _planned(
-    path: str, files: Mapping[str, bytes], out: Path | None, guarded: bool, right: Callable[[str, Path], Right]
+    path: str, files: Mapping[str, bytes], out: Path | None, guarded: bool, right: Callable[[Path], MayReplace]
 ) -> SavedFile:
     root, inner = out or Path(), Path(path)
     place = root / inner
-    if guarded and _RUN_UNASKED.search(path):
+    if guarded and _RUN_UNASKED.search(re.sub(r"^(\.\./)+", "", path)):
         return SavedFile(path, place, "withheld")
     for folder in (root / parent for parent in inner.parents[:-1]):
         if folder.is_symlink() or (folder.exists() and not folder.is_dir()):
@@ -92,7 +110,7 @@ def _planned(
         return SavedFile(path, place, "new")
     if _holds(place, files[path]):
         return SavedFile(path, place, "same")
-    given = "no" if place.is_dir() else right(path, place)
+    given = "no" if place.is_dir() else right(place)
     may = "no" if out is None else given
     if may == "yes":
         return SavedFile(path, place, "replaced")

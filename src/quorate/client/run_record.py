@@ -9,19 +9,22 @@ import re
 import shlex
 import time
 from collections.abc import Iterable, Iterator, Sequence
+from fnmatch import fnmatchcase
 from itertools import islice
 from pathlib import Path
 
-from quorate.client.drafting.needed import OPTIONS_MAX, place_of
+from quorate.client.drafting.needed import OPTIONS_MAX
 from quorate.client.drafting.sieve import Sieve, some
 from quorate.client.elements import Element
+from quorate.client.job_paths import JobFolders, name_of
 from quorate.client.origin import OnUnsent, Origin, Unsent
-from quorate.client.result_files import Right
+from quorate.client.result_files import MayReplace
 from quorate.client.wording.units import printable
 from quorate.errors import UnsentFiles
 from quorate.model.workspace import FILES_MAX
 
 TEXTS_MAX = 20_000
+_DATABASE = b"SQLite format 3\0"
 NOTES = {
     "random": "it drew random numbers, and the same command draws the same ones; --seed N draws others",
     "narrow": "this runtime has 32 bits; your own whole numbers have 64, but those inside a library may overflow",
@@ -34,10 +37,17 @@ class RunRecord:
     def __init__(self, origin: Origin | None, parts: Sequence[Element]) -> None:
         self._origin, self._texts = origin, dict[str, dict[str, None]]()
         self._sent = set(origin.sent) if origin else set()
+        self._sieve = Sieve()
+        # A folder that is gone has most likely been renamed, and the user works in it.
+        self._folder = os.fsdecode(origin.folder) if origin and os.path.isdir(origin.folder) else os.getcwd()
         for record in {part.record: None for part in parts}:
             words = os.fsdecode(record).split("\0", 2 * TEXTS_MAX)[:-1]
             for name, text in zip(words[::2], words[1::2], strict=False):
                 self._texts.setdefault(name, {})[text] = None
+        # SQLite's ATTACH opens a file in C, which leaves no record.
+        made = {path for part in parts for path, content in part.files.items() if content.startswith(_DATABASE)}
+        for name in sorted({*map(name_of, made - self._sent)} - {*self._of("copied")}):
+            self._texts.setdefault("missing", {})[name] = None
 
     def unsent(self) -> list[Unsent]:
         """The files and folders that `python` would have found here, and that the job has not."""
@@ -54,7 +64,7 @@ class RunRecord:
             on_unsent(unsent)
             return
         assert self._origin is not None
-        sources, folder = [each.source for each in unsent], os.fsdecode(self._origin.folder)
+        sources, folder = [each.source for each in unsent], self._folder
         said = f"{self._origin.script} looked for {some(sources)}, which the job did not have"
         kinds = ("--dir" if os.path.isdir(os.path.join(folder, source)) else "--file" for source in sources)
         options = shlex.join(word for pair in zip(kinds, sources[:OPTIONS_MAX], strict=False) for word in pair)
@@ -77,8 +87,16 @@ class RunRecord:
             lines.append(f"it looked for the variable {some(unsent)}, which is set here only; {option} sends it")
         if locales := _locales(self._texts.get("locales", ())):
             lines.append(f"a job has no locale {some(locales)}: numbers, dates and sorting follow the locale C")
-        if removed := [path for path in map(_inner, self._of("removed")) if path in self._sent]:
+        job = self._origin.job if self._origin else JobFolders()
+        if removed := [path for path in map(_inner, self._of("removed")) if job.path_of(path) in self._sent]:
             lines.append(f"it removed or renamed {some(removed)}, in the job only; on this machine that is not done")
+        if left := self._of("left"):
+            lines.append(f"it left {some(left)} in the job: files under /tmp do not come back")
+        told = {os.path.normpath(name) for name in self._origin.left_out} if self._origin else set()
+        if unlisted := sorted({os.path.relpath(name, self._folder) for name in self._sieve.left_out} - told):
+            lines.append(
+                f"it did not see {some(unlisted)}: keys, credentials and folders of tools need --file or --dir"
+            )
         return lines
 
     def as_data(self) -> dict[str, list[str]]:
@@ -88,25 +106,33 @@ class RunRecord:
         """Like `unsent`. Of a job from uploads nobody knows what the user has: then it is all that was not found."""
         if self._origin is None or self._origin.folder or self._origin.skips_missing:
             return [each.source for each in self.unsent()]
-        paths = [_inner(path) for path in self._of("missing") if "matplotlib" not in path and _inner(path)]
+        paths = [_inner(path) for path in self._of("missing") if _inner(path)]
         patterns = [_inner(pattern) for pattern in (*self._of("globbed"), *self._of("listed")) if _inner(pattern)]
         return paths + [pattern for pattern in patterns if not any(Path(path).match(pattern) for path in self._sent)]
 
-    def right_to_replace(self, path: str, place: Path) -> Right:
+    def right_to_replace(self, path: str, place: Path) -> MayReplace:
         """Whether the result's file `path` may replace the user's file at `place`: not if the job would have read it
         here, or if the user has changed it since."""
-        origin = self._origin
-        folder = Path(os.fsdecode(origin.folder)) if origin and origin.folder else Path()
-        if os.path.realpath(folder / path) != os.path.realpath(place):
+        origin, name = self._origin, name_of(path)
+        if os.path.realpath(os.path.join(self._folder, name)) != os.path.realpath(place):
             return "yes"  # a folder for results, which the program does not read
         if origin is None or path in origin.renamed:
             return "unknown"
+        if max(place.lstat().st_mtime_ns, place.lstat().st_ctime_ns) > origin.read_ns:
+            return "no"
         if path in self._sent:
-            return "no" if place.lstat().st_mtime_ns > origin.read_ns else "yes"
-        if not origin.script:
-            return "unknown"
-        was_sought = any(f"{path}/".startswith(_inner(missing) + "/") for missing in self._of("missing"))
-        return "no" if was_sought else "yes"
+            return "yes"
+        sought = [glob.escape(_inner(missing)) for missing in self._of("missing")]
+        sought += [_inner(pattern).replace("**/", "*") for pattern in (*self._of("listed"), *self._of("globbed"))]
+        if any(fnmatchcase(name, each) or fnmatchcase(name, f"{each}/*") for each in sought):
+            return "no"
+        return "yes" if origin.script and not origin.script_folder else "unknown"
+
+    def is_expected(self, path: str) -> bool:
+        """Whether the script's own text, and not only the providers, names this file outside the current folder."""
+        is_here = self._origin is not None and self._origin.folder and self._folder == os.getcwd()
+        patterns = self._origin.writes if self._origin and is_here and not self._origin.script_folder else ()
+        return any(fnmatchcase(path, pattern) for pattern in patterns)
 
     def _of(self, name: str) -> list[str]:
         return [text for text in self._texts.get(name, ()) if text and "\0" not in text]
@@ -116,37 +142,36 @@ class RunRecord:
         patterns += [(pattern, name) for name in ("listed", "globbed") for pattern in self._of(name)]
         for stem in map(glob.escape, self._of("modules")):
             patterns += [(f"{stem}.py", "globbed"), (f"{stem}/**/*.py", "globbed")]
-        folder = os.fsdecode(origin.folder)
         has = {*self._sent, *(str(above) for path in self._sent for above in Path(path).parents)}
-        for root, pattern, kind in ((root, *each) for each in patterns for root in _roots(origin, each[0])):
-            matches = glob.iglob(_inner(pattern), root_dir=root, recursive=True, include_hidden=kind != "globbed")
-            for inner in map(os.path.normpath, matches):
-                source = f"/{inner}" if root == "/" else os.path.relpath(os.path.join(root, inner), folder)
-                path = place_of(source) if root in ("/", folder) else inner
-                if path and path not in has and (kind == "missing" or _would_travel(Path(root), inner)):
-                    yield Unsent(path, source)
+        for recorded, kind in patterns:
+            for root, in_job, pattern in _roots(origin, self._folder, recorded):
+                for inner in glob.iglob(pattern, root_dir=root, recursive=True, include_hidden=kind != "globbed"):
+                    path = origin.job.path_of(os.path.join(in_job, inner))
+                    source = _shown(os.path.normpath(os.path.join(root, inner)), self._folder)
+                    is_missed = bool(name_of(path).strip("./")) and path not in has
+                    if is_missed and (kind == "missing" or self._would_travel(Path(root), os.path.normpath(inner))):
+                        yield Unsent(path, source)
+
+    def _would_travel(self, root: Path, inner: str) -> bool:
+        """Whether `--dir` would send it. A script that lists a folder has not asked for the keys and tools in it."""
+        steps = [root / step for step in (*reversed(Path(inner).parents[:-1]), Path(inner))]
+        return all(self._sieve.passes(step, root, is_folder=step.is_dir()) for step in steps)
 
 
-def _would_travel(root: Path, inner: str) -> bool:
-    """Whether `--dir` would send it. A script that lists a folder has not asked for the keys and tools in it."""
-    steps = [root / step for step in (*reversed(Path(inner).parents[:-1]), Path(inner))]
-    return all(Sieve().passes(step, root, is_folder=step.is_dir()) for step in steps)
+def _roots(origin: Origin, folder: str, recorded: str) -> Iterator[tuple[str, str, str]]:
+    """What a recorded pattern may stand for: a folder here, the same one in the job, and the pattern below it. A script
+    from elsewhere lies in the working folder of its job."""
+    job, pattern = origin.job, _inner(recorded)
+    yield folder, job.folder, pattern
+    if recorded.startswith("/") and origin.script_folder:
+        yield os.fsdecode(origin.script_folder), job.folder, pattern
+    whole, home = os.path.normpath(os.path.join(job.folder, pattern)), os.path.expanduser("~")
+    if job.home != home and whole.startswith(job.home + "/"):
+        yield home, job.home, whole.removeprefix(job.home + "/")
 
 
-def _roots(origin: Origin, pattern: str) -> list[str]:
-    """What the beginning of a path may stand for here. In a job, the working folder is also the root and the folder
-    above itself, and may be the script's folder."""
-    folder = os.fsdecode(origin.folder)
-    if not pattern.startswith("/"):
-        return [folder]
-    roots = [folder]
-    if origin.script_folder and not origin.script_folder.startswith(origin.folder):
-        roots.append(os.fsdecode(origin.script_folder))
-    top, _, rest = _inner(pattern).partition("/")
-    if not glob.has_magic(top):
-        roots += [os.path.dirname(roots[-1])] if origin.climbs else []
-        roots += ["/"] if rest and top != ".." else []
-    return roots
+def _shown(file: str, folder: str) -> str:
+    return file if os.path.commonpath([file, folder]) == "/" != folder else os.path.relpath(file, folder)
 
 
 def _locales(chosen: Iterable[str]) -> list[str]:

@@ -1,6 +1,7 @@
 """A run that looked in vain for a file of this machine is not called done, and destroys no file."""
 
 import os
+import time
 from pathlib import Path
 
 import pytest
@@ -43,9 +44,22 @@ def recorded(source, name="", runtime="python-small", **request):
         ("import sqlite3; sqlite3.connect(name)", "in.txt", ["in.txt"]),
         ("import configparser; configparser.ConfigParser().read(name)", "in.txt", ["in.txt"]),
         ("import glob; glob.glob(name)", "sales/*.csv", ["sales/a.csv"]),
-        ("import pathlib; list(getattr(pathlib.Path(), 'rglob')(name))", "*.txt", ["in.txt", "sales/b.txt"]),
+        (
+            "import pathlib; list(getattr(pathlib.Path(), 'rglob')(name))",
+            "*.txt",
+            ["in.txt", "run2/r.txt", "sales/b.txt"],
+        ),
         ("import os; list(os.walk(name))", "sales", ["sales/a.csv", "sales/b.txt"]),
         ("try: __import__(name)\nexcept ImportError: pass", "steps.clean", ["steps/clean.py"]),
+        ("import os; os.path.exists(name) or os.makedirs(name)", "run2", ["run2"]),
+        ("import glob, os; glob.glob(os.path.abspath(name))", "../*.txt", ["../above.txt"]),
+        ("import pathlib; [(up / name).exists() for up in pathlib.Path.cwd().parents]", "above.txt", ["../above.txt"]),
+        ("try: open(name, 'w')\nexcept OSError: pass", "out/y", ["out"]),
+        (
+            "import sqlite3; sqlite3.connect('').executescript(name)",
+            "attach 'o.db' as o; create table o.t(x)",
+            ["o.db"],
+        ),
         ("import os; os.path.exists(name)", "nowhere.txt", []),
         ("open(name, 'w').write('new'); open(name).read()", "in.txt", []),
         ("import pathlib; pathlib.Path(name).resolve().write_text('new')", "in.txt", []),
@@ -55,7 +69,7 @@ def recorded(source, name="", runtime="python-small", **request):
     ],
 )
 def test_what_python_would_have_found_is_named(runtime, source, name, unsent):
-    write({**HERE, "../above.txt": ""})
+    write({**HERE, "../above.txt": "", "run2/r.txt": "", "o.db": ""})
     record, element, log = recorded(source, name, runtime)
     assert (element.status, log, [each.source for each in record.unsent()]) == ("success", "", unsent)
 
@@ -135,6 +149,34 @@ def test_out_keeps_a_file_that_the_user_changed_while_the_job_ran():
     os.utime("history.csv", (2**32, 2**32))
     assert [(file.how, file.place.read_text()) for file in save()] == [("beside", "old\nnew\n")]
     assert Path("history.csv").read_text() == "edited\n"
+
+
+def test_out_keeps_a_file_that_the_script_would_have_seen_in_a_listing():
+    saved_here("import os; os.listdir(); open(name, 'w').write('new')", needed="skip")[1]()
+    assert Path("history.csv").read_text() == "old\n"
+
+
+def test_out_keeps_an_unsent_file_that_was_put_there_while_the_job_ran():
+    write({"other.csv": "mine"})
+    _, save = saved_here("open(name, 'w').write('new')")
+    time.sleep(0.02)  # the clock of a file system moves in steps
+    os.rename("other.csv", "history.csv")
+    assert ([file.how for file in save()], Path("history.csv").read_text()) == (["beside"], "mine")
+
+
+def test_the_guards_follow_a_folder_that_was_renamed():
+    write({"history.csv": "old\n"})
+    record, element, _ = recorded("open(name, 'a').write('new')", "history.csv")
+    os.rename("../work", "../moved")
+    record = RunRecord(record._origin, [element])
+    assert [each.source for each in record.unsent()] == ["history.csv"]
+    assert record.right_to_replace("history.csv", Path("history.csv")) == "no"
+
+
+def test_files_of_keys_that_a_pattern_would_have_found_are_told():
+    write({"d/passwords.txt": "2"})
+    record = recorded("import glob; glob.glob(name)", "d/*.txt")[0]
+    assert (record.unsent(), ["did not see d/passwords.txt" in line for line in record.notes()]) == ([], [True])
 
 
 def test_out_keeps_a_copy_if_nobody_knows_what_the_program_read():

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from tests.support.runtimes import runtimes_visible
-from tests.support.scripts import output_of, run_script, write
+from tests.support.scripts import output_of, write
 
 import quorate
 from quorate.client.drafting.files import listed
@@ -47,14 +47,10 @@ def test_numpy_and_pandas_open_outside_files():
     assert output_of(source, "python", files=["../n.txt"]) == "3.0 (1, 1)\n"
 
 
-def test_an_outside_file_that_is_named_needs_no_question_and_cannot_be_changed():
+def test_an_outside_file_that_is_named_needs_no_question():
     write({"../far.csv": "far"})
     source = "import os\nprint(open('../far.csv').read(), os.listdir())\n"
     assert output_of(source, files=["../far.csv"]) == "far ['job.py']\n"
-    write({"job.py": source + "open('../far.csv', 'ra'[len(os.listdir())])"})
-    element, log = run_script("job.py", files=["../far.csv"])
-    assert element.exit_code == 1
-    assert "a job cannot change a file outside its working folder" in log
 
 
 def test_a_folder_keeps_its_secrets_and_tools_here_unless_they_are_read_or_named():

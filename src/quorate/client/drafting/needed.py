@@ -19,13 +19,11 @@ from quorate.client.drafting.sieve import is_secret, some
 from quorate.client.file_words import file_size, plural
 from quorate.errors import TooLarge, UnsentFiles
 from quorate.model.job import INPUT_BYTES_MAX
-from quorate.model.workspace import FILES_MAX, RESERVED_NAMES
+from quorate.model.workspace import FILES_MAX
 
 if TYPE_CHECKING:
     from quorate.client.drafting.request import RunRequest
 
-OUTSIDE = ".outside/"
-"""Files travel in this folder if the script calls them by a name that no job has. The starter leads it there."""
 OPTIONS_MAX = 8
 
 
@@ -43,26 +41,13 @@ class Need(NamedTuple):
     """Options with the same effect that are easier to type."""
 
 
-def place_of(name: str) -> str:
-    """The path in the job for what a script calls `name`."""
-    name = posixpath.normpath(name)
-    first, _, rest = name.partition("/")
-    if first == "..":
-        return OUTSIDE + "/".join("up" if part == ".." else part for part in name.split("/"))
-    if first in ("", "~"):
-        return (OUTSIDE + ("home/" if first else "root/") + rest.lstrip("/")).rstrip("/")
-    if first in RESERVED_NAMES:
-        return f"{OUTSIDE}root/{name}"
-    return "" if name == "." else name
-
-
 def with_needs(request: RunRequest, script_name: str, needs: Sequence[Need]) -> RunRequest:
     """After a no, the request has `needed="skip"`. Raises UnsentFiles with what to type, or TooLarge."""
     if not needs or request.needed == "skip":
         return request
     _require_room(script_name, needs)
     is_allowed = request.needed == "send" or not request.readers
-    doubtful = [need for need in needs if not is_allowed or _doubt(need)]
+    doubtful = [need for need in needs if not is_allowed or _doubt(need) or (request.public and _warning(need))]
     if doubtful and request.ask is None:
         raise _unsent(request, script_name, needs, doubtful)
     if doubtful and request.ask is not None:

@@ -20,20 +20,20 @@ import msgspec
 
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.files import gathered, listed, placed
-from quorate.client.drafting.needed import OUTSIDE, place_of
 from quorate.client.drafting.programs import is_command
 from quorate.client.drafting.python.file_needs import settled
 from quorate.client.drafting.python.script import Script, packed_script
 from quorate.client.drafting.python.starter import STARTER, Start, starter_file
 from quorate.client.drafting.python.starting import is_python, script_of, start_of
-from quorate.client.drafting.python.world import world_parts
+from quorate.client.drafting.python.working_folder import folders_for, usual_folders
+from quorate.client.drafting.python.world import own_code, world_parts
 from quorate.client.drafting.request import RunRequest as RunRequest
 from quorate.client.drafting.sieve import Sieve
 from quorate.client.drafting.sources import module_of
 from quorate.client.drafting.toolchains import built
 from quorate.client.drafting.unsent import origin_of, send_unsent
+from quorate.client.job_paths import JobFolders
 from quorate.client.keyring import keyring_of
-from quorate.client.origin import Origin
 from quorate.errors import ContradictoryOptions, InvalidField, NotWasm
 from quorate.execute.functions.task import NAME
 from quorate.model.dataset import DataSet
@@ -76,18 +76,22 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
         return model_builder(request, started(request))
     read_ns = time.time_ns()
     runnable = runnable or _runnable(request)
-    data, sieve = _data_sets(request.data), Sieve(keeps_packages=request.container)
+    data, sieve, writes = _data_sets(request.data), Sieve(keeps_packages=request.container), list[str]()
     if runnable.script:
         own = {file.path: file.content for file in runnable.files}
-        request, sieve = settled(request, runnable.script, own, _paths_in(data))
+        request, sieve, writes = settled(request, runnable.script, own, _paths_in(data))
     else:
         refuse_script_options(request.needed, request.seed)
-    builder, workspace = runnable.builder, _workspace(request, runnable, data, sieve)
+    builder, (workspace, job) = runnable.builder, _workspace(request, runnable, data, sieve)
     _note_unsent(request, workspace)
     if not runnable.pure or workspace.files or workspace.environment or workspace.data:
         builder.workspace(workspace, runnable.name)
         script = runnable.start.script if runnable.start else ""
-        origin = _origin(request, workspace, script, read_ns, sieve.folders)
+        origin = origin_of(request, workspace, script, read_ns)
+        sent = (*origin.sent, *filter(None, sieve.folders))
+        origin = msgspec.structs.replace(
+            origin, sent=sent, job=job, writes=tuple(writes), left_out=tuple(sieve.left_out)
+        )
         builder.drafted(origin, partial(send_unsent, request, workspace, script))
     if request.public:
         builder.array(request.inputs)
@@ -156,7 +160,9 @@ def model_builder(request: RunRequest, start: ModelStart) -> Builder:
     return Builder().started_model(start, public=request.public).everyday(request.limits)
 
 
-def _workspace(request: RunRequest, runnable: Runnable, data: tuple[DataSet, ...], sieve: Sieve) -> Workspace:
+def _workspace(
+    request: RunRequest, runnable: Runnable, data: tuple[DataSet, ...], sieve: Sieve
+) -> tuple[Workspace, JobFolders]:
     """A script finds each folder that `sieve` has listed, even if no file lies in it."""
     named = () if runnable.script else _arguments_in_folders(request)
     files = {file.path: file for file in gathered([*request.files, *named], request.folders, sieve)}
@@ -165,26 +171,23 @@ def _workspace(request: RunRequest, runnable: Runnable, data: tuple[DataSet, ...
         if files.setdefault(file.path, file) != file:
             fix = "give it another name: --file NAME=PATH"
             raise InvalidField(f"{file.path} would cover a file of the program", field="file", fix=fix)
+    job = JobFolders()
     if runnable.start:
-        filled = {"", *(os.path.dirname(path) for path in (*files, *_paths_in(data)))}
-        empty = sorted({*sieve.folders} - filled)
-        parts: dict[str, object] = {"folders": empty} if empty else {}
-        parts |= world_parts(request, runnable.start.script, files.values())
-        parts |= {"outside": None} if any(f"{path}/".startswith(OUTSIDE) for path in (*filled, *empty)) else {}
-        files[STARTER] = starter_file(runnable.start, {**parts, **runnable.parts}, files.values())
+        paths, code = [*files, *_paths_in(data)], own_code(runnable.start.script, files.values())
+        job, empty = folders_for(request, code, paths), {*sieve.folders} - {"", *map(os.path.dirname, paths)}
+        defaults = {"HOME": job.home, "MPLCONFIGDIR": "/tmp/.matplotlib"}  # a cache must not come back
+        variables = {name: value for name, value in defaults.items() if name not in request.environment}
+        place = {"folder": job.folder, "home": job.home, "empty": sorted(empty), "environment": variables}
+        parts = {**world_parts(request, code, files.values()), **runnable.parts}
+        files[STARTER] = starter_file(runnable.start, place, parts, files.values())
     environment = tuple(f"{name}={value}" for name, value in sorted(request.environment.items()))
     ordered = tuple(files[path] for path in sorted(files))
     name = STARTER if runnable.start else runnable.name
-    return Workspace(name=name, environment=environment, files=ordered, data=data)
+    return Workspace(name=name, environment=environment, files=ordered, data=data), job
 
 
 def _paths_in(data: Sequence[DataSet]) -> list[str]:
     return [file.path for each in data for file in each.files]
-
-
-def _origin(request: RunRequest, workspace: Workspace, script: str, read_ns: int, folders: Sequence[str]) -> Origin:
-    origin = origin_of(request, workspace, script, read_ns)
-    return msgspec.structs.replace(origin, sent=(*origin.sent, *filter(None, folders)))
 
 
 def _arguments_in_folders(request: RunRequest) -> list[str]:
@@ -201,8 +204,8 @@ def _note_unsent(request: RunRequest, workspace: Workspace) -> None:
     """After `--file *.csv`, all names but the first are arguments, and a sum over the files would be too small."""
     if request.container or request.data or request.is_uploaded:  # the path may be one of the image or of a data set
         return
-    sent = {file.path for file in workspace.files}
-    if unsent := [word for word in request.arguments if os.path.isfile(word) and place_of(word) not in sent]:
+    sent, job = {file.path for file in workspace.files}, usual_folders(request)
+    if unsent := [word for word in request.arguments if os.path.isfile(word) and job.path_of(word) not in sent]:
         request.note(f"the argument {unsent[0]} is no file in the job; each file needs its own --file, or use --dir")
 
 

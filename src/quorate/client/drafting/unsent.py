@@ -9,10 +9,11 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from quorate.client.drafting.files import listed, named_as
+from quorate.client.drafting.files import listed, named_as, placed
 from quorate.client.drafting.needed import Need, with_needs
+from quorate.client.drafting.python.world import own_code
+from quorate.client.job_paths import name_of
 from quorate.client.origin import Origin, Unsent
-from quorate.guest.calling import FUNCTION
 from quorate.model.workspace import PACKAGES, Workspace
 
 if TYPE_CHECKING:
@@ -29,17 +30,18 @@ class RunAgain(Exception):
 def origin_of(request: RunRequest, workspace: Workspace, script: str, read_ns: int) -> Origin:
     """`script` is empty for other programs."""
     own = [file for file in workspace.files if not file.path.startswith(PACKAGES)]
-    elsewhere = [os.fspath(named).partition("=")[0] for named in request.files if not os.path.lexists(named)]
-    elsewhere += [file.path for file in own if not os.path.lexists(file.path)]
-    source = next((file.content for file in own if file.path == script), b"")
+    given = map(placed, request.files)
+    elsewhere = [path for path, source in given if os.path.abspath(source) != os.path.abspath(name_of(path))]
+    elsewhere += [file.path for file in own if not os.path.lexists(name_of(file.path))]
+    beside = Path(request.program).resolve().parent
+    is_apart = not beside.is_relative_to(Path.cwd()) and b"__file__" in own_code(script, own)
     return Origin(
         folder=b"" if request.is_uploaded else os.getcwdb(),
         sent=(*(file.path for file in own), *(file.path for data in workspace.data for file in data.files)),
         read_ns=read_ns,
         renamed=tuple(elsewhere),
         script=script,
-        script_folder=os.fsencode(Path(request.program).resolve().parent),
-        climbs=bool(re.search(rb"parent\.parent|parents\[|dirname\(.*dirname\(", source)),
+        script_folder=os.fsencode(beside) if is_apart else b"",
         seed="" if request.seed is None else str(request.seed),
         skips_missing=request.needed == "skip",
     )
@@ -48,8 +50,8 @@ def origin_of(request: RunRequest, workspace: Workspace, script: str, read_ns: i
 def send_unsent(request: RunRequest, workspace: Workspace, script: str, unsent: Sequence[Unsent]) -> None:
     """Returns if the result may stand. Raises RunAgain, or UnsentFiles if nobody can be asked."""
     sent = {file.path for file in workspace.files}
-    sources = [file.content for file in workspace.files if file.path == script or _is_own_source(file.path)]
-    own_words = b"\n".join([*sources, *map(os.fsencode, (script, *request.arguments))]).decode(errors="replace")
+    texts = [own_code(script, workspace.files), *map(os.fsencode, (script, *request.arguments))]
+    own_words = b"\n".join(texts).decode(errors="replace")
     needs = []
     for each in unsent:
         option, named = "dir" if os.path.isdir(each.source) else "file", named_as(each.path, Path(each.source))
@@ -60,10 +62,6 @@ def send_unsent(request: RunRequest, workspace: Workspace, script: str, unsent: 
     more = with_needs(request, script, needs)
     if (len(more.files), len(more.folders)) != (len(request.files), len(request.folders)):
         raise RunAgain(more)
-
-
-def _is_own_source(path: str) -> bool:
-    return path == PACKAGES + FUNCTION or (path.endswith(".py") and not path.startswith(PACKAGES))
 
 
 def _is_hinted(source: str, own_words: str) -> bool:

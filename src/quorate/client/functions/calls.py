@@ -173,7 +173,7 @@ class FunctionCalls(Generic[R]):
         # Never the current folder unless the user names it: this program imports from there.
         unsaved, fix = sorted(files), 'out="FOLDER"'
         if self._options.out is not None:
-            saved = save_files(files, Path(self._options.out), record.right_to_replace)
+            saved = save_files(files, Path(self._options.out), record.right_to_replace, record.is_expected)
             unsaved = [file.path for file in saved if file.how == "withheld"]
             for file in saved:
                 if file.how == "beside":

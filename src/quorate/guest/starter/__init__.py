@@ -8,7 +8,6 @@ are compiled when they are needed:
     for_NAME.py    an adapter. `adapt(module)` runs when the module NAME is imported; `_` stands for a dot.
 """
 
-import atexit
 import os
 import sys
 
@@ -19,7 +18,7 @@ if TYPE_CHECKING:
 
 PACKAGES = "/tmp/.packages"
 """Where the packages of the job lie while it runs: a script that lists its folder must not find them."""
-FOLDER = os.getcwd()
+FOLDER = "/"
 """The working folder, whose new files come back. The script may leave it."""
 OWN_FILE = "<starter>"
 sources: "dict[str, str]" = {}
@@ -31,15 +30,18 @@ RECORD = ".packages/record"
 
 
 def start(settings: "dict[str, Any]") -> None:
+    global FOLDER
     sources.update(settings["sources"])
     os.remove(sys.argv[0])
     os.rename(os.path.dirname(sys.argv[0]), PACKAGES)
-    sys.argv[0] = settings["script"]
+    sys.argv[0], FOLDER = settings["script"], settings["folder"]
+    sys.meta_path.insert(0, Loader(settings["adapted"]))
+    part("working_folder").enter(settings["home"], settings["empty"])
+    os.environ.update(settings["environment"])
     folders = [os.path.abspath(folder) for folder in settings["folders"]]
     sys.path[:] = dict.fromkeys([*folders, PACKAGES, *(path for path in sys.path if path.startswith("/usr/"))])
-    sys.meta_path.insert(0, Finder(settings["adapted"]))
-    atexit.register(save_record)  # the first to be registered is the last to run
-    os._exit = lambda status, leave=os._exit: save_record() or leave(status)  # type: ignore
+    # A runtime ends so too, after it has closed the script's files and databases.
+    os._exit = lambda status, leave=os._exit: finish() or leave(status)  # type: ignore
     try:
         for name, value in settings["parts"].items():
             part(name).begin(value)
@@ -54,7 +56,8 @@ def start(settings: "dict[str, Any]") -> None:
         raise
     except BaseException as fault:
         if isinstance(fault, ModuleNotFoundError):
-            fault.name = "sys"  # or Python 3.15 would advise a virtual environment
+            flags = {name: getattr(sys.flags, name) for name in dir(sys.flags) if name[0] != "_"}
+            sys.flags = type(sys.implementation)(**flags | {"no_site": 0})  # type: ignore  # or 3.15 advises a venv
         sys.excepthook(type(fault), fault, without_own_frames(fault))
         sys.exit(1)
 
@@ -67,12 +70,13 @@ def run_file(path: str) -> None:
     exec(compile(source, path, "exec", dont_inherit=True), names)
 
 
-def save_record() -> None:
+def finish() -> None:
     pairs = [(name, text) for name, texts in record.items() for text in ([""] if texts is True else texts)]
+    part("lookups").EVENTS.clear()
+    pairs += [("left", path) for path in part("working_folder").leave()[:10]]
     if pairs:
-        path = os.path.join(FOLDER, RECORD)
-        os.makedirs(os.path.dirname(path), exist_ok=True)
-        with open(path, "wb") as file:
+        os.makedirs(os.path.dirname(f"/{RECORD}"), exist_ok=True)
+        with open(f"/{RECORD}", "wb") as file:
             file.write(os.fsencode("".join(f"{name}\0{text}\0" for name, text in pairs)))
 
 
@@ -96,7 +100,7 @@ def without_own_frames(fault: BaseException) -> "TracebackType | None":
     return fault.with_traceback(step).__traceback__
 
 
-class Finder:
+class Loader:
     """Imports the modules of this folder from `sources`, and lets each adapter follow the import of its module."""
 
     def __init__(self, adapted: "list[str]") -> None:

@@ -14,8 +14,10 @@ if TYPE_CHECKING:
     from typing import Any
 
 PATHS_MAX = 5000
-SYSTEM = ("/usr/", "/etc/", "/proc/", "/sys/", "/dev/", "/tmp/", "/var/", "/opt/", "/resume/")
-PASSING_ON = ("genericpath", "posixpath", "os", "pathlib", "glob", "codecs")
+MACHINE = ("/proc/", "/sys/", "/dev/", "/run/", "/resume/", "/.dockerenv/", "/tmp/.")
+SYSTEM = ("/usr/", "/etc/", os.path.expanduser("~/."))
+"""What libraries look for there is their own affair."""
+PASSING_ON = ("genericpath", "posixpath", "os", "pathlib", "glob", "codecs", "configparser", "logging", "_starter")
 """These modules look up paths for their callers."""
 stat = os.stat
 missing: "dict[str, bool]" = record.setdefault("missing", {})
@@ -49,16 +51,25 @@ def placed(path: "Any") -> str:
         text = os.fsdecode(path)
     except TypeError:
         return ""
-    if text.startswith("/"):
-        return "/" + os.path.normpath(text.removeprefix(FOLDER.rstrip("/") + "/").lstrip("/"))
-    return text and os.path.normpath(os.path.join(os.getcwd().removeprefix(FOLDER).lstrip("/"), text))
+    whole = os.path.abspath(text)
+    if not text or f"{whole}/".startswith(MACHINE):
+        return ""
+    name = whole[len(FOLDER) + 1 :] if whole.startswith(FOLDER + "/") else os.path.relpath(whole, FOLDER)
+    return "/" + name if text.startswith("/") else name
+
+
+def is_of_system(place: str) -> bool:
+    name = place.lstrip("/")
+    return (name.startswith("../") or FOLDER == "/") and (
+        os.path.normpath(os.path.join(FOLDER, name)) + "/"
+    ).startswith(SYSTEM)
 
 
 def callers() -> "tuple[str, str, bool]":
     """The modules and functions that passed a call on, the module that made it, and whether that is the user's."""
     frame: Any = sys._getframe(1)
     between = ""
-    while (module := str(frame.f_globals.get("__name__"))).partition(".")[0] in PASSING_ON or module == __name__:
+    while (module := str(frame.f_globals.get("__name__"))).partition(".")[0] in PASSING_ON:
         between, frame = f"{between} {module}:{frame.f_code.co_name}", frame.f_back or frame
         if frame.f_back is None:
             break
@@ -76,7 +87,8 @@ def looked(path: "Any", reads: bool = False) -> None:
     except (OSError, ValueError):
         between, _, is_own = callers()
         only_names = ":realpath" in between or ":resolve" in between
-        if not only_names and (is_own or not f"{place}/".startswith(SYSTEM)):
+        is_own &= ":makedirs" not in between and ":mkdir" not in between
+        if not only_names and (is_own or not is_of_system(place)):
             if len(missing) < PATHS_MAX:
                 missing[place] = missing.get(place) or is_own or reads
             else:
@@ -89,18 +101,25 @@ def written(path: "Any") -> None:
         settled.add(place.lstrip("/"))
         if missing.get(place) is False:
             del missing[place]
+        if "db" in place[-4:] or "sqlite" in place[-8:]:  # any other database of the result was opened by SQLite
+            noted("copied", place.lstrip("/"))
 
 
 def opened(path: "Any", mode: "Any", flags: int) -> None:
     if flags & os.O_TRUNC:
         written(path)
+        if placed(path):
+            looked(os.path.dirname(os.fsdecode(path)))
     else:
         looked(path, reads=True)
         missing.update({folder: True for folder in made_instead if placed(path).startswith(folder + "/")})
 
 
 def made(path: "Any", *_: "Any") -> None:
-    """Whether a folder was there does not matter to a script that makes it, unless it reads there."""
+    """Whether a folder was there does not matter to a script that makes it, unless it reads there, or has asked for
+    a name with a number: it may be looking for the next one that is free."""
+    if missing.get(placed(path)) and any(map(str.isdigit, os.path.basename(placed(path)))):
+        return
     if missing.pop(placed(path), False):
         made_instead.add(placed(path))
     settled.add(placed(path).lstrip("/"))
@@ -127,7 +146,7 @@ def matched(kind: str, folder: "Any", pattern: "Any") -> None:
     """A pattern that is `listed` also matches hidden files."""
     literal = "".join(f"[{letter}]" if letter in "*?[" else letter for letter in os.fsdecode(folder or ""))
     place = placed(os.path.join(literal, os.fsdecode(pattern)))
-    if callers()[2] or not place.startswith(SYSTEM):
+    if callers()[2] or not is_of_system(place):
         noted(kind, place)
 
 
@@ -142,8 +161,8 @@ class LastFinder:
     @staticmethod
     def find_spec(name: str, path: "Any" = None, target: "Any" = None) -> None:
         for folder in sys.path if path is None else path:
-            if not f"{folder}/".startswith(SYSTEM):
-                noted("modules", placed(os.path.join(folder, name.rpartition(".")[2])))
+            if not is_of_system(place := placed(os.path.join(folder, name.rpartition(".")[2]))):
+                noted("modules", place)
 
 
 EVENTS: "dict[str, Any]" = {

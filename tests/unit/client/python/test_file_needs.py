@@ -9,7 +9,7 @@ from tests.support.scripts import write
 from quorate.client.drafting.python.file_needs import settled
 from quorate.client.drafting.python.script import script_at
 from quorate.client.drafting.run import RunRequest, builder_of
-from quorate.errors import BadScript, InvalidField, TooLarge, UnsentFiles
+from quorate.errors import InvalidField, TooLarge, UnsentFiles
 from quorate.model.workspace import FILES_MAX
 
 FILES = ("a.csv", "b.csv", "notes.txt", "set.ini", "shop.db", "sales/jan.csv", "sales/feb.csv", "sales/old/dec.csv")
@@ -132,11 +132,12 @@ def test_no_option_sends_a_file_from_outside_or_keys_that_are_not_named(source, 
         request_for(source, **given)
 
 
-@pytest.mark.parametrize("source", ["open('../far.csv', 'a')", "open('../new.csv', 'w')", "os.chdir('..')"])
-def test_a_change_outside_the_folder_is_refused(source):
-    write({"../far.csv": "1"})
-    with pytest.raises(BadScript, match="start the command in a folder that has that path"):
-        request_for(source)
+@pytest.mark.parametrize("given", [{"needed": "send"}, {"folders": ["."]}])
+def test_a_public_job_gets_a_file_of_keys_only_by_its_name_or_a_yes(given):
+    write({".env": "KEY=1"})
+    with pytest.raises(UnsentFiles, match=r"\.env \[keys or credentials\]"):
+        request_for("open('.env')", public=True, **given)
+    assert request_for("open('.env')", public=True, files=[".env"]).files == [".env"]
 
 
 def test_too_much_is_refused_with_the_way_to_a_data_set():

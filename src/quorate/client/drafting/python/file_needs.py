@@ -5,6 +5,7 @@ It asks only for what the script surely or very probably reads. For the rest, th
 
 from __future__ import annotations
 
+import glob
 import os
 import posixpath
 import re
@@ -15,13 +16,15 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from quorate.client.drafting.files import LocalFile, Named, listed, named_as, placed
-from quorate.client.drafting.needed import OPTIONS_MAX, OUTSIDE, Need, common_name, too_many, with_needs
+from quorate.client.drafting.needed import OPTIONS_MAX, Need, common_name, too_many, with_needs
 from quorate.client.drafting.python.file_calls import ANY, SCRIPT_FOLDER, UNKNOWN, PathUse
 from quorate.client.drafting.python.file_places import Locator, Target, base_after, covers, kind_of, matches
 from quorate.client.drafting.python.rehearsal import Scene, file_uses
 from quorate.client.drafting.python.rehearsed_values import ITEMS_MAX
 from quorate.client.drafting.python.script import Script
+from quorate.client.drafting.python.working_folder import usual_folders
 from quorate.client.drafting.sieve import Sieve, is_secret, some
+from quorate.client.job_paths import OUTSIDE
 from quorate.errors import BadScript, UnsentFiles
 from quorate.guest.calling import FUNCTION
 from quorate.guest.values import unpack
@@ -38,20 +41,20 @@ _FROM_ABOVE = "start the command in a folder that has that path below it, and us
 
 def settled(
     request: RunRequest, script: Script, own: Mapping[str, bytes], in_data: Sequence[str]
-) -> tuple[RunRequest, Sieve]:
+) -> tuple[RunRequest, Sieve, list[str]]:
     """The request with the files that the script needs, and a sieve with the folders that it expects and the files
-    that its patterns do not get. `own` has the files that travel with the script, and `in_data` the paths of the data
-    sets. Raises a UserError."""
+    that its patterns do not get, and what it writes outside. `own` has the files that travel with the script, and
+    `in_data` the paths of the data sets. Raises a UserError."""
     needs = _Needs(request, script, own, in_data)
     if request.is_uploaded:
         needs.require_uploads()
-        return request, Sieve()
+        return request, Sieve(), []
     found = list(needs.found())
     request = with_needs(needs.request, script.function or script.module or script.path, found)
     folders = needs.folders | (set() if request.needed == "skip" else needs.listed_folders)
     named = {os.path.abspath(placed(each)[1]) for each in request.files} if needs.sieve.left_out else set()
     left_out = [name for name in needs.sieve.left_out if os.path.abspath(name) not in named]
-    return request, Sieve(left_out=left_out, folders=sorted(folders))
+    return request, Sieve(left_out=left_out, folders=sorted(folders)), list(needs.outside_writes())
 
 
 class _Needs:
@@ -64,7 +67,7 @@ class _Needs:
         self._has = {*self._sources, *own, *in_data}
         self._has_folders = {*walked.folders, *(top for path in self._has for top in _folders_of(path))}
         self._named = {os.path.abspath(placed(named)[1]): named for named in (*request.files, *request.folders)}
-        self._places = Locator(posixpath.dirname(script.path), script.folder)
+        self._places = Locator(posixpath.dirname(script.path), script.folder, usual_folders(request))
         source = "\n".join(script.notebook.cells).encode() if script.notebook else script.source
         modules = {path: text for path, text in own.items() if path.endswith(".py") and not path.startswith(PACKAGES)}
         self._code = modules | {script.path: source}
@@ -120,8 +123,6 @@ class _Needs:
         for at, (use, place) in enumerate(self._uses):
             self._expect_folder(use, place)
             is_wanted = use.is_sure and self.request.needed != "skip"
-            if is_wanted:
-                self._require_way(use, place)
             if (
                 use.kind in ("write", "mkdir", "chdir")
                 or place.is_vague
@@ -172,7 +173,8 @@ class _Needs:
         for file in files:
             whole = Path(os.path.abspath(file.source))
             top = next((str(each) for each in (whole, *whole.parents) if str(each) in self._named), "")
-            is_left_out = is_stated and top and Path(os.path.realpath(whole)).is_relative_to(os.path.realpath(top))
+            is_left_out = is_stated and top and not (self.request.public and is_secret(file.source, Path()))
+            is_left_out = is_left_out and Path(os.path.realpath(whole)).is_relative_to(os.path.realpath(top))
             if str(whole) not in given and not is_left_out:
                 rest.append(file)
                 continue
@@ -194,7 +196,7 @@ class _Needs:
         if use.kind == "mkdir" or path_fault(path) or path in self._has or kind_of(source) != "dir":
             return
         is_made = any(each.kind == "mkdir" and each.is_sure and where.path == path for each, where in self._uses)
-        if not is_made and (not place.is_outside or (use.kind in ("check", "list") and path.count("/") > 2)):
+        if not is_made:
             self.folders.add(path)
 
     def _require_same(self, place: Target) -> None:
@@ -204,26 +206,11 @@ class _Needs:
             what = f"it reads {place.source}, which would be the same file as {place.path} in the job"
             raise BadScript(what, field=self._name, fix=_FROM_ABOVE)
 
-    def _require_way(self, use: PathUse, place: Target) -> None:
-        """A job can read an outside file, but nothing that it writes there would come back."""
-        if not place.is_outside or use.kind not in ("write", "change", "chdir") or use.pattern == "database":
-            return
-        folder = place.source if place.pattern or use.kind == "chdir" else place.source.parent
-        if use.kind == "change" and kind_of(place.source) == "file":
-            what = f"it changes {place.shown}"
-        elif kind_of(folder) == "dir" and not self._may_write(place, folder):
-            what = f"it {'goes' if use.kind == 'chdir' else 'writes'} to {place.shown}"
-        else:
-            return
-        raise BadScript(f"{what}, and a job has only its working folder for that", field=self._name, fix=_FROM_ABOVE)
-
-    def _may_write(self, place: Target, folder: Path) -> bool:
-        """Temporary files and caches need not come back, and a script may make a folder of any name in its job."""
-        name = place.path.removeprefix(OUTSIDE)
-        if name.startswith("up"):
-            return False
-        is_made = any(use.kind == "mkdir" and where.is_outside for use, where in self._uses)
-        return is_made or folder == Path("/") or f"{name}/".startswith(("root/tmp/", "home/."))
+    def outside_writes(self) -> Iterator[str]:
+        """Patterns for the paths of the files that the script's own text writes outside the working folder."""
+        for use, place in self._uses:
+            if use.kind in ("write", "change") and place.is_outside and not place.is_vague:
+                yield posixpath.join(glob.escape(place.path), place.pattern).rstrip("/")
 
     def require_uploads(self) -> None:
         """Without a folder to compare with, each name that the script is sure to read must be among the files."""

@@ -13,9 +13,9 @@ from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.client.drafting.needed import OUTSIDE, place_of
 from quorate.client.drafting.python.file_calls import ANY, SCRIPT_FOLDER, UP, WORKING_FOLDER, PathUse
 from quorate.client.drafting.sieve import Sieve
+from quorate.client.job_paths import OUTSIDE, JobFolders
 
 GUESSED_ENTRIES_MAX = 3000
 _OF_THE_MACHINE = r"/(dev|proc|sys|run)(/|$)|/\.docker"
@@ -46,6 +46,7 @@ class Locator(NamedTuple):
 
     inside: str
     folder: Path
+    job: JobFolders
 
     def of(self, use: PathUse, base: str | None) -> Target | None:
         """`base` is the name of the folder that the script has changed to; None if that is unknown."""
@@ -66,14 +67,13 @@ class Locator(NamedTuple):
 
     def _ends(self, name: str) -> tuple[str, Path]:
         first, _, rest = name.partition("/")
-        if first not in (SCRIPT_FOLDER, WORKING_FOLDER) and UP not in name:
-            return place_of(name), Path(os.path.normpath(os.path.expanduser(name)))
-        starts = {SCRIPT_FOLDER: (self.inside, self.folder), WORKING_FOLDER: ("", Path())}
+        starts = {SCRIPT_FOLDER: (self.inside or ".", self.folder), WORKING_FOLDER: (".", Path())}
         path, folder = starts.get(first, (first or "/", Path(os.path.expanduser(first or "/"))))
-        for step in rest.split("/"):
-            path = posixpath.dirname(path) if step == UP else posixpath.normpath(posixpath.join(path, step))
-            path = "" if path == "." else path
-        return place_of(path), Path(os.path.relpath(folder / rest.replace(UP, "..").lstrip("/")))
+        rest = rest.replace(UP, "..").lstrip("/")
+        source = os.path.normpath(folder / rest)
+        return self.job.path_of(posixpath.join(path, rest)), Path(
+            os.path.relpath(source) if first in starts else source
+        )
 
 
 def base_after(use: PathUse, base: str | None) -> str | None:

@@ -16,7 +16,7 @@ _PROJECT_MARKS = ("pyproject.toml", "setup.py", "setup.cfg", "requirements.txt",
 _SEARCHED_FOLDERS_MAX, _SEARCHED_NAMES_MAX = 300, 2000
 
 
-class Layout(NamedTuple):
+class ImportFolders(NamedTuple):
     """Where the imports of a script start. `folder` lies at `inside` in the job. Python looks into the `first` folders
     before its own modules, and into the `last` ones after them. It finds the `spare` ones only if the project is
     installed. Only files `within` these folders travel."""
@@ -29,7 +29,7 @@ class Layout(NamedTuple):
     within: tuple[Path, ...] = ()
 
     def in_job(self, local: Path) -> str:
-        """The path of a file or folder in the job. The job has no folder above its own, so these are all that one."""
+        """The path of a file or folder in the job. Code from above the working folder travels in that folder."""
         path = os.path.normpath(os.path.join(self.inside, os.path.relpath(local, self.folder)))
         return "/".join(name for name in path.split("/") if name not in (".", ".."))
 
@@ -37,7 +37,7 @@ class Layout(NamedTuple):
         return any(map(local.is_relative_to, self.within or (self.folder,)))
 
 
-def layout_of(folder: Path, inside: str, package: Path | None = None) -> Layout:
+def layout_of(folder: Path, inside: str, package: Path | None = None) -> ImportFolders:
     """For imports that start from `folder`. With a `package` in it, the rest of that folder is not the script's."""
     here, start = Path.cwd(), package or folder
     project, outermost = _project_of(start), package_root(start / "_")
@@ -47,7 +47,7 @@ def layout_of(folder: Path, inside: str, package: Path | None = None) -> Layout:
     named = (Path(os.path.abspath(one)) for one in os.environ.get("PYTHONPATH", "").split(os.pathsep) if one)
     first = tuple(one for one in named if any(map(one.is_relative_to, within)) and "site-packages" not in one.parts)
     last = tuple(base / "src" for base in bases if os.path.isfile(base / "pyproject.toml"))
-    return Layout(folder, inside, first, last, (outermost, *bases, *(base / "src" for base in bases)), within)
+    return ImportFolders(folder, inside, first, last, (outermost, *bases, *(base / "src" for base in bases)), within)
 
 
 def _project_of(folder: Path) -> Path:

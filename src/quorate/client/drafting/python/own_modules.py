@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.client.drafting.python.computed_names import ANY, ComputedNames
-from quorate.client.drafting.python.own_folders import Layout, modules_below, package_root
+from quorate.client.drafting.python.own_folders import ImportFolders, modules_below, package_root
 from quorate.client.drafting.python.reading import PythonFile, Reach, syntax_of
 from quorate.client.drafting.sources import content_of
 from quorate.errors import BadScript, TooLarge
@@ -38,7 +38,7 @@ _EXAMPLE = re.compile(r"(?m)^\s*>>> (?:from ([\w.]+) )?import ([\w., ]+)")
 
 
 class Rank(IntEnum):
-    """Of a folder, as in `Layout`."""
+    """Of a folder, as in `ImportFolders`."""
 
     SPARE = 0
     LAST = 1
@@ -65,7 +65,7 @@ class OwnModules:
     """`found` has each by its path in the job. `foreign` has the imports that none of them serves. They lie in the
     `used` folders. Their syntax `needs` a version of Python."""
 
-    def __init__(self, layout: Layout, *, has_doctests: bool = False) -> None:
+    def __init__(self, layout: ImportFolders, *, has_doctests: bool = False) -> None:
         self._layout = layout
         self._has_doctests = has_doctests
         self._roots = dict.fromkeys(layout.spare, Rank.SPARE) | dict.fromkeys(layout.last, Rank.LAST)

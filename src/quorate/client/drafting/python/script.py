@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from quorate import guest
 from quorate.client.drafting.files import Named, placed
 from quorate.client.drafting.python.checks import ImportedModule, ScriptFault, problems_in
-from quorate.client.drafting.python.own_folders import Layout, advice_on_own, layout_of
+from quorate.client.drafting.python.own_folders import ImportFolders, advice_on_own, layout_of
 from quorate.client.drafting.python.own_modules import OwnModule, OwnModules
 from quorate.client.drafting.python.packages.choice import editable_places, packages_for
 from quorate.client.drafting.python.packages.importer import Importer
@@ -44,7 +44,7 @@ class Script(NamedTuple):
     whole: bytes = b""
     needs: tuple[str, ...] = ()
     is_alone: bool = False
-    project: Layout | None = None
+    project: ImportFolders | None = None
     """Without it, imports start from `folder` alone."""
     module: str = ""
     """Its name, if it runs as `python -m` runs it."""
@@ -53,8 +53,8 @@ class Script(NamedTuple):
     notebook: Notebook | None = None
 
     @property
-    def layout(self) -> Layout:
-        return self.project or Layout(self.folder, self.path.rpartition("/")[0])
+    def layout(self) -> ImportFolders:
+        return self.project or ImportFolders(self.folder, self.path.rpartition("/")[0])
 
 
 class PackedScript(NamedTuple):

@@ -29,14 +29,18 @@ class Start(NamedTuple):
     needs: tuple[str, ...] = ()
 
 
-def starter_file(start: Start, parts: Mapping[str, object], files: Iterable[RunFile]) -> RunFile:
-    """`parts` has a plain value for the `begin` of each part, in their order. `files` are those of the job."""
+def starter_file(
+    start: Start, place: Mapping[str, object], parts: Mapping[str, object], files: Iterable[RunFile]
+) -> RunFile:
+    """`place` has the settings of the working folder, and `parts` a plain value for the `begin` of each part, in their
+    order. `files` are those of the job."""
     sources = dict(_sources())
     core = sources.pop("__init__")
     adapted = [name.removeprefix("for_").replace("_", ".") for name in sources if name.startswith("for_")]
     texts = [file.content for file in files if file.path == start.script or _is_source(file.path)]
     texts.append(" ".join(start.needs).encode())
     settings = {
+        **place,
         "script": start.script,
         "folders": start.folders,
         "main": start.main,

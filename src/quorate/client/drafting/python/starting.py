@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from quorate.client.drafting.files import Named, placed
-from quorate.client.drafting.python.own_folders import Layout, layout_of, modules_below, package_root
+from quorate.client.drafting.python.own_folders import ImportFolders, layout_of, modules_below, package_root
 from quorate.client.drafting.python.own_modules import OwnModules, is_provided
 from quorate.client.drafting.python.reading import PythonFile, Reach, parsed
 from quorate.client.drafting.python.script import MODULE, Script, script_at
@@ -98,11 +98,11 @@ def _in_its_package(script: Script) -> Script:
     return _own_module(local, _layout_at(root, root / names[0]), names)
 
 
-def _layout_at(root: Path, package: Path | None = None) -> Layout:
+def _layout_at(root: Path, package: Path | None = None) -> ImportFolders:
     return layout_of(root, placed(root)[0] if root.is_relative_to(Path.cwd()) else "", package)
 
 
-def _own_module(local: Path, layout: Layout, names: Sequence[str]) -> Script:
+def _own_module(local: Path, layout: ImportFolders, names: Sequence[str]) -> Script:
     source = content_of(local, "program", INPUT_BYTES_MAX)
     script = Script(layout.in_job(local), source, local.parent, package=".".join(names[:-1]), project=layout)
     return script._replace(module=".".join(names))

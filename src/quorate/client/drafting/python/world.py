@@ -31,10 +31,14 @@ _ZONE_OF_C = {
 """These ask the C library, which knows only UTC in WebAssembly."""
 
 
-def world_parts(request: RunRequest, script: str, files: Iterable[RunFile]) -> dict[str, object]:
-    """`files` are those of the job, and `script` is the path of one. Raises a UserError."""
+def own_code(script: str, files: Iterable[RunFile]) -> bytes:
+    """`files` are those of the job, and `script` is the path of one."""
+    return b"\n".join(file.content for file in files if file.path == script or _is_own_code(file.path))
+
+
+def world_parts(request: RunRequest, code: bytes, files: Iterable[RunFile]) -> dict[str, object]:
+    """Raises a UserError."""
     contents = {file.path: file.content for file in files}
-    code = b"\n".join(content for path, content in contents.items() if path == script or _is_own_code(path))
     is_secret = request.public or request.anonymous
     parts = _zone(request, code, is_secret)
     if re.search(_READS_TIMES, code):

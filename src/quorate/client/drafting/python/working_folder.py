@@ -1,0 +1,36 @@
+"""Chooses the folder in which a script works in its job."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Collection
+
+from quorate.client.drafting.request import RunRequest
+from quorate.client.job_paths import OUTSIDE, JobFolders, job_folders, name_of
+from quorate.errors import BadScript
+
+_SAVES = rb"""quorate\.saved?\b|from quorate import .*\bsave|import quorate as|["']/resume["']"""
+_ASKS_NAME = rb"(cwd\(\)|\.parent|\.parents\[\d\])\.(name|stem|parts)|basename\(.*(getcwd|dirname)"
+
+
+def usual_folders(request: RunRequest) -> JobFolders:
+    if request.is_uploaded:
+        return JobFolders("/_/_/_", "/_home")
+    return job_folders(is_nameless=request.public or request.anonymous)
+
+
+def folders_for(request: RunRequest, code: bytes, paths: Collection[str]) -> JobFolders:
+    """`paths` are those of the job's files. A save takes the files of the root as they lie, so a script that saves
+    works there. So does one that calls a sent file `/NAME`, as earlier releases allowed. Raises BadScript."""
+    rooted = map(os.fsdecode, re.findall(rb"""["']/([\w.-]+)[/"']""", code))
+    tops = {path.partition("/")[0] for path in paths}
+    if re.search(_SAVES, code) or any(name in tops and not os.path.lexists(f"/{name}") for name in rooted):
+        if far := next((path for path in paths if path.startswith(OUTSIDE)), ""):
+            what = f"a script that saves its state, or calls its files /NAME, cannot have {name_of(far)}"
+            raise BadScript(what, field="program", fix="move that into the working folder")
+        return JobFolders()
+    folders = usual_folders(request)
+    if folders.folder.startswith("/_") and re.search(_ASKS_NAME, code):
+        request.note("the names of your folders do not travel with this job: each is called _ there")
+    return folders

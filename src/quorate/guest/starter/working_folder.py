@@ -1,0 +1,88 @@
+"""Moves the job's files to the paths that they have on the user's machine, and back again.
+
+A job's files arrive in the root, and only those in the root come back. But a script asks for the name of its folder,
+and for what lies above it. `.outside/N/NAME` travels for the NAME that lies N folders above the working folder.
+"""
+
+import os
+
+from . import FOLDER, part
+
+OUTSIDE, ASIDE, LEFT = "/.outside", "/tmp/.job", "/tmp/.left"
+RESERVED = ("dev", "resume", "tmp", "usr")
+linked: "set[str]" = set()
+sent: "set[str]" = set()
+tops: "set[str]" = set()
+"""Where the user's folders and files begin."""
+
+
+def place(path: str) -> str:
+    """Where the job's file of this path lies while the script runs."""
+    if f"/{path}".startswith(OUTSIDE + "/"):
+        _, levels, name = f"{path}/".split("/", 2)
+        path = "../" * int(levels) + name
+    return os.path.normpath(os.path.join(FOLDER, path))
+
+
+def enter(home: str, folders: "list[str]") -> None:
+    """`folders` are the user's, and no file of the job lies in them."""
+    outside = below(OUTSIDE)
+    if FOLDER != "/":
+        os.mkdir(ASIDE)
+        for name in os.listdir("/"):
+            try:
+                os.rename(f"/{name}", f"{ASIDE}/{name}")
+            except OSError:  # a file of a data set
+                os.symlink("../" * FOLDER.count("/") + name, f"{ASIDE}/{name}")
+                linked.add(name)
+        move(ASIDE, FOLDER)
+        os.chdir(FOLDER)
+    if outside:
+        os.rename(OUTSIDE[1:], LEFT)
+    kept = {}
+    for path in outside:
+        source, target = LEFT + path.removeprefix(OUTSIDE), place(path[1:])
+        if target.startswith("/usr/"):
+            kept[target] = source
+        else:
+            move(source, target)
+            sent.add(target)
+    made = [folder for folder in (home, *map(place, folders)) if not f"{folder}/".startswith("/usr/")]
+    for folder in made:
+        os.makedirs(folder, exist_ok=True)
+    tops.update("/".join(path.split("/")[: 2 + path.startswith("/tmp/")]) for path in (FOLDER, *made, *sent))
+    tops.difference_update(("/", "/tmp"))
+    if kept:
+        part("system_files").begin(kept)
+
+
+def leave() -> "list[str]":
+    """Returns the files in /tmp that are none of `tempfile`'s. They do not come back."""
+    if FOLDER == "/":
+        return []
+    os.chdir("/")
+    move(FOLDER, ASIDE) if os.path.isdir(FOLDER) else os.mkdir(ASIDE)
+    for top in sorted(filter(os.path.lexists, tops)):
+        for path in below(top):
+            names = os.path.relpath(path, FOLDER).split("/")
+            levels = names.count("..")
+            if path in sent or not any(name[0] == "." for name in names[levels:]):  # hidden ones are caches
+                move(path, "/".join([OUTSIDE, str(levels), *names[levels:]]))
+        if os.path.lexists(top):
+            move(top, f"{LEFT}/top{top}")
+    for name in sorted({*os.listdir(ASIDE)} - linked):
+        if name not in RESERVED and os.path.lexists(f"/{name}"):
+            move(f"/{name}", f"{LEFT}/covered/{name}")
+        move(f"{ASIDE}/{name}", f"{OUTSIDE}/0/{name}" if name in RESERVED else f"/{name}")
+    return [path for name in os.listdir("/tmp") if not name.startswith((".", "tmp")) for path in below(f"/tmp/{name}")]
+
+
+def below(path: str) -> "list[str]":
+    if os.path.islink(path) or not os.path.isdir(path):
+        return [path] if os.path.lexists(path) else []
+    return [each for name in os.listdir(path) for each in below(f"{path}/{name}")]
+
+
+def move(source: str, target: str) -> None:
+    os.makedirs(os.path.dirname(target), exist_ok=True)
+    os.rename(source, target)
