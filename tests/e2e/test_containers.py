@@ -49,7 +49,9 @@ def test_a_tool_runs_sealed_with_its_files(net: Network, image: Path, tmp_path: 
     for path in filter(Path.is_file, net.home.rglob("*")):
         with contextlib.suppress(FileNotFoundError):
             stored = bytes(path) + path.read_bytes()
-            assert not any(word.encode() in stored for word in words), path
+            # The user's own record of what was sent has the names of the files, and nothing of their contents.
+            secret = words[1:] if path.parent == net.home / "client" / "origins" else words
+            assert not any(word.encode() in stored for word in secret), path
 
 
 def test_providers_agree_on_a_repeatable_one_and_the_receipt_names_the_wall(net: Network, image: Path) -> None:

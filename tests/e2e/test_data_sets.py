@@ -71,6 +71,7 @@ def planted(client: Quorate, *, public: bool) -> dict[str, str]:
         Path(words["data_name"], words["data_file_name"] + ".txt").write_text(words["data"])
         data.append(client.data(client.add_data(words["data_name"]).name))
     given = {"arguments": [words["argument"]], "inputs": [words["stdin"].encode()], "files": [file], "data": data}
+    given["needed"] = "skip"  # it reads every text file, and those of the other run lie here too
     variables = {"WORD": words["variable"]}
     draft = drafted(client, program=script, runtime="python-small", environment=variables, public=public, **given)
     result = ran(client, draft)

@@ -49,7 +49,9 @@ def test_a_runtime_is_added_used_and_removed_while_providers_run(
             ({"limits": AskedLimits(memory_bytes=64 << 20)}, InvalidField, "128 MiB"),
         ):
             with pytest.raises(error, match=why):
-                client.submit(client.fit(builder_of(RunRequest(program="fit.py", **wrong)).build()).draft)
+                client.submit(
+                    client.fit(builder_of(RunRequest(program="fit.py", needed="skip", **wrong)).build()).draft
+                )
         misnamed = dataclasses.replace(client.fit(draft).draft, program=replace(known.program, entry="python 4"))
         with pytest.raises(ContradictoryOptions, match="only as published"):
             client.submit(misnamed)

@@ -54,10 +54,10 @@ def test_a_script_runs_with_its_module_and_its_package_and_sees_nothing_else(mon
         monkeypatch.setenv(name, str(value))
     wheel("far", {"far.py": "N = 6"})
     Path("near.py").write_text("N = 7")
-    text = "import far, near, os\nprint(far.N * near.N, os.path.exists('wheels'))\nopen('made', 'w').write('it')"
+    text = "import far, near, os\nprint(far.N * near.N, os.listdir('wheels'))\nopen('made', 'w').write('it')"
     Path("job.py").write_text(needing("far") + text)
-    done = here("job.py")
-    assert (done.returncode, done.stdout, Path("made").read_text()) == (0, "42 False\n", "it")
+    done = here("job.py", "--skip-missing")
+    assert (done.returncode, done.stdout, Path("made").read_text()) == (0, "42 []\n", "it")
     assert ", here, free" in done.stderr
 
 
@@ -176,7 +176,7 @@ def everyday(name: str, *arguments: str, runtime: str = "python", **more) -> lis
     """The lines that an example prints. Its files are saved, and a warning fails the test."""
     needs_runtime(runtime)
     source = (ROOT / "examples" / "everyday" / name).read_text()
-    (element,), (log,), _ = ran(source, arguments=arguments, runtime=runtime, note=pytest.fail, **more)
+    (element,), (log,), _ = ran(source, arguments=arguments, runtime=runtime, note=pytest.fail, needed="skip", **more)
     assert element.ok == (log == b""), log.decode()
     save_files(element.files, Path())
     return (element.written + log).decode().splitlines()

@@ -71,6 +71,8 @@ def run_file(path: str) -> None:
 
 
 def finish() -> None:
+    if "_sqlite3" in sys.modules:
+        __import__("gc").collect()  # a connection that nobody has closed would leave its journal
     pairs = [(name, text) for name, texts in record.items() for text in ([""] if texts is True else texts)]
     part("lookups").EVENTS.clear()
     pairs += [("left", path) for path in part("working_folder").leave()[:10]]
