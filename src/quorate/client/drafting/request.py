@@ -34,7 +34,7 @@ class RunRequest:
     """Of a model: the client runs one job in so many again itself."""
     public: bool = False
     anonymous: bool = False
-    """Keeps the time zone and the times of change on this machine."""
+    """Keeps the names of folders, the time zone and the times of change on this machine."""
     without: Sequence[str] = ()
     limits: AskedLimits = field(default_factory=AskedLimits)
     needed: Literal["ask", "send", "skip"] = "ask"
