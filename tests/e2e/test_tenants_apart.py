@@ -57,7 +57,9 @@ def test_a_provider_keeps_two_requesters_apart(network: Network, tmp_path: Path)
     (tmp_path / "look.py").write_text(LOOK)
 
     def look(client: quorate.Quorate, **environment: str) -> dict[str, object]:
-        request = RunRequest(program=tmp_path / "look.py", environment=environment, runtime="python-small")
+        request = RunRequest(
+            program=tmp_path / "look.py", environment=environment, runtime="python-small", needed="skip"
+        )
         return dict(json.loads(client.run(client.fit(builder_of(request).proof("trust").build()).draft).decrypt()))
 
     def memory(client: quorate.Quorate, given: bytes) -> bytes:

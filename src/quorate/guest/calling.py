@@ -6,7 +6,6 @@ into the file RETURNED, what it raises into RAISED. So both streams stay free fo
 
 from __future__ import annotations
 
-import os
 import sys
 
 from .values import NoPlainValue, pack, unpack
@@ -42,7 +41,7 @@ def main() -> None:
         path, source, name, values = unpack(file.read())
     # Dataclasses and pickle look for a class in the module that it names.
     module = sys.modules["__main__"] = type(sys)("__main__")
-    vars(module).update(values, __file__=os.path.abspath(path), __loader__=_Source(source))
+    vars(module).update(values, __file__=f"{sys.path[0].rstrip('/')}/{path}", __loader__=_Source(source))
     try:
         exec(compile(source, path, "exec", dont_inherit=True), vars(module))
         arguments, keywords, _ = unpack(sys.stdin.buffer.read(), _class_named)

@@ -20,7 +20,7 @@ _FORMS = {
 }
 _ADDRESS = re.compile(r" at 0x[0-9a-f]+(?=>)")
 """Providers need not agree on it."""
-_BRACKETS = {list: "[]", tuple: "()", set: "{}", dict: "{}"}
+_BRACKETS: "dict[type, str]" = {list: "[]", tuple: "()", set: "{}", dict: "{}"}
 _WIDTH = 79
 _clears_soon = False
 
