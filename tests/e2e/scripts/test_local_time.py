@@ -91,7 +91,12 @@ def test_an_unknown_zone_is_refused(zone):
 
 
 @pytest.mark.parametrize(
-    "source", ["""query = "select date('now', 'localtime')" """, "import numpy; numpy.datetime64('today')"]
+    "source",
+    [
+        """query = "select datetime(at, 'utc')" """,
+        """query = "select date('now', 'localtime')" """,
+        "import numpy; numpy.datetime64('today')",
+    ],
 )
 def test_what_asks_the_c_library_for_the_zone_is_refused_outside_utc(source):
     drafted(source, environment={"TZ": "UTC"})
@@ -130,3 +135,24 @@ zone.begin({tuple(zone_of("America/New_York"))!r})
 assert not zone.built_in
 """
     assert plain(begin + STANDARD, "UTC") == plain(STANDARD, "America/New_York")
+
+
+@pytest.mark.parametrize(("zone", "runtime"), [("UTC", "python-small"), ("America/New_York", "python")])
+def test_strftime_has_the_directives_and_flags_of_glibc(zone, runtime):
+    source = """import time
+from datetime import datetime
+for flag in ("", "-", "_", "0", "^", "#", "6"):
+    for hour in (0, 15):
+        print(datetime(2024, 7, 1, hour).strftime("|".join(f"%{flag}{letter}" for letter in "aBdeGHjklpPsVy")))
+print(time.strftime("%^Z %%k %Q %Ey 5%", time.localtime(0)))"""
+    assert output_of(source, runtime, environment={"TZ": zone}).splitlines() == plain(source, zone)
+
+
+@pytest.mark.parametrize("zone", ["UTC", "Europe/Berlin"])
+def test_a_script_can_choose_its_zone_with_tzset(zone):
+    source = """import datetime, os, time
+for os.environ["TZ"] in ("Asia/Tokyo", "UTC", "EST5EDT", "CET-1CEST,M3.5.0,M10.5.0/3"):
+    print(time.ctime(0))
+    time.tzset()
+    print(time.tzname, time.timezone, time.altzone, time.daylight, datetime.datetime.fromtimestamp(1720000000))"""
+    assert output_of(source, "python", environment={"TZ": zone}).splitlines() == plain(source, zone)

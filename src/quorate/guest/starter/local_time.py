@@ -1,6 +1,7 @@
 """The functions of `time` and `datetime` that depend on the local zone, for a C library that knows only UTC."""
 
 import io
+import os
 import time
 from datetime import UTC, date, datetime, timedelta, timezone
 
@@ -12,14 +13,38 @@ if TYPE_CHECKING:
     from typing import Any
 
 _EPOCH, _SECOND = datetime(1970, 1, 1), timedelta(seconds=1)
+_OLD_NAMES = ("EST5EDT", "CST6CDT", "MST7MDT", "PST8PDT")
 _MONTH_S = 30 * 86_400
 _zone: "Any" = UTC
 if tzif:
     _zone = __import__("zoneinfo").ZoneInfo.from_file(io.BytesIO(tzif))
+_first = _zone
+
+
+def tzset() -> None:
+    global _zone
+    name, kind = os.environ.get("TZ"), __import__("zoneinfo").ZoneInfo
+    if name is None:
+        _zone = _first
+    elif name in ("", "UTC", "GMT"):
+        _zone = timezone(timedelta(), name or "UTC")
+    elif any(map(str.isdigit, name)) and "/" not in name.partition(",")[0] and name not in _OLD_NAMES:
+        block = b"TZif2" + bytes(34) + b"\1\0\0\0\1" + bytes(7)  # a file without transitions
+        _zone = kind.from_file(io.BytesIO(block * 2 + f"\n{name}\n".encode()))
+    else:
+        _zone = kind(name.removeprefix(":"))
+    year = time.gmtime().tm_year
+    winter, summer = sorted((datetime(year, month, 1, tzinfo=_zone) for month in (1, 7)), key=_west_s, reverse=True)
+    vars(time).update(timezone=_west_s(winter), altzone=_west_s(summer), tzname=(winter.tzname(), summer.tzname()))
+    time.daylight = int(time.timezone != time.altzone)
+
+
+def _west_s(moment: "Any") -> int:
+    return -int(moment.utcoffset().total_seconds())
 
 
 def _local() -> "Any":
-    if not tzif:
+    if not tzif and _zone is _first:
         record["zone"] = True
     return _zone
 

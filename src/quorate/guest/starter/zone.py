@@ -30,6 +30,7 @@ def begin(zone: "tuple[bytes, dict[str, Any]] | None") -> None:
     for name in ("localtime", "mktime", "strftime", "ctime", "asctime"):
         # Like a built-in function, it must not become a method in a class.
         setattr(time, name, staticmethod(_forward(name, getattr(time, name))))
+    vars(time)["tzset"] = lambda: part("local_time").tzset()
     if logging := sys.modules.get("logging"):
         logging.Formatter.converter = time.localtime
     types = __import__("_datetime")

@@ -53,6 +53,10 @@ def zone_of(given: str | None = None) -> Zone | None:
     return Zone(tzif, {"timezone": west_s, "altzone": summer_west_s, "daylight": daylight, "tzname": names})
 
 
+def utc_zone() -> Zone:
+    return Zone(_of_rule("UTC0"), {})
+
+
 def _west_s(moment: datetime) -> int:
     return -int((moment.utcoffset() or timedelta()).total_seconds())
 

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from quorate.client.drafting.files import listed
-from quorate.client.drafting.python.time_zone import zone_of
+from quorate.client.drafting.python.time_zone import utc_zone, zone_of
 from quorate.client.drafting.request import RunRequest
 from quorate.errors import BadScript, InvalidField
 from quorate.model.workspace import PACKAGES, RunFile
@@ -22,9 +22,15 @@ _READS_TIMES = (
 )
 _MAY_DRAW = rb"urandom|uuid|secrets|networkx|statistics"
 """These draw random numbers in a script that names neither `random` nor a library of numpy."""
+_MAY_FORMAT_TIMES = rb"strftime|date|pandas|logging"
+_COUNTS_CORES = rb"cpu_count|sched_getaffinity"
 _READS_VARIABLES = rb"environ|getenv|expandvars"
 _ZONE_OF_C = {
     "SQLite's 'localtime'": rb"""(?i)^[^#\n]*\b(date|\w*time|julianday|unixepoch)\(.*,\s*\\?["']localtime\\?["']""",
+    "SQLite's 'utc'": (
+        rb"(?i)^[^#\n]*(?<![.\w])(date|(date|strf)?time|julianday|unixepoch)"
+        rb"""\(([^()\n]|\([^()\n]*\))*,\s*\\?["']utc\\?["']"""
+    ),
     "numpy's 'today'": rb"""^[^#\n]*datetime64\(\s*["']today["']""",
     "numpy's timezone='local'": rb"""^[^#\n]*datetime_as_string\(.*["']local["']""",
 }
@@ -41,6 +47,10 @@ def world_parts(request: RunRequest, code: bytes, files: Iterable[RunFile]) -> d
     contents = {file.path: file.content for file in files}
     is_secret = request.public or request.anonymous
     parts = _zone(request, code, is_secret)
+    if re.search(_MAY_FORMAT_TIMES, code):
+        parts["time_patterns"] = None  # after the zone, whose strftime it wraps
+    if re.search(_COUNTS_CORES, code):
+        parts["cores"] = None
     if re.search(_READS_TIMES, code):
         if is_secret:
             request.note("a public or anonymous job gets no times of change: each file has the time of the job there")
@@ -69,7 +79,7 @@ def _zone(request: RunRequest, code: bytes, is_secret: bool) -> dict[str, object
             return {"zone": None}
         raise
     if zone is None:
-        return {}
+        return {"zone": tuple(utc_zone())} if b"tzset" in code else {}
     for what, pattern in _ZONE_OF_C.items():
         if re.search(pattern, code, re.MULTILINE):
             fix = "take local time from the module datetime, or run in UTC with --env TZ=UTC"
