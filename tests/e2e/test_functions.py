@@ -57,7 +57,9 @@ def test_a_script_without_a_guard_gets_its_tables(capsys) -> None:
     north, south = map(names["top"].__wrapped__, ["north", "south"])
     for found, expected in zip([names["one"], names["here"], *names["both"]], [north] * 3 + [south], strict=True):
         pd.testing.assert_frame_equal(found, expected)
-    assert capsys.readouterr() == ("the module runs\n", "")
+    printed, logged = capsys.readouterr()
+    assert printed == "the module runs\n"
+    assert set(logged.splitlines()) == {f"quorate: top: {NOTES['narrow']}"}
 
 
 def test_a_map_gives_what_a_loop_gives_as_one_private_job(client, capsys) -> None:

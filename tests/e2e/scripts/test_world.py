@@ -130,3 +130,18 @@ for name in (None, "C", "", "de_DE"):
     variables, locales = RunRecord(None, [run_script("job.py")[0]]).notes()
     assert "variable RATE, which" in variables
     assert "no locale fr_FR.UTF-8, de_DE:" in locales.replace(" and de_", ", de_")
+
+
+@pytest.mark.parametrize(
+    ("source", "warning"),
+    [
+        ("from array import array; array('l')", "32 bits"),
+        ("import struct; form = '2iL'; struct.pack(form, 1, 2, 3)", "32 bits"),
+        ("import struct; struct.pack('<l', 1), struct.pack('q', 1), struct.pack(f'<{1}l', 1)", ""),
+        ("import subprocess\ntry: subprocess.run(['ls'])\nexcept Exception: pass", "cannot start processes"),
+    ],
+)
+def test_what_would_differ_without_an_error_gets_a_warning(source, warning):
+    notes = []
+    input_of(source, note=notes.append)
+    assert [warning in note for note in notes] == [True] * bool(warning)

@@ -33,6 +33,7 @@ _OPERANDS = {
     **dict.fromkeys(("vander", "poly", "poly1d", "polyder", "matrix_power", "full_like", "insert", "pad"), 1),
     **dict.fromkeys(("dot", "vdot", "inner", "outer", "tensordot", "kron", "cross", "convolve", "correlate"), 2),
     **dict.fromkeys(("trapezoid", "polyval", "polymul", "polyadd", "polysub"), 2),
+    "piecewise": 1,
     "where": 3,
     "einsum": 32,
 }
@@ -89,14 +90,14 @@ def _seen(name: str, real: Any) -> Any:
     if name in ("seterr", "errstate"):
         from .float_errors import watching
 
-        return Function(real, watching(real, watch, view_of(np)))
+        return WideFunction(real, watching(real, watch, view_of(np)))
     if isinstance(real, np.ufunc):
         is_whole = any(types[-1] == "l" for types in real.types)
         return Ufunc(real, _applying(real, real.nin)) if is_whole or watch else real
     if name in _INDEXED:
-        return Function(real, real)
+        return WideFunction(real, real)
     if name in _CLASSES or (callable(real) and not isinstance(real, type) and name[0] != "_"):
-        return Function(real, _calling(name, real))
+        return WideFunction(real, _calling(name, real))
     return real
 
 
@@ -168,7 +169,7 @@ def _applying(real: Any, count: int) -> Any:
     return call
 
 
-class Function:
+class WideFunction:
     """Stands for `real` in all but the call."""
 
     def __init__(self, real: Any, call: Any) -> None:
@@ -218,7 +219,7 @@ class Function:
         return other | self.__wrapped__
 
 
-class Ufunc(Function):
+class Ufunc(WideFunction):
     def __getattr__(self, name: str) -> Any:
         real = getattr(self.__wrapped__, name)
         if name == "outer":

@@ -14,6 +14,10 @@ from quorate.errors import BadScript, MissingPackage, UserError
 
 _JPEG_NAME = re.compile(r"(?i)(.*\.)?jpe?g")
 _OF_32_BITS = ("hash", "sys.getsizeof", "struct.calcsize")
+_PROCESSES = obstacle_named("subprocess.run")
+_C_LONG = re.compile(r"ctypes\.c_(u?long|s?size_t)")
+_TAKES_FORMAT = re.compile(r"array\.array|struct\.(Struct|(iter_)?(un)?pack(_from|_into)?)")
+_NATIVE_LONG = re.compile(r"(?=.*[lLnNP])@?[\d\s%{}xcbB?hHiIlLqQnNefdspP]+")
 
 
 class ScriptFault(NamedTuple):
@@ -48,6 +52,8 @@ def problems_in(file: PythonFile, reach: Reach, sent: Iterable[str], is_alone: b
     has_pillow = any(name.startswith(("PIL", "matplotlib")) for name, _ in file.imports(""))
     methods = (node for node in file.reach if isinstance(node, ast.FunctionDef) and node.name == "__hash__")
     unseen = {node for method in methods for node in ast.walk(method)}
+    tries = (node for node, surely in file.reach.items() if isinstance(node, ast.Try) and surely)
+    caught = {node for attempt in tries for node in ast.walk(attempt)}
     for call in sorted((node for node in file.reach if isinstance(node, ast.Call)), key=lambda node: node.lineno):
         name, surely = file.dotted(call.func), min(reach, file.reach[call])
         obstacle = obstacle_named(name, obstacles)
@@ -57,12 +63,26 @@ def problems_in(file: PythonFile, reach: Reach, sent: Iterable[str], is_alone: b
                 obstacle = JPEG
             elif has_jpeg and name.endswith("open") and not any(texts):
                 obstacle, surely = JPEG, min(surely, Reach.PERHAPS)
-        if name in _OF_32_BITS and call not in unseen:
+        if obstacle is _PROCESSES and call in caught:  # the script would go on with its fallback
+            surely = min(reach, Reach.PERHAPS)
+        if (name in _OF_32_BITS and call not in unseen) or _has_c_long(file, name, call):
             what = f"this runtime has 32 bits, so {name}() gives other numbers than on your machine"
             yield ScriptFault(Reach.PERHAPS, BadScript(what, field=f"{file.path}, line {call.lineno}"))
         if obstacle:
             place = f"{file.path}, line {call.lineno}"
             yield ScriptFault(surely, BadScript(obstacle.what, field=place, fix=obstacle.instead))
+
+
+def _has_c_long(file: PythonFile, name: str, call: ast.Call) -> bool:
+    """A format that the call does not state may be any text of the file."""
+    if not (_TAKES_FORMAT.fullmatch(name) and call.args):
+        return bool(_C_LONG.fullmatch(name))
+    nodes = ast.walk(file.tree if isinstance(call.args[0], ast.Name | ast.Attribute) else call.args[0])
+    texts = [node.value for node in nodes if isinstance(node, ast.Constant) and isinstance(node.value, str)]
+    is_standard = isinstance(call.args[0], ast.JoinedStr | ast.BinOp) and any(
+        text[:1] in tuple("<>=!") for text in texts
+    )
+    return not is_standard and any(map(_NATIVE_LONG.fullmatch, texts))
 
 
 def _end_of(node: ast.expr) -> str:
