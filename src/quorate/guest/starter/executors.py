@@ -51,7 +51,7 @@ class ThreadPoolExecutor(Executor):
         self._is_closed = self._is_broken = False
         self._home = turns.memory
         # It keeps the script alive while work is left. The workers wait for more for ever, and must not.
-        self._keeper: turns.Task | None = None
+        self._keeper: turns.TurnTaker | None = None
 
     def submit(self, function: Any, /, *arguments: Any, **keywords: Any) -> Future[Any]:
         if self._is_broken:

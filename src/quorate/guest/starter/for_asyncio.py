@@ -23,6 +23,7 @@ def adapt(asyncio: Any) -> None:
     def begin(loop: Any, selector: object = None) -> None:
         asyncio.BaseEventLoop.__init__(loop)
         loop._selector, loop._transports = Selector(loop), {}
+        part("turns").STEPS[kind._do_shutdown] = _shut_down
 
     kind.__init__ = begin
     kind.time = lambda loop: part("turns").now
@@ -43,6 +44,12 @@ def adapt(asyncio: Any) -> None:
 
     if sys.version_info >= (3, 14):
         asyncio.get_event_loop = asyncio.events.get_event_loop = get_event_loop
+
+
+def _shut_down(loop: Any, future: Any) -> Any:
+    """`asyncio.run` ends with a thread that waits for the loop's executor. It must pause, so that the loop goes on."""
+    yield from part("pauses").call(loop._default_executor.shutdown)
+    loop._do_shutdown(future)
 
 
 class Selector:

@@ -51,7 +51,7 @@ def forked(given: Any, parent: Memory | None = None) -> tuple[Memory, Any]:
     values = dict(parent.values) if parent else {key: read() for key, (read, _) in _places.items()}
     memo: dict[int, Any] = {}
     for key, value in values.items():
-        if isinstance(key, int):  # a module, a class or a cell
+        if isinstance(key, int):  # a module, a class, a function or a cell
             used = _names_in_functions(value.get("__file__"))
             is_copied = {name for name in value if not name.startswith("__") and (used is None or name in used)}
             values[key] = {name: copied(each, memo) if name in is_copied else each for name, each in value.items()}
@@ -110,8 +110,11 @@ def _find_places(given: Any) -> None:
         for kind in space.values():
             if isinstance(kind, type) and kind.__module__ == space["__name__"] and not hasattr(kind, "_member_map_"):
                 _places[id(kind)] = partial(_data_of, kind), partial(_fill_class, kind)
+                functions += (getattr(each, "__func__", each) for each in vars(kind).values() if _is_method(each))
     for function in functions:
         if type(function) is FunctionType and turns.is_own(function.__globals__):
+            if _defaults_of(function):
+                _places[id(function)] = partial(_defaults_of, function), partial(_fill_defaults, function)
             for cell in function.__closure__ or ():
                 _places[id(cell)] = partial(_content_of, cell), partial(_fill_cell, cell)
 
@@ -132,6 +135,24 @@ def _fill_class(kind: type, values: dict[str, Any]) -> None:
         delattr(kind, name)
     for name, value in values.items():
         setattr(kind, name, value)
+
+
+def _is_method(value: object) -> bool:
+    return type(value) in (FunctionType, staticmethod, classmethod)
+
+
+def _defaults_of(function: Any) -> dict[str, Any]:
+    """Only containers: another default may be a marker that is known by its identity."""
+    given = {str(place): each for place, each in enumerate(function.__defaults__ or ())}
+    given |= function.__kwdefaults__ or {}
+    return {name: each for name, each in given.items() if isinstance(each, list | dict | set | bytearray)}
+
+
+def _fill_defaults(function: Any, values: dict[str, Any]) -> None:
+    if given := function.__defaults__:
+        function.__defaults__ = tuple(values.get(str(place), each) for place, each in enumerate(given))
+    if named := function.__kwdefaults__:
+        function.__kwdefaults__ = {name: values.get(name, each) for name, each in named.items()}
 
 
 def _content_of(cell: CellType) -> dict[str, Any]:

@@ -102,12 +102,25 @@ def _twin(function: Any) -> Any:
     path = function.__code__.co_filename
     if path not in _twins:
         source = "" if is_of_runtime(function) else source_of(path, function.__globals__)
-        _twins[path] = _compiled(source, path, function.__globals__) if any(map(source.__contains__, _SIGNS)) else {}
+        _twins[path] = _compiled(source, path, function.__globals__) if _may_wait(source) else {}
     if not _twins[path] or not (code := _twins[path].get(function.__code__)):
         return None
     twin = FunctionType(code, function.__globals__, None, function.__defaults__, function.__closure__)
     twin.__kwdefaults__ = function.__kwdefaults__
     return twin
+
+
+def _may_wait(source: str) -> bool:
+    return any(map(source.__contains__, (*_SIGNS, *(f"{name}(" for name in _waiting_elsewhere(source)))))
+
+
+def _waiting_elsewhere(source: str) -> set[str]:
+    """The functions and methods of the user's other files that have a sign of waiting."""
+    texts = (source_of(space.get("__file__") or "", space) for space in turns.own_modules())
+    lines = (
+        line for text in texts if text != source and any(map(text.__contains__, _SIGNS)) for line in text.split("\n")
+    )
+    return {line.partition("(")[0].split()[-1] for line in lines if line.lstrip().startswith("def ")}
 
 
 def _compiled(source: str, path: str, names: dict[str, Any]) -> dict[CodeType, CodeType]:
@@ -121,7 +134,7 @@ def _compiled(source: str, path: str, names: dict[str, Any]) -> dict[CodeType, C
             plain = compile(tree, path, "exec", dont_inherit=True)
         except SyntaxError:
             return {}
-        _add_pauses(ast, tree, names)
+        _add_pauses(ast, tree, names, {*_WAITING.split(), *_waiting_elsewhere(source)})
         return dict(_paired(plain, compile(ast.fix_missing_locations(tree), path, "exec", dont_inherit=True)))
 
 
@@ -138,11 +151,11 @@ def _paired(plain: CodeType, twin: CodeType) -> Iterator[tuple[CodeType, CodeTyp
         yield plain, twin.replace(co_consts=tuple(constants))
 
 
-def _add_pauses(ast: Any, tree: Any, names: dict[str, Any]) -> None:
+def _add_pauses(ast: Any, tree: Any, names: dict[str, Any], waiting: set[str]) -> None:
     functions = [node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef | ast.Lambda)]
     bodies = {node: list(_own_nodes(ast, node)) for node in functions}
     bodies = {key: own for key, own in bodies.items() if not {ast.Yield, ast.YieldFrom} & set(map(type, own))}
-    known, waiting = {*vars(builtins), *(getattr(node, "name", "") for node in functions)}, set(_WAITING.split())
+    known = {*vars(builtins), *(getattr(node, "name", "") for node in functions)}
 
     def may_wait(node: Any) -> bool:
         if not isinstance(node, ast.Call):

@@ -8,11 +8,13 @@ import pickle
 import queue
 import sys
 from array import array
+from collections import deque
 from functools import partial
 from itertools import count
 from types import SimpleNamespace
+from weakref import WeakSet
 
-from . import memories, turns, without_own_frames
+from . import memories, part, turns, without_own_frames
 from .pauses import call
 from .threads import threading
 from .turns import until, waits
@@ -24,7 +26,8 @@ if TYPE_CHECKING:
     from .turns import Steps
 
 numbers, _pids = count(1), count(os.getpid())
-_children: list[Process] = []
+_children: list[TurnProcess] = []
+_ends: WeakSet[PipeEnd] = WeakSet()
 _shared: dict[int, object] = {}
 
 
@@ -32,7 +35,7 @@ class TimeoutError(Exception):
     __module__ = "multiprocessing.context"
 
 
-class Process:
+class TurnProcess:
     _method = ""
 
     def __init__(
@@ -62,6 +65,9 @@ class Process:
         self.pid = self.ident = next(_pids)
         memory.process, memory.parent = self, current_process()
         _children.append(self)
+        for end in _ends:
+            if memory.parent in end.holders:
+                end.holders.add(self)
         task = turns.spawn(self._living(steps, method), self.daemon, memory)
         threading._active[task.ident] = threading.main_thread()
         self._end = partial(_kill, memory)
@@ -147,22 +153,72 @@ class Queue(Shared, queue.Queue):  # type: ignore[type-arg]
     join_thread = cancel_join_thread = close
 
 
-class Connection(Shared):
-    def __init__(self, incoming: Queue, outgoing: Queue) -> None:
-        self._incoming = incoming
-        self.send = self.send_bytes = outgoing.put
-        self.recv = self.recv_bytes = incoming.get
-        self.close = incoming.close
+class PipeEnd(Shared):
+    """It is open while a living process holds it, or while it is on its way to one."""
+
+    other: PipeEnd
+
+    def __init__(self) -> None:
+        self.items: deque[bytes] = deque()
+        self.holders, self.travelling, self._maker = {current_process()}, 0, current_process()
+        self._closers: set[object] = set()
+        _ends.add(self)
+
+    def __reduce__(self) -> Any:
+        self.travelling += 1
+        return _arrived, super().__reduce__()[1]
+
+    def send(self, item: object) -> None:
+        self._require_open()
+        self.other.items.append(pickle.dumps(item))
+
+    def _has_news(self, reader: object) -> bool:
+        # Only a forked process holds the far end of what it reads, and it would wait for ever.
+        holders = self.other.holders - ({reader} - {self._maker})
+        return bool(self.items) or not (self.other.travelling or any(each.is_alive() for each in holders))
 
     def _poll(self, timeout: float | None = 0) -> Steps:
-        return (yield from until(self._incoming._qsize, timeout))
+        self._require_open()
+        return (yield from until(partial(self._has_news, current_process()), timeout))
 
-    poll = waits(_poll)
+    def _recv(self) -> Steps:
+        yield from self._poll(None)
+        if not self.items:
+            raise EOFError
+        return pickle.loads(self.items.popleft())
+
+    poll, recv = waits(_poll), waits(_recv)
+    send_bytes, recv_bytes = send, recv
+
+    def _require_open(self) -> None:
+        if self.closed:
+            raise OSError("handle is closed")
+
+    @property
+    def closed(self) -> bool:
+        return current_process() in self._closers
+
+    def close(self, *_: object) -> None:
+        self.holders.discard(current_process())
+        self._closers.add(current_process())
+
+    def __enter__(self) -> PipeEnd:
+        return self
+
+    __exit__ = close
 
 
-def Pipe(duplex: bool = True) -> tuple[Connection, Connection]:
-    there, back = Queue(), Queue()
-    return Connection(back, there), Connection(there, back)
+def _arrived(address: int) -> object:
+    end: Any = _shared_at(address)
+    end.travelling = max(0, end.travelling - 1)
+    end.holders.add(current_process())
+    return end
+
+
+def Pipe(duplex: bool = True) -> tuple[PipeEnd, PipeEnd]:
+    here, there = PipeEnd(), PipeEnd()
+    here.other, there.other = there, here
+    return here, there
 
 
 JoinableQueue = SimpleQueue = Queue
@@ -199,7 +255,7 @@ class Array(Shared):
         self._items[place] = array(self._items.typecode, value) if isinstance(place, slice) else value
 
 
-class Value(Array):
+class SharedValue(Array):
     def __init__(self, kind: Any, value: Any = 0, lock: Any = True) -> None:
         super().__init__(kind, [value], lock)
         self._shown = bool if getattr(kind, "_type_", kind) == "?" else lambda value: value
@@ -207,7 +263,8 @@ class Value(Array):
     value = property(lambda self: self._shown(self[0]), lambda self, value: self.__setitem__(0, value))
 
 
-RawArray, RawValue = Array, Value
+RawArray, RawValue, Value, Process = Array, SharedValue, SharedValue, TurnProcess
+TurnProcess.__name__ = "Process"  # a process is named after its class
 
 
 class Proxy(Shared):
@@ -256,19 +313,19 @@ class _Box(SimpleNamespace):
         self.value = value
 
 
-class Context:
+class StartContext:
     def __init__(self, method: str | None = None) -> None:
         if method not in (None, *get_all_start_methods()):
             raise ValueError(f"cannot find context for {method!r}")
         self._method = method
 
     def get_start_method(self, allow_none: bool = False) -> Any:
-        return self._method or DEFAULT._method or (None if allow_none else "fork")
+        return self._method or DEFAULT._method or (None if allow_none else part("start_method").default())
 
     def set_start_method(self, method: str | None, force: bool = False) -> None:
         if self._method and not force:
             raise RuntimeError("context has already been set")
-        self._method = Context(method)._method
+        self._method = StartContext(method)._method
 
     def Process(self, *arguments: Any, **keywords: Any) -> Any:
         process = Process(*arguments, **keywords)
@@ -282,7 +339,7 @@ class Context:
         return getattr(sys.modules[__name__], name)
 
 
-class Manager(Shared, Context):
+class Manager(Shared, StartContext):
     def __init__(self) -> None:
         super().__init__(None)
         next(numbers)  # a real one is a process
@@ -311,7 +368,7 @@ def parent_process() -> Any:
     return getattr(turns.memory, "parent", None)
 
 
-def active_children() -> list[Process]:
+def active_children() -> list[TurnProcess]:
     return [child for child in _children if child.is_alive()]
 
 
@@ -333,8 +390,8 @@ def freeze_support() -> None:
 
 for _name in ("getitem", "setitem", "delitem", "len", "contains", "iter", "str", "add", "iadd", "mul"):
     _forward(f"__{_name}__")
-DEFAULT = Context(None)
-get_context, get_start_method, set_start_method = Context, DEFAULT.get_start_method, DEFAULT.set_start_method
+DEFAULT = StartContext(None)
+get_context, get_start_method, set_start_method = StartContext, DEFAULT.get_start_method, DEFAULT.set_start_method
 _main = memories.MAIN.process = Process(name="MainProcess")
 _main.pid = _main.ident = next(_pids)
 _main._identity = ()  # type: ignore[assignment]

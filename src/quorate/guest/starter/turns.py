@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     Ready = Callable[[], object] | None
     Steps = Generator[tuple[Ready, float | None], bool, Any]
 
+_UNPAUSED = "a comprehension, a generator, a special method or a library"
 NEVER = float("inf")
 LATE_S = 0.0001
 """Each timeout ends this much too late, as real ones do: ten sleeps of 0.1 s end after one of 1 s."""
@@ -34,7 +35,7 @@ memory: Any = None
 """Of the process whose turn it is. None until there is a second one."""
 
 
-class Task:
+class TurnTaker:
     """A thread or a process. It `is_running` while its frames are on the stack, also below those of another."""
 
     def __init__(self, steps: Any, is_daemon: bool, own_memory: Any) -> None:
@@ -68,14 +69,14 @@ class Task:
             tasks.remove(self)
 
 
-current = Task(None, True, None)
+current = TurnTaker(None, True, None)
 tasks = [current]
-killed: list[Task] = []
+killed: list[TurnTaker] = []
 """A generator that nobody holds would run its `finally` blocks."""
 
 
-def spawn(steps: Steps, is_daemon: bool, own_memory: Any = None) -> Task:
-    tasks.append(task := Task(steps, is_daemon, own_memory or memory))
+def spawn(steps: Steps, is_daemon: bool, own_memory: Any = None) -> TurnTaker:
+    tasks.append(task := TurnTaker(steps, is_daemon, own_memory or memory))
     atexit.unregister(_join_all)  # it must come before the script's own handlers
     atexit.register(_join_all)
     part("pauses").watch_callers()
@@ -97,12 +98,12 @@ def block(ready: Ready, timeout: float | None) -> bool:
         if task:
             _resume(task)
         elif any(each.can_go_on() for each in tasks):
-            stop("threads take turns in a job, and this one cannot pause in a comprehension, a generator or a library")
+            stop(f"threads take turns in a job, and this one cannot pause in {_UNPAUSED}")
         elif (now := min(each.due for each in tasks)) == NEVER:
             stop("the script waits for something that no thread or process will ever do")
 
 
-def _resume(task: Task) -> None:
+def _resume(task: TurnTaker) -> None:
     global current
     outer, outer_memory, events = current, memory, sys.modules.get("asyncio.events")
     loop = events and events._get_running_loop()
@@ -135,7 +136,8 @@ def stop(why: str) -> NoReturn:
     import traceback
 
     steps = [step for step in traceback.walk_stack(sys._getframe()) if is_own(step[0].f_globals)]
-    frames = traceback.StackSummary.extract(step for step in steps[::-1] if ".packages/" not in repr(step[0]))
+    steps = [step for step in steps if ".packages/" not in repr(step[0]) and "<turn " not in step[0].f_code.co_filename]
+    frames = traceback.StackSummary.extract(iter(steps[::-1]))
     sys.stdout.flush()
     trace = "".join(traceback.format_list(frames))
     os.write(2, f"Traceback (most recent call last):\n{trace}RuntimeError: {why}\n".encode())

@@ -41,7 +41,8 @@ OBSTACLES = (
         r"^(Import|ModuleNotFound)Error: (?s:.*?)(pyarrow|fastparquet)",
     ),
     Obstacle(
-        "threads take turns in a job, and this one cannot pause in a comprehension, a generator or a library",
+        "threads take turns in a job, and this one cannot pause in a comprehension, a generator, a special method or "
+        "a library",
         "wait in a plain loop of the thread's own function",
         r"(?!)",
         r"this one cannot pause",
