@@ -17,6 +17,7 @@ from tests.support.repository import ROOT
 from tests.support.runtimes import needs_runtime, runtimes_visible
 
 import quorate
+from quorate.client.run_record import NOTES
 
 EVERYDAY = ROOT / "examples" / "everyday"
 POINTS = min(1000, sample(35, large=105))
