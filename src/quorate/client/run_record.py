@@ -27,6 +27,7 @@ TEXTS_MAX = 20_000
 _DATABASE = b"SQLite format 3\0"
 NOTES = {
     "random": "it drew random numbers, and the same command draws the same ones; --seed N draws others",
+    "start_method": "a worker may see other values of your globals than here; multiprocessing.set_start_method decides",
     "narrow": "this runtime has 32 bits; your own whole numbers have 64, but those inside a library may overflow",
 }
 
