@@ -27,7 +27,7 @@ _PYTHON_FLAGS = ("-u", "-B")
 _OTHER_KINDS = re.compile(r"--(container|wasm)(=.*)?|--privacy[= ]shares|--proof[= ]stark")
 
 
-class Item(NamedTuple):
+class Phrase(NamedTuple):
     """An option of Quorate with its value, or any other word. `option` is its name, if Quorate knows it."""
 
     words: tuple[str, ...]
@@ -39,10 +39,10 @@ class Command(NamedTuple):
 
     head: list[str]
     program: list[str]
-    between: list[Item]
+    between: list[Phrase]
     behind: list[str] | None
 
-    def words(self, theirs: Sequence[Item] = (), program: Sequence[str] = ()) -> list[str]:
+    def words(self, theirs: Sequence[Phrase] = (), program: Sequence[str] = ()) -> list[str]:
         """The same command without any doubt. `theirs` are options of Quorate that go to the script."""
         ours = [item for item in self.between if item.option and item not in theirs]
         rest = [*_words([item for item in self.between if item not in ours]), *(self.behind or ())]
@@ -82,12 +82,12 @@ def _options_of(verb: str) -> dict[str, bool]:
     return _EVERYWHERE | {f"--{name.strip('_').replace('_', '-')}": one is not False for name, one in defaults.items()}
 
 
-def _items(words: Sequence[str], known: Mapping[str, bool]) -> Iterator[Item]:
+def _items(words: Sequence[str], known: Mapping[str, bool]) -> Iterator[Phrase]:
     at = 0
     while at < len(words):
         name, equals, _ = words[at].replace("_", "-").partition("=")
         count = 2 if known.get(name) and not equals and not _is_option("".join(words[at + 1 : at + 2]), name) else 1
-        yield Item(tuple(words[at : at + count]), name if name in known else "")
+        yield Phrase(tuple(words[at : at + count]), name if name in known else "")
         at += count
 
 
@@ -116,7 +116,7 @@ def _command(given: list[str], start: int, known: Mapping[str, bool]) -> Command
     return Command(given[:at], program, list(_items(rest, known)), given[end + 1 :] if "--" in given else None)
 
 
-def _is_script(program: str, items: Sequence[Item]) -> bool:
+def _is_script(program: str, items: Sequence[Phrase]) -> bool:
     from quorate.client.drafting.python.starting import is_python
     from quorate.client.drafting.sources import is_contract
 
@@ -145,7 +145,7 @@ def _refuse_doubts(command: Command, program: str, known: Mapping[str, bool], ve
             raise WrongUsage(what, verb, fix=f"see quorate {verb} --help; {fix}")
 
 
-def _is_alike(item: Item, declared: DeclaredOptions) -> bool:
+def _is_alike(item: Phrase, declared: DeclaredOptions) -> bool:
     """Quorate sends the very file that the script reads without the option."""
     return item.option in ("--file", "--dir") and item.words[1:] == (declared.default_of(item.option),)
 
@@ -173,5 +173,5 @@ def _declared(program: str) -> DeclaredOptions | None:
     return DeclaredOptions(parsed) if isinstance(files[0], PythonFile) else None
 
 
-def _words(items: Sequence[Item]) -> list[str]:
+def _words(items: Sequence[Phrase]) -> list[str]:
     return [word for item in items for word in item.words]

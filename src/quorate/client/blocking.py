@@ -22,6 +22,7 @@ from quorate.client.drafting.files import Named
 from quorate.client.grants import BlockingGranting
 from quorate.client.keyring import USER
 from quorate.client.live import Live
+from quorate.client.origin import Origin
 from quorate.client.reservations import BlockingReservations
 from quorate.client.results import Result
 from quorate.client.sealing import Parties
@@ -185,6 +186,9 @@ class Quorate:
 
     def name_of(self, job: str) -> str:
         return self._client.name_of(job)
+
+    def origin_of(self, job: str) -> Origin | None:
+        return self._client.origin_of(job)
 
     def status(self, job: str) -> JobView:
         return self._run(self._client.status(job))

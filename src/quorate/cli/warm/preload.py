@@ -17,6 +17,7 @@ LATE_IMPORTS = (
     "cryptography.hazmat.primitives.kdf.hkdf",
     "quorate.cli.drafting",
     "quorate.cli.handing_out",
+    "quorate.cli.script_words",
     "quorate.client.anonymous",
     "quorate.client.client",
     "quorate.market.shortage",

@@ -4,8 +4,8 @@ Starting a worker and verifying the files of a runtime cost ten times as much as
 one keeper, which has an ordinary pool. Only the forks of that warm process can reach it, through a socket without a
 name, and it ends when they and the warm process are gone. If anything is in the way, a command starts its own pool.
 
-    fork    a new connection, as a descriptor; on it the `Order`
-    keeper  any number of `Seen`, then the `Ended`
+    fork    a new connection, as a descriptor; on it the `TaskOrder`
+    keeper  any number of `TaskSeen`, then the `TaskEnded`
 
 A connection that closes ends its guest.
 """
@@ -34,16 +34,16 @@ SLOTS = 64
 _LENGTH_BYTES = 4
 
 
-class Order(msgspec.Struct, tag=True):
+class TaskOrder(msgspec.Struct, tag=True):
     task: Task
     shelf: bytes
 
 
-class Seen(msgspec.Struct, tag=True):
+class TaskSeen(msgspec.Struct, tag=True):
     glimpse: Glimpse
 
 
-class Ended(msgspec.Struct, tag=True):
+class TaskEnded(msgspec.Struct, tag=True):
     execution: Execution
 
 
@@ -60,26 +60,26 @@ async def run_kept(keeper: int, task: Task, watch: Watch) -> Execution | None:
                 socket.send_fds(door, [b"."], [theirs.fileno()])
         except OSError:
             return None
-        await _send(writer, Order(task, os.fsencode(RuntimeShelf().folder)))
-        while isinstance(answer := await _received(reader), Seen):
+        await _send(writer, TaskOrder(task, os.fsencode(RuntimeShelf().folder)))
+        while isinstance(answer := await _received(reader), TaskSeen):
             await watch(answer.glimpse)
-    return answer.execution if isinstance(answer, Ended) else None
+    return answer.execution if isinstance(answer, TaskEnded) else None
 
 
-async def _send(writer: asyncio.StreamWriter, message: Order | Seen | Ended) -> None:
+async def _send(writer: asyncio.StreamWriter, message: TaskOrder | TaskSeen | TaskEnded) -> None:
     data = msgspec.msgpack.encode(message)
     writer.write(len(data).to_bytes(_LENGTH_BYTES, "big") + data)
     with contextlib.suppress(ConnectionError):  # the next read shows it
         await writer.drain()
 
 
-async def _received(reader: asyncio.StreamReader) -> Order | Seen | Ended | None:
+async def _received(reader: asyncio.StreamReader) -> TaskOrder | TaskSeen | TaskEnded | None:
     """None if the other side has gone."""
     try:
         data = await reader.readexactly(int.from_bytes(await reader.readexactly(_LENGTH_BYTES), "big"))
     except (ConnectionError, asyncio.IncompleteReadError):
         return None
-    message: Order | Seen | Ended = msgspec.msgpack.decode(data, type=Order | Seen | Ended)
+    message: TaskOrder | TaskSeen | TaskEnded = msgspec.msgpack.decode(data, type=TaskOrder | TaskSeen | TaskEnded)
     return message
 
 
@@ -98,20 +98,20 @@ class _Keeper:
     async def _attend(self, connection: socket.socket) -> None:
         reader, writer = await asyncio.open_connection(sock=connection)
         with contextlib.closing(writer):
-            if isinstance(order := await _received(reader), Order):
+            if isinstance(order := await _received(reader), TaskOrder):
                 running = asyncio.create_task(self._run(order, writer))
                 await _received(reader)
                 running.cancel()
                 await asyncio.wait([running])
 
-    async def _run(self, order: Order, writer: asyncio.StreamWriter) -> None:
+    async def _run(self, order: TaskOrder, writer: asyncio.StreamWriter) -> None:
         with contextlib.closing(writer), contextlib.suppress(QuorateError):
             pool = await asyncio.shield(self._pool_for(order.shelf))
             task = msgspec.structs.replace(order.task, id=os.urandom(16))
             execution = await watched(
-                pool.run(task), lambda: pool.glimpse(task.id), lambda seen: _send(writer, Seen(seen))
+                pool.run(task), lambda: pool.glimpse(task.id), lambda seen: _send(writer, TaskSeen(seen))
             )
-            await _send(writer, Ended(execution))
+            await _send(writer, TaskEnded(execution))
 
     async def _pool_for(self, shelf: bytes) -> WorkerPool:
         async with self._starting:

@@ -27,7 +27,7 @@ _Import = ast.Import | ast.ImportFrom
 _STATELESS = (type, re.Pattern, logging.Logger)
 
 
-class Origin(NamedTuple):
+class FunctionSource(NamedTuple):
     """The source around a function: the name of its file, its text, and the folder that its imports start from."""
 
     name: str
@@ -44,7 +44,7 @@ class Excerpt(NamedTuple):
     settings: list[int]
 
 
-def origin_of(function: Callable[..., object]) -> Origin:
+def origin_of(function: Callable[..., object]) -> FunctionSource:
     """Reads the source now, because the file may be edited while the program runs."""
     inner = inspect.unwrap(function)
     name = getattr(inner, "__qualname__", type(inner).__name__)
@@ -58,12 +58,12 @@ def origin_of(function: Callable[..., object]) -> Origin:
     if not text or ("_ih" not in module and not _parses(text)):
         raise InvalidField(f"{name} has no source", field="function", fix="put it in a file")
     if "_ih" in module:  # the cells of IPython and Jupyter, in the order in which they ran
-        return Origin("notebook.py", "\n".join(filter(_parses, module["_ih"])), Path.cwd())
+        return FunctionSource("notebook.py", "\n".join(filter(_parses, module["_ih"])), Path.cwd())
     if not path.is_file():
-        return Origin("notebook.py", text, Path.cwd())
+        return FunctionSource("notebook.py", text, Path.cwd())
     depth = len(module["__package__"].split(".")) if module.get("__package__") else 0
     parents = path.resolve().parents
-    return Origin(path.name, text, parents[min(depth, len(parents) - 1)])
+    return FunctionSource(path.name, text, parents[min(depth, len(parents) - 1)])
 
 
 def _parses(text: str) -> bool:
@@ -73,7 +73,10 @@ def _parses(text: str) -> bool:
 
 
 def excerpt_of(
-    function: Callable[..., object], origin: Origin, decorator: object, classes: Mapping[str, type] | None = None
+    function: Callable[..., object],
+    origin: FunctionSource,
+    decorator: object,
+    classes: Mapping[str, type] | None = None,
 ) -> Excerpt:
     """Leaves `decorator` out, and takes the `classes` of the arguments along, by the names with which they travel.
     Raises InvalidField for a name whose value can neither travel nor be made again."""
@@ -81,7 +84,7 @@ def excerpt_of(
 
 
 class _Cutter:
-    def __init__(self, function: Any, origin: Origin) -> None:
+    def __init__(self, function: Any, origin: FunctionSource) -> None:
         self._function = function
         self._origin = origin
         self._tree = ast.parse(origin.text)

@@ -12,7 +12,7 @@ from packaging.requirements import InvalidRequirement, Requirement
 from packaging.utils import canonicalize_name
 
 from quorate.client.drafting.python.packages.block import declared
-from quorate.client.drafting.python.packages.gathering import Gathering
+from quorate.client.drafting.python.packages.gathering import PackageGathering
 from quorate.client.drafting.python.packages.importer import Importer
 from quorate.client.drafting.python.packages.package import Package
 from quorate.client.drafting.python.packages.project import Project
@@ -55,7 +55,7 @@ def python_app(path: Path, name: str, runtime: PublishedRuntime, note: Callable[
     named = {canonicalize_name(one.name) for one in wanted}
     frameworks = sorted({module.name for module in imported if module.name in FRAMEWORKS})
     wanted += [Requirement(one) for one in frameworks if canonicalize_name(one) not in named]
-    gathering, wanting = Gathering(app, None, [runtime]), Package(path.name, needs=tuple(wanted))
+    gathering, wanting = PackageGathering(app, None, [runtime]), Package(path.name, needs=tuple(wanted))
     if not gathering.add_if_installed(wanting):
         note(f"fetching {', '.join(one.name for one in wanted)}")
         gathering.add_fetched(wanting)

@@ -45,7 +45,7 @@ class Rank(IntEnum):
     FIRST = 2
 
 
-class Import(NamedTuple):
+class WantedModule(NamedTuple):
     """`name` may be a pattern. An import that `is_guessed` need not exist."""
 
     name: str
@@ -71,8 +71,8 @@ class OwnModules:
         self._roots = dict.fromkeys(layout.spare, Rank.SPARE) | dict.fromkeys(layout.last, Rank.LAST)
         self._roots |= dict.fromkeys((layout.folder, *layout.first), Rank.FIRST)
         self.tops: set[str] = set()
-        self._imports: dict[Import, bool] = {}
-        self._due: deque[Import] = deque()
+        self._imports: dict[WantedModule, bool] = {}
+        self._due: deque[WantedModule] = deque()
         self.found: dict[str, OwnModule] = {}
         self.used: dict[Path, None] = {}
         self.needs: tuple[int, ...] = ()
@@ -80,7 +80,7 @@ class OwnModules:
         """Whether a file adds something to `sys.path` that is no folder here, or that its text does not show."""
 
     @property
-    def foreign(self) -> list[Import]:
+    def foreign(self) -> list[WantedModule]:
         return [one for one, is_own in self._imports.items() if not is_own and not one.is_guessed]
 
     @property
@@ -120,13 +120,13 @@ class OwnModules:
                 if may_win and (rank is not Rank.SPARE or self._may_be_installed(one, top)):
                     self._look(one, root, rank)
 
-    def _may_be_installed(self, one: Import, top: str) -> bool:
+    def _may_be_installed(self, one: WantedModule, top: str) -> bool:
         """A script that can do without a module must not get one that `python` would not find."""
         others = (root for root, rank in self._roots.items() if rank is not Rank.SPARE)
         is_needed = one.reach is not Reach.HARMLESS or top in self.tops
         return is_needed and not any(any(_files_of(root, [top])) for root in others if ANY not in top)
 
-    def _look(self, one: Import, root: Path, rank: Rank) -> None:
+    def _look(self, one: WantedModule, root: Path, rank: Rank) -> None:
         is_name = "." not in one.name and not one.is_guessed and not is_provided(one.name)
         is_bare = is_name and not any(_files_of(root, [one.name]))  # it may be a folder without __init__.py
         for local in _files_of(root, [one.name, ANY] if is_bare else one.name.split(".")):
@@ -168,7 +168,7 @@ class OwnModules:
             if name.endswith(".*"):
                 name = name.removesuffix(".*")
                 self._want(f"{name}.{one}" for root in list(self._roots) for one in _exported(root, name))
-            self._add(Import(name, place, reach))
+            self._add(WantedModule(name, place, reach))
         if self._has_doctests or b"doctest" in module.source:
             for start, names in _EXAMPLE.findall(module.source.decode(errors="replace")):
                 self._want(f"{start}.{one.split()[0]}".lstrip(".") for one in names.split(",") if one.strip())
@@ -182,7 +182,7 @@ class OwnModules:
         names = ComputedNames(file, known)
         for node, reach in file.reach.items():
             if isinstance(node, ast.Call) and (node.args or node.keywords):
-                place = Import("", f"{file.path}, line {node.lineno}", min(module.reach, reach))
+                place = WantedModule("", f"{file.path}, line {node.lineno}", min(module.reach, reach))
                 self._call(node, file, names, place)
             elif isinstance(node, ast.Assign | ast.AugAssign):
                 target = node.targets[0] if isinstance(node, ast.Assign) else node.target
@@ -191,7 +191,7 @@ class OwnModules:
                     added = [text for one in lists or [node.value] for text in names.values(one)]
                     self._add_roots(added, isinstance(node, ast.Assign))
 
-    def _call(self, call: ast.Call, file: PythonFile, names: ComputedNames, place: Import) -> None:
+    def _call(self, call: ast.Call, file: PythonFile, names: ComputedNames, place: WantedModule) -> None:
         called, given = file.dotted(call.func), [*call.args, *(keyword.value for keyword in call.keywords)]
         if called in _ADDS_FOLDER:
             self._add_roots(names.values(given[-1]), called.endswith("insert"))
@@ -199,7 +199,7 @@ class OwnModules:
             starts = names.values(given[-1]) if called.endswith("import_module") and given[1:] else [""]
             wanted = [_absolute(name.partition(":")[0], start) for name in names.values(given[0]) for start in starts]
             if called in _BY_NAME[:2] and isinstance(given[0], ast.Constant) and ANY not in wanted[0]:
-                self._add(Import(wanted[0], place.place, min(place.reach, Reach.PERHAPS)))  # the run may write it
+                self._add(WantedModule(wanted[0], place.place, min(place.reach, Reach.PERHAPS)))  # the run may write it
             if not all(map(_TELLING.search, wanted)):
                 wanted = list(filter(_TELLING.search, wanted + _texts(file)))
             self._want(f"{name}.__main__" if called.startswith("runpy") else name for name in wanted)
@@ -220,9 +220,9 @@ class OwnModules:
 
     def _want(self, names: Iterable[str]) -> None:
         for name in names:
-            self._add(Import(name, "", Reach.PERHAPS, is_guessed=True))
+            self._add(WantedModule(name, "", Reach.PERHAPS, is_guessed=True))
 
-    def _add(self, one: Import) -> None:
+    def _add(self, one: WantedModule) -> None:
         if one not in self._imports:
             self._imports[one] = False
             self._due.append(one)

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 
 from quorate.client.drafting.python import file_calls
 from quorate.client.drafting.python.file_calls import ANY, UNKNOWN, PathText, PathUse, is_known, text_of
+from quorate.client.drafting.python.rehearsed_argparse import ScriptParser, converted
 from quorate.client.drafting.python.rehearsed_values import (
     ITEMS_MAX,
     Bindings,
@@ -32,7 +33,6 @@ from quorate.client.drafting.python.rehearsed_values import (
     truth_of,
 )
 from quorate.client.drafting.python.resource_calls import RESOURCE_CALL, resource_of
-from quorate.client.drafting.python.script_options import ScriptParser, converted
 from quorate.errors import BadScript
 
 STEPS_MAX = 30_000

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from quorate.client.drafting.python import file_calls
 from quorate.client.drafting.python.file_calls import ANY, UNKNOWN, PathText, is_known, joined, text_of
-from quorate.client.drafting.python.script_options import ScriptParser, converted
+from quorate.client.drafting.python.rehearsed_argparse import ScriptParser, converted
 
 ITEMS_MAX = 64
 _Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda

@@ -50,9 +50,9 @@ def packages_for(
     project = nearest_project(script.folder) if script.folder and not script.has_block else None
     chosen = ChosenPackages({}, runtimes, {})
     if script.has_block or any(_may_be_found(one, script) for one in foreign if _is_in_none(one.name, runtimes)):
-        from quorate.client.drafting.python.packages.gathering import Gathering  # slow to import
+        from quorate.client.drafting.python.packages.gathering import PackageGathering  # slow to import
 
-        gathering = Gathering(script, project, runtimes)
+        gathering = PackageGathering(script, project, runtimes)
         if script.has_block:
             compiled = {package_of(one.name) for one in foreign if one.reach is Reach.SURELY} & COMPILED
             gathering.add_block(compiled)

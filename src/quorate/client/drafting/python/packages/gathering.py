@@ -38,7 +38,7 @@ NAMES_MAX = 4
 _Take = Callable[[PublishedRuntime], dict[str, Package]]
 
 
-class Gathering:
+class PackageGathering:
     """`runtimes` are those that are right with the packages so far, the smallest first."""
 
     def __init__(self, script: Importer, project: Project | None, runtimes: list[PublishedRuntime]) -> None:
