@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import sys
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Annotated, Any
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
     from quorate.cli.handing_out import Destination
     from quorate.client.client import Client
     from quorate.client.draft import Draft
+    from quorate.client.reruns import Reruns
     from quorate.model.views import JobView
 
 SETTLING_S = 2.0
@@ -103,6 +105,7 @@ def run(
     from quorate.cli.handing_out import destination, require_no_files
     from quorate.client.drafting.run import builder_of
     from quorate.client.drafting.unsent import RunAgain
+    from quorate.client.reruns import Reruns
 
     if tier_asked(options).is_joint:
         from quorate.cli.shares import verbs
@@ -126,35 +129,55 @@ def run(
         options = forced_here(options, key)
     draft = _draft(options, words, key, output)
     live = passing_on(draft, where) if here else None
-    while True:
-        try:
-            # A key names one job, so there is no second one with more files.
-            where = where._replace(on_unsent=None if key else draft.on_unsent)
-            if live and not is_for_node(draft):
-                return stand_in(draft, where, output, live)
-            return _run_as_job(draft, options, where, key, output)
-        except RunAgain as again:
+    reruns = Reruns(options.budget, options.file, options.dir)
+    try:
+        while True:
+            try:
+                # A key names one job, so there is no second one with more files.
+                where = where._replace(on_unsent=None if key else draft.on_unsent)
+                if live and not is_for_node(draft):
+                    return stand_in(draft, where, output, live)
+                return _run_as_job(draft, options, where, key, output, reruns)
+            except RunAgain as again:
+                request = again.request
+            options = dataclasses.replace(options, budget=reruns.next_budget(request))
             render.note_field("again", "that run lacked files, so its result does not count; it runs again with them")
             if live:
                 live.again()
-            draft = with_options(builder_of(again.request), options, again.request)
+            draft = with_options(builder_of(request), options, request)
+    finally:
+        if not here and (line := reruns.cost_line()):
+            render.note_field("paid", line)
 
 
-def _run_as_job(draft: Draft, options: JobOptions, where: Destination, key: str, output: OutputOptions) -> int:
+def _run_as_job(
+    draft: Draft, options: JobOptions, where: Destination, key: str, output: OutputOptions, reruns: Reruns
+) -> int:
     from quorate.cli.handing_out import hand_out
+    from quorate.client.drafting.unsent import RunAgain
+    from quorate.client.reruns import PRICE_WAIT_S
+
+    async def handed(client: Client, view: JobView, log: LiveLog | None = None) -> int:
+        try:
+            return await hand_out(client, view, where, output, ran=True, live=log)
+        except RunAgain:
+            with contextlib.suppress(errors.WorldError):
+                view = view if view.settled else await client.wait_settled(view.job, PRICE_WAIT_S)
+            raise
+        finally:
+            reruns.paid_micro.append(view.paid_micro if view.settled else None)
 
     async def work(client: Client) -> int:
         job, sent = await submitted(client, draft, key, output)
         if sent.buy and sent.buy.way == "stoppable":
             from quorate.cli.market.legs import followed_legs
 
-            last = await followed_legs(client, job, sent, key, output, finished)
-            return await hand_out(client, last, where, output, ran=True)
+            return await handed(client, await followed_legs(client, job, sent, key, output, finished))
         shown = passing_teller(sys.stderr)
         log = LiveLog(("stdout", "stderr") if sys.stdout.isatty() and not where.stdout else ("stderr",), shown.note)
         view = await finished(client, job, output, shown, log)
         try:
-            return await hand_out(client, view, where, output, ran=True, live=log)
+            return await handed(client, view, log)
         except errors.JobFailed as error:
             if sent.hold == "shrunk" and view.outcome == "out_of_fuel":
                 blame_hold(error, "--budget")

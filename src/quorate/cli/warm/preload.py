@@ -20,6 +20,7 @@ LATE_IMPORTS = (
     "quorate.cli.script_words",
     "quorate.client.anonymous",
     "quorate.client.client",
+    "quorate.client.reruns",
     "quorate.market.shortage",
     "rich.progress",
 )

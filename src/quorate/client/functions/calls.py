@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import sys
 from collections.abc import Callable, Sequence
@@ -15,11 +16,12 @@ from quorate.client.elements import Element
 from quorate.client.functions.options import FunctionOptions
 from quorate.client.functions.returns import FunctionEnd, FunctionFailed, end_of_call
 from quorate.client.here import run_here
+from quorate.client.reruns import PRICE_WAIT_S, Reruns
 from quorate.client.result_files import save_files
 from quorate.client.run_record import RunRecord
 from quorate.client.wording.ends import blame_hold
 from quorate.doors.problems import error_named
-from quorate.errors import InvalidField, JobError
+from quorate.errors import InvalidField, JobError, WorldError
 from quorate.model.outcome import Receipt
 from quorate.model.views import JobView
 
@@ -43,7 +45,7 @@ class FunctionCalls(Generic[R]):
         self._ends: dict[int, FunctionEnd] = {}
         self._awaited: Sequence[int] = ()
         self._is_shrunk = False
-        self._start(range(len(inputs)))
+        self._begin(range(len(inputs)))
 
     @property
     def job(self) -> str:
@@ -102,13 +104,19 @@ class FunctionCalls(Generic[R]):
         except JobError:  # the whole job ended without a result
             places = self._awaited
         self._options = self._options.changed(options)
-        self._start(places)
+        self._begin(places)
         return self
+
+    def _begin(self, places: Sequence[int]) -> None:
+        self._budget_micro = self._options.budget
+        self._reruns = Reruns(self._options.budget, self._options.files, self._options.dirs)
+        self._start(places)
 
     def _start(self, places: Sequence[int]) -> None:
         if not places:
             return
-        draft = self._draft_of([self._inputs[place] for place in places], self._options)
+        options = self._options.changed({"budget": self._budget_micro})
+        draft = self._draft_of([self._inputs[place] for place in places], options)
         self._origin, self._on_unsent = draft.origin, draft.on_unsent
         if self._options.here:
             ran = run_here(draft, self._options.home)
@@ -141,6 +149,9 @@ class FunctionCalls(Generic[R]):
         try:
             record.require_complete(self._on_unsent)
         except RunAgain as again:
+            if self._options.budget and not self._options.here:
+                self._reruns.paid_micro.append(self._price())
+            self._budget_micro = self._reruns.next_budget(again.request)
             self._options = self._options.changed({"files": again.request.files, "dirs": again.request.folders})
             self._start(places)
             return
@@ -157,6 +168,11 @@ class FunctionCalls(Generic[R]):
                     blame_hold(end.error, "budget=")
         self._awaited = ()
         self._save(self._files_of(places), record)
+
+    def _price(self) -> int | None:
+        with connect(self._options.home) as compute, contextlib.suppress(WorldError):
+            return compute.wait_settled(self.job, PRICE_WAIT_S).paid_micro
+        return None
 
     def _files_of(self, places: Sequence[int]) -> dict[str, bytes]:
         """If two calls wrote different files of one name, each call gets a folder, as the runs of `--array` do."""

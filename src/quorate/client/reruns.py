@@ -1,0 +1,80 @@
+"""Bounds the runs of a script that finds out, one run after another, which files it lacks."""
+
+from __future__ import annotations
+
+import os
+import posixpath
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from quorate.client.drafting.sieve import is_secret
+from quorate.errors import UnsentFiles
+from quorate.market.amounts import in_credits
+
+if TYPE_CHECKING:
+    from quorate.client.drafting.files import Named
+    from quorate.client.drafting.request import RunRequest
+
+PAID_RUNS_MAX, FREE_RUNS_MAX = 3, 30
+PRICE_WAIT_S = 30.0
+"""How long the next run waits for the price of the last one."""
+
+
+@dataclass
+class Reruns:
+    """`budget_micro`, `files` and `folders` are what the user gave. `paid_micro` has the price of each run so far, or
+    None for one that is not paid yet."""
+
+    budget_micro: int | None
+    files: Sequence[Named]
+    folders: Sequence[Named]
+    paid_micro: list[int | None] = field(default_factory=list)
+    count: int = 0
+
+    def next_budget(self, request: RunRequest) -> int | None:
+        """What is left for a run of `request`, after one that lacked files. Raises UnsentFiles if none may start."""
+        self.count += 1
+        is_agreed = bool(request.readers) and request.needed == "ask"  # the user has said yes to this very run
+        if not is_agreed and self.count >= (PAID_RUNS_MAX if request.readers else FREE_RUNS_MAX):
+            raise UnsentFiles(f"each of {self.count} runs lacked further files", fix=self._fix(request))
+        if not self.budget_micro:
+            return None
+        left = self.budget_micro - sum(self.budget_micro if paid is None else paid for paid in self.paid_micro)
+        if left <= 0:
+            raise UnsentFiles("the run lacked files, and no budget is free for another", fix=self._fix(request))
+        return left
+
+    def cost_line(self) -> str:
+        """Empty unless several jobs ran."""
+        if len(self.paid_micro) < 2:
+            return ""
+        known = in_credits(sum(filter(None, self.paid_micro)), rough=True)
+        unpaid = self.paid_micro.count(None)
+        return f"{known} for all {len(self.paid_micro)} runs" + f", of which {unpaid} not paid yet" * bool(unpaid)
+
+    def _fix(self, request: RunRequest) -> str:
+        files, folders = _added(request.files, self.files), _added(request.folders, self.folders)
+        shared = [folder for folder, count in Counter(map(_folder_of, files)).items() if folder and count > 1]
+        files, folders = [file for file in files if _folder_of(file) not in shared], [*folders, *shared]
+        if request.command_with:
+            options = [*(("--dir", folder) for folder in folders), *(("--file", file) for file in files)]
+            return f"name all that it reads; type: {request.command_with([word for one in options for word in one])}"
+        lists = {"dirs": [*_names(self.folders), *folders], "files": [*_names(self.files), *files]}
+        return "name all that it reads: " + ", ".join(f"{name}={values!r}" for name, values in lists.items() if values)
+
+
+def _added(named: Sequence[Named], given: Sequence[Named]) -> list[str]:
+    known = set(_names(given))
+    return [name for name in dict.fromkeys(_names(named)) if name not in known]
+
+
+def _names(named: Sequence[Named]) -> list[str]:
+    return [os.fspath(one) for one in named]
+
+
+def _folder_of(file: str) -> str:
+    """Empty if sending its folder would not send it under this name, or would send the whole working folder."""
+    return "" if "=" in file or os.path.islink(file) or is_secret(Path(file), Path()) else posixpath.dirname(file)
