@@ -48,6 +48,13 @@ def test_a_site_leaves_out_secrets_and_says_so() -> None:
     assert (packed("site").release.kind, packed("site").needs) == ("site", ())
 
 
+def test_a_file_named_like_credentials_travels_with_a_warning() -> None:
+    write({"index.html": "", "credentials.json": "{}"}, "site")
+    notes: list[str] = []
+    assert "credentials.json" in paths("site", PackOptions(note=notes.append))
+    assert notes == ["named like credentials, and everybody can read them: credentials.json; move away what is secret"]
+
+
 def test_keys_inside_other_files_and_copies_of_databases_stay_behind() -> None:
     begin, key = "-----BEGIN PRIVATE " + "KEY-----", "M" * 64
     inside = {"account.json": f'{{"key": "{begin}\\n{key}"}}', "config.yml": f"key: |\n  {begin}\n  {key}"}

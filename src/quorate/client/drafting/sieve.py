@@ -20,11 +20,21 @@ PRIVATE_KEY = (
     rb"(\r?\n[ \t]*[A-Za-z0-9+/\r\n]|(\\r)?\\n[A-Za-z0-9+/]{32})"  # as a file, in YAML, or in a text of JSON
 )
 KEY_FILE_BYTES = range(100, 16_000)
-_SECRET_FOLDERS = frozenset({".ssh", ".aws", ".azure", ".gnupg", ".kube", ".docker", ".kaggle", ".quorate", "gcloud"})
+_KEY_SUFFIXES = frozenset(
+    {"", ".json", ".yaml", ".yml", ".asc", ".txt", ".toml", ".ini", ".cfg", ".conf", ".xml", ".properties"}
+    | {".priv", ".private", ".rsa", ".pk", ".crt", ".cer", ".bak", ".old"}
+)
+"""Only small files with these suffixes are opened, so that a walk stays fast."""
+_SECRET_FOLDERS = frozenset(
+    {".ssh", ".aws", ".azure", ".gnupg", ".kube", ".docker", ".kaggle", ".quorate", "gcloud", ".password-store"}
+)
+_SECRET_IN_FOLDER = frozenset({("gh", "hosts.yml"), (".m2", "settings.xml"), (".gradle", "gradle.properties")})
 _SECRET = (
     r"(?i)(\.env([._-].*|rc)?|.*\.(env|pem|key|ppk|p8|p12|pfx|jks|keystore|kdbx|tfstate|tfvars|ovpn)"
     r"|id_(rsa|dsa|ecdsa|ed25519)([_-][\w-]*)?|[._]netrc|\.(npmrc|pypirc|pgpass|htpasswd|git-credentials|s3cfg|boto)"
     r"|\.my\.cnf|\.vault-token|\.\w+_history|(kaggle|auth|token)\.(json|pickle)|\.?token|\.?secrets"
+    r"|\.(flaskenv|renviron|dev\.vars|dockercfg|databrickscfg|pg_service\.conf|terraformrc)|rclone\.conf"
+    r"|(token|cookies)\.txt|(passwords|credentials|[\w-]*accesskeys)\.csv"
     r"|\.?([\w.-]*[._-])?(credentials?|creds|secrets?|passwords?|(api|access|private)[_-]?(keys?|token)"
     r"|client_secret[\w.-]*|service[_-]?account[\w.-]*)(\.(json|ya?ml|toml|ini|cfg|conf|txt))?)"
     r"(~|\.(bak|backup|old|orig))?"
@@ -35,13 +45,19 @@ def is_secret(file: Path, within: Path) -> bool:
     """Whether a file holds keys or credentials. The folders between `within` and the file count too."""
     real = Path(os.path.realpath(file)) if os.path.islink(file) else file
     folders = file.parts[len(within.parts) : -1] + (real.parts[-2:-1] if real is not file else ())
-    if _SECRET_FOLDERS.intersection(folders) or re.fullmatch(_SECRET, file.name) or re.fullmatch(_SECRET, real.name):
+    if _SECRET_FOLDERS.intersection(folders) or has_secret_name(file.name) or has_secret_name(real.name):
+        return True
+    if file.parts[-2:] in _SECRET_IN_FOLDER:
         return True
     try:
-        may_be_key = file.suffix in ("", ".json", ".yaml", ".yml", ".asc") and file.stat().st_size in KEY_FILE_BYTES
+        may_be_key = file.suffix.lower() in _KEY_SUFFIXES and file.stat().st_size in KEY_FILE_BYTES
         return may_be_key and file.is_file() and bool(re.search(PRIVATE_KEY, file.read_bytes()))
     except OSError:
         return False
+
+
+def has_secret_name(path: str) -> bool:
+    return bool(re.fullmatch(_SECRET, path.rpartition("/")[2]))
 
 
 def is_of_tool(folder: Path, *, keeps_packages: bool = False) -> bool:

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Literal, NamedTuple
 
 from quorate.client.drafting.files import Named, gathered
-from quorate.client.drafting.sieve import PRIVATE_KEY, Sieve
+from quorate.client.drafting.sieve import PRIVATE_KEY, Sieve, has_secret_name, some
 from quorate.client.drafting.sources import content_of, module_of
 from quorate.client.drafting.toolchains import built
 from quorate.errors import ContradictoryOptions, InvalidField, MalformedBytes, TooLarge, UnreadableFile
@@ -23,7 +23,7 @@ from quorate.execute.wasm.policy import check_program
 from quorate.model.codec import decode, encode
 from quorate.model.release import TICK_MS_MIN, Release
 from quorate.model.units import MIB, Fuel, Millis
-from quorate.model.workspace import FILES_MAX, path_fault
+from quorate.model.workspace import FILES_MAX, PACKAGES, path_fault
 
 RUNTIME = "python"
 MODULE_NAME = "app.wasm"
@@ -74,6 +74,10 @@ def packed(path: str | os.PathLike[str], options: PackOptions | None = None) -> 
     """`path` may be `app.py:name`. The same files give the same release. Raises a UserError."""
     options, left_out = options or PackOptions(), list[str]()
     kind, entry, files = _found(os.fspath(path), options.note, left_out)
+    if secrets := sorted(name for name in files if has_secret_name(name) and not name.startswith(PACKAGES)):
+        # An app may need them, so they are not left out.
+        readers = "everybody" if kind == "site" else "its providers"
+        options.note(f"named like credentials, and {readers} can read them: {some(secrets)}; move away what is secret")
     files |= _further(options.files, files, left_out)
     if left_out := sorted(set(left_out) - set(files)):
         more = f" and {len(left_out) - 3} more" if left_out[3:] else ""
