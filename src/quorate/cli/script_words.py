@@ -125,8 +125,7 @@ def _is_script(program: str, items: Sequence[Phrase]) -> bool:
 
 
 def _refuse_doubts(command: Command, program: str, known: Mapping[str, bool], verb: str) -> None:
-    """Who writes `--` has already said which options are the script's."""
-    shared = [item for item in command.between if item.option and command.behind is None]
+    shared = [item for item in command.between if item.option and not _is_settled(item, command.behind)]
     unknown = [item.words[0].partition("=")[0] for item in command.between if not item.option]
     unknown = [name for name in unknown if name.startswith("--")]
     if not (shared or unknown) or not (declared := _declared(program)):
@@ -143,6 +142,12 @@ def _refuse_doubts(command: Command, program: str, known: Mapping[str, bool], ve
         if not declared.reads_arguments and not program.startswith("-m "):
             what = f"Unknown option: {option}, and {name} reads no arguments"
             raise WrongUsage(what, verb, fix=f"see quorate {verb} --help; {fix}")
+
+
+def _is_settled(item: Phrase, behind: Sequence[str] | None) -> bool:
+    """Whether the words behind `--` show that the option is Quorate's: the script has its options or this value there.
+    Before other words, `--` may as well be the script's own end of options."""
+    return behind is not None and (not behind or any(word.startswith("-") or word in item.words[1:] for word in behind))
 
 
 def _is_alike(item: Phrase, declared: DeclaredOptions) -> bool:

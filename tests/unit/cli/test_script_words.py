@@ -70,6 +70,8 @@ def test_other_commands_stay_as_they_are(given) -> None:
         ("'''Usage: a.py [--data=<d>]'''\nfrom docopt import docopt", "--data x"),
         ("import getopt, sys\ngetopt.getopt(sys.argv[1:], '', ['input='])", "--input x"),
         ("from sys import argv\nprint('--json' in argv)", "--json"),
+        ("import sys\na = sys.argv\nprint({a[1][2:]: a[2]}.get('hours'))", "--hours 3"),
+        ("import sys\nprint(sys.argv[1].lstrip('-') == 'hours')", "--hours 3"),
     ],
 )
 def test_an_option_of_both_stops_with_a_command_for_each(source, option) -> None:
@@ -81,10 +83,19 @@ def test_an_option_of_both_stops_with_a_command_for_each(source, option) -> None
     assert words_for(ours) == ours == f"run --here {option} a.py -- x y"
 
 
+def test_two_hyphens_before_plain_words_settle_no_doubt() -> None:
+    write({"a.py": PARSER.format("", "'--hours'")})
+    with pytest.raises(WrongUsage, match=r"`quorate run a\.py -- --hours 3 x`"):
+        words_for("run a.py --hours 3 -- x")
+
+
 @pytest.mark.parametrize(
     ("source", "rest"),
     [
         (PARSER.format("", "'--file'"), "--file a.csv -- --file a.csv"),
+        (PARSER.format("", "'--file'"), "--file a.csv -- a.csv"),
+        (PARSER.format("", "'--file'"), "--file a.csv -- --rows 3"),
+        ("import sys\nprint('file', sys.argv[2:])", "--file a.csv"),
         (PARSER.format("", "'--file', default='a.csv'"), "--file a.csv"),
         (PARSER.format("allow_abbrev=False", "'--files'"), "--file a.csv"),
         (PARSER.format("", "'file', help='as with --file'"), "--file a.csv"),

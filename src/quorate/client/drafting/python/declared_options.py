@@ -70,10 +70,15 @@ class DeclaredOptions:
             yield from (one.arg for node in self._commands() for one in (*node.args.args, *node.args.kwonlyargs))
 
     def _computes_names(self) -> bool:
-        """As in `f"--{name}"` or `word.lstrip("-")`."""
-        return any(text in ("--", "--%s", "--{}") for text in self._texts) or any(
-            name.endswith("strip") and call.args and ast.dump(call.args[0]) == ast.dump(ast.Constant("-"))
-            for name, call in self._calls
+        """As in `f"--{name}"`, `word.lstrip("-")` or `word[2:]`."""
+        if any(text in ("--", "--%s", "--{}") for text in self._texts):
+            return True
+        if not self._libraries and any(map(_cuts_hyphens, self._nodes)):
+            return True
+        return any(
+            getattr(call.func, "attr", "") in ("strip", "lstrip", "replace")
+            and [getattr(one, "value", None) for one in call.args] in (["-"], ["-", ""])
+            for _, call in self._calls
         )
 
     def _commands(self) -> list[ast.FunctionDef | ast.AsyncFunctionDef]:
@@ -90,3 +95,11 @@ class DeclaredOptions:
         parsers = [call for name, call in self._calls if name.endswith("ArgumentParser")]
         values = [next((each.value for each in call.keywords if each.arg == setting), None) for call in parsers]
         return bool(values) and all(isinstance(value, ast.Constant) and not value.value for value in values)
+
+
+def _cuts_hyphens(node: ast.AST) -> bool:
+    """`sys.argv[2:]` cuts off words, not letters."""
+    match node:
+        case ast.Subscript(value=whole, slice=ast.Slice(lower=ast.Constant(value=2), upper=None)):
+            return getattr(whole, "attr", getattr(whole, "id", "")) != "argv"
+    return False
