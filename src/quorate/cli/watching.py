@@ -193,7 +193,7 @@ class LiveTeller:
             more = f"of at most {render.duration(view.run_ms_max)}{each}  {more}".strip()
         total = view.replicas if view.round and not view.ended else None
         self._progress.update(
-            self._task, description=self._work or view.line, total=total, completed=view.replied, more=more
+            self._task, description=self._work or view.progress_line, total=total, completed=view.replied, more=more
         )
 
     def tell_work(self, line: str) -> None:

@@ -135,6 +135,14 @@ class JobView(msgspec.Struct, frozen=True):
         what = "claims opened" if self.doing == VERIFYING else "validators replied"
         return f"{self.doing} ({self.replied}/{self.replicas} {what})"
 
+    @property
+    def progress_line(self) -> str:
+        """The state in plain words, for a person who waits: `executing (2 of 3 providers done)`."""
+        if self.ended or not self.round:
+            return self.doing
+        what = "results shown" if self.doing == VERIFYING else "providers done"
+        return f"{self.doing} ({self.replied} of {self.replicas} {what})"
+
 
 class MemberPulse(msgspec.Struct, frozen=True):
     """One member of the present round. `stage` is asked, fetching, preparing, running, withholding, proving, done, or

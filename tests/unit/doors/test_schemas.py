@@ -69,6 +69,7 @@ def test_a_round_counts_who_replied_and_still_holds_its_place(state: JobState, d
     )
     opening = {**in_round(*slots, close=close), "stage": "opening"}
     assert at(state, **opening).line == "verifying (0/3 claims opened)"
+    assert at(state, **opening).progress_line == "verifying (0 of 3 results shown)"
 
 
 def test_an_ended_job_stands_still(state: JobState) -> None:
