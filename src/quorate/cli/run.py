@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from quorate.cli.handing_out import Destination
     from quorate.client.client import Client
     from quorate.client.draft import Draft
-    from quorate.client.reruns import Reruns
+    from quorate.client.reruns import RunAllowance
     from quorate.model.views import JobView
 
 SETTLING_S = 2.0
@@ -105,7 +105,7 @@ def run(
     from quorate.cli.handing_out import destination, require_no_files
     from quorate.client.drafting.run import builder_of
     from quorate.client.drafting.unsent import RunAgain
-    from quorate.client.reruns import Reruns
+    from quorate.client.reruns import RunAllowance
 
     if tier_asked(options).is_joint:
         from quorate.cli.shares import verbs
@@ -129,7 +129,7 @@ def run(
         options = forced_here(options, key)
     draft = _draft(options, words, key, output)
     live = passing_on(draft, where) if here else None
-    reruns = Reruns(options.budget, options.file, options.dir)
+    reruns = RunAllowance(options.budget, options.file, options.dir)
     try:
         while True:
             try:
@@ -151,7 +151,7 @@ def run(
 
 
 def _run_as_job(
-    draft: Draft, options: JobOptions, where: Destination, key: str, output: OutputOptions, reruns: Reruns
+    draft: Draft, options: JobOptions, where: Destination, key: str, output: OutputOptions, reruns: RunAllowance
 ) -> int:
     from quorate.cli.handing_out import hand_out
     from quorate.client.drafting.unsent import RunAgain

@@ -24,7 +24,7 @@ PRICE_WAIT_S = 30.0
 
 
 @dataclass
-class Reruns:
+class RunAllowance:
     """`budget_micro`, `files` and `folders` are what the user gave. `paid_micro` has the price of each run so far, or
     None for one that is not paid yet."""
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from quorate.client.drafting.request import RunRequest
-from quorate.client.reruns import FREE_RUNS_MAX, Reruns
+from quorate.client.reruns import FREE_RUNS_MAX, RunAllowance
 from quorate.errors import UnsentFiles
 
 FILES = ["own.csv", "pages/1.txt", "pages/2.txt", "top.txt"]
@@ -16,7 +16,7 @@ REQUEST = RunRequest(program="walk.py", files=FILES, needed="send", command_with
 
 @pytest.mark.parametrize(("readers", "runs"), [("Providers", 3), ("", FREE_RUNS_MAX)])
 def test_the_last_run_ends_with_the_command_to_type(readers: str, runs: int) -> None:
-    reruns, request = Reruns(None, ["own.csv"], []), replace(REQUEST, readers=readers)
+    reruns, request = RunAllowance(None, ["own.csv"], []), replace(REQUEST, readers=readers)
     assert [reruns.next_budget(request) for _ in range(runs - 1)] == [None] * (runs - 1)
     with pytest.raises(UnsentFiles) as raised:
         reruns.next_budget(request)
@@ -24,7 +24,7 @@ def test_the_last_run_ends_with_the_command_to_type(readers: str, runs: int) -> 
 
 
 def test_one_budget_covers_all_runs() -> None:
-    reruns = Reruns(50_000, [], [], [20_000])
+    reruns = RunAllowance(50_000, [], [], [20_000])
     assert (reruns.next_budget(REQUEST), reruns.cost_line()) == (30_000, "")
     reruns.paid_micro.append(30_000)
     assert reruns.cost_line() == "0.05 credits for all 2 runs"
@@ -34,5 +34,5 @@ def test_one_budget_covers_all_runs() -> None:
 
 def test_a_run_that_is_not_paid_yet_may_take_the_whole_budget() -> None:
     with pytest.raises(UnsentFiles) as raised:
-        Reruns(50_000, [], [], [None]).next_budget(replace(REQUEST, command_with=None))
+        RunAllowance(50_000, [], [], [None]).next_budget(replace(REQUEST, command_with=None))
     assert raised.value.fix.endswith("dirs=['pages'], files=['own.csv', 'top.txt']")

@@ -16,7 +16,7 @@ from quorate.client.elements import Element
 from quorate.client.functions.options import FunctionOptions
 from quorate.client.functions.returns import FunctionEnd, FunctionFailed, end_of_call
 from quorate.client.here import run_here
-from quorate.client.reruns import PRICE_WAIT_S, Reruns
+from quorate.client.reruns import PRICE_WAIT_S, RunAllowance
 from quorate.client.result_files import save_files
 from quorate.client.run_record import RunRecord
 from quorate.client.wording.ends import blame_hold
@@ -109,7 +109,7 @@ class FunctionCalls(Generic[R]):
 
     def _begin(self, places: Sequence[int]) -> None:
         self._budget_micro = self._options.budget
-        self._reruns = Reruns(self._options.budget, self._options.files, self._options.dirs)
+        self._reruns = RunAllowance(self._options.budget, self._options.files, self._options.dirs)
         self._start(places)
 
     def _start(self, places: Sequence[int]) -> None:
