@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from typing import TYPE_CHECKING, Annotated, Any
 
 from cyclopts import Parameter
@@ -130,14 +130,18 @@ def run(
     draft = _draft(options, words, key, output)
     live = passing_on(draft, where) if here else None
     reruns = RunAllowance(options.budget, options.file, options.dir)
-    try:
+
+    def once() -> int:
+        if live and not is_for_node(draft):
+            return stand_in(draft, where, output, live)
+        return _run_as_job(draft, options, where, key, output, reruns)
+
+    with _telling_cost(reruns, is_free=here):
         while True:
+            # A key names one job, so there is no second one with more files.
+            where = where._replace(on_unsent=None if key else draft.on_unsent)
             try:
-                # A key names one job, so there is no second one with more files.
-                where = where._replace(on_unsent=None if key else draft.on_unsent)
-                if live and not is_for_node(draft):
-                    return stand_in(draft, where, output, live)
-                return _run_as_job(draft, options, where, key, output, reruns)
+                return once()
             except RunAgain as again:
                 request = again.request
             options = dataclasses.replace(options, budget=reruns.next_budget(request))
@@ -145,8 +149,14 @@ def run(
             if live:
                 live.again()
             draft = with_options(builder_of(request), options, request)
+
+
+@contextlib.contextmanager
+def _telling_cost(reruns: RunAllowance, *, is_free: bool) -> Iterator[None]:
+    try:
+        yield
     finally:
-        if not here and (line := reruns.cost_line()):
+        if not is_free and (line := reruns.cost_line()):
             render.note_field("paid", line)
 
 
