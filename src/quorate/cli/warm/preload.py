@@ -48,6 +48,7 @@ def preload() -> list[Callable[[], object]]:
     from quorate.cli.prepared import PreparedApp
     from quorate.cli.tree import OPTIONS, app
     from quorate.client.drafting.programs import outline_of
+    from quorate.client.drafting.python.starter import packed_sources
     from quorate.crypto import ristretto
     from quorate.doors.forms import form_of
     from quorate.model.codec import Value, prepare
@@ -60,4 +61,4 @@ def preload() -> list[Callable[[], object]]:
     commands = (app[name] for name in ("run", "submit", "quote"))
     options = [partial(command.prepare, OPTIONS) for command in commands if isinstance(command, PreparedApp)]
     views = [partial(form_of, kind) for kind in (JobList, JobView, LiveView, NetworkView, Quote)]
-    return [*options, *views, *(partial(prepare, kind) for kind in Value.__subclasses__())]
+    return [*options, packed_sources, *views, *(partial(prepare, kind) for kind in Value.__subclasses__())]

@@ -22,7 +22,7 @@ FOLDER = "/"
 """The working folder, whose new files come back. The script may leave it."""
 OWN_FILE = "<starter>"
 sources: "dict[str, str]" = {}
-"""The text of each other module of this folder."""
+"""The text of each other module of this folder. Those that few runs need lie packed under the empty name."""
 record: "dict[str, Any]" = {}
 """What the run tells the client: True, or texts, under each name."""
 RECORD = ".packages/record"
@@ -86,6 +86,13 @@ def part(name: str) -> "Any":
     return __import__(f"{__name__}.{name}", fromlist=["begin"])
 
 
+def source_of(name: str) -> str:
+    if name not in sources and "" in sources:
+        texts = __import__("zlib").decompress(__import__("binascii").a2b_base64(sources.pop(""))).decode().split("\0")
+        sources.update(zip(texts[::2], texts[1::2], strict=True))
+    return sources.get(name, "")
+
+
 def adapt(name: str) -> None:
     part("for_" + name.replace(".", "_")).adapt(sys.modules[name])
 
@@ -112,7 +119,7 @@ class Loader:
     def find_spec(self, name: str, path: "Any" = None, target: "Any" = None) -> "Any":
         package, _, last = name.partition(".")
         if package == __name__:
-            return type(sys.__spec__)(name, self) if last in sources else None  # type: ignore[arg-type]
+            return type(sys.__spec__)(name, self) if source_of(last) else None  # type: ignore[arg-type]
         if name not in self._adapted:
             return None
         specs = (finder.find_spec(name, path, target) for finder in sys.meta_path if finder is not self)
@@ -135,5 +142,5 @@ class Loader:
         elif spec.name in self._adapted:
             adapt(spec.name)
         else:
-            source = sources[spec.name.partition(".")[2]]
+            source = source_of(spec.name.partition(".")[2])
             exec(compile(source, f"{OWN_FILE}/{spec.name}", "exec", dont_inherit=True), vars(module))

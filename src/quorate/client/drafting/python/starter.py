@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import base64
 import re
+import zlib
 from collections.abc import Iterable, Mapping
 from functools import cache
 from pathlib import Path
@@ -13,6 +15,7 @@ from quorate.model.workspace import PACKAGES, RunFile
 
 STARTER = PACKAGES + "start.py"
 _NAME = "_starter"
+_IN_EACH_RUN = ("working_folder", "lookups")
 _BRINGS_NUMPY = rb"numpy|pandas|scipy|sklearn|matplotlib|pylab|seaborn|statsmodels|patsy|networkx|joblib|pickle"
 _MENTIONS = {"numpy": _BRINGS_NUMPY, "pandas": _BRINGS_NUMPY, "sys": rb"maxsize\b(?! ?=[^=])"}
 """A script gets the values of numpy and pandas from others too. Of `sys`, only one name is adapted."""
@@ -34,9 +37,7 @@ def starter_file(
 ) -> RunFile:
     """`place` has the settings of the working folder, and `parts` a plain value for the `begin` of each part, in their
     order. `files` are those of the job."""
-    sources = dict(_sources())
-    core = sources.pop("__init__")
-    adapted = [name.removeprefix("for_").replace("_", ".") for name in sources if name.startswith("for_")]
+    core, sources, adapted = packed_sources()
     texts = [file.content for file in files if file.path == start.script or _is_source(file.path)]
     texts.append(" ".join(start.needs).encode())
     settings = {
@@ -60,8 +61,13 @@ def starter_file(
 
 
 @cache
-def _sources() -> Mapping[str, str]:
-    return {path.stem: path.read_text("utf-8") for path in sorted(Path(starter.__file__).parent.glob("*.py"))}
+def packed_sources() -> tuple[str, dict[str, str], list[str]]:
+    """The text of the first module, the starter's `sources`, and the modules that have an adapter."""
+    texts = {path.stem: path.read_text("utf-8") for path in sorted(Path(starter.__file__).parent.glob("*.py"))}
+    core, plain = texts.pop("__init__"), {name: texts.pop(name) for name in _IN_EACH_RUN}
+    packed = zlib.compress("\0".join(text for pair in texts.items() for text in pair).encode())
+    adapted = [name.removeprefix("for_").replace("_", ".") for name in texts if name.startswith("for_")]
+    return core, {**plain, "": base64.b64encode(packed).decode()}, adapted
 
 
 def _is_source(path: str) -> bool:
