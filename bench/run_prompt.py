@@ -65,6 +65,7 @@ def project(folder: Path, others: int) -> Path:
     (folder / "total.py").write_text(SCRIPT)
     (folder / "sales.csv").write_text("cents\n40\n2\n")
     (folder / "empty.py").touch()
+    (folder / "requirements.txt").touch()  # or this checkout's `requires-python` would choose another runtime
     for number in range(others):
         parent = folder / f"part-{number // 200}" if number % 2 else folder
         parent.mkdir(exist_ok=True)
