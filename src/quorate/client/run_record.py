@@ -144,14 +144,13 @@ class RunRecord:
         for stem in map(glob.escape, self._of("modules")):
             patterns += [(f"{stem}.py", "globbed"), (f"{stem}/**/*.py", "globbed")]
         has = {*self._sent, *(str(above) for path in self._sent for above in Path(path).parents)}
-        for recorded, kind in patterns:
-            for root, in_job, pattern in _roots(origin, self._folder, recorded):
-                for inner in glob.iglob(pattern, root_dir=root, recursive=True, include_hidden=kind != "globbed"):
-                    path = origin.job.path_of(os.path.join(in_job, inner))
-                    source = _shown(os.path.normpath(os.path.join(root, inner)), self._folder)
-                    is_missed = bool(name_of(path).strip("./")) and path not in has
-                    if is_missed and (kind == "missing" or self._would_travel(Path(root), os.path.normpath(inner))):
-                        yield Unsent(path, source)
+        searches = ((*root, kind) for recorded, kind in patterns for root in _roots(origin, self._folder, recorded))
+        for root, in_job, pattern, kind in searches:
+            for inner in glob.iglob(pattern, root_dir=root, recursive=True, include_hidden=kind != "globbed"):
+                path = origin.job.path_of(os.path.join(in_job, inner))
+                is_missed = bool(name_of(path).strip("./")) and path not in has
+                if is_missed and (kind == "missing" or self._would_travel(Path(root), os.path.normpath(inner))):
+                    yield Unsent(path, _shown(os.path.normpath(os.path.join(root, inner)), self._folder))
 
     def _would_travel(self, root: Path, inner: str) -> bool:
         """Whether `--dir` would send it. A script that lists a folder has not asked for the keys and tools in it."""

@@ -36,6 +36,26 @@ def test_numbers_that_follow_from_32_bits_get_a_note():
     assert [note.partition(", so")[0] for note in notes] == ["job.py, line 3: this runtime has 32 bits"]
 
 
+def test_a_list_of_all_classes_gets_a_note():
+    notes = []
+    output_of("class A(Exception): pass\nA.__subclasses__()", note=notes.append)
+    output_of("BaseException.__subclasses__()", note=notes.append)
+    assert ["may find more classes" in note for note in notes] == [True]
+
+
+@both
+def test_a_daemon_process_ends_with_the_script_and_another_is_waited_for(runtime):
+    source = """import multiprocessing, time
+def late(word, seconds):
+    time.sleep(seconds)
+    print(word)
+if __name__ == "__main__":
+    multiprocessing.Process(target=late, args=("daemon", 1), daemon=True).start()
+    multiprocessing.Process(target=late, args=("other", 2)).start()
+"""
+    assert output_of(source, runtime) == "other\n"
+
+
 def test_a_key_names_the_same_job_in_any_zone_but_not_with_another_seed(monkeypatch):
     def fingerprint(zone, **request):
         monkeypatch.setenv("TZ", zone)

@@ -28,11 +28,11 @@ def adapt(joblib: Any) -> None:
         return results if self.return_generator else list(results)
 
     joblib.Parallel.__call__ = run
-    joblib.cpu_count = lambda only_physical_cores=False: part("cores").cpu_count(2)
+    joblib.cpu_count = lambda only_physical_cores=False: part("processor_count").cpu_count(2)
 
 
 def _results(parallel: Any, calls: Any) -> Any:
-    executors, count = part("executors"), parallel.n_jobs if parallel.n_jobs > 0 else part("cores").CORES
+    executors, count = part("executors"), parallel.n_jobs if parallel.n_jobs > 0 else part("processor_count").CORES
     pool = (executors.ThreadPoolExecutor if parallel._backend.uses_threads else executors.CopyingExecutor)(count)
     library = sys.modules["concurrent.futures"]
     pending: list[Any] = []

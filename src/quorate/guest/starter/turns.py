@@ -84,6 +84,12 @@ def spawn(steps: Steps, is_daemon: bool, own_memory: Any = None) -> TurnTaker:
 
 
 def _join_all() -> None:
+    """As Python ends: it waits for its threads, ends the processes that are daemons, and waits for the others."""
+    if processes := sys.modules.get(f"{__package__}.processes"):
+        block(lambda: all(task.is_daemon or getattr(task.memory, "parent", None) for task in tasks), None)
+        for child in processes.active_children():
+            if child.daemon:
+                child.terminate()
     block(lambda: all(task.is_daemon for task in tasks), None)
 
 

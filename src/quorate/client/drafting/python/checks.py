@@ -68,9 +68,19 @@ def problems_in(file: PythonFile, reach: Reach, sent: Iterable[str], is_alone: b
         if (name in _OF_32_BITS and call not in unseen) or _has_c_long(file, name, call):
             what = f"this runtime has 32 bits, so {name}() gives other numbers than on your machine"
             yield ScriptFault(Reach.PERHAPS, BadScript(what, field=f"{file.path}, line {call.lineno}"))
+        if getattr(call.func, "attr", "") == "__subclasses__" and _names_root_class(file):
+            what = "a runtime may have loaded more modules than your Python, so __subclasses__() may find more classes"
+            yield ScriptFault(Reach.PERHAPS, BadScript(what, field=f"{file.path}, line {call.lineno}"))
         if obstacle:
             place = f"{file.path}, line {call.lineno}"
             yield ScriptFault(surely, BadScript(obstacle.what, field=place, fix=obstacle.instead))
+
+
+def _names_root_class(file: PythonFile) -> bool:
+    """As a value. A base of a class, or what an `except` catches, does not count."""
+    calls = (node for node in file.reach if isinstance(node, ast.Call))
+    values = (value for call in calls for value in (*call.args, getattr(call.func, "value", None)))
+    return any(getattr(value, "id", "") in ("object", "BaseException", "Exception") for value in values)
 
 
 def _has_c_long(file: PythonFile, name: str, call: ast.Call) -> bool:

@@ -50,7 +50,7 @@ def world_parts(request: RunRequest, code: bytes, files: Iterable[RunFile]) -> d
     if re.search(_MAY_FORMAT_TIMES, code):
         parts["time_patterns"] = None  # after the zone, whose strftime it wraps
     if re.search(_COUNTS_CORES, code):
-        parts["cores"] = None
+        parts["processor_count"] = None
     if re.search(_READS_TIMES, code):
         if is_secret:
             request.note("a public or anonymous job gets no times of change: each file has the time of the job there")
