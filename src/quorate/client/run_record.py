@@ -23,7 +23,8 @@ from quorate.client.wording.units import printable
 from quorate.errors import UnsentFiles
 from quorate.model.workspace import FILES_MAX
 
-TEXTS_MAX = 20_000
+TEXTS_MAX = 40_000
+"""More than the starter records: 5,000 of each kind."""
 _DATABASE = b"SQLite format 3\0"
 NOTES = {
     "random": "it drew random numbers, and the same command draws the same ones; --seed N draws others",
