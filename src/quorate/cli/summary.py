@@ -169,7 +169,7 @@ def files_parts(saved: Sequence[SavedFile]) -> list[str]:
             places, paths = _some([str(file.place) for file in files]), _some([file.path for file in files])
             parts.append(form.format(files="files" if len(files) > 1 else "file", places=places, paths=paths))
     if any(re.match(r"outside/\d+/", file.path) for file in saved):
-        parts.append("outside/N/ has what it wrote N folders above this one")
+        parts.append("outside/N/ has what it wrote N folders above its working folder")
     if backups := [str(file.backup) for file in saved if file.backup]:
         parts.append(f"kept what was there as {_some(backups)}, since the job did not have it")
     return parts

@@ -43,6 +43,13 @@ def test_a_public_or_anonymous_job_gets_no_names_but_finds_its_files(option, tmp
     assert tmp_path.name.encode() not in builder_of(RunRequest(program="job.py", **request)).build().input
 
 
+def test_a_script_from_elsewhere_that_asks_for_its_folder_is_told_where_it_lies():
+    write({"../tool.py": WHERE})
+    notes = []
+    builder_of(RunRequest(program="../tool.py", needed="skip", note=notes.append))
+    assert ["tool.py lies in the working folder" in note for note in notes] == [True]
+
+
 def test_a_file_above_is_not_taken_for_one_of_the_same_name_below():
     write({"../data/x.csv": "1", "data/x.csv": "999"})
     source = "print((Path(__file__).resolve().parent.parent / 'data/x.csv').read_text(), open('data/x.csv').read())"

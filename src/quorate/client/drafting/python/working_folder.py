@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Collection
+from pathlib import Path
 
 from quorate.client.drafting.request import RunRequest
 from quorate.client.job_paths import OUTSIDE, JobFolders, job_folders, name_of
@@ -12,6 +13,7 @@ from quorate.errors import BadScript
 
 _SAVES = rb"""quorate\.saved?\b|from quorate import .*\bsave|import quorate as|["']/resume["']"""
 _ASKS_NAME = rb"(cwd\(\)|\.parent|\.parents\[\d\])\.(name|stem|parts)|basename\(.*(getcwd|dirname)"
+_ASKS_OWN_FOLDER = rb"__file__.*\.parent|dirname\(.*__file__"
 
 
 def usual_folders(request: RunRequest) -> JobFolders:
@@ -30,7 +32,10 @@ def folders_for(request: RunRequest, code: bytes, paths: Collection[str]) -> Job
             what = f"a script that saves its state, or calls its files /NAME, cannot have {name_of(far)}"
             raise BadScript(what, field="program", fix="move that into the working folder")
         return JobFolders()
-    folders = usual_folders(request)
+    folders, program = usual_folders(request), Path(request.program)
+    is_apart = not request.is_uploaded and program.is_file() and not program.resolve().is_relative_to(Path.cwd())
+    if is_apart and re.search(_ASKS_OWN_FOLDER, code):
+        request.note(f"in the job {program.name} lies in the working folder; for its true __file__, start above it")
     if folders.folder.startswith("/_") and re.search(_ASKS_NAME, code):
         request.note("the names of your folders do not travel with this job: each is called _ there")
     return folders
