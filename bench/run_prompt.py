@@ -65,7 +65,8 @@ def project(folder: Path, others: int) -> Path:
     (folder / "total.py").write_text(SCRIPT)
     (folder / "sales.csv").write_text("cents\n40\n2\n")
     (folder / "empty.py").touch()
-    (folder / "requirements.txt").touch()  # or this checkout's `requires-python` would choose another runtime
+    # Or the `requires-python` of this checkout would give the two sides different runtimes.
+    (folder / "pyproject.toml").write_text('[project]\nname = "sales"\nrequires-python = ">=3.11"\n')
     for number in range(others):
         parent = folder / f"part-{number // 200}" if number % 2 else folder
         parent.mkdir(exist_ok=True)
