@@ -74,7 +74,7 @@ def save_files(
 
 def _name(path: str, out: Path | None, is_expected: Callable[[str], bool]) -> str:
     """The program may be a stranger's, so nothing lands in a folder of the system."""
-    if not (name := name_of(path)).startswith(".."):
+    if (name := name_of(path)).partition("/")[0] not in (".", ".."):
         return name
     above = Path(os.path.abspath("../" * Path(name).parts.count("..")))
     is_near = len(above.parts) > 2 and os.path.realpath(out or ".") == os.getcwd()

@@ -91,6 +91,12 @@ def test_nothing_lands_in_a_folder_of_the_system():
     assert [str(file.place) for file in save_files({path: b""}, is_expected=lambda path: True)] == [path[1:]]
 
 
+@pytest.mark.parametrize(("path", "name"), [("..x", "..x"), (".outside/0", "outside/0"), (".outside/1", "outside/1")])
+def test_a_name_of_dots_is_no_step_up(path, name):
+    save_files({path: b"1"}, Path("out"))
+    assert Path("out", name).read_text() == "1"
+
+
 def test_a_folder_called_tmp_is_the_users_own():
     write({"tmp/in.txt": "1"})
     source = "open('tmp/out.txt', 'w').write(open('tmp/in.txt').read()); open('/tmp/scratch.txt', 'w')"
