@@ -14,7 +14,7 @@ from typing import NamedTuple
 from quorate.model.workspace import PATH_BYTES_MAX, RESERVED_NAMES
 
 OUTSIDE = ".outside/"
-_NAMELESS_HOME = "/_home"
+NAMELESS_HOME = "/_home"
 
 
 class JobFolders(NamedTuple):
@@ -38,7 +38,7 @@ def job_folders(*, is_nameless: bool) -> JobFolders:
     here, home = os.getcwd(), os.path.normpath(os.path.expanduser("~"))
     return JobFolders(
         here if not is_nameless and _is_free(here) else "/_" * here.count("/"),
-        home if not is_nameless and _is_free(home) else _NAMELESS_HOME,
+        home if not is_nameless and _is_free(home) else NAMELESS_HOME,
     )
 
 

@@ -36,7 +36,6 @@ if TYPE_CHECKING:
 VALUE_BYTES_MAX = 20_000
 _HIDES_ARGUMENTS = rb"(?m)^\s*(import|from) .*\b(click|typer|fire|docopt|fileinput|optparse|getopt|cyclopts)\b"
 _OUTPUT_OPTION = r"(?i)-o|--?(out|dest|save|target|log|report|result|export|write|to)[\w-]*"
-_FROM_ABOVE = "start the command in a folder that has that path below it, and use a relative name without `..`"
 
 
 def settled(
@@ -122,7 +121,6 @@ class _Needs:
     def found(self) -> Iterator[Need]:
         for at, (use, place) in enumerate(self._uses):
             self._expect_folder(use, place)
-            is_wanted = use.is_sure and self.request.needed != "skip"
             if (
                 use.kind in ("write", "mkdir", "chdir")
                 or place.is_vague
@@ -132,7 +130,7 @@ class _Needs:
             # What the script makes by itself need not be there before.
             makers = [pair for pair in self._uses[: None if use.kind == "check" else at] if pair[0].kind == "write"]
             files = self._with_named(self._unsent(use, place, makers), is_stated=not place.pattern)
-            if files and is_wanted:
+            if files and use.is_sure and self.request.needed != "skip":
                 self._has.update(file.path for file in files)
                 yield _need(place, files)
 
@@ -204,7 +202,7 @@ class _Needs:
         is_foreign = place.source.parts[:1] == ("..",) and kind_of(place.source) == "file"
         if is_foreign and sent == Path(place.path) and not sent.samefile(place.source):
             what = f"it reads {place.source}, which would be the same file as {place.path} in the job"
-            raise BadScript(what, field=self._name, fix=_FROM_ABOVE)
+            raise BadScript(what, field=self._name, fix="start the command in a folder above both")
 
     def outside_writes(self) -> Iterator[str]:
         """Patterns for the paths of the files that the script's own text writes outside the working folder."""

@@ -8,7 +8,7 @@ from collections.abc import Collection
 from pathlib import Path
 
 from quorate.client.drafting.request import RunRequest
-from quorate.client.job_paths import OUTSIDE, JobFolders, job_folders, name_of
+from quorate.client.job_paths import NAMELESS_HOME, OUTSIDE, JobFolders, job_folders, name_of
 from quorate.errors import BadScript
 
 _SAVES = rb"""quorate\.saved?\b|from quorate import .*\bsave|import quorate as|["']/resume["']"""
@@ -18,7 +18,7 @@ _ASKS_OWN_FOLDER = rb"__file__.*\.parent|dirname\(.*__file__"
 
 def usual_folders(request: RunRequest) -> JobFolders:
     if request.is_uploaded:
-        return JobFolders("/_/_/_", "/_home")
+        return JobFolders("/_/_/_", NAMELESS_HOME)
     return job_folders(is_nameless=request.public or request.anonymous)
 
 
