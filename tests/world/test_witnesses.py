@@ -168,11 +168,16 @@ def test_a_rewind_pays_the_difference_and_never_the_whole_again() -> None:
         case = (await office.ended("ev-1")).case
         cat.follow(insured.envelope, corrections=False)
         for mm, got in ((100, 100_000), (130, 130_000), (90, 130_000)):
+            if mm == 130:
+                await ben.kill()  # or two approvals may pay before the third witness has looked
             await office.enact(SEALED, sealed=parcels(mm))
             await office.rewind(case, "loss", "other parcels")
+            if mm == 130:
+                await until(lambda: "130,000" in ann.said("approved") and "no corrections" in cat.said("refused"))
+                assert await insured.got() == 100_000
+                ben.start()
             assert ((await office.wait(case)).paid_micro, await insured.got()) == (got, got)
         assert [entry.amount_micro for entry in office.entries(told.PaymentMade)] == [100_000, 30_000]
-        assert "no corrections" in cat.said("refused")
         assert audited(office, case).outcome == "valid"
 
     play(story, **CAST)
