@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import os
 from bisect import bisect_right
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
@@ -128,7 +127,7 @@ class Logbook:
     def _signer(self) -> NoteSigner:
         seed = self._folder.read(KEY_FILE)
         if seed is None and not self._tools.journal.size:
-            self._folder.write({KEY_FILE: (seed := os.urandom(KEY_BYTES))})
+            self._folder.write({KEY_FILE: (seed := self._tools.draw(KEY_BYTES))})
         if seed is None or len(seed) != KEY_BYTES:
             raise MissingKey("is missing or damaged", field=KEY_FILE, fix="put it back from a copy")
         return NoteSigner(f"quorate/{self._tools.network.hex()[:16]}/{digest('log name', seed).hex()[:16]}", seed)
@@ -160,7 +159,7 @@ class Logbook:
         self.flush()
         head, growth = self.log.head(), self.log.growth(old_size)
         anchor = Anchor(tools.network, log_id(self.log.key), head.size, Digest(head.root), growth)
-        order = signed_order(tools.owner, tools.network, anchor, os.urandom)
+        order = signed_order(tools.owner, tools.network, anchor, tools.draw)
         try:
             self._keep(await tools.client.proposer.courier.ask(logs.post_anchor, order))
         except LogForked:
