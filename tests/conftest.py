@@ -50,6 +50,8 @@ FRESH_SEED = os.environ.setdefault("QUORATE_SEED", str(random.SystemRandom().ran
 os.environ.setdefault("QUORATE_TEST_RUNTIMES", str(RuntimeShelf().folder))
 os.environ["QUORATE_RUNTIMES"] = os.devnull
 """A test sees the runtimes of this machine only if it asks for them: see `tests/support/runtimes.py`."""
+os.environ["QUORATE_NATIVE"] = "off"
+"""Likewise the native lane: see `tests/support/native.py`."""
 SOCKETS = tempfile.TemporaryDirectory(prefix="q-", dir="/tmp")
 os.environ["XDG_RUNTIME_DIR"] = SOCKETS.name
 """The warm process of `run --here` ends when this folder goes, at the end of the tests."""

@@ -24,8 +24,9 @@ from quorate.errors import InvalidField
 from quorate.execute.containers.engine import Containers, lack_of_containers
 from quorate.execute.containers.packing import oci_archive
 from quorate.execute.containers.roots import ImageRoots
-from quorate.execute.containers.task import PROCESSES_MAX, ContainerTask
+from quorate.execute.containers.task import ContainerTask
 from quorate.execute.engine import Execution, Limits
+from quorate.execute.sandbox.command import PROCESSES_MAX
 from quorate.model.units import MIB
 from quorate.model.workspace import NO_WORKSPACE, RunFile
 
@@ -157,7 +158,7 @@ def test_the_provider_checks_an_image_itself(machine: Machine) -> None:
 
 
 def test_unused_images_make_room_and_used_ones_stay(machine: Machine, tmp_path: Path) -> None:
-    roots = ImageRoots(tmp_path / "roots", MIB)
+    roots = ImageRoots(tmp_path / "roots", machine.containers.wardens, MIB)
     first, second, third = (oci_archive([layer(entry(name))], {}) for name in "abc")
 
     async def story() -> None:

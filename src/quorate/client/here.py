@@ -18,7 +18,7 @@ from quorate.client.elements import Element, element_of
 from quorate.client.sealing import Parties, quoted_core
 from quorate.errors import AboveCap, InvalidField, JobFailed, RunTimeout
 from quorate.execute.arrays import Arrays
-from quorate.execute.containers.engine import Containers, WithContainers, temporary_place
+from quorate.execute.containers.engine import Containers, temporary_place
 from quorate.execute.containers.task import ContainerTask
 from quorate.execute.engine import Engine, Execution, Glimpse, Module, RunEnd, Task
 from quorate.execute.functions.task import FunctionTask
@@ -33,6 +33,7 @@ from quorate.execute.pool.slots import slots_default
 from quorate.execute.residents.engine import WithResidents
 from quorate.execute.runtimes.published import runtime_of
 from quorate.execute.runtimes.shelf import RuntimeShelf
+from quorate.execute.sandbox.engine import WithSandbox
 from quorate.model.network import LIMITS_MAX
 from quorate.model.trap import RunStatus, is_votable
 from quorate.model.units import DIGEST_BYTES, Digest, Millis, NodeId
@@ -141,7 +142,7 @@ def _engine(task: Task, slots: int, stack: AsyncExitStack) -> Engine:
         return WithResidents(pool, settings, ModelWorker, FunctionWorker)
     if not isinstance(task, ContainerTask):
         return pool
-    return WithContainers(pool, Containers(Path(stack.enter_context(temporary_place())) / "roots", slots))
+    return WithSandbox(pool, Containers(Path(stack.enter_context(temporary_place())) / "roots", slots))
 
 
 def _ran(execution: Execution, run_ms: int) -> RanHere:

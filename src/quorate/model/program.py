@@ -21,6 +21,7 @@ BYTECODE = "bytecode"
 RUNTIME = "runtime"
 """The kind of programs that providers install beforehand. An offer names each by the beginning of its digest."""
 CONTAINER = "container"
+NATIVE = "native"
 FUNCTION = "function"
 REPEATABLE: Final = "repeatable"
 LINKED = "wasm:linked"
@@ -72,5 +73,6 @@ class Program(Value, frozen=True, tag="program"):
     def capabilities(self) -> tuple[str, ...]:
         """The capabilities that an offer needs to run this program. One machine runs all bytecode, deployed or not."""
         tier = () if self.wasm_tier == "none" else (f"tier:{self.wasm_tier}",)
-        which = {RUNTIME: self.digest.hex()[:16], CONTAINER: self.entry, FUNCTION: self.entry, BYTECODE: "contract"}
+        which = {RUNTIME: self.digest.hex()[:16], BYTECODE: "contract"}
+        which |= dict.fromkeys((CONTAINER, FUNCTION, NATIVE), self.entry)
         return (f"{self.kind}:{which.get(self.kind, self.profile)}", *tier, *((LINKED,) if self.dependencies else ()))

@@ -31,7 +31,7 @@ from quorate.crypto.signing import Identity, node_id
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import ContradictoryOptions, InvalidField, UnreadableFile
 from quorate.execute.apps.workers import app_runners
-from quorate.execute.containers.engine import Containers, WithContainers
+from quorate.execute.containers.engine import Containers
 from quorate.execute.cpu_share import WHOLE_CORE, Governor
 from quorate.execute.engine import FULL, Engine
 from quorate.execute.functions.worker import FunctionWorker
@@ -45,6 +45,7 @@ from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.residents.engine import WithResidents
 from quorate.execute.runtimes.shelf import RuntimeShelf
+from quorate.execute.sandbox.engine import WithSandbox
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.model.consensus import Voter
 from quorate.model.endpoints import parse_endpoint
@@ -156,7 +157,7 @@ def _duty(config: NodeConfig, node: Shell) -> Duty:
     enclave = _enclave(config, node, settings, runtimes) if config.sim_enclave else None
     containers = Containers(config.folder / "containers", config.slots, governor.per_mille if governor else WHOLE_CORE)
     engine = WithResidents(
-        WithContainers(pool, containers) if config.containers else pool, settings, ModelWorker, FunctionWorker
+        WithSandbox(pool, containers) if config.containers else pool, settings, ModelWorker, FunctionWorker
     )
     sold = SoldFunctions(FunctionShelf(Path(config.home)), settings)
 
@@ -165,6 +166,8 @@ def _duty(config: NodeConfig, node: Shell) -> Duty:
         offer = await measured_offer(config, node.network, node.node_id, started, seal_key.public, now_ms)
         if lack := await lack_in_turn(settings, pass_note("models")):
             logging.getLogger("quorate.node").info("models are not offered: %s", lack)
+        if config.containers and containers.lack:
+            logging.getLogger("quorate.node").error("containers are not offered: %s", containers.lack)
         if governor is not None:
             governor.begin()
         shown = (*offer.capabilities, *containers.capabilities, *(() if lack else (RUNS_MODELS,)))

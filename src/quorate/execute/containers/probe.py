@@ -8,8 +8,9 @@ import msgspec
 
 from quorate.crypto.digests import blob_digest
 from quorate.execute.containers.packing import image_of_programs
-from quorate.execute.containers.task import GUEST_ID, LAYERS, PROCESSES_MAX, ContainerTask
+from quorate.execute.containers.task import ContainerTask
 from quorate.execute.engine import Execution, Limits
+from quorate.execute.sandbox.command import GUEST_ID, LAYERS, PROCESSES_MAX
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
 from quorate.model.workspace import NO_WORKSPACE

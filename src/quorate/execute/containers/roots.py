@@ -14,9 +14,9 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 from quorate.execute.containers.archive import UNPACKED_BYTES_MAX
-from quorate.execute.containers.asking import ask_warden
-from quorate.execute.containers.messages import ImageUnpacked, UnpackImage
 from quorate.execute.jail import NOBODY
+from quorate.execute.sandbox.messages import ImageUnpacked, UnpackImage
+from quorate.execute.sandbox.wardens import Wardens
 from quorate.model.units import MIB, Digest
 
 KEPT_BYTES_MAX = 4 * UNPACKED_BYTES_MAX
@@ -26,8 +26,9 @@ UNPACKING_S_MAX = 120
 
 
 class ImageRoots:
-    def __init__(self, folder: Path, bytes_max: int = KEPT_BYTES_MAX) -> None:
+    def __init__(self, folder: Path, wardens: Wardens, bytes_max: int = KEPT_BYTES_MAX) -> None:
         self._folder = folder
+        self._wardens = wardens
         self._bytes_max = bytes_max
         self._sizes: OrderedDict[Digest, int] = OrderedDict()
         self._users: Counter[Digest] = Counter()
@@ -59,7 +60,8 @@ class ImageRoots:
             if os.geteuid() == 0:
                 os.chown(root, NOBODY, NOBODY)
             async with asyncio.timeout(UNPACKING_S_MAX):
-                return (await ask_warden(root, UnpackImage(archive, self._room_bytes()), ImageUnpacked)).disk_bytes
+                order = UnpackImage(archive, self._room_bytes())
+                return (await self._wardens.ask(root, order, ImageUnpacked)).disk_bytes
         except BaseException:
             await _remove(root)
             raise

@@ -7,9 +7,10 @@ from collections.abc import Collection
 import msgspec
 
 from quorate.errors import ContradictoryOptions, InvalidField
-from quorate.execute.containers.task import LAYERS, ContainerTask
+from quorate.execute.containers.task import ContainerTask
 from quorate.execute.engine import COMMAND, Task
 from quorate.execute.kind import Guest, KnownProgram, ProgramKind
+from quorate.execute.sandbox.command import LAYERS
 from quorate.model.job import JobCore
 from quorate.model.program import CONTAINER, GIVEN, REPEATABLE, Program
 from quorate.model.workspace import RUN_INPUT

@@ -1,4 +1,4 @@
-"""One run of a container, inside its warden: starts it, holds it to its limits, and collects what it made."""
+"""One run of a jail, inside its warden: starts it, holds it to its limits, and collects what it made."""
 
 from __future__ import annotations
 
@@ -14,39 +14,38 @@ import msgspec
 
 from quorate.errors import UnsupportedMachine
 from quorate.execute import linux_calls
-from quorate.execute.containers import bubblewrap, scratch
-from quorate.execute.containers.messages import ContainerNews, RunContainer
-from quorate.execute.containers.share import ContainerShare, signal_all
-from quorate.execute.containers.usage import ContainerUsage
 from quorate.execute.engine import Execution, Glimpse, Tail
 from quorate.execute.frames import READ_BYTES
+from quorate.execute.sandbox import bubblewrap, scratch
+from quorate.execute.sandbox.messages import JailNews, RunCommand
+from quorate.execute.sandbox.share import JailShare, signal_all
+from quorate.execute.sandbox.usage import JailUsage
 from quorate.model.claim import FUEL_PER_CPU_MS
-from quorate.model.live import TAIL_BYTES
+from quorate.model.live import PROGRESS_MAX, TAIL_BYTES
 from quorate.model.trap import RunStatus
 
 LOOK_S = 0.05
 NEWS_S = 0.5
+PROGRESS_BYTES = 32
 NOT_STARTED_CODE = 127
 """As in a shell."""
 LEFT_OUT = b"left out of the result: %d links, pipes, or names that a result cannot have\n"
 
 
-def run(order: RunContainer, tell: Callable[[ContainerNews], None]) -> Execution:
-    """The wall clock is the provider's business, because it must also hold if the warden hangs."""
-    task = order.task
-    is_disk_less = 0 < task.limits.disk_bytes < task.limits.memory_bytes
+def run(order: RunCommand, tell: Callable[[JailNews], None]) -> Execution:
+    limits = order.command.limits
+    is_disk_less = 0 < limits.disk_bytes < limits.memory_bytes
     try:
-        room_bytes = task.limits.disk_bytes if is_disk_less else task.limits.memory_bytes
-        scratch.fill(task.workspace.files, room_bytes, task.started_ms)
+        scratch.fill(order.command, limits.disk_bytes if is_disk_less else limits.memory_bytes)
     except OSError as fault:
         if fault.errno != errno.ENOSPC:
             raise
         return Execution(status=RunStatus.DISK_LIMIT if is_disk_less else RunStatus.MEMORY_LIMIT)
-    container = _Container(order)
-    container.watch(tell)
-    container.end()
-    usage = container.usage
-    return msgspec.structs.replace(container.outcome(), cpu_ms=usage.cpu_ms, memory_peak_bytes=usage.memory_bytes)
+    jail = _Jail(order)
+    jail.watch(tell)
+    jail.end()
+    usage = jail.usage
+    return msgspec.structs.replace(jail.outcome(), cpu_ms=usage.cpu_ms, memory_peak_bytes=usage.memory_bytes)
 
 
 class _Written:
@@ -66,25 +65,29 @@ class _Written:
         return Tail(self.size, bytes(self.kept[-min(TAIL_BYTES, self._last) :]))
 
 
-class _Container:
-    def __init__(self, order: RunContainer) -> None:
-        self._task, self._limits = order.task, order.task.limits
-        self.usage = ContainerUsage(self._limits.memory_bytes)
-        self._share = ContainerShare(self._limits.cpu_cores * order.cpu_per_mille)
+class _Jail:
+    def __init__(self, order: RunCommand) -> None:
+        self._command, self._limits = order.command, order.command.limits
+        self.usage = JailUsage(self._limits.memory_bytes)
+        self._share = JailShare(self._limits.cpu_cores * order.cpu_per_mille)
         status, theirs = os.pipe()
-        self._process = bubblewrap.start(order.bubblewrap, order.task, theirs)
+        self._process = bubblewrap.start(order.bubblewrap, order.command, theirs)
         os.close(theirs)
         assert self._process.stdout is not None
         assert self._process.stderr is not None
         self._output, self._log = _Written(self._limits.output_bytes), _Written(self._limits.log_bytes)
         self._status = _Written(READ_BYTES)
+        self._progress = _Written(PROGRESS_BYTES)
         self._streams = {
             self._process.stdout.fileno(): self._output,
             self._process.stderr.fileno(): self._log,
             status: self._status,
+            os.open(scratch.PROGRESS, os.O_RDWR): self._progress,
         }
+        for stream in self._streams:
+            os.set_blocking(stream, False)
 
-    def watch(self, tell: Callable[[ContainerNews], None]) -> None:
+    def watch(self, tell: Callable[[JailNews], None]) -> None:
         """Returns when the command has ended, or is above a limit."""
         ended = linux_calls.pidfd_open(self._process.pid)
         look_at = news_at = time.monotonic() + LOOK_S
@@ -97,12 +100,12 @@ class _Container:
                 self._share.look(self.usage.cpu_ms)
                 look_at = time.monotonic() + LOOK_S
             if time.monotonic() >= news_at:
-                seen = Glimpse(self.usage.cpu_ms, None, self._output.tail(), self._log.tail())
-                tell(ContainerNews(seen, self._share.was_held))
+                seen = Glimpse(self.usage.cpu_ms, self._reported(), self._output.tail(), self._log.tail())
+                tell(JailNews(seen, self._share.was_held))
                 news_at = time.monotonic() + NEWS_S
 
     def end(self) -> None:
-        """Ends what is still running. The first process of the container takes any new ones with it."""
+        """Ends what is still running. The first process of the jail takes any new ones with it."""
         signal_all(signal.SIGKILL)
         self._process.wait()
         with contextlib.suppress(ChildProcessError):
@@ -118,7 +121,7 @@ class _Container:
         if limit := self._exceeded():
             return Execution(status=limit)
         code = self._exit_code()
-        left = scratch.collected(self._task.workspace.files, self._limits.output_bytes - self._output.size)
+        left = scratch.collected(self._command, self._limits.output_bytes - self._output.size)
         if left is None:
             return Execution(status=RunStatus.OUTPUT_LIMIT)
         if left.left_out:
@@ -130,6 +133,10 @@ class _Container:
             log=bytes(self._log.kept),
             files=left.files,
         )
+
+    def _reported(self) -> int | None:
+        last = b"".join(self._progress.tail().data.split()[-1:])
+        return int(last) if last.isdigit() and int(last) <= PROGRESS_MAX else None
 
     def _exit_code(self) -> int:
         if b'"exit-code"' in self._status.kept:
@@ -152,7 +159,8 @@ class _Container:
         return RunStatus.OUT_OF_FUEL if self.usage.cpu_ms * FUEL_PER_CPU_MS > self._limits.fuel else None
 
     def _read(self, stream: int) -> None:
-        if data := os.read(stream, READ_BYTES):
-            self._streams[stream].add(data)
-        else:
-            del self._streams[stream]
+        with contextlib.suppress(BlockingIOError):  # a guest can read its own pipes
+            if data := os.read(stream, READ_BYTES):
+                self._streams[stream].add(data)
+            else:
+                del self._streams[stream]

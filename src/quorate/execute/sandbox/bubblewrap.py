@@ -1,63 +1,84 @@
-"""Starts a container with bubblewrap 0.8 or newer (bwrap(1))."""
+"""Starts a jail with bubblewrap 0.8 or newer (bwrap(1))."""
 
 from __future__ import annotations
 
+import ctypes
 import os
 import resource
 import subprocess
+from collections.abc import Iterator
 from functools import partial
 
 from quorate.execute import jail, linux_calls
-from quorate.execute.containers import scratch
-from quorate.execute.containers.calls import container_filter
-from quorate.execute.containers.task import GUEST_ID, OPEN_FILES_MAX, PROCESSES_MAX, ContainerTask
-from quorate.execute.containers.tree import WORK
+from quorate.execute.sandbox import scratch
+from quorate.execute.sandbox.calls import container_filter
+from quorate.execute.sandbox.command import GUEST_ID, OPEN_FILES_MAX, PROCESSES_MAX, JailCommand
 from quorate.model.units import MIB
 
 STACK_BYTES = 8 * MIB
+RESERVED_BYTES = 8192 * MIB
+"""Stacks and the allocators of libraries map gigabytes that they never touch."""
+_ADDR_NO_RANDOMIZE = 0x0040000
 OPTIONS = (
     ("--unshare-all", "--unshare-user", "--disable-userns", "--cap-drop", "ALL", "--new-session"),
     ("--uid", GUEST_ID, "--gid", GUEST_ID, "--hostname", "job"),
-    ("--ro-bind", scratch.ROOT, "/"),
     ("--proc", "/proc", "--remount-ro", "/proc"),
     ("--tmpfs", "/dev"),
     *(("--dev-bind", f"/dev/{name}", f"/dev/{name}") for name in ("null", "full", "random", "urandom")),
     ("--dev-bind", "/dev/full", "/dev/zero"),  # gives zeros too, but no shared pages that nobody could count
     ("--symlink", "/proc/self/fd", "/dev/fd"),
     *(("--symlink", f"fd/{number}", f"/dev/{name}") for number, name in enumerate(("stdin", "stdout", "stderr"))),
-    ("--bind", scratch.SHARED, "/dev/shm", "--remount-ro", "/dev"),
-    ("--bind", scratch.TEMPORARY, "/tmp"),
-    ("--bind", scratch.WORK, f"/{WORK}", "--chdir", f"/{WORK}"),
+    ("--bind", scratch.SHARED, "/dev/shm"),
+    ("--bind", scratch.PROGRESS, "/dev/progress"),
 )
 NOT_STARTED = b"bwrap: execvp "
 """How the log begins if the walls stood, and the command could not be started."""
 
 
-def start(program: str, task: ContainerTask, status: int) -> subprocess.Popen[bytes]:
+def start(program: str, command: JailCommand, status: int) -> subprocess.Popen[bytes]:
     """Bubblewrap writes `exit-code` to the descriptor `status`, if the command has run."""
     calls = _in_memory(container_filter(jail.machine_name()))
-    # As options, these reach the command only. In the environment, LD_PRELOAD would act on bubblewrap itself.
-    variables = (("--setenv", *entry.split("=", 1)) for entry in task.workspace.environment)
-    groups = (*OPTIONS, ("--seccomp", calls, "--json-status-fd", status), *variables)
+    files = {path: _in_memory(content) for path, content in command.system_files.items()}
+    groups = (*_options(command, files), ("--seccomp", calls, "--json-status-fd", status))
     options = _in_memory("".join(f"{word}\0" for group in groups for word in group).encode())
     return subprocess.Popen(
-        [program, "--args", str(options), "--", task.workspace.name, *task.args],
-        stdin=_in_memory(task.stdin),
+        [program, "--args", str(options), "--", *command.argv],
+        stdin=_in_memory(command.stdin),
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         env={},
         cwd="/",
-        pass_fds=(calls, options, status),
-        preexec_fn=partial(_limit, task.limits.memory_bytes),  # a warden has one thread
+        pass_fds=(calls, options, status, *files.values()),
+        preexec_fn=partial(_limit, command),  # a warden has one thread
     )
 
 
-def _limit(memory_bytes: int) -> None:
+def _options(command: JailCommand, files: dict[str, int]) -> Iterator[tuple[object, ...]]:
+    if command.image:
+        yield "--ro-bind", scratch.BASE / command.image, "/"
+        for folder in ("/tmp", command.folder):
+            yield "--bind", scratch.place(folder), folder
+    else:
+        yield "--bind", scratch.TREE, "/"
+    yield from OPTIONS
+    for mount in command.mounts:
+        yield "--bind" if mount.is_writable else "--ro-bind", scratch.BASE / mount.source, mount.target
+    for path, descriptor in files.items():
+        yield "--perms", "0555", "--ro-bind-data", descriptor, path
+    yield "--remount-ro", "/dev", "--chdir", command.folder
+    # As options, these reach the command only. In the environment, LD_PRELOAD would act on bubblewrap itself.
+    for entry in command.environment:
+        yield "--setenv", *entry.split("=", 1)
+
+
+def _limit(command: JailCommand) -> None:
+    if command.is_pinned:  # the self-test notices if this is refused
+        ctypes.CDLL(None).personality(_ADDR_NO_RANDOMIZE)
     os.nice(jail.JailPolicy().niceness)
     jail.lower_limits(
         {
-            # Only a second line of defence: it counts each process alone, and stacks that are never touched.
-            resource.RLIMIT_DATA: memory_bytes + PROCESSES_MAX * STACK_BYTES,
+            # Only a second line of defence: it counts each process alone.
+            resource.RLIMIT_DATA: command.limits.memory_bytes + RESERVED_BYTES,
             resource.RLIMIT_STACK: STACK_BYTES,
             resource.RLIMIT_NPROC: PROCESSES_MAX,
             resource.RLIMIT_NOFILE: OPEN_FILES_MAX,

@@ -1,6 +1,6 @@
-"""Adds up what the processes of a container use, from the warden's own /proc (proc(5)).
+"""Adds up what the processes of a jail use, from the warden's own /proc (proc(5)).
 
-A user without privileges seldom has a control group to give away. So the warden looks often, and ends a container that
+A user without privileges seldom has a control group to give away. So the warden looks often, and ends a jail that
 is above a limit.
 """
 
@@ -12,7 +12,7 @@ import re
 import resource
 from pathlib import Path
 
-from quorate.execute.containers import scratch
+from quorate.execute.sandbox import scratch
 from quorate.model.units import KIB
 
 PROC = Path("/proc")
@@ -20,7 +20,7 @@ TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 SOCKET_BYTES = 512 * KIB
 """What may wait in the buffer of one socket."""
 BUBBLEWRAP_PID = 2
-"""The warden is 1. This process stays outside the container's network."""
+"""The warden is 1. This process stays outside the jail's network."""
 _HELD = re.compile(rb"^(?:RssAnon|VmSwap):\s+(\d+)", re.MULTILINE)
 _SHARE = re.compile(rb"^(?:Pss_Anon|SwapPss):\s+(\d+)", re.MULTILINE)
 _TABLES = re.compile(rb"^VmPTE:\s+(\d+)", re.MULTILINE)
@@ -29,11 +29,11 @@ _SOCKETS = re.compile(rb"^sockets: used (\d+)")
 
 def processes() -> list[int]:
     """All but the warden, oldest first."""
-    assert os.readlink(PROC / "self") == "1", "only a warden has a /proc with nothing but its container"
+    assert os.readlink(PROC / "self") == "1", "only a warden has a /proc with nothing but its jail"
     return sorted(int(name) for name in os.listdir(PROC) if name.isdigit())[1:]
 
 
-class ContainerUsage:
+class JailUsage:
     """The highest values that were seen."""
 
     def __init__(self, memory_bytes_max: int) -> None:

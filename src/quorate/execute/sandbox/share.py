@@ -1,4 +1,4 @@
-"""Holds all processes of a container together to their share of the processor. It runs in the warden."""
+"""Holds all processes of a jail together to their share of the processor. It runs in the warden."""
 
 from __future__ import annotations
 
@@ -6,15 +6,15 @@ import contextlib
 import os
 import signal
 
-from quorate.execute.containers.usage import processes
 from quorate.execute.cpu_share import CpuAccount
+from quorate.execute.sandbox.usage import processes
 
 DEFIANCE_MS = 1_000
 """A program can wake itself with a timer. It is ended once it has computed this long during one rest."""
 HELD_ONE_IN = 10
 
 
-class ContainerShare:
+class JailShare:
     """Stops the processes while they are in debt."""
 
     def __init__(self, per_mille: int) -> None:
@@ -25,7 +25,7 @@ class ContainerShare:
 
     @property
     def was_held(self) -> bool:
-        """Whether the share has cost the container more than a tenth of its time."""
+        """Whether the share has cost the jail more than a tenth of its time."""
         return self._rests * HELD_ONE_IN > self._looks
 
     def look(self, cpu_ms: int) -> None:

@@ -1,7 +1,7 @@
 """Gives a warden its own users, mounts and process numbers (namespaces(7)), before it reads its order.
 
-Bubblewrap makes a second set inside them. With the outer set, the warden sees exactly the processes of its container,
-keeps the container's files after its end, and takes every process with it when it dies.
+Bubblewrap makes a second set inside them. With the outer set, the warden sees exactly the processes of its jail,
+keeps the jail's files after its end, and takes every process with it when it dies.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ def enter(line: int) -> None:
     jail.drop_privileges()
     user, group = os.geteuid(), os.getegid()
     if user == 0:
-        raise UnsupportedMachine(f"containers never run as root, and root cannot become user {jail.NOBODY} here")
+        raise UnsupportedMachine(f"jails never run as root, and root cannot become user {jail.NOBODY} here")
     _libc.prctl(_PR_SET_DUMPABLE, 1, 0, 0, 0)  # after a change of user, the files below would belong to root
     _require(_libc.unshare(_NEW_USERS | _NEW_MOUNTS | _NEW_PROCESSES), "user namespaces")
     for name, text in (("setgroups", "deny"), ("uid_map", f"{user} {user} 1"), ("gid_map", f"{group} {group} 1")):
@@ -35,7 +35,7 @@ def enter(line: int) -> None:
             Path("/proc/self", name).write_text(text)
         except PermissionError:
             raise UnsupportedMachine("a security policy refuses user namespaces to this user") from None
-    Path("/proc/self/oom_score_adj").write_text("1000")  # if the machine runs out of memory, the container goes first
+    Path("/proc/self/oom_score_adj").write_text("1000")  # if the machine runs out of memory, the jail goes first
     jail.forbid_dumps()
     if first := os.fork():
         _outlive(first, line)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TypeAlias
 
-from quorate.execute.containers.task import ContainerTask
 from quorate.execute.engine import Execution, Glimpse
 from quorate.execute.frames import Frame, RefusedTask
+from quorate.execute.sandbox.command import JailCommand
 
 
 class UnpackImage(Frame, frozen=True):
@@ -14,11 +14,10 @@ class UnpackImage(Frame, frozen=True):
     room_bytes: int
 
 
-class RunContainer(Frame, frozen=True):
-    """The task comes without its image, which is the warden's working folder. `cpu_per_mille` is the share of each of
-    its cores."""
+class RunCommand(Frame, frozen=True):
+    """`cpu_per_mille` is the share of each of its cores."""
 
-    task: ContainerTask
+    command: JailCommand
     bubblewrap: str
     cpu_per_mille: int
 
@@ -27,12 +26,12 @@ class ImageUnpacked(Frame, frozen=True):
     disk_bytes: int
 
 
-class ContainerNews(Frame, frozen=True):
+class JailNews(Frame, frozen=True):
     glimpse: Glimpse
     was_held: bool
 
 
-class ContainerEnded(Frame, frozen=True):
+class CommandEnded(Frame, frozen=True):
     execution: Execution
 
 
@@ -42,5 +41,5 @@ class WardenBroke(Frame, frozen=True):
     reason: str
 
 
-ToWarden: TypeAlias = UnpackImage | RunContainer
-FromWarden: TypeAlias = ImageUnpacked | ContainerNews | ContainerEnded | RefusedTask | WardenBroke
+ToWarden: TypeAlias = UnpackImage | RunCommand
+FromWarden: TypeAlias = ImageUnpacked | JailNews | CommandEnded | RefusedTask | WardenBroke

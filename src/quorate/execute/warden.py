@@ -1,29 +1,65 @@
-"""The process that unpacks one image, or runs one container. It has no key, and it is never root when it reads its
-order.
+"""A warden is the process that unpacks one image, or runs one command in a jail. It has no key, and it is never root
+when it reads its order.
 
-Its standard input is a socket to the provider. Its working folder is the root file system of the image.
+This program forks one for each message on its standard input. A message brings two descriptors: a socket to the
+provider, and the base folder of the order.
 """
 
 from __future__ import annotations
 
+import contextlib
+import gc
 import os
 import resource
+import signal
 import socket
 from pathlib import Path
 
 from quorate.errors import InvalidField, UserError, WorldError
 from quorate.execute import frames, jail
-from quorate.execute.containers import messages, namespaces, running
 from quorate.execute.containers.archive import FIELD, PIECE_BYTES, PROCESSORS, read_image
 from quorate.execute.containers.unpack import unpack
+from quorate.execute.sandbox import messages, namespaces, running
 from quorate.model.units import MIB
 
 ORDER_BYTES_MAX = 256 * MIB
 UNPACKING_MEMORY_BYTES = 1024 * MIB
+_reader = frames.FrameReader(messages.ToWarden, ORDER_BYTES_MAX)
+"""Made before the fork, because it takes milliseconds."""
 
 
 def main() -> None:
-    line = socket.socket(fileno=0)
+    control = socket.socket(fileno=0)
+    signal.signal(signal.SIGCHLD, _reap)
+    signal.signal(signal.SIGINT, lambda *_: None)  # Ctrl-C reaches the provider too, which ends its runs
+    gc.freeze()
+    while descriptors := socket.recv_fds(control, 1, 2)[1]:
+        line, folder = descriptors
+        with contextlib.suppress(OSError):  # the provider sees a line that closes without an answer
+            if not os.fork():
+                _become_warden(line, folder)
+        os.close(line)
+        os.close(folder)
+
+
+def _reap(*_: object) -> None:
+    with contextlib.suppress(ChildProcessError):
+        while os.waitpid(-1, os.WNOHANG)[0]:
+            pass
+
+
+def _become_warden(line: int, folder: int) -> None:
+    try:
+        signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+        os.dup2(line, 0)  # it must not hear of other wardens' lines
+        os.fchdir(folder)
+        os.close(folder)
+        _answer(socket.socket(fileno=line))
+    finally:
+        os._exit(0)
+
+
+def _answer(line: socket.socket) -> None:
     try:
         answer = _work(line)
     except UserError as fault:
@@ -33,20 +69,19 @@ def main() -> None:
     except OSError as fault:
         answer = messages.WardenBroke(os.strerror(fault.errno or 0))  # its own text may name a file of the job
     line.sendall(frames.encode(answer))
-    os._exit(0)
 
 
 def _work(line: socket.socket) -> frames.Frame:
-    reader, orders = frames.FrameReader(messages.ToWarden, ORDER_BYTES_MAX), list[frames.Frame]()
+    orders: list[frames.Frame] = []
     os.umask(0o022)
     namespaces.enter(line.fileno())
     while not orders and (data := line.recv(PIECE_BYTES)):
-        orders += reader.feed(data)
+        orders += _reader.feed(data)
     match orders:
         case [messages.UnpackImage() as order]:
             return _unpacked(order)
-        case [messages.RunContainer() as run]:
-            return messages.ContainerEnded(running.run(run, lambda news: line.sendall(frames.encode(news))))
+        case [messages.RunCommand() as run]:
+            return messages.CommandEnded(running.run(run, lambda news: line.sendall(frames.encode(news))))
     raise WorldError("the warden got no order")
 
 

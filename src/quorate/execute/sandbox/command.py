@@ -1,0 +1,46 @@
+"""A command to run in a jail, and the walls around it."""
+
+from __future__ import annotations
+
+import msgspec
+
+from quorate.execute.engine import Limits
+from quorate.model.workspace import RunFiles
+
+LAYERS = ("unprivileged", "no_new_privs", "rlimits", "seccomp", "namespaces", "no_network", "read_only_root")
+"""The self-test observes each from inside a jail. A machine that lacks one runs no commands."""
+PROCESSES_MAX = 128
+"""Threads count too."""
+OPEN_FILES_MAX = 256
+GUEST_ID = 1000
+"""The user and the group that a command sees."""
+
+
+class JailMount(msgspec.Struct, frozen=True):
+    """A folder of the provider. `source` is relative to the base folder of the run."""
+
+    source: str
+    target: str
+    is_writable: bool = False
+
+
+class JailCommand(msgspec.Struct, frozen=True, kw_only=True):
+    """`files` lie in the working `folder`, which lies right below the root. What is new there at the end comes back."""
+
+    argv: tuple[str, ...]
+    limits: Limits
+    environment: tuple[str, ...] = ()
+    """Entries of the form NAME=value. Of two with one name, the later holds."""
+    stdin: bytes = b""
+    files: RunFiles = ()
+    folder: str = "/.job"
+    started_ms: int = 0
+    image: str = ""
+    """The source of a read-only root. Without it, the root is an empty folder in memory."""
+    mounts: tuple[JailMount, ...] = ()
+    links: dict[str, str] = {}
+    """Symbolic links in writable folders, with their targets."""
+    system_files: dict[str, bytes] = {}
+    """Files that can be read and executed, and not changed. They may cover others."""
+    is_pinned: bool = False
+    """Whether the kernel's randomisation of addresses is off."""

@@ -1,0 +1,123 @@
+"""What the engines of containers and of native scripts share: slots, glimpses and cancelling."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from abc import ABC, abstractmethod
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+import msgspec
+
+from quorate.errors import InvalidField, UnsupportedMachine, WorldError
+from quorate.execute.engine import Engine, Execution, Glimpse, Task
+from quorate.execute.sandbox.command import LAYERS, JailCommand
+from quorate.execute.sandbox.wardens import Wardens
+from quorate.model.trap import RunStatus
+from quorate.model.workspace import files_bytes
+
+log = logging.getLogger("quorate.node")
+
+
+class SandboxEngine(ABC):
+    """Runs up to `slots` commands at once. After `start`, `lack` says why it runs none, or is empty."""
+
+    field: str
+    """The option by which users ask for it."""
+
+    def __init__(self, slots: int, cpu_per_mille: int) -> None:
+        self.lack = "the self-test has not run"
+        self.wardens = Wardens(cpu_per_mille)
+        self.glimpses: dict[bytes, Glimpse] = {}
+        """Of the commands that have started."""
+        self._runs: dict[bytes, asyncio.Task[Execution]] = {}
+        self._slots = asyncio.Semaphore(slots)
+
+    @abstractmethod
+    def takes(self, task: Task) -> bool: ...
+
+    @abstractmethod
+    async def start(self) -> None: ...
+
+    @abstractmethod
+    async def _run(self, task: Task) -> Execution:
+        """Prepares what the task needs, takes one of the slots, and calls `_run_command`."""
+
+    async def run(self, task: Task) -> Execution:
+        if self.lack:
+            raise UnsupportedMachine(self.lack, field=self.field)
+        if task.id in self._runs:
+            raise InvalidField("a task with this id is already running", field="id")
+        running = self._runs[task.id] = asyncio.create_task(self._run(task))
+        try:
+            await asyncio.wait([running])
+            return Execution(status=RunStatus.CANCELLED) if running.cancelled() else running.result()
+        except TimeoutError:
+            return Execution(status=RunStatus.COMPILE_CLOCK)
+        except (WorldError, OSError) as fault:
+            log.error("the jail of %s failed: %s", task.id.hex()[:8], fault)
+            return Execution(status=RunStatus.WORKER_DEATH)
+        finally:
+            await _stop(self._runs.pop(task.id))
+
+    async def cancel(self, task_id: bytes) -> bool:
+        if task_id not in self._runs:
+            return False
+        await _stop(self._runs[task_id])
+        return True
+
+    async def close(self) -> None:
+        await asyncio.gather(*map(_stop, self._runs.values()))
+        self.wardens.close()
+
+    async def _run_command(self, task: Task, base: Path, command: JailCommand) -> Execution:
+        clock = asyncio.get_running_loop().time
+        began = clock()
+        self.glimpses[task.id] = Glimpse()
+        try:
+            execution = await self.wardens.run(base, command, partial(self.glimpses.__setitem__, task.id))
+        finally:
+            del self.glimpses[task.id]
+        return msgspec.structs.replace(
+            execution,
+            counts_fuel=False,
+            in_bytes=len(command.stdin) + files_bytes(command.files) + len("".join(task.args).encode()),
+            wall_ms=int(1000 * (clock() - began)),
+            layers=LAYERS,
+        )
+
+
+async def _stop(running: asyncio.Task[Execution]) -> None:
+    if not running.cancelling():  # a second time would interrupt the wait for its processes
+        running.cancel()
+    await asyncio.wait([running])
+
+
+@dataclass(frozen=True)
+class WithSandbox:
+    """An `Engine`. It passes the tasks that `sandbox` does not take to the `others`."""
+
+    others: Engine
+    sandbox: SandboxEngine
+
+    async def start(self) -> None:
+        await self.others.start()
+        await self.sandbox.start()
+
+    async def run(self, task: Task) -> Execution:
+        return await (self.sandbox if self.sandbox.takes(task) else self.others).run(task)
+
+    def is_running(self, task_id: bytes) -> bool:
+        return task_id in self.sandbox.glimpses or self.others.is_running(task_id)
+
+    def glimpse(self, task_id: bytes) -> Glimpse | None:
+        return self.sandbox.glimpses.get(task_id) or self.others.glimpse(task_id)
+
+    async def cancel(self, task_id: bytes) -> bool:
+        return await self.sandbox.cancel(task_id) or await self.others.cancel(task_id)
+
+    async def close(self) -> None:
+        await self.sandbox.close()
+        await self.others.close()

@@ -1,0 +1,88 @@
+"""The folders in which a jail can write. They lie in memory, and only the warden's namespace has them."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.execute.sandbox import namespaces
+from quorate.execute.sandbox.command import JailCommand
+from quorate.model.units import KIB
+from quorate.model.workspace import FILES_MAX, RunFile, files_bytes, path_fault
+
+TOP = Path("/tmp")
+BASE, TREE, SHARED = FOLDERS = tuple(TOP / name for name in ("base", "tree", "shm"))
+PROGRESS = TOP / "progress"
+ENTRIES_MAX = 4 * FILES_MAX
+ENTRY_BYTES = KIB
+"""About what the kernel needs for an empty file."""
+
+
+class FilesLeft(NamedTuple):
+    """The new and changed files, and the number of entries that cannot come back."""
+
+    files: tuple[RunFile, ...]
+    left_out: int
+
+
+def place(path: str) -> Path:
+    """Where the warden sees a writable path of the jail."""
+    return TREE / path.lstrip("/")
+
+
+def fill(command: JailCommand, size_bytes: int) -> None:
+    """Raises OSError with ENOSPC if the files do not fit."""
+    namespaces.mount_memory(TOP, size_bytes, ENTRIES_MAX)
+    for folder in (*FOLDERS, place("/tmp"), place(command.folder)):
+        folder.mkdir()
+    os.mkfifo(PROGRESS)
+    namespaces.mount_working_folder(BASE)
+    for file in command.files:
+        path = place(command.folder) / file.path
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_bytes(file.content)
+        path.chmod(0o755)  # a file travels without its mode, and may be a script
+        os.utime(path, (command.started_ms // 1000, command.started_ms // 1000))
+    for link, target in command.links.items():
+        place(link).parent.mkdir(parents=True, exist_ok=True)
+        place(link).symlink_to(target)
+
+
+def used_bytes() -> int:
+    found = os.statvfs(TOP)
+    return (found.f_blocks - found.f_bfree) * found.f_frsize + (found.f_files - found.f_ffree) * ENTRY_BYTES
+
+
+def collected(command: JailCommand, room_bytes: int) -> FilesLeft | None:
+    """None if the files are too many or too large. Call it when no process of the jail is left to change them."""
+    work = place(command.folder)
+    if work.is_symlink() or not work.is_dir():  # a link would lead the warden to the provider's own files
+        return FilesLeft((), 1)
+    before = {file.path: file.content for file in command.files}
+    files, left_out = [], 0
+    for path, entry in _entries(work, ""):
+        if entry.is_symlink() and f"{command.folder}/{path}" in command.links:
+            continue
+        if path_fault(path) or not entry.is_file(follow_symlinks=False):
+            left_out += 1
+            continue
+        if entry.stat(follow_symlinks=False).st_size > max(room_bytes, len(before.get(path, b""))):
+            return None
+        content = (work / path).read_bytes()
+        if before.get(path) != content:
+            files.append(RunFile(path, content))
+            room_bytes -= files_bytes(files[-1:])
+        if room_bytes < 0 or len(files) > FILES_MAX:
+            return None
+    return FilesLeft(tuple(sorted(files, key=lambda file: file.path)), left_out)
+
+
+def _entries(work: Path, prefix: str) -> Iterator[tuple[str, os.DirEntry[str]]]:
+    for entry in list(os.scandir(work / prefix)):
+        path = prefix + entry.name
+        if entry.is_dir(follow_symlinks=False) and not path_fault(path):
+            yield from _entries(work, path + "/")
+        else:
+            yield path, entry
