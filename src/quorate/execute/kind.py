@@ -79,6 +79,8 @@ class ProgramKind(ABC):
     """Whether providers compile it as a WebAssembly module, so that a client can validate it first."""
     reads_data = False
     """Whether its guests can read data sets."""
+    has_wheels = False
+    """Whether the bytes of its program are a `WheelLock`."""
     runs_in_enclave = False
     """Whether the workers of an enclave can run it."""
     is_judged = False

@@ -11,6 +11,7 @@ from quorate.execute.kinds.container import ContainerKind
 from quorate.execute.kinds.contract import BytecodeContractKind, BytecodeFunctionKind, WasmContractKind
 from quorate.execute.kinds.function import FunctionKind
 from quorate.execute.kinds.model import ModelKind
+from quorate.execute.kinds.native import NativeKind
 from quorate.execute.kinds.plan import PlanKind
 from quorate.execute.kinds.runtime import RuntimeKind
 from quorate.execute.kinds.wasm import WasmKind
@@ -28,6 +29,7 @@ KINDS: tuple[ProgramKind, ...] = (
     PlanKind(),
     ModelKind(),
     FunctionKind(),
+    NativeKind(),
 )
 _ON_ANY_ENGINE = frozenset(kind.word for kind in KINDS if kind.any_engine)
 

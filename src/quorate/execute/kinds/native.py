@@ -1,0 +1,66 @@
+"""Scripts in real CPython. The program is the lock of their wheels, and the script is one of the job's files.
+`execute/native/` runs them."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+import msgspec
+
+from quorate.errors import ContradictoryOptions, InvalidField
+from quorate.execute.engine import COMMAND, Task
+from quorate.execute.kind import Guest, KnownProgram, ProgramKind
+from quorate.execute.sandbox.command import LAYERS
+from quorate.model.job import JobCore
+from quorate.model.program import GIVEN, NATIVE, Program
+from quorate.model.workspace import RUN_INPUT
+
+KERNEL = (
+    "The script runs natively, on the provider's own kernel, and the kernel is the wall: a fault in it could let one "
+    "job reach another."
+)
+SHOWN = "The list of its wheels is public. While it runs, its data sets lie unsealed on the disks of its providers."
+TIME = "It is billed by the processor time that its providers report: the middle report of those that agree."
+
+
+class NativeKind(ProgramKind):
+    """No jury judges it, because a script can split honest members on purpose. It needs no engine, but a ledger of
+    protocol 9 demands a common one for each kind that it does not know."""
+
+    word = NATIVE
+    suffix = ".py"
+    profiles = (COMMAND,)
+    reads_data = True
+    runs_in_client = False
+    has_wheels = True
+    caveats = (KERNEL, SHOWN, TIME)
+
+    def self_tests(self) -> tuple[KnownProgram, ...]:
+        """None for the pool. Where the lane is turned on, its engine tests itself."""
+        return ()
+
+    def admit(self, core: JobCore) -> None:
+        if core.input_media != RUN_INPUT:
+            raise InvalidField("the job has no script", field="workspace", fix="name the script among its files")
+
+    def require_options(self, core: JobCore) -> None:
+        withheld = [word for word in GIVEN if word not in core.program.given]
+        walls = [layer for layer in core.demands.jail_layers_min if layer not in LAYERS]
+        for field, asked, why in (
+            ("without", withheld, f"cannot be denied {', '.join(withheld)}"),
+            ("dependencies", core.program.dependencies, "links no modules"),
+            ("tier", core.program.wasm_tier != "none", "has no tier"),
+            ("jail_layers_min", walls, f"runs without {', '.join(walls)}"),
+        ):
+            if asked:
+                raise ContradictoryOptions(f"a native script {why}", field=field, fix="leave it out")
+
+    def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
+        if any(word.startswith(f"{NATIVE}:") for word in offered):
+            fix = "use the providers' release of Quorate, or leave out --same-processor"
+            return f"no provider has this edition of the runtime native; fix: {fix}"
+        return "no provider has the runtime native; fix: quorate runtime add native"
+
+    def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
+        self.require_options(core)  # the requester's node may have left this out
+        return msgspec.structs.replace(super().task(key, core, guest), profile=NATIVE)

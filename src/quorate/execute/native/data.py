@@ -1,0 +1,123 @@
+"""Writes the data sets of a native job into plain files, for as long as it runs.
+
+Compiled libraries read and map files through the kernel, so blocks cannot be opened on demand as for WebAssembly.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import fcntl
+import os
+import shutil
+import tempfile
+from collections import Counter
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+from quorate.errors import TooLarge
+from quorate.execute.engine import Task
+from quorate.execute.jail import NOBODY
+from quorate.model.dataset import DataSet
+from quorate.model.units import MIB
+
+SPARE_BYTES = 512 * MIB
+"""This much of the disk stays free for the rest of the node."""
+LINGER_S = 1.0
+"""The next element of an array finds the files still there."""
+DATE_S = 1_000_000_000
+
+
+class OpenedData:
+    """Each folder is locked by its process, so that others can tell what a crash has left."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._copies: dict[tuple[DataSet, ...], _PlainCopy] = {}
+        self._users: Counter[tuple[DataSet, ...]] = Counter()
+
+    def sweep(self) -> None:
+        for left in self._folder.glob("*"):
+            with contextlib.suppress(OSError):
+                os.close(_locked(left))
+                shutil.rmtree(left)
+
+    @contextlib.asynccontextmanager
+    async def folder_of(self, task: Task) -> AsyncIterator[Path]:
+        """Raises TooLarge, or what the task's source of blocks raises."""
+        sets = task.workspace.data
+        if sets not in self._copies:
+            self._copies[sets] = _PlainCopy(self._folder)
+        self._users[sets] += 1
+        try:
+            await self._copies[sets].fill(task)
+            yield self._copies[sets].folder
+        finally:
+            asyncio.get_running_loop().call_later(LINGER_S, self._release, sets)
+
+    def close(self) -> None:
+        while self._copies:
+            self._copies.popitem()[1].remove()
+
+    def _release(self, sets: tuple[DataSet, ...]) -> None:
+        self._users -= Counter([sets])
+        if sets in self._copies and sets not in self._users:
+            asyncio.get_running_loop().run_in_executor(None, self._copies.pop(sets).remove)
+
+
+class _PlainCopy:
+    def __init__(self, parent: Path) -> None:
+        parent.mkdir(exist_ok=True)
+        parent.chmod(0o711)
+        self.folder = Path(tempfile.mkdtemp(dir=parent))
+        self._lock = _locked(self.folder)
+        self._filling = asyncio.Lock()
+        self._is_whole = False
+
+    async def fill(self, task: Task) -> None:
+        async with self._filling:
+            if self._is_whole:
+                return
+            size_bytes = sum(data.size_bytes for data in task.workspace.data)
+            if size_bytes > shutil.disk_usage(self.folder).free - SPARE_BYTES:
+                raise TooLarge("the disk has no room to open the data sets", field="data", fix="send less")
+            for place in range(len(task.workspace.data)):
+                await self._write(task, place)
+            await asyncio.to_thread(self._hand_over)
+            self._is_whole = True
+
+    def remove(self) -> None:
+        shutil.rmtree(self.folder, ignore_errors=True)
+        os.close(self._lock)
+
+    async def _write(self, task: Task, place: int) -> None:
+        assert task.blocks is not None
+        block, number = memoryview(b""), 0
+        for file in task.workspace.data[place].files:
+            path = self.folder / file.path
+            path.parent.mkdir(parents=True, exist_ok=True)
+            with path.open("wb") as target:
+                while left := file.size_bytes - target.tell():
+                    if not block:
+                        block = memoryview(await task.blocks(place, number))
+                        number += 1
+                    await asyncio.to_thread(target.write, block[:left])
+                    block = block[left:]
+
+    def _hand_over(self) -> None:
+        """Modes and dates must not tell one provider from another."""
+        for path in self.folder.rglob("*"):
+            path.chmod(0o755 if path.is_dir() else 0o444)
+            os.utime(path, (DATE_S, DATE_S))
+        if os.geteuid() == 0:
+            os.chown(self.folder, NOBODY, NOBODY)
+
+
+def _locked(folder: Path) -> int:
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except OSError:
+        os.close(descriptor)
+        raise
+    return descriptor

@@ -1,0 +1,119 @@
+"""The engine of native scripts."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from contextlib import AsyncExitStack
+
+import msgspec
+
+from quorate.errors import QuorateError
+from quorate.execute.cpu_share import WHOLE_CORE
+from quorate.execute.engine import Batch, Execution, RunEnd, Task
+from quorate.execute.native import machine
+from quorate.execute.native.command import DATA, script_command
+from quorate.execute.native.data import OpenedData
+from quorate.execute.native.program import entry, lock_of
+from quorate.execute.native.selftest import self_test
+from quorate.execute.native.store import NativeStore
+from quorate.execute.sandbox.command import JailMount
+from quorate.execute.sandbox.engine import SandboxEngine
+from quorate.model.program import NATIVE
+from quorate.model.trap import FAILURES, RunStatus
+
+log = logging.getLogger("quorate.node")
+
+LOOK_S = 0.5
+RETRY_S = 60.0
+
+
+class NativeScripts(SandboxEngine):
+    """Runs the user's own scripts. Nobody votes on them, so it needs no self-test."""
+
+    field = "runtime"
+
+    def __init__(self, store: NativeStore, slots: int, cpu_per_mille: int = WHOLE_CORE) -> None:
+        super().__init__(slots, cpu_per_mille)
+        self.store = store
+        self._data = OpenedData(store.folder / "data")
+
+    def takes(self, task: Task) -> bool:
+        return task.profile == NATIVE
+
+    async def start(self) -> None:
+        self.lack = machine.lack()
+        self._data.sweep()
+
+    async def close(self) -> None:
+        await super().close()
+        self._data.close()
+
+    async def _run(self, task: Task) -> Execution:
+        """Of a batch it runs the first input: a turn is shorter than the start of most scripts."""
+        if not isinstance(task, Batch):
+            return await self._run_script(task)
+        done = await self._run_script(msgspec.structs.replace(task, stdin=task.inputs[0]))
+        if done.status in FAILURES:
+            return done
+        end = RunEnd(done.status, 0, done.output, done.log, done.exit_code, files=done.files)
+        return msgspec.structs.replace(
+            done, status=RunStatus.SUCCESS, exit_code=0, output=b"", log=b"", files=(), ends=(end,)
+        )
+
+    async def _run_script(self, task: Task) -> Execution:
+        async with AsyncExitStack() as held:
+            mounts = await held.enter_async_context(self.store.environment(lock_of(task.module), self.wardens))
+            if task.workspace.data:
+                opened = await held.enter_async_context(self._data.folder_of(task))
+                mounts += (JailMount(str(opened.relative_to(self.store.folder)), DATA),)
+            async with self._slots:
+                return await self._run_command(task, self.store.folder, script_command(task, mounts))
+
+
+class OfferedScripts(NativeScripts):
+    """Runs the scripts of others, while the operator has the lane turned on and its self-test has passed. On a network
+    that `is_local`, the others are the operator, and an installed root is enough."""
+
+    def __init__(self, store: NativeStore, slots: int, cpu_per_mille: int, *, is_local: bool) -> None:
+        super().__init__(store, slots, cpu_per_mille)
+        self.capabilities: tuple[str, ...] = ()
+        self._is_local = is_local
+        self._watching: asyncio.Task[None] | None = None
+
+    async def start(self) -> None:
+        if not machine.is_hidden():
+            self._data.sweep()
+            self._watching = asyncio.create_task(self._watch(await self._look()))
+
+    async def close(self) -> None:
+        if self._watching is not None:
+            self._watching.cancel()
+            await asyncio.wait([self._watching])
+        await super().close()
+
+    async def _watch(self, pause_s: float) -> None:
+        while True:
+            await asyncio.sleep(pause_s)
+            pause_s = await self._look()
+
+    async def _look(self) -> float:
+        """Returns the pause before the next look."""
+        if not (self.store.has_root() and (self._is_local or self.store.is_turned_on())):
+            self.capabilities = ()
+            self.lack = "the native lane is not turned on; fix: quorate runtime add native"
+        elif not self.capabilities:
+            lack = machine.lack() or await self._self_test()
+            if lack and lack != self.lack:
+                log.error("the native lane is not offered: %s", lack)
+            self.lack = lack
+            if lack:
+                return RETRY_S
+            self.capabilities = tuple(f"{NATIVE}:{entry(maker)}" for maker in sorted({"", machine.maker()}))
+        return LOOK_S
+
+    async def _self_test(self) -> str:
+        try:
+            return await self_test(self.store, self.wardens)
+        except (QuorateError, OSError) as fault:
+            return str(fault) or type(fault).__name__

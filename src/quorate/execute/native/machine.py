@@ -1,0 +1,41 @@
+"""What the native lane needs of a machine."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+from functools import cache
+from pathlib import Path
+
+from quorate.execute.jail import machine_name
+
+VARIABLE = "QUORATE_NATIVE"
+LEVEL_3 = ("avx", "avx2", "bmi1", "bmi2", "f16c", "fma", "abm", "movbe", "xsave", "aes", "pclmulqdq")
+_MAKERS = {"AuthenticAMD": "amd", "GenuineIntel": "intel"}
+
+
+def is_hidden() -> bool:
+    return os.environ.get(VARIABLE) == "off"
+
+
+def lack() -> str:
+    """Why this machine cannot run the lane, as far as it shows without a run. Empty if nothing is missing."""
+    if is_hidden():
+        return f"{VARIABLE} is off; fix: unset it"
+    if machine_name() != "x86_64":
+        return "the native lane needs Linux on x86-64"
+    if missing := [flag for flag in LEVEL_3 if flag not in _of_processor("flags").split()]:
+        return f"this processor lacks {missing[0]}; fix: use one of level x86-64-v3, or the runtime python"
+    return "" if shutil.which("bwrap") else "bubblewrap is not installed; fix: apt install bubblewrap"
+
+
+def maker() -> str:
+    """Empty for an unknown one."""
+    return _MAKERS.get(_of_processor("vendor_id"), "")
+
+
+@cache
+def _of_processor(name: str) -> str:
+    found = re.search(rf"(?m)^{name}\s*: (.*)", Path("/proc/cpuinfo").read_text())
+    return found[1] if found else ""
