@@ -12,10 +12,12 @@ from typing import Any, Literal, TypeAlias
 import msgspec
 
 from quorate.credentials.checking import IssuersClaims
+from quorate.execute.sandbox.command import LAYERS
 from quorate.model.cause import LABELS
 from quorate.model.grant import did_of
 from quorate.model.job import JobCore
 from quorate.model.offer import Offer
+from quorate.model.program import CONTAINER, NATIVE, RUNTIME
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 
@@ -40,6 +42,11 @@ SAMPLE: dict[str, Fields] = {
     "reader": {"name": "", "tenant": "", "account": "", "via": "session", "proven": {"region": ""}},
 }
 """Every field, with a value of its type."""
+OLDER_KINDS = {NATIVE: (RUNTIME, CONTAINER)}
+"""A policy that does not name a kind may be older than it. It must then also allow the job as each of these kinds, so
+that "no scripts" and "no containers" keep their sense."""
+JAIL_LAYERS = {NATIVE: LAYERS}
+"""An offer lists the layers of its WebAssembly workers. For a job in another jail, only those of that jail count."""
 
 
 class Question(msgspec.Struct, frozen=True):

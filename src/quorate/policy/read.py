@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from dataclasses import dataclass
 from datetime import datetime
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from typing import Annotated, Any, NamedTuple
 
 import msgspec
@@ -88,6 +88,12 @@ class Policy:
     @property
     def id(self) -> str:
         return f"{self.name}@{self.version}"
+
+    @cached_property
+    def kind_words(self) -> frozenset[str]:
+        """All words in the rules that may read `job.kind`."""
+        reading = (rule for rule in self.rules if rule.reads & {("job", "kind"), ("job", "")})
+        return frozenset(token.strip("'\"") for rule in reading for token in tokens_of(rule.condition.text))
 
 
 class EmergencyOrder(NamedTuple):

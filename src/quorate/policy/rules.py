@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from quorate.errors import PolicyRefused
 from quorate.model.wording import CARRIED, SHOWN, Wording
-from quorate.policy.facts import BESIDE_JOB, AskedAt, Fields, Question, proven_by
+from quorate.policy.facts import BESIDE_JOB, JAIL_LAYERS, OLDER_KINDS, AskedAt, Fields, Question, proven_by
 from quorate.policy.read import Policy, RulesAt
 from quorate.texts.cel import Fault
 
@@ -59,12 +59,23 @@ def decide_each(
 ) -> list[Decision]:
     """The decisions about one job with each of the others, such as all offers."""
     found = [NO_POLICY] * len(others)
+    kind = str(job.get("kind"))
+    if layers := JAIL_LAYERS.get(kind):
+        others = [_with_only(layers, other) for other in others]
     for policy in policies:
-        found = [
-            new if old is NO_POLICY or (old.allowed and not new.allowed) else old
-            for old, new in zip(found, _decisions(policy, at, job, others), strict=True)
-        ]
+        older = OLDER_KINDS.get(kind, ()) if policy.kind_words and kind not in policy.kind_words else ()
+        for facts in (job, *(job | {"kind": one} for one in older)):
+            found = [
+                new if old is NO_POLICY or (old.allowed and not new.allowed) else old
+                for old, new in zip(found, _decisions(policy, at, facts, others), strict=True)
+            ]
     return found
+
+
+def _with_only(layers: Sequence[str], offer: Fields | None) -> Fields | None:
+    if offer is None or not isinstance(offer.get("isolation"), list):
+        return offer
+    return offer | {"isolation": [layer for layer in offer["isolation"] if layer in layers]}
 
 
 def _decisions(policy: Policy, at: AskedAt, job: Fields, others: Sequence[Fields | None]) -> list[Decision]:

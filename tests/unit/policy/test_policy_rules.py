@@ -148,3 +148,24 @@ def test_a_dry_run_shows_each_place() -> None:
 def test_a_node_without_a_policy_does_not_load_the_library_for_rules() -> None:
     code = "import sys, quorate.doors.desks, quorate.client.client; sys.exit('cel_expr_python' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
+
+
+@pytest.mark.parametrize(
+    ("rules", "allowed"),
+    [
+        (ANYTHING, "native runtime container"),
+        (rule("r", deny='job.kind == "native"') + ANYTHING, "runtime container"),
+        (rule("r", deny='job.kind == "container"') + ANYTHING, "runtime"),
+        (rule("r", deny='job["kind"] == "runtime"') + ANYTHING, "container"),
+        (rule("r", deny='job.kind == "model"') + ANYTHING, "native runtime container"),
+        (rule("r", allow='job.kind != "container"'), "runtime"),
+        (rule("r", allow='job.kind in ["runtime", "container"]'), "runtime container"),
+        (rule("r", allow="job.kind in ['runtime', 'native']"), "native runtime"),
+        (rule("r", allow='"seccomp" in offer.isolation'), "native runtime container"),
+        (rule("r", allow='"not_dumpable" in offer.isolation'), "runtime container"),
+    ],
+)
+def test_a_policy_tells_native_jobs_and_an_older_one_is_not_widened(rules: str, allowed: str) -> None:
+    policy, offer = read_policy(policy_text(rules)), {"isolation": ["seccomp", "not_dumpable"]}
+    asked = {kind: Question("offer", {"kind": kind}, offer) for kind in ("native", "runtime", "container")}
+    assert [kind for kind in asked if decide([policy], asked[kind]).allowed] == allowed.split()
