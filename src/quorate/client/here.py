@@ -27,6 +27,8 @@ from quorate.execute.kind import guest_of
 from quorate.execute.kinds import kind_of
 from quorate.execute.models.task import ModelTask
 from quorate.execute.models.workers import ModelWorker
+from quorate.execute.native.engine import NativeScripts
+from quorate.execute.native.store import NativeStore
 from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.slots import slots_default
@@ -136,6 +138,8 @@ def pool_settings(slots: int, memory_bytes: int) -> PoolSettings:
 
 
 def _engine(task: Task, slots: int, stack: AsyncExitStack) -> Engine:
+    if (native := NativeScripts(NativeStore(), slots)).takes(task):
+        return native
     settings = pool_settings(slots, task.limits.memory_bytes)
     pool = WorkerPool(settings, installed=RuntimeShelf().files)
     if isinstance(task, ModelTask | FunctionTask):

@@ -38,6 +38,8 @@ from quorate.execute.functions.worker import FunctionWorker
 from quorate.execute.models.probe import lack_in_turn
 from quorate.execute.models.task import RUNS_MODELS
 from quorate.execute.models.workers import ModelWorker
+from quorate.execute.native.engine import OfferedScripts
+from quorate.execute.native.store import NativeStore
 from quorate.execute.parties.task import RUNS_PLANS
 from quorate.execute.parties.workers import JailedParties
 from quorate.execute.passes import pass_note
@@ -155,10 +157,11 @@ def _duty(config: NodeConfig, node: Shell) -> Duty:
     runtimes = RuntimeShelf()
     pool = WorkerPool(settings, artefacts, runtimes.files)
     enclave = _enclave(config, node, settings, runtimes) if config.sim_enclave else None
-    containers = Containers(config.folder / "containers", config.slots, governor.per_mille if governor else WHOLE_CORE)
-    engine = WithResidents(
-        WithSandbox(pool, containers) if config.containers else pool, settings, ModelWorker, FunctionWorker
-    )
+    cpu_per_mille = governor.per_mille if governor else WHOLE_CORE
+    containers = Containers(config.folder / "containers", config.slots, cpu_per_mille)
+    native = OfferedScripts(NativeStore(), config.slots, cpu_per_mille, is_local=is_local(config.home))
+    jails = WithSandbox(WithSandbox(pool, containers) if config.containers else pool, native)
+    engine = WithResidents(jails, settings, ModelWorker, FunctionWorker)
     sold = SoldFunctions(FunctionShelf(Path(config.home)), settings)
 
     async def measure(started: Engine) -> Offer:
@@ -178,7 +181,7 @@ def _duty(config: NodeConfig, node: Shell) -> Duty:
     papers = TrustFolder(Path(config.home))
     parties, apps = JailedParties(settings), None if profile else app_runners(settings, runtimes, artefacts)
     prover, prices = _prover(config, node), config.hosting_micro
-    return Duty(engine, seal_key, measure, runtimes, parties, enclave, sold, papers, prover, apps, prices)
+    return Duty(engine, seal_key, measure, runtimes, parties, enclave, sold, papers, prover, apps, prices, native)
 
 
 def _prover(config: NodeConfig, node: Shell) -> ProverProcesses | None:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from quorate.crypto.wrapping import SealKey
 from quorate.execute.apps.runner import AppRunner
 from quorate.execute.engine import Engine
+from quorate.execute.native.engine import OfferedScripts
 from quorate.execute.parties.task import PartyWorkers
 from quorate.execute.runtimes.shelf import RuntimeShelf
 from quorate.model.offer import Offer
@@ -36,3 +37,9 @@ class Duty(NamedTuple):
     prover: Prover | None = None
     apps: Callable[[], AppRunner] | None = None
     hosting_micro: tuple[int, int, int] = HOSTING_MICRO
+    native: OfferedScripts | None = None
+
+    def installed(self, memory_bytes: int) -> tuple[str, ...]:
+        """The capabilities of the runtimes that are there now, for guests with this much memory."""
+        in_wasm = self.runtimes.capabilities(memory_bytes) if self.runtimes else ()
+        return in_wasm + (self.native.capabilities if self.native else ())

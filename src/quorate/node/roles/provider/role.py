@@ -103,6 +103,7 @@ class Provider(Role):
     def __init__(self, node: Shell, duty: Duty) -> None:
         self.node = node
         self.engine, self._seal_key, self._measure, self._runtimes, self._parties = duty[:5]
+        self._duty = duty
         self._sold = duty.functions
         self._showing = Showing(node, duty.credentials) if duty.credentials else None
         self.enclave = EnclaveHost(node, duty.enclave) if duty.enclave else None
@@ -171,7 +172,7 @@ class Provider(Role):
         plans: tuple[str, ...] = (RUNS_PLANS,) if self._parties and not self._parties.lack else ()
         enclave = self.enclave and self.enclave.launcher.offer
         plans += (enclave.family,) if enclave else ()
-        return plans + (self._runtimes.capabilities(offer.memory_bytes_max) if self._runtimes else ())
+        return plans + self._duty.installed(offer.memory_bytes_max)
 
     async def _watch_runtimes(self) -> None:
         """The operator adds and removes runtimes while the provider runs. A party's worker may turn out unfit."""

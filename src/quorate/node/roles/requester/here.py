@@ -105,8 +105,8 @@ class OwnWorkers:
             return self._provider.promise.offer
         if self._own is None or self.duty is None:
             return None
-        offer, shelf = self._own[0], self.duty.runtimes
-        installed = shelf.capabilities(offer.memory_bytes_max) if shelf else ()
+        offer = self._own[0]
+        installed = self.duty.installed(offer.memory_bytes_max)
         functions = self.duty.functions.offered if self.duty.functions else ()
         installed += tuple(function.capability for function in functions)
         return msgspec.structs.replace(offer, capabilities=offer.capabilities + installed, functions=functions)
