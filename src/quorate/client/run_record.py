@@ -7,6 +7,7 @@ import glob
 import os
 import re
 import shlex
+import shutil
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
@@ -29,6 +30,8 @@ _DATABASE = b"SQLite format 3\0"
 NOTES = {
     "random": "it drew random numbers, and the same command draws the same ones; --seed N draws others",
     "start_method": "a worker may see other values of your globals than here; multiprocessing.set_start_method decides",
+    "orphans": "it left a process running, which was ended 5 s after the script; wait for it in the script",
+    "browser": "it wanted to open a browser, and a job has none; open the page yourself",
     "narrow": "this runtime has 32 bits; your own whole numbers have 64, but those inside a library may overflow",
 }
 
@@ -89,6 +92,8 @@ class RunRecord:
             lines.append(f"it looked for the variable {some(unsent)}, which is set here only; {option} sends it")
         if locales := _locales(self._texts.get("locales", ())):
             lines.append(f"a job has no locale {some(locales)}: numbers, dates and sorting follow the locale C")
+        if programs := [name for name in self._of("programs") if shutil.which(name)]:
+            lines.append(f"it wanted the program {some(programs)}, which a job lacks; --container brings programs")
         job = self._origin.job if self._origin else JobFolders()
         if removed := [path for path in map(_inner, self._of("removed")) if job.path_of(path) in self._sent]:
             lines.append(f"it removed or renamed {some(removed)}, in the job only; on this machine that is not done")
@@ -100,6 +105,10 @@ class RunRecord:
                 f"it did not see {some(unlisted)}: keys, credentials and folders of tools need --file or --dir"
             )
         return lines
+
+    def absent_modules(self) -> list[str]:
+        """The top modules that a native run has tried to import in vain, also in libraries."""
+        return self._of("imports")
 
     def as_data(self) -> dict[str, list[str]]:
         return {"notes": lines} if (lines := self.notes()) else {}

@@ -17,9 +17,9 @@ def progress(share: float) -> None:
     """Tells the requester how much of the work is done, from 0 to 1. Outside a job nobody listens."""
     if not 0 <= share <= 1:
         raise ValueError(f"progress: {share!r}; limit: 0 to 1; fix: give a share, such as done / total")
-    if sys.platform == "wasi":
+    if sys.platform == "wasi" or "_starter" in sys.modules:
         with open("/dev/progress", "wb", buffering=0) as device:
-            device.write(b"%d" % round(1000 * share))
+            device.write((b"%d" if sys.platform == "wasi" else b"%d\n") % round(1000 * share))
 
 
 def save(state: bytes) -> None:

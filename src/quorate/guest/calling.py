@@ -10,6 +10,10 @@ import sys
 
 from .values import NoPlainValue, pack, unpack
 
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
 FUNCTION, RETURNED, RAISED = "function.value", "returned.value", "raised.value"
 PLAIN_VALUES = "use numbers, text, bytes, dates, lists, tuples, sets, dicts, dataclasses, enums, arrays or tables"
 
@@ -36,12 +40,18 @@ def _class_named(name: str) -> type:
     return found  # type: ignore[return-value]
 
 
-def main() -> None:
+def _function() -> Any:
     with open(f"{__file__.rsplit('/', 2)[0]}/{FUNCTION}", "rb") as file:
-        path, source, name, values = unpack(file.read())
+        return unpack(file.read())
+
+
+def main() -> None:
+    path, source, name, values = _function()
     # Dataclasses and pickle look for a class in the module that it names.
     module = sys.modules["__main__"] = type(sys)("__main__")
     vars(module).update(values, __file__=f"{sys.path[0].rstrip('/')}/{path}", __loader__=_Source(source))
+    if sys.platform != "wasi":  # a spawned worker runs the module of this name
+        module.__spec__ = type(__spec__)(__name__, module.__loader__)
     try:
         exec(compile(source, path, "exec", dont_inherit=True), vars(module))
         arguments, keywords, _ = unpack(sys.stdin.buffer.read(), _class_named)
@@ -72,5 +82,11 @@ def _fail(error: BaseException, trace: str) -> None:
 
 
 def _save(path: str, content: bytes) -> None:
-    with open("/" + path, "wb") as file:
+    with open(f"{sys.modules['_starter'].ROOT}/{path}", "wb") as file:
         file.write(content)
+
+
+if __name__ == "__mp_main__":
+    _path, _source, _, _values = _function()
+    globals().update(_values, __file__=f"{sys.path[0]}/{_path}")
+    exec(compile(_source, _path, "exec", dont_inherit=True))

@@ -10,6 +10,7 @@ are compiled when they are needed:
 
 import os
 import sys
+from io import FileIO
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -27,24 +28,59 @@ record: "dict[str, Any]" = {}
 """What the run tells the client: True, or texts, under each name."""
 RECORD = ".packages/record"
 """The file of the result that has the record: names and texts in turn, each ended by a NUL byte."""
+JOURNAL = "/tmp/.journal"
+"""The processes of a native run append to this file, in the record's format. Any of them may be killed."""
+FIGURES = "/tmp/.figures"
+IS_NATIVE = sys.platform != "wasi"
+ROOT = "/.job" if IS_NATIVE else ""
+"""Where the job's files arrive, and from where they come back."""
+is_worker = False
+"""Whether the script has started this process."""
+_ONCE = ("file_times", "root_names", "native_zone")
+"""These parts begin once in a run. The others begin in each Python."""
 
 
 def start(settings: "dict[str, Any]") -> None:
-    global FOLDER
+    global FOLDER, is_worker
     sources.update(settings["sources"])
-    os.remove(sys.argv[0])
-    os.rename(os.path.dirname(sys.argv[0]), PACKAGES)
-    sys.argv[0], FOLDER = settings["script"], settings["folder"]
+    FOLDER = settings["folder"]
     sys.meta_path.insert(0, Loader(settings["adapted"]))
+    is_worker = "usercustomize" in sys.modules  # see `native`
+    folders = [os.path.normpath(os.path.join(FOLDER, folder)) for folder in settings["folders"]]
+    if is_worker:
+        sys.path += [*folders[1:], PACKAGES]
+    else:
+        _prepare(settings)
+        sys.path[:] = dict.fromkeys([*folders, PACKAGES, *(path for path in sys.path if path.startswith("/usr/"))])
+    if IS_NATIVE and sys.stdout:
+        sys.dont_write_bytecode = True
+        sys.stdout.reconfigure(line_buffering=True)  # type: ignore[union-attr]
+    for name, value in settings["parts"].items():
+        if name not in _ONCE:
+            part(name).begin(value)
+    if not is_worker:
+        _run(settings)
+
+
+def _prepare(settings: "dict[str, Any]") -> None:
+    os.rename(os.path.dirname(sys.argv[0]), PACKAGES)
+    sys.argv[0] = settings["script"]
     part("working_folder").enter(settings["home"], settings["empty"])
     os.environ.update(settings["environment"])
-    folders = [os.path.abspath(folder) for folder in settings["folders"]]
-    sys.path[:] = dict.fromkeys([*folders, PACKAGES, *(path for path in sys.path if path.startswith("/usr/"))])
-    # A runtime ends so too, after it has closed the script's files and databases.
-    os._exit = lambda status, leave=os._exit: finish() or leave(status)  # type: ignore
+    for name in _ONCE:
+        if name in settings["parts"]:
+            part(name).begin(settings["parts"][name])
+    if IS_NATIVE:
+        part("native").fork(settings["patterns"])
+        os.register_at_fork(after_in_child=lambda: globals().update(is_worker=True))
+    else:
+        os.remove(f"{PACKAGES}/start.py")
+        # A runtime ends so too, after it has closed the script's files and databases.
+        os._exit = lambda status, leave=os._exit: finish() or leave(status)  # type: ignore
+
+
+def _run(settings: "dict[str, Any]") -> None:
     try:
-        for name, value in settings["parts"].items():
-            part(name).begin(value)
         for name in settings["mentioned"]:
             if name in sys.modules:  # the runtime has imported it beforehand
                 adapt(name)
@@ -55,19 +91,37 @@ def start(settings: "dict[str, Any]") -> None:
     except SystemExit:
         raise
     except BaseException as fault:
-        if isinstance(fault, ModuleNotFoundError):
+        if isinstance(fault, ModuleNotFoundError) and not IS_NATIVE:
             flags = {name: getattr(sys.flags, name) for name in dir(sys.flags) if name[0] != "_"}
             sys.flags = type(sys.implementation)(**flags | {"no_site": 0})  # type: ignore  # or 3.15 advises a venv
         sys.excepthook(type(fault), fault, without_own_frames(fault))
-        sys.exit(1)
+        sys.exit(130 if IS_NATIVE and isinstance(fault, KeyboardInterrupt) else 1)
 
 
 def run_file(path: str) -> None:
     names = vars(sys.modules["__main__"])
     names["__file__"] = os.path.abspath(path)
+    if IS_NATIVE:
+        path = names["__loader__"].path = names["__file__"]
     with open(path, "rb") as file:
         source = file.read()
     exec(compile(source, path, "exec", dont_inherit=True), names)
+
+
+def note(name: str, text: str = "") -> None:
+    """Adds to the record."""
+    if not record.setdefault(name, {}).get(text):
+        record[name][text] = True
+        append(name, text)
+
+
+def append(name: str, text: str) -> None:
+    if IS_NATIVE and "\0" not in text:
+        try:
+            with FileIO(JOURNAL, "a") as journal:  # each time anew: a script may close all descriptors
+                journal.write(os.fsencode(f"{name}\0{text}\0"))
+        except UnicodeError:  # no file has such a name
+            pass
 
 
 def finish() -> None:
@@ -75,10 +129,12 @@ def finish() -> None:
         __import__("gc").collect()  # a connection that nobody has closed would leave its journal
     pairs = [(name, text) for name, texts in record.items() for text in ([""] if texts is True else texts)]
     part("lookups").EVENTS.clear()
+    if os.path.exists(FIGURES):
+        part("figures").name_all()
     pairs += [("left", path) for path in part("working_folder").leave()[:10]]
     if pairs:
-        os.makedirs(os.path.dirname(f"/{RECORD}"), exist_ok=True)
-        with open(f"/{RECORD}", "wb") as file:
+        os.makedirs(os.path.dirname(f"{ROOT}/{RECORD}"), exist_ok=True)
+        with open(f"{ROOT}/{RECORD}", "wb") as file:
             file.write(os.fsencode("".join(f"{name}\0{text}\0" for name, text in pairs)))
 
 
@@ -126,7 +182,9 @@ class Loader:
         spec = next(filter(None, specs), None)
         if spec is None and name == "multiprocessing":  # its adapter fills it
             return type(sys.__spec__)(name, self, is_package=True)  # type: ignore[arg-type]
-        if spec and spec.loader and (spec.origin or "").startswith(("/usr/", PACKAGES)):  # not the user's own module
+        origin = (spec and spec.origin) or ""
+        # Not the user's own module, nor the compiled half of cv2, which has the same name.
+        if spec and spec.loader and origin.startswith(("/usr/", PACKAGES)) and not origin.endswith(".so"):
             self._loaders[name], spec.loader = spec.loader, self  # type: ignore[assignment]
         return spec
 

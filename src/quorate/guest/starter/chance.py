@@ -4,7 +4,7 @@ import atexit
 import os
 import sys
 
-from . import OWN_FILE, record
+from . import IS_NATIVE, OWN_FILE, note, record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -31,20 +31,34 @@ def begin(seed: object = None) -> None:
 
 
 def _watch(state: "Any") -> None:
-    if len(_unseeded) == GENERATORS_MAX:
-        _settle(next(reversed(_unseeded)))
+    for other in list(_unseeded)[GENERATORS_MAX - 1 :]:
+        _settle(other)
     _unseeded[state] = state()
 
 
 def _settle(state: "Any") -> None:
-    if state in _unseeded and _unseeded.pop(state) != state():
-        record["random"] = True
+    if (first := _unseeded.pop(state, None)) and first != state():
+        note("random")
 
 
 @atexit.register
-def _settle_all() -> None:
-    for state in list(_unseeded):
-        _settle(state)
+def _look() -> None:
+    if any(state() != first for state, first in list(_unseeded.items())):
+        note("random")
+
+
+def watch_workers(connection: "Any") -> None:
+    """A look takes longer than a small message, so ever fewer messages get one."""
+    send = connection.Connection._send_bytes
+    counts: dict[int, int] = {}
+
+    def watched(self: "Any", message: "Any") -> None:
+        count = counts[os.getpid()] = counts.get(os.getpid(), 0) + 1
+        if count.bit_count() == 1 and sys.modules[__package__].is_worker:
+            _look()
+        send(self, message)
+
+    connection.Connection._send_bytes = watched
 
 
 def _script_frame() -> "Any":
@@ -74,11 +88,13 @@ def _after(owner: "Any", name: str, then: "Any", before: "Any" = None) -> None:
 
 def _drawn(*_: object) -> None:
     if "random" not in record and _script_frame():
-        record["random"] = True
+        note("random")
 
 
 def _adapt_os(module: "Any") -> None:
     _after(module, "urandom", _drawn)
+    if IS_NATIVE:
+        _after(module, "_exit", None, lambda *_: _look())
 
 
 def _adapt_global(module: "Any", state: "Any", set_state: str) -> None:
@@ -97,6 +113,8 @@ def _adapt_random(module: "Any") -> None:
     _adapt_global(module, module._inst.getstate, "setstate")
     _after(module.Random, "seed", seeded, lambda generator: _settle(generator.getstate))
     module._urandom = os.urandom
+    if IS_NATIVE:  # Python gives each child a new seed
+        os.register_at_fork(after_in_child=lambda: _watch(module._inst.getstate))
 
 
 def _adapt_numpy(module: "Any") -> None:
@@ -108,7 +126,7 @@ def _adapt_numpy(module: "Any") -> None:
         # RandomState(1) asks for entropy too, and drops it. A call without arguments has no seed.
         frame = _script_frame()
         if frame and not frame.f_code.co_code[frame.f_lasti + 1] and sys._getframe(1) is frame:
-            record["random"] = True
+            note("random")
         return int.from_bytes(sys.modules[os.name].urandom(bits // 8))
 
     _adapt_global(module, lambda: (module.get_state()[1].tobytes(), module.get_state()[2]), "set_state")

@@ -1,6 +1,6 @@
-"""Records the locales that a script chooses. A job has none, and the C library of WebAssembly accepts any name."""
+"""Records the locales that a script chooses. A job has none, and accepts any name."""
 
-from . import record
+from . import note
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -11,9 +11,12 @@ def adapt(module: "Any") -> None:
     choose = module._setlocale
 
     def watched(category: int, name: "str | None" = None) -> "Any":
-        chosen = choose(category, name)
+        try:
+            chosen = choose(category, name)
+        except module.Error:
+            chosen = choose(category, None)
         if name is not None and category != module.LC_CTYPE:
-            record.setdefault("locales", {})[name] = None
+            note("locales", name)
         return chosen
 
     module._setlocale = watched

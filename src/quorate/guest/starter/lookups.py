@@ -7,7 +7,8 @@ Paths are recorded from the working folder, and begin with `/` if the script gav
 import os
 import sys
 
-from . import FOLDER, PACKAGES, record
+from . import FOLDER, IS_NATIVE, PACKAGES, append, note, part, record
+from .working_folder import READ_ONLY
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -15,9 +16,20 @@ if TYPE_CHECKING:
 
 PATHS_MAX = 5000
 MACHINE = ("/proc/", "/sys/", "/dev/", "/run/", "/resume/", "/.dockerenv/", "/tmp/.")
-SYSTEM = ("/usr/", "/etc/", os.path.expanduser("~/."))
+SYSTEM = (*READ_ONLY, "/etc/", os.path.expanduser("~/."))
 """What libraries look for there is their own affair."""
-PASSING_ON = ("genericpath", "posixpath", "os", "pathlib", "glob", "codecs", "configparser", "logging", "_starter")
+PASSING_ON = (
+    "genericpath",
+    "posixpath",
+    "os",
+    "pathlib",
+    "glob",
+    "codecs",
+    "configparser",
+    "logging",
+    "subprocess",
+    "_starter",
+)
 """These modules look up paths for their callers."""
 stat = os.stat
 missing: "dict[str, bool]" = record.setdefault("missing", {})
@@ -28,17 +40,25 @@ made_instead: "set[str]" = set()
 
 def begin(_: None) -> None:
     for name in ("stat", "lstat", "access"):  # these raise no audit event
-        setattr(os, name, watched(getattr(os, name)))
+        setattr(os, name, watched(name))
     sys.meta_path.append(LastFinder)
     sys.addaudithook(lambda event, arguments: event in EVENTS and EVENTS[event](*arguments))
 
 
-def watched(function: "Any") -> "Any":
+def watched(name: str) -> "Any":
+    function = getattr(os, name)
+
     def watching(path: "Any", *arguments: "Any", **options: "Any") -> "Any":
         if options.get("dir_fd") is None:
             looked(path)
-        return function(path, *arguments, **options)
+        try:
+            return function(path, *arguments, **options)
+        except OSError as fault:
+            fault.__traceback__ = None  # the script may print it
+            raise
 
+    watching.__module__ = "os"  # a pool sends a function by its name
+    watching.__name__ = watching.__qualname__ = name
     for able in (os.supports_dir_fd, os.supports_fd, os.supports_follow_symlinks):
         if function in able:
             able.add(watching)
@@ -51,7 +71,12 @@ def placed(path: "Any") -> str:
         text = os.fsdecode(path)
     except TypeError:
         return ""
-    whole = os.path.abspath(text)
+    if text.startswith(("/usr/lib/python", "/tmp/.")):  # most calls come from imports
+        return ""
+    try:
+        whole = os.path.abspath(text)
+    except OSError:  # the script has removed its current folder
+        return ""
     if not text or f"{whole}/".startswith(MACHINE):
         return ""
     name = whole[len(FOLDER) + 1 :] if whole.startswith(FOLDER + "/") else os.path.relpath(whole, FOLDER)
@@ -85,54 +110,78 @@ def looked(path: "Any", reads: bool = False) -> None:
         stat(path)
         settled.add(place.lstrip("/"))
     except (OSError, ValueError):
-        between, _, is_own = callers()
+        between, module, is_own = callers()
         only_names = ":realpath" in between or ":resolve" in between
         is_own &= ":makedirs" not in between and ":mkdir" not in between
-        if not only_names and (is_own or not is_of_system(place)):
-            if len(missing) < PATHS_MAX:
-                missing[place] = missing.get(place) or is_own or reads
-            else:
-                matched("listed", os.path.dirname(place), "*")
+        if module == "shutil" and IS_NATIVE and os.path.dirname(os.fsdecode(path)) in os.get_exec_path():
+            part("programs").wanted(os.path.basename(place), is_own)  # by shutil.which
+        elif not only_names and not missing.get(place) and (is_own or not is_of_system(place)):
+            step("read" if is_own or reads else "stat", place)
 
 
-def written(path: "Any") -> None:
+def step(name: str, place: str) -> None:
+    """A native run takes the steps of all its processes again at the end."""
+    if place:
+        append(name, place)
+        STEPS[name](place)
+
+
+def missed(place: str, matters: bool) -> None:
+    if len(missing) >= PATHS_MAX and not IS_NATIVE:
+        noted("listed", beside(place))
+    elif place.lstrip("/") not in settled:
+        missing[place] = missing.get(place) or matters
+
+
+def written(place: str) -> None:
     """The old content plays no part. Libraries look before they write, and that does not count."""
-    if place := placed(path):
-        settled.add(place.lstrip("/"))
-        if missing.get(place) is False:
-            del missing[place]
-        if "db" in place[-4:] or "sqlite" in place[-8:]:  # any other database of the result was opened by SQLite
-            noted("copied", place.lstrip("/"))
+    name = place.lstrip("/")
+    settled.add(name)
+    for each in (name, f"/{name}"):
+        if missing.get(each) is False:
+            missing.pop(each, None)
+    if "db" in place[-4:] or "sqlite" in place[-8:]:  # any other database of the result was opened by SQLite
+        noted("copied", name)
 
 
 def opened(path: "Any", mode: "Any", flags: int) -> None:
-    if flags & os.O_TRUNC:
-        written(path)
-        if placed(path):
-            looked(os.path.dirname(os.fsdecode(path)))
+    if not (place := placed(path)):
+        return
+    module = callers()[1] if IS_NATIVE and mode is None else ""  # who has called os.open
+    if module == "shutil":  # rmtree's names start at a descriptor, which the event does not tell
+        return
+    if module == "tempfile" and flags & os.O_EXCL:
+        noted("temporary", place)
+    elif flags & os.O_TRUNC:
+        step("write", place)
+        looked(os.path.dirname(os.fsdecode(path)))
     else:
         looked(path, reads=True)
-        missing.update({folder: True for folder in made_instead if placed(path).startswith(folder + "/")})
+        for folder in list(made_instead):
+            if place.startswith(folder + "/"):
+                note("missing", folder)
 
 
-def made(path: "Any", *_: "Any") -> None:
+def made(place: str) -> None:
     """Whether a folder was there does not matter to a script that makes it, unless it reads there, or has asked for
     a name with a number: it may be looking for the next one that is free."""
-    if missing.get(placed(path)) and any(map(str.isdigit, os.path.basename(placed(path)))):
+    if missing.get(place) and any(map(str.isdigit, os.path.basename(place))):
         return
-    if missing.pop(placed(path), False):
-        made_instead.add(placed(path))
-    settled.add(placed(path).lstrip("/"))
+    if missing.pop(place, False):
+        made_instead.add(place)
+    settled.add(place.lstrip("/"))
 
 
-def removed(path: "Any", *_: "Any") -> None:
+def removed(path: "Any", descriptor: int = -1) -> None:
+    if descriptor >= 0 and IS_NATIVE:  # as shutil.rmtree does it
+        path = os.path.join(os.readlink(f"/proc/self/fd/{descriptor}"), os.fsdecode(path))
     looked(path, reads=True)
     noted("removed", placed(path))
 
 
 def moved(source: "Any", target: "Any", *_: "Any") -> None:
     removed(source)
-    written(target)
+    step("write", placed(target))
 
 
 def listed(path: "Any") -> None:
@@ -144,15 +193,22 @@ def listed(path: "Any") -> None:
 
 def matched(kind: str, folder: "Any", pattern: "Any") -> None:
     """A pattern that is `listed` also matches hidden files."""
-    literal = "".join(f"[{letter}]" if letter in "*?[" else letter for letter in os.fsdecode(folder or ""))
-    place = placed(os.path.join(literal, os.fsdecode(pattern)))
+    place = placed(os.path.join(escaped(os.fsdecode(folder or "")), os.fsdecode(pattern)))
     if callers()[2] or not is_of_system(place):
         noted(kind, place)
 
 
+def escaped(name: str) -> str:
+    return "".join(f"[{letter}]" if letter in "*?[" else letter for letter in name)
+
+
+def beside(place: str) -> str:
+    return os.path.join(escaped(os.path.dirname(place)), "*")
+
+
 def noted(kind: str, place: str) -> None:
-    if place and len(record.setdefault(kind, {})) < PATHS_MAX:
-        record[kind][place] = True
+    if place and (IS_NATIVE or len(record.get(kind, ())) < PATHS_MAX):  # `journal` sorts before it cuts
+        note(kind, place)
 
 
 class LastFinder:
@@ -160,17 +216,25 @@ class LastFinder:
 
     @staticmethod
     def find_spec(name: str, path: "Any" = None, target: "Any" = None) -> None:
+        if IS_NATIVE and path is None:
+            note("imports", name)
         for folder in sys.path if path is None else path:
             if not is_of_system(place := placed(os.path.join(folder, name.rpartition(".")[2]))):
                 noted("modules", place)
 
 
+STEPS: "dict[str, Any]" = {
+    "read": lambda place: missed(place, True),
+    "stat": lambda place: missed(place, False),
+    "write": written,
+    "mkdir": made,
+}
 EVENTS: "dict[str, Any]" = {
     "open": opened,
     "os.chdir": looked,
     "os.listdir": listed,
     "os.scandir": listed,
-    "os.mkdir": made,
+    "os.mkdir": lambda path, *_: step("mkdir", placed(path)),
     "os.remove": removed,
     "os.rename": moved,
     "sqlite3.connect": lambda name: looked(os.fsdecode(name).removeprefix("file:").partition("?")[0], True),
@@ -180,3 +244,10 @@ EVENTS: "dict[str, Any]" = {
     "pathlib.Path.glob": lambda folder, pattern: matched("listed", folder, pattern),
     "pathlib.Path.rglob": lambda folder, pattern: matched("listed", folder, f"**/{pattern}"),
 }
+if IS_NATIVE:
+    EVENTS |= {
+        "tempfile.mkdtemp": lambda path: noted("temporary", placed(path)),
+        "os.system": lambda command: part("programs").in_shell(command),
+        "subprocess.Popen": lambda program, words, *_: part("programs").started(program, words, callers()[2]),
+        "webbrowser.open": lambda _: note("browser"),
+    }

@@ -12,7 +12,7 @@ import sys
 from functools import cache, partial
 from types import CellType, FunctionType
 
-from . import chance, pauses, record, turns
+from . import chance, note, pauses, record, turns
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ def switch(other: Memory | None) -> None:
     if other is not turns.memory:
         # `chance` looks at its generators when the run ends, and then sees only those of the main process.
         if "random" not in record and any(state() != first for state, first in chance._unseeded.items()):
-            record["random"] = True
+            note("random")
         turns.memory.values = {key: read() for key, (read, _) in _places.items()}
         for key, value in other.values.items():
             _places[key][1](value)

@@ -86,6 +86,7 @@ def _run(source: str, name: str, flags: int, count: int) -> int:
     code = compile(tree, name, "exec", flags, dont_inherit=True)
     _value_of(code, names)
     if last:
+        _as_in_jupyter()  # this cell may have imported pandas
         value = _value_of(compile(ast.Expression(last.value), name, "eval", flags, dont_inherit=True), names)
         rest = source.encode().splitlines()[last.end_lineno - 1][last.end_col_offset :]
         if value is not None and not rest.lstrip().startswith(b";"):

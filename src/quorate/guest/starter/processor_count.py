@@ -1,21 +1,24 @@
 """Tells the script of several cores, since `cpu_count() - 1` is a usual size of a pool. Libraries keep the true
-number: they would start threads that cannot take turns."""
+number: they would start threads that only get in each other's way."""
 
 import os
 import sys
 
-from . import PACKAGES
-from .for_threading import LACKS_THREADS
+from . import IS_NATIVE, PACKAGES
 
-CORES = 4
+CORES = 2 if IS_NATIVE else 4
+"""Real processes cost time and memory."""
 
 
 def begin(_: None) -> None:
-    if LACKS_THREADS:
+    if not IS_NATIVE or os.cpu_count() == 1:
         vars(os).update({name: cpu_count for name in ("cpu_count", "process_cpu_count") if hasattr(os, name)})
-        vars(os).setdefault("sched_getaffinity", lambda pid: set(range(cpu_count(2))))
+        vars(os)["sched_getaffinity"] = lambda pid: set(range(cpu_count(2)))
 
 
 def cpu_count(depth: int = 1) -> int:
-    caller = sys._getframe(depth).f_globals
+    frame = sys._getframe(depth)
+    while "cpu_count" in frame.f_code.co_name and frame.f_back:  # multiprocessing and joblib pass the question on
+        frame = frame.f_back
+    caller = frame.f_globals
     return 1 if caller.get("__name__") == "os" or caller.get("__file__", "").startswith(("/usr/", PACKAGES)) else CORES

@@ -3,12 +3,16 @@
 import os
 import sys
 
+from . import FOLDER, IS_NATIVE
+
 _shadowing: list[str] = []
 
 
 def begin(value: tuple[list[str], list[str]]) -> None:
     """`value` has further folders for imports, and the own modules that have the name of one of the runtime."""
-    sys.path += map(os.path.abspath, value[0])
+    sys.path += [os.path.normpath(os.path.join(FOLDER, folder)) for folder in value[0]]
+    if IS_NATIVE:
+        return
     _shadowing[:] = value[1]
     for name in [name for name in sys.modules if name.partition(".")[0] in _shadowing]:
         del sys.modules[name]  # the runtime has imported it beforehand
@@ -27,6 +31,8 @@ def main(module: str) -> None:
     import runpy
 
     sys.argv[0] = "-m"
-    if module == "pytest" and sys.platform == "wasi":  # its defaults need os.dup and os.umask
-        sys.argv[1:1] = ["--capture=sys", "-p", "no:faulthandler", "-p", "no:cacheprovider"]
+    if module == "pytest":
+        sys.argv[1:1] = ["-p", "no:cacheprovider"]
+        if not IS_NATIVE:  # its defaults need os.dup
+            sys.argv[1:1] = ["--capture=sys", "-p", "no:faulthandler"]
     runpy._run_module_as_main(module)  # type: ignore[attr-defined]  # what `python -m` calls

@@ -3,7 +3,7 @@
 import os
 import sys
 
-from . import OWN_FILE, PACKAGES, record
+from . import OWN_FILE, PACKAGES, note
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -20,10 +20,10 @@ def begin(_: None) -> None:
             return look_up(self, name)
         except KeyError:
             frame: Any = sys._getframe(1)
-            while frame.f_globals.get("__name__") in _BETWEEN:
+            while frame.f_globals.get("__name__") in _BETWEEN and frame.f_back:
                 frame = frame.f_back
             if not frame.f_globals.get("__file__", frame.f_code.co_filename).startswith(("/usr/", PACKAGES, OWN_FILE)):
-                record.setdefault("variables", {})[os.fsdecode(name)] = None
+                note("variables", os.fsdecode(name))
             raise
 
     os._Environ.__getitem__ = watched  # type: ignore[method-assign]

@@ -13,9 +13,8 @@ from matplotlib.backend_bases import FigureManagerBase, TimerBase
 from matplotlib.backends.backend_agg import FigureCanvasAgg
 
 from . import figures
+from .figures import VIEWS_MAX
 
-VIEWS_MAX = 20
-"""Of a window that changes while the script goes on. Its last view comes back too."""
 FRAMES_MAX = 200
 """An animation may have no end."""
 
@@ -57,7 +56,7 @@ class Window(FigureManagerBase):
             self._views += self.deliver()
         elif self._png() != self._last_png:
             self._views += 1
-            _say(f"a figure keeps changing; its first {VIEWS_MAX} views and its last come back")
+            figures.say(figures.KEEPS_CHANGING)
 
     def destroy(self) -> None:
         if self.is_open and not self._is_blank():
@@ -88,7 +87,7 @@ class Window(FigureManagerBase):
         for _ in range(FRAMES_MAX):
             playing = [animation for animation in playing if animation._step()]
         frame = f"frame {FRAMES_MAX}" if playing else "last frame"
-        _say(f"of an animation, only its {frame} comes back; its save('NAME.gif') keeps all")
+        figures.say(f"of an animation, only its {frame} comes back; its save('NAME.gif') keeps all")
 
     def _is_blank(self) -> bool:
         return len(self.canvas.figure.get_children()) == 1  # the background
@@ -138,11 +137,7 @@ def _windows() -> list[Window]:
     return [window for _, window in sorted(Gcf.figs.items()) if isinstance(window, Window)]
 
 
-def _say(line: str) -> None:
-    print("quorate:", line, file=sys.stderr)
-
-
-@atexit.register  # later than `figures`, so it runs earlier
+@atexit.register
 def _close_all() -> None:
     for window in _windows():
         window.destroy()

@@ -1,19 +1,25 @@
 """Moves the job's files to the paths that they have on the user's machine, and back again.
 
-A job's files arrive in the root, and only those in the root come back. But a script asks for the name of its folder,
+A job's files arrive in ROOT, and only those in ROOT come back. But a script asks for the name of its folder,
 and for what lies above it. `.outside/N/NAME` travels for the NAME that lies N folders above the working folder.
 """
 
 import os
 
-from . import FOLDER, part
+from . import FOLDER, IS_NATIVE, ROOT, part
 
 OUTSIDE, ASIDE, LEFT = "/.outside", "/tmp/.job", "/tmp/.left"
 RESERVED = ("dev", "resume", "tmp", "usr")
+READ_ONLY = ("/usr/", "/bin/", "/lib/", "/lib64/", "/proc/", "/sys/") if IS_NATIVE else ("/usr/",)
 linked: "set[str]" = set()
 sent: "set[str]" = set()
 tops: "set[str]" = set()
 """Where the user's folders and files begin."""
+arrived: "set[str]" = set()
+"""The user's files and folders, in a native run."""
+of_system: "set[str]" = set()
+"""What the native jail itself has in `/` and among the user's files."""
+temporary: "set[str]" = set()
 
 
 def place(path: str) -> str:
@@ -26,12 +32,16 @@ def place(path: str) -> str:
 
 def enter(home: str, folders: "list[str]") -> None:
     """`folders` are the user's, and no file of the job lies in them."""
-    outside = below(OUTSIDE)
+    outside = [path.removeprefix(ROOT) for path in below(ROOT + OUTSIDE)]
+    if IS_NATIVE:
+        of_system.update((f"/{name}" for name in os.listdir("/")), below("/etc"))
+        for folder, _, names in os.walk("."):
+            arrived.update(place(f"{folder}/{name}"[2:]) for name in ("", *names) if folder != "." + OUTSIDE)
     if FOLDER != "/":
         os.mkdir(ASIDE)
-        for name in os.listdir("/"):
+        for name in os.listdir(f"{ROOT}/"):
             try:
-                os.rename(f"/{name}", f"{ASIDE}/{name}")
+                os.rename(f"{ROOT}/{name}", f"{ASIDE}/{name}")
             except OSError:  # a file of a data set
                 os.symlink("../" * FOLDER.count("/") + name, f"{ASIDE}/{name}")
                 linked.add(name)
@@ -42,12 +52,12 @@ def enter(home: str, folders: "list[str]") -> None:
     kept = {}
     for path in outside:
         source, target = LEFT + path.removeprefix(OUTSIDE), place(path[1:])
-        if target.startswith("/usr/"):
+        if target.startswith(READ_ONLY) or target in of_system:
             kept[target] = source
         else:
             move(source, target)
             sent.add(target)
-    made = [folder for folder in (home, *map(place, folders)) if not f"{folder}/".startswith("/usr/")]
+    made = [folder for folder in (home, *map(place, folders)) if not f"{folder}/".startswith(READ_ONLY)]
     for folder in made:
         os.makedirs(folder, exist_ok=True)
     tops.update("/".join(path.split("/")[: 2 + path.startswith("/tmp/")]) for path in (FOLDER, *made, *sent))
@@ -66,15 +76,26 @@ def leave() -> "list[str]":
         for path in below(top):
             names = os.path.relpath(path, FOLDER).split("/")
             levels = names.count("..")
-            if path in sent or not any(name[0] == "." for name in names[levels:]):  # hidden ones are caches
-                move(path, "/".join([OUTSIDE, str(levels), *names[levels:]]))
-        if os.path.lexists(top):
+            is_cache = path not in sent and any(name[0] == "." for name in names[levels:])
+            if not is_cache and path not in of_system:
+                move(path, "/".join([ROOT + OUTSIDE, str(levels), *names[levels:]]))
+        if os.path.lexists(top) and top not in of_system:
             move(top, f"{LEFT}/top{top}")
+    for name in os.listdir("/") if IS_NATIVE else ():  # as in WebAssembly, where `/` is ROOT
+        if f"/{name}" not in of_system:
+            move(f"/{name}", f"{ROOT}/{name}")
     for name in sorted({*os.listdir(ASIDE)} - linked):
-        if name not in RESERVED and os.path.lexists(f"/{name}"):
-            move(f"/{name}", f"{LEFT}/covered/{name}")
-        move(f"{ASIDE}/{name}", f"{OUTSIDE}/0/{name}" if name in RESERVED else f"/{name}")
-    return [path for name in os.listdir("/tmp") if not name.startswith((".", "tmp")) for path in below(f"/tmp/{name}")]
+        if name not in RESERVED and os.path.lexists(f"{ROOT}/{name}"):
+            move(f"{ROOT}/{name}", f"{LEFT}/covered/{name}")
+        move(f"{ASIDE}/{name}", f"{ROOT}{OUTSIDE}/0/{name}" if name in RESERVED else f"{ROOT}/{name}")
+    left = [path for name in os.listdir("/tmp") if not name.startswith((".", "tmp")) for path in below(f"/tmp/{name}")]
+    return sorted(path for path in left if not is_temporary(path))
+
+
+def is_temporary(path: str) -> bool:
+    while path and path not in temporary:
+        path = path.rpartition("/")[0]
+    return bool(path)
 
 
 def below(path: str) -> "list[str]":

@@ -1,10 +1,9 @@
-"""Makes the user's time zone the local one. Without tzset, `local_time` does the work, once somebody asks for it."""
+"""Makes the user's time zone the local one. WebAssembly has no tzset, so `local_time` does the work on demand."""
 
-import os
 import sys
 import time
 
-from . import PACKAGES, part
+from . import part
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -18,12 +17,6 @@ built_in: "dict[str, Any]" = {}
 def begin(zone: "tuple[bytes, dict[str, Any]] | None") -> None:
     """None says that the zone stays with the user. The record then tells whether the script has missed it."""
     global tzif
-    if zone and hasattr(time, "tzset"):
-        with open(PACKAGES + "/zone", "wb") as file:
-            file.write(zone[0])
-        os.putenv("TZ", f":{file.name}")
-        time.tzset()
-        return
     if zone:
         tzif = zone[0]
         vars(time).update(zone[1])

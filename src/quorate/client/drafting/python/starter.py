@@ -16,6 +16,14 @@ from quorate.model.workspace import PACKAGES, RunFile
 STARTER = PACKAGES + "start.py"
 _NAME = "_starter"
 _IN_EACH_RUN = ("working_folder", "lookups")
+_IN_BOTH = (
+    *("chance", "figures", "file_times", "notebook", "notebook_display", "processor_count", "project", "system_files"),
+    *("variables", "windows", "for_PIL_ImageShow", "for_locale", "for_matplotlib", "for_numpy_random", "for_random"),
+    "for_plotly_io",
+)
+_NATIVE = ("native", "native_zone", "journal", "programs", "root_names", "for_cv2", "for_multiprocessing_connection")
+"""All other modules imitate what WebAssembly lacks."""
+_PATTERN = rb"""(?<=["'])[\w./=-]*\*[\w./=*?-]*(?=\\?["'])"""
 _BRINGS_NUMPY = rb"numpy|pandas|scipy|sklearn|matplotlib|pylab|seaborn|statsmodels|patsy|networkx|joblib|pickle"
 _MENTIONS = {"numpy": _BRINGS_NUMPY, "pandas": _BRINGS_NUMPY, "sys": rb"maxsize\b(?! ?=[^=])"}
 """A script gets the values of numpy and pandas from others too. Of `sys`, only one name is adapted."""
@@ -33,11 +41,16 @@ class Start(NamedTuple):
 
 
 def starter_file(
-    start: Start, place: Mapping[str, object], parts: Mapping[str, object], files: Iterable[RunFile]
+    start: Start,
+    place: Mapping[str, object],
+    parts: Mapping[str, object],
+    files: Iterable[RunFile],
+    *,
+    is_native: bool = False,
 ) -> RunFile:
     """`place` has the settings of the working folder, and `parts` a plain value for the `begin` of each part, in their
     order. `files` are those of the job."""
-    core, sources, adapted = packed_sources()
+    core, sources, adapted = packed_sources()[is_native]
     texts = [file.content for file in files if file.path == start.script or _is_source(file.path)]
     texts.append(" ".join(start.needs).encode())
     settings = {
@@ -49,6 +62,7 @@ def starter_file(
         "adapted": adapted,
         "mentioned": [name for name in adapted if _is_mentioned(name, texts)],
         "sources": sources,
+        "patterns": sorted({found.decode() for text in texts if is_native for found in re.findall(_PATTERN, text)}),
     }
     # The script will run in this namespace, so nothing may be left in it.
     module = f"__import__('sys').modules.setdefault({_NAME!a}, type(__import__('sys'))({_NAME!a}))"
@@ -61,10 +75,15 @@ def starter_file(
 
 
 @cache
-def packed_sources() -> tuple[str, dict[str, str], list[str]]:
+def packed_sources() -> dict[bool, tuple[str, dict[str, str], list[str]]]:
+    return {is_native: _packed(is_native) for is_native in (False, True)}
+
+
+def _packed(is_native: bool) -> tuple[str, dict[str, str], list[str]]:
     """The text of the first module, the starter's `sources`, and the modules that have an adapter."""
     texts = {path.stem: path.read_text("utf-8") for path in sorted(Path(starter.__file__).parent.glob("*.py"))}
     core, plain = texts.pop("__init__"), {name: texts.pop(name) for name in _IN_EACH_RUN}
+    texts = {name: text for name, text in texts.items() if name in _IN_BOTH or (name in _NATIVE) == is_native}
     packed = zlib.compress("\0".join(text for pair in texts.items() for text in pair).encode())
     adapted = [name.removeprefix("for_").replace("_", ".") for name in texts if name.startswith("for_")]
     return core, {**plain, "": base64.b64encode(packed).decode()}, adapted

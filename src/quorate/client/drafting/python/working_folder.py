@@ -12,6 +12,7 @@ from quorate.client.job_paths import NAMELESS_HOME, OUTSIDE, JobFolders, job_fol
 from quorate.errors import BadScript
 
 _SAVES = rb"""quorate\.saved?\b|from quorate import .*\bsave|import quorate as|["']/resume["']"""
+_OF_THE_JAIL = r"/(bin|lib|lib64|proc|sys)(/|$)|/etc$"
 _ASKS_NAME = rb"(cwd\(\)|\.parent|\.parents\[\d\])\.(name|stem|parts)|basename\(.*(getcwd|dirname)"
 _ASKS_OWN_FOLDER = rb"__file__.*\.parent|dirname\(.*__file__"
 
@@ -22,17 +23,25 @@ def usual_folders(request: RunRequest) -> JobFolders:
     return job_folders(is_nameless=request.public or request.anonymous)
 
 
-def folders_for(request: RunRequest, code: bytes, paths: Collection[str]) -> JobFolders:
+def root_names(code: bytes) -> list[str]:
+    """Each NAME that the code may open as `/NAME`, and that this machine has not."""
+    names = map(os.fsdecode, set(re.findall(rb"""["']/([\w.-]+)[/"']""", code)))
+    return sorted(name for name in names if not os.path.lexists(f"/{name}"))
+
+
+def folders_for(request: RunRequest, code: bytes, paths: Collection[str], *, is_native: bool = False) -> JobFolders:
     """`paths` are those of the job's files. A save takes the files of the root as they lie, so a script that saves
-    works there. So does one that calls a sent file `/NAME`, as earlier releases allowed. Raises BadScript."""
-    rooted = map(os.fsdecode, re.findall(rb"""["']/([\w.-]+)[/"']""", code))
+    works there. So does one that calls a sent file `/NAME`, as earlier releases allowed. Neither holds for a
+    native script. Raises BadScript."""
     tops = {path.partition("/")[0] for path in paths}
-    if re.search(_SAVES, code) or any(name in tops and not os.path.lexists(f"/{name}") for name in rooted):
+    if not is_native and (re.search(_SAVES, code) or tops.intersection(root_names(code))):
         if far := next((path for path in paths if path.startswith(OUTSIDE)), ""):
             what = f"a script that saves its state, or calls its files /NAME, cannot have {name_of(far)}"
             raise BadScript(what, field="program", fix="move that into the working folder")
         return JobFolders()
     folders, program = usual_folders(request), Path(request.program)
+    if is_native and re.match(_OF_THE_JAIL, folders.folder):
+        folders = folders._replace(folder="/_" * folders.folder.count("/"))
     is_apart = not request.is_uploaded and program.is_file() and not program.resolve().is_relative_to(Path.cwd())
     if is_apart and re.search(_ASKS_OWN_FOLDER, code):
         request.note(f"in the job {program.name} lies in the working folder; for its true __file__, start above it")

@@ -11,7 +11,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from quorate.client.drafting.files import listed
-from quorate.client.drafting.python.time_zone import utc_zone, zone_of
+from quorate.client.drafting.python.time_zone import LOCAL_FILE, utc_zone, zone_of
+from quorate.client.drafting.python.working_folder import root_names
 from quorate.client.drafting.request import RunRequest
 from quorate.errors import BadScript, InvalidField
 from quorate.model.workspace import PACKAGES, RunFile
@@ -25,6 +26,13 @@ _MAY_DRAW = rb"urandom|uuid|secrets|networkx|statistics"
 _MAY_FORMAT_TIMES = rb"strftime|date|pandas|logging"
 _COUNTS_CORES = rb"cpu_count|sched_getaffinity"
 _READS_VARIABLES = rb"environ|getenv|expandvars"
+_MEASURES = rb"perf_counter|(process|thread|fit|score)_time|timeit|c?[pP]rofile\.|getrusage|os\.times|time\.monotonic"
+_READS_CLOCK = rb"\b(?:time(?:_ns)?|monotonic|(?:utc)?now)\("
+_SUBTRACTS = rb"[\w)\]] ?- ?(?!(\w+\.)?timedelta)[a-zA-Z_]"
+_MAY_BE_LOCAL = (
+    rb"(?i)now\(\)|today|local_?time|fromtimestamp|astimezone|mktime|ctime|time\.(strftime|tzname|timezone)"
+    rb"|\.timestamp\(|current_(date|time)|timestamptz"
+)
 _ZONE_OF_C = {
     "SQLite's 'localtime'": rb"""(?i)^[^#\n]*\b(date|\w*time|julianday|unixepoch)\(.*,\s*\\?["']localtime\\?["']""",
     "SQLite's 'utc'": (
@@ -42,12 +50,14 @@ def own_code(script: str, files: Iterable[RunFile]) -> bytes:
     return b"\n".join(file.content for file in files if file.path == script or _is_own_code(file.path))
 
 
-def world_parts(request: RunRequest, code: bytes, files: Iterable[RunFile]) -> dict[str, object]:
+def world_parts(
+    request: RunRequest, code: bytes, files: Iterable[RunFile], *, is_native: bool = False
+) -> dict[str, object]:
     """Raises a UserError."""
     contents = {file.path: file.content for file in files}
     is_secret = request.public or request.anonymous
-    parts = _zone(request, code, is_secret)
-    if re.search(_MAY_FORMAT_TIMES, code):
+    parts = _native_parts(request, code, is_secret) if is_native else _zone(request, code, is_secret)
+    if not is_native and re.search(_MAY_FORMAT_TIMES, code):
         parts["time_patterns"] = None  # after the zone, whose strftime it wraps
     if re.search(_COUNTS_CORES, code):
         parts["processor_count"] = None
@@ -66,6 +76,22 @@ def world_parts(request: RunRequest, code: bytes, files: Iterable[RunFile]) -> d
 
 def _is_own_code(path: str) -> bool:
     return path.endswith(".value" if path.startswith(PACKAGES) else (".py", ".ipynb"))
+
+
+def _native_parts(request: RunRequest, code: bytes, is_secret: bool) -> dict[str, object]:
+    if re.search(_MEASURES, code) or (len(re.findall(_READS_CLOCK, code)) > 1 and re.search(_SUBTRACTS, code)):
+        request.note("the job's clock is made up, so that all providers agree: durations that it measures are not real")
+    parts: dict[str, object] = {}
+    if names := root_names(code):
+        parts["root_names"] = names
+    found = _zone(request, b"", is_secret)  # no word of the code is an obstacle here
+    if isinstance(zone := found.get("zone"), tuple):
+        name = request.environment.get("TZ", os.environ.get("TZ", LOCAL_FILE)).removeprefix(":")
+        name = os.path.realpath(name).partition("/zoneinfo/")[2] if name.startswith("/") else name
+        parts["native_zone"] = (name, zone[0])
+    elif found and re.search(_MAY_BE_LOCAL, code):
+        parts["native_zone"] = None
+    return parts
 
 
 def _zone(request: RunRequest, code: bytes, is_secret: bool) -> dict[str, object]:

@@ -1,0 +1,65 @@
+"""Starts a script in real CPython, where it may end in any way and start other Pythons.
+
+The script runs in a child process. The parent waits for it, and then brings back the files and the record.
+"""
+
+import _signal  # type: ignore[import-not-found]  # the module signal is slow to import
+import os
+import sys
+import time
+
+from . import JOURNAL, PACKAGES, finish, note, part
+
+USER_BASE = "/tmp/.python"
+VARIABLES = {
+    "PYTHONUSERBASE": USER_BASE,
+    "PYTHONDONTWRITEBYTECODE": "1",
+    "NUMBA_CACHE_DIR": "/tmp/.numba",
+    "JOBLIB_TEMP_FOLDER": "/tmp/.joblib",
+    "POLARS_TEMP_DIR": "/tmp/.polars",
+}
+"""Caches must not come back, and scratch files must stay out of the record."""
+ORPHANS_WAIT_STEPS, STEP_S = 1000, 0.005
+
+
+def fork(patterns: "list[str]") -> None:
+    """Returns in the child. `patterns` are the texts with wildcards in the user's code."""
+    _follow_into_other_pythons()
+    os.close(os.open(JOURNAL, os.O_CREAT))
+    journal = part("journal")
+    others = _processes()
+    # A script may signal its whole group.
+    mask = _signal.pthread_sigmask(_signal.SIG_BLOCK, _signal.valid_signals())
+    child = os.fork()
+    if not child:
+        _signal.pthread_sigmask(_signal.SIG_SETMASK, mask)
+        return
+    code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+    if code == 0:
+        _wait_for_orphans(others)
+    journal.replay(patterns)
+    finish()
+    os._exit(code if code >= 0 else 128 - code)
+
+
+def _follow_into_other_pythons() -> None:
+    """Each Python that the script starts imports `usercustomize`, which is the starter."""
+    folder = f"{USER_BASE}/lib/python{sys.version_info.major}.{sys.version_info.minor}/site-packages"
+    os.makedirs(folder)
+    os.rename(f"{PACKAGES}/start.py", f"{folder}/usercustomize.py")
+    for name, value in VARIABLES.items():
+        os.environ.setdefault(name, value)
+
+
+def _processes() -> "set[str]":
+    """Those of the job that have not ended."""
+    return {name for name in os.listdir("/proc") if name.isdigit() and os.path.exists(f"/proc/{name}/exe")}
+
+
+def _wait_for_orphans(others: "set[str]") -> None:
+    """On the user's machine, a process that the script has not waited for would go on."""
+    for _ in range(ORPHANS_WAIT_STEPS):
+        if _processes() <= others:
+            return
+        time.sleep(STEP_S)
+    note("orphans")

@@ -1,0 +1,23 @@
+"""Makes the user's time zone that of the C library, and of other Pythons."""
+
+import os
+import time
+
+from . import note
+
+FILE = "/tmp/.zone"
+
+
+def begin(zone: "tuple[str, bytes] | None") -> None:
+    """`zone` has a name and a TZif file. None says that it stays with the user, and that the script may miss it."""
+    if zone is None:
+        note("zone")
+        return
+    name, tzif = zone
+    # Libraries with their own tables, such as duckdb, need the name.
+    if not os.path.isfile(f"/usr/share/zoneinfo/{name}"):
+        with open(FILE, "wb") as file:
+            file.write(tzif)
+        name = f":{FILE}"
+    os.environ["TZ"] = name
+    time.tzset()
