@@ -2,7 +2,7 @@
 when it reads its order.
 
 This program forks one for each message on its standard input. A message brings two descriptors: a socket to the
-provider, and the base folder of the order.
+provider, and the base folder of the order. A third is the list of processes of a control group.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from quorate.errors import InvalidField, UserError, WorldError
 from quorate.execute import frames, jail
 from quorate.execute.containers.archive import FIELD, PIECE_BYTES, PROCESSORS, read_image
 from quorate.execute.containers.unpack import unpack
-from quorate.execute.sandbox import messages, namespaces, running
+from quorate.execute.sandbox import calls, messages, namespaces, running
 from quorate.model.units import MIB
 
 ORDER_BYTES_MAX = 256 * MIB
@@ -32,14 +32,14 @@ def main() -> None:
     control = socket.socket(fileno=0)
     signal.signal(signal.SIGCHLD, _reap)
     signal.signal(signal.SIGINT, lambda *_: None)  # Ctrl-C reaches the provider too, which ends its runs
+    calls.jail_filter(jail.machine_name())  # once for all wardens
     gc.freeze()
-    while descriptors := socket.recv_fds(control, 1, 2)[1]:
-        line, folder = descriptors
+    while descriptors := socket.recv_fds(control, 1, 3)[1]:
         with contextlib.suppress(OSError):  # the provider sees a line that closes without an answer
             if not os.fork():
-                _become_warden(line, folder)
-        os.close(line)
-        os.close(folder)
+                _become_warden(*descriptors)
+        for descriptor in descriptors:
+            os.close(descriptor)
 
 
 def _reap(*_: object) -> None:
@@ -48,8 +48,11 @@ def _reap(*_: object) -> None:
             pass
 
 
-def _become_warden(line: int, folder: int) -> None:
+def _become_warden(line: int, folder: int, group: int | None = None) -> None:
     try:
+        if group is not None:
+            os.write(group, b"0")
+            os.close(group)
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
         os.dup2(line, 0)  # it must not hear of other wardens' lines
         os.fchdir(folder)

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 import re
-import shutil
 from functools import cache
 from pathlib import Path
 
 from quorate.execute.jail import machine_name
+from quorate.execute.runtimes.shelf import RuntimeShelf
+from quorate.execute.sandbox.machine import lack_of_jail
 
 VARIABLE = "QUORATE_NATIVE"
 LEVEL_3 = ("avx", "avx2", "bmi1", "bmi2", "f16c", "fma", "abm", "movbe", "xsave", "aes", "pclmulqdq")
@@ -24,10 +25,10 @@ def lack() -> str:
     if is_hidden():
         return f"{VARIABLE} is off; fix: unset it"
     if machine_name() != "x86_64":
-        return "the native lane needs Linux on x86-64"
+        return "the native lane needs Linux on x86-64; fix: use the runtime python"
     if missing := [flag for flag in LEVEL_3 if flag not in _of_processor("flags").split()]:
         return f"this processor lacks {missing[0]}; fix: use one of level x86-64-v3, or the runtime python"
-    return "" if shutil.which("bwrap") else "bubblewrap is not installed; fix: apt install bubblewrap"
+    return lack_of_jail(RuntimeShelf().folder, "QUORATE_RUNTIMES")
 
 
 def maker() -> str:

@@ -8,11 +8,12 @@ import resource
 import subprocess
 from collections.abc import Iterator
 from functools import partial
+from pathlib import Path
 
 from quorate.execute import jail, linux_calls
 from quorate.execute.sandbox import scratch
-from quorate.execute.sandbox.calls import container_filter
-from quorate.execute.sandbox.command import GUEST_ID, OPEN_FILES_MAX, PROCESSES_MAX, JailCommand
+from quorate.execute.sandbox.calls import jail_filter
+from quorate.execute.sandbox.command import GUEST_ID, OPEN_FILES_MAX, JailCommand
 from quorate.model.units import MIB
 
 STACK_BYTES = 8 * MIB
@@ -31,18 +32,21 @@ OPTIONS = (
     ("--bind", scratch.SHARED, "/dev/shm"),
     ("--bind", scratch.PROGRESS, "/dev/progress"),
 )
+LAUNCHER = {"/dev/job/launcher": Path(__file__).with_name("launcher.bin").read_bytes()}
+"""Read before a warden gives up its user and its /tmp."""
 NOT_STARTED = b"bwrap: execvp "
 """How the log begins if the walls stood, and the command could not be started."""
 
 
 def start(program: str, command: JailCommand, status: int) -> subprocess.Popen[bytes]:
     """Bubblewrap writes `exit-code` to the descriptor `status`, if the command has run."""
-    calls = _in_memory(container_filter(jail.machine_name()))
-    files = {path: _in_memory(content) for path, content in command.system_files.items()}
+    calls = _in_memory(jail_filter(jail.machine_name()))
+    launcher = LAUNCHER if jail.machine_name() == "x86_64" else {}
+    files = {path: _in_memory(content) for path, content in (command.system_files | launcher).items()}
     groups = (*_options(command, files), ("--seccomp", calls, "--json-status-fd", status))
     options = _in_memory("".join(f"{word}\0" for group in groups for word in group).encode())
     return subprocess.Popen(
-        [program, "--args", str(options), "--", *command.argv],
+        [program, "--args", str(options), "--", *launcher, *command.argv],
         stdin=_in_memory(command.stdin),
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
@@ -56,8 +60,9 @@ def start(program: str, command: JailCommand, status: int) -> subprocess.Popen[b
 def _options(command: JailCommand, files: dict[str, int]) -> Iterator[tuple[object, ...]]:
     if command.image:
         yield "--ro-bind", scratch.BASE / command.image, "/"
-        for folder in ("/tmp", command.folder):
-            yield "--bind", scratch.place(folder), folder
+        yield "--bind", scratch.place("/tmp"), "/tmp"
+        for folder in filter(None, (command.folder, command.image_folder)):
+            yield "--bind", scratch.MERGED if command.image_folder else scratch.place(folder), folder
     else:
         yield "--bind", scratch.TREE, "/"
     yield from OPTIONS
@@ -65,7 +70,7 @@ def _options(command: JailCommand, files: dict[str, int]) -> Iterator[tuple[obje
         yield "--bind" if mount.is_writable else "--ro-bind", scratch.BASE / mount.source, mount.target
     for path, descriptor in files.items():
         yield "--perms", "0555", "--ro-bind-data", descriptor, path
-    yield "--remount-ro", "/dev", "--chdir", command.folder
+    yield "--remount-ro", "/dev", "--chdir", command.image_folder or command.folder
     # As options, these reach the command only. In the environment, LD_PRELOAD would act on bubblewrap itself.
     for entry in command.environment:
         yield "--setenv", *entry.split("=", 1)
@@ -80,7 +85,7 @@ def _limit(command: JailCommand) -> None:
             # Only a second line of defence: it counts each process alone.
             resource.RLIMIT_DATA: command.limits.memory_bytes + RESERVED_BYTES,
             resource.RLIMIT_STACK: STACK_BYTES,
-            resource.RLIMIT_NPROC: PROCESSES_MAX,
+            resource.RLIMIT_NPROC: command.processes_max,
             resource.RLIMIT_NOFILE: OPEN_FILES_MAX,
             resource.RLIMIT_CORE: 1,  # with 0, the kernel would still hand the memory to a crash reporter
             resource.RLIMIT_SIGPENDING: 1024,

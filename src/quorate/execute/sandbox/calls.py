@@ -1,57 +1,96 @@
-"""Builds the system-call filter of a container. Bubblewrap installs it.
+"""Builds the system-call filter of a jail. Bubblewrap installs it.
 
-Ordinary programs need most calls, so this filter lists the ones that it refuses: those that manage the machine, reach
-into other processes or rarely used parts of the kernel, or hold memory that `usage` could not count. It also refuses
-every newer call that it does not know. A refused call looks like one that the kernel lacks, so libraries use older
-ones.
+It allows the calls of a worker, and those for files, processes, signals, timers and local sockets. Left out are the
+calls that manage the machine, reach into other processes or rarely used parts of the kernel, or hold memory that
+`usage` could not count. They look like calls that the kernel lacks, so libraries use older ones.
 
 The numbers have the same sources as those in `execute/seccomp.py`: first for x86-64, then for aarch64.
 """
 
 from __future__ import annotations
 
+from functools import cache
+
 from quorate.execute import seccomp
 from quorate.execute.seccomp import ALLOW, EPERM, JUMP_ANY_BIT, JUMP_EQUAL, RETURN, BpfInstruction, low_word
 
 COLUMNS = ("x86_64", "aarch64")
-REFUSED: dict[str, tuple[int, int | None]] = {
-    "acct": (163, 89), "add_key": (248, 217), "adjtimex": (159, 171), "bpf": (321, 280), "chroot": (161, 51),
-    "clock_adjtime": (305, 266), "clock_settime": (227, 112), "delete_module": (176, 106),
-    "fanotify_init": (300, 262), "finit_module": (313, 273), "init_module": (175, 105), "inotify_init": (253, None),
-    "inotify_init1": (294, 26), "io_setup": (206, 0), "ioperm": (173, None), "iopl": (172, None), "kcmp": (312, 272),
-    "kexec_file_load": (320, 294), "kexec_load": (246, 104), "keyctl": (250, 219), "lookup_dcookie": (212, 18),
-    "memfd_create": (319, 279), "migrate_pages": (256, 238), "modify_ldt": (154, None), "mount": (165, 40),
-    "move_pages": (279, 239), "mq_open": (240, 180), "msgget": (68, 186), "name_to_handle_at": (303, 264),
-    "open_by_handle_at": (304, 265), "perf_event_open": (298, 241), "personality": (135, 92), "pivot_root": (155, 41),
-    "process_vm_readv": (310, 270), "process_vm_writev": (311, 271), "ptrace": (101, 117), "quotactl": (179, 60),
-    "reboot": (169, 142), "remap_file_pages": (216, 234), "request_key": (249, 218), "semget": (64, 190),
-    "setns": (308, 268), "settimeofday": (164, 170), "shmget": (29, 194), "swapoff": (168, 225), "swapon": (167, 224),
-    "sync": (162, 81), "syncfs": (306, 267), "sysfs": (139, None), "syslog": (103, 116), "umount2": (166, 39),
-    "unshare": (272, 97), "uselib": (134, None), "userfaultfd": (323, 282), "ustat": (136, None),
-    "vhangup": (153, 58), "vmsplice": (278, 75),
+ALLOWED: dict[str, tuple[int, int | None]] = {
+    "accept": (43, 202), "accept4": (288, 242), "access": (21, None), "alarm": (37, None), "arch_prctl": (158, None),
+    "bind": (49, 200), "capget": (125, 90), "capset": (126, 91), "chdir": (80, 49), "chmod": (90, None),
+    "chown": (92, None), "clone": (56, 220), "close_range": (436, 436), "connect": (42, 203),
+    "copy_file_range": (326, 285), "creat": (85, None), "dup": (32, 23), "dup2": (33, None), "dup3": (292, 24),
+    "epoll_create": (213, None), "epoll_create1": (291, 20), "epoll_ctl": (233, 21), "epoll_pwait": (281, 22),
+    "epoll_pwait2": (441, 441), "epoll_wait": (232, None), "eventfd": (284, None), "eventfd2": (290, 19),
+    "execve": (59, 221), "execveat": (322, 281), "faccessat": (269, 48), "faccessat2": (439, 439),
+    "fadvise64": (221, 223), "fallocate": (285, 47), "fchdir": (81, 50), "fchmod": (91, 52), "fchmodat": (268, 53),
+    "fchown": (93, 55), "fchownat": (260, 54), "fcntl": (72, 25), "fdatasync": (75, 83), "fgetxattr": (193, 10),
+    "flistxattr": (196, 13), "flock": (73, 32), "fork": (57, None), "fremovexattr": (199, 16), "fsetxattr": (190, 7),
+    "fstatfs": (138, 44), "fsync": (74, 82), "ftruncate": (77, 46), "futimesat": (261, None),
+    "get_robust_list": (274, 100), "getcpu": (309, 168), "getcwd": (79, 17), "getdents": (78, None),
+    "getdents64": (217, 61), "getegid": (108, 177), "geteuid": (107, 175), "getgid": (104, 176),
+    "getgroups": (115, 158), "getitimer": (36, 102), "getpeername": (52, 205), "getpgid": (121, 155),
+    "getpgrp": (111, None), "getpriority": (140, 141), "getresgid": (120, 150), "getresuid": (118, 148),
+    "getrlimit": (97, 163), "getsid": (124, 156), "getsockname": (51, 204), "getsockopt": (55, 209),
+    "getuid": (102, 174), "getxattr": (191, 8), "ioctl": (16, 29), "ioprio_get": (252, 31), "ioprio_set": (251, 30),
+    "kill": (62, 129), "landlock_add_rule": (445, 445), "landlock_create_ruleset": (444, 444),
+    "landlock_restrict_self": (446, 446), "lchown": (94, None), "lgetxattr": (192, 9), "link": (86, None),
+    "linkat": (265, 37), "listen": (50, 201), "listxattr": (194, 11), "llistxattr": (195, 12),
+    "lremovexattr": (198, 15), "lsetxattr": (189, 6), "lstat": (6, None), "mincore": (27, 232), "mkdir": (83, None),
+    "mkdirat": (258, 34), "mknod": (133, None), "mknodat": (259, 33), "mlock": (149, 228), "mlock2": (325, 284),
+    "mlockall": (151, 230), "msync": (26, 227), "munlock": (150, 229), "munlockall": (152, 231),
+    "newfstatat": (262, 79), "open": (2, None), "openat": (257, 56), "openat2": (437, 437), "pause": (34, None),
+    "pidfd_open": (434, 434), "pidfd_send_signal": (424, 424), "pipe": (22, None), "pipe2": (293, 59),
+    "prctl": (157, 167), "preadv": (295, 69), "preadv2": (327, 286), "pselect6": (270, 72), "pwritev": (296, 70),
+    "pwritev2": (328, 287), "readahead": (187, 213), "readlink": (89, None), "readlinkat": (267, 78),
+    "recvfrom": (45, 207), "recvmmsg": (299, 243), "recvmsg": (47, 212), "removexattr": (197, 14), "rename": (82, None),
+    "renameat": (264, 38), "renameat2": (316, 276), "rmdir": (84, None), "rt_sigpending": (127, 136),
+    "rt_sigqueueinfo": (129, 138), "rt_sigsuspend": (130, 133), "rt_sigtimedwait": (128, 137),
+    "rt_tgsigqueueinfo": (297, 240), "sched_get_priority_max": (146, 125), "sched_get_priority_min": (147, 126),
+    "sched_getattr": (315, 275), "sched_getparam": (143, 121), "sched_getscheduler": (145, 120),
+    "sched_rr_get_interval": (148, 127), "sched_setaffinity": (203, 122), "sched_setattr": (314, 274),
+    "sched_setparam": (142, 118), "sched_setscheduler": (144, 119), "seccomp": (317, 277), "select": (23, None),
+    "sendfile": (40, 71), "sendmmsg": (307, 269), "sendmsg": (46, 211), "sendto": (44, 206),
+    "set_tid_address": (218, 96), "setfsgid": (123, 152), "setfsuid": (122, 151), "setgid": (106, 144),
+    "setgroups": (116, 159), "setpgid": (109, 154), "setpriority": (141, 140), "setregid": (114, 143),
+    "setresgid": (119, 149), "setresuid": (117, 147), "setreuid": (113, 145), "setrlimit": (160, 164),
+    "setsid": (112, 157), "setsockopt": (54, 208), "setuid": (105, 146), "setxattr": (188, 5), "shutdown": (48, 210),
+    "signalfd": (282, None), "signalfd4": (289, 74), "socket": (41, 198), "socketpair": (53, 199), "splice": (275, 76),
+    "stat": (4, None), "statfs": (137, 43), "statx": (332, 291), "symlink": (88, None), "symlinkat": (266, 36),
+    "sync_file_range": (277, 84), "sysinfo": (99, 179), "tee": (276, 77), "time": (201, None),
+    "timer_create": (222, 107), "timer_delete": (226, 111), "timer_getoverrun": (225, 109), "timer_gettime": (224, 108),
+    "timer_settime": (223, 110), "timerfd_create": (283, 85), "timerfd_gettime": (287, 87),
+    "timerfd_settime": (286, 86), "times": (100, 153), "tkill": (200, 130), "truncate": (76, 45), "umask": (95, 166),
+    "uname": (63, 160), "unlink": (87, None), "unlinkat": (263, 35), "utime": (132, None), "utimensat": (280, 88),
+    "utimes": (235, None), "vfork": (58, None), "wait4": (61, 260), "waitid": (247, 95),
 }  # fmt: skip
-CHECKED = {
-    "clone": (56, 220), "mmap": (9, 222), "setsockopt": (54, 208), "socket": (41, 198), "socketpair": (53, 199),
-}  # fmt: skip
-LAST_OLD_CALL = (334, 293)
-NEWER_ALLOWED = {
-    "pidfd_send_signal": 424, "pidfd_open": 434, "close_range": 436, "openat2": 437, "faccessat2": 439,
-    "epoll_pwait2": 441,
-}  # fmt: skip
-"""Newer calls have one number on all processors. `clone3` is left out, because a filter cannot read its flags."""
+"""`clone3` is left out, because a filter cannot read its flags."""
 
-_JUMP_ABOVE, _AND = 0x25, 0x54
-_DO_NOTHING, _ENOSYS = 0x00050000, 0x00050000 | 38
+_AND = 0x54
+_DO_NOTHING, _ENOTTY, _ENOSYS = (0x00050000 | number for number in (0, 25, 38))
+_IOCTL_TYPE, _TERMINAL = 0xFF00, 0x5400
 _NEW_NAMESPACES = 0x7E020000
 _SHARED_ANONYMOUS = seccomp.MAP_SHARED | 0x20
 _AF_UNIX, _SO_SNDBUF = 1, 7
 
 
-def container_filter(machine: str) -> bytes:
+def allowed_calls(machine: str) -> dict[str, int]:
     column = COLUMNS.index(machine)
+    further = {name: number for name, both in ALLOWED.items() if (number := both[column]) is not None}
+    return seccomp.MACHINES[machine].calls | further
+
+
+@cache
+def jail_filter(machine: str) -> bytes:
     local_only = [low_word(0), *_choice(JUMP_EQUAL, _AF_UNIX, ALLOW, EPERM)]
     checks = {
         "clone": [low_word(0), *_choice(JUMP_ANY_BIT, _NEW_NAMESPACES, EPERM, ALLOW)],
+        # The requests for pipes and descriptors have the type of terminals. Those of file systems and drivers do not.
+        "ioctl": [
+            low_word(1),
+            BpfInstruction(_AND, 0, 0, _IOCTL_TYPE),
+            *_choice(JUMP_EQUAL, _TERMINAL, ALLOW, _ENOTTY),
+        ],
         # Such pages stay in memory while no process maps them. Files in /dev/shm do the same work, and are counted.
         "mmap": [
             low_word(3),
@@ -63,13 +102,11 @@ def container_filter(machine: str) -> bytes:
         "socket": local_only,
         "socketpair": local_only,
     }
-    answers = {CHECKED[name][column]: check for name, check in checks.items()}
-    answers |= {number: [_answer(_ENOSYS)] for both in REFUSED.values() if (number := both[column]) is not None}
-    answers |= {number: [_answer(ALLOW)] for number in NEWER_ALLOWED.values()}
     steps = seccomp.number_loaded(seccomp.MACHINES[machine])
-    for number, answer in answers.items():
+    for name, number in allowed_calls(machine).items():
+        answer = checks.get(name, [_answer(ALLOW)])
         steps += [BpfInstruction(JUMP_EQUAL, 0, len(answer), number), *answer]
-    return seccomp.packed(steps + _choice(_JUMP_ABOVE, LAST_OLD_CALL[column], _ENOSYS, ALLOW))
+    return seccomp.packed([*steps, _answer(_ENOSYS)])
 
 
 def _choice(jump: int, value: int, if_so: int, otherwise: int) -> list[BpfInstruction]:

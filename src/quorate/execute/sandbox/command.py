@@ -8,9 +8,11 @@ from quorate.execute.engine import Limits
 from quorate.model.workspace import RunFiles
 
 LAYERS = ("unprivileged", "no_new_privs", "rlimits", "seccomp", "namespaces", "no_network", "read_only_root")
-"""The self-test observes each from inside a jail. A machine that lacks one runs no commands."""
+"""The self-test observes each from inside a jail. A machine that lacks one runs no commands. `landlock` and
+`cgroup` are added where the machine has them."""
 PROCESSES_MAX = 128
-"""Threads count too."""
+"""For one core. Threads count too."""
+PROCESSES_PER_FURTHER_CORE = 32
 OPEN_FILES_MAX = 256
 GUEST_ID = 1000
 """The user and the group that a command sees."""
@@ -37,6 +39,8 @@ class JailCommand(msgspec.Struct, frozen=True, kw_only=True):
     started_ms: int = 0
     image: str = ""
     """The source of a read-only root. Without it, the root is an empty folder in memory."""
+    image_folder: str = ""
+    """A folder of the image, by a path without links. The working folder lies over it and shows its files."""
     mounts: tuple[JailMount, ...] = ()
     links: dict[str, str] = {}
     """Symbolic links in writable folders, with their targets."""
@@ -44,3 +48,8 @@ class JailCommand(msgspec.Struct, frozen=True, kw_only=True):
     """Files that can be read and executed, and not changed. They may cover others."""
     is_pinned: bool = False
     """Whether the kernel's randomisation of addresses is off."""
+
+    @property
+    def processes_max(self) -> int:
+        """Many libraries start a thread for each core."""
+        return PROCESSES_MAX + PROCESSES_PER_FURTHER_CORE * max(0, self.limits.cpu_cores - 1)

@@ -13,7 +13,7 @@ import msgspec
 
 from quorate.errors import InvalidField, UnsupportedMachine, WorldError
 from quorate.execute.engine import Engine, Execution, Glimpse, Task
-from quorate.execute.sandbox.command import LAYERS, JailCommand
+from quorate.execute.sandbox.command import JailCommand
 from quorate.execute.sandbox.wardens import Wardens
 from quorate.model.trap import RunStatus
 from quorate.model.workspace import files_bytes
@@ -62,6 +62,12 @@ class SandboxEngine(ABC):
         finally:
             await _stop(self._runs.pop(task.id))
 
+    def is_running(self, task_id: bytes) -> bool:
+        return task_id in self.glimpses
+
+    def glimpse(self, task_id: bytes) -> Glimpse | None:
+        return self.glimpses.get(task_id)
+
     async def cancel(self, task_id: bytes) -> bool:
         if task_id not in self._runs:
             return False
@@ -85,7 +91,6 @@ class SandboxEngine(ABC):
             counts_fuel=False,
             in_bytes=len(command.stdin) + files_bytes(command.files) + len("".join(task.args).encode()),
             wall_ms=int(1000 * (clock() - began)),
-            layers=LAYERS,
         )
 
 
@@ -110,10 +115,10 @@ class WithSandbox:
         return await (self.sandbox if self.sandbox.takes(task) else self.others).run(task)
 
     def is_running(self, task_id: bytes) -> bool:
-        return task_id in self.sandbox.glimpses or self.others.is_running(task_id)
+        return self.sandbox.is_running(task_id) or self.others.is_running(task_id)
 
     def glimpse(self, task_id: bytes) -> Glimpse | None:
-        return self.sandbox.glimpses.get(task_id) or self.others.glimpse(task_id)
+        return self.sandbox.glimpse(task_id) or self.others.glimpse(task_id)
 
     async def cancel(self, task_id: bytes) -> bool:
         return await self.sandbox.cancel(task_id) or await self.others.cancel(task_id)

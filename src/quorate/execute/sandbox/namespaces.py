@@ -47,6 +47,14 @@ def mount_memory(target: Path, size_bytes: int, entries: int) -> None:
     _mount("tmpfs", target, "tmpfs", _NO_SETUID_OR_DEVICES, f"size={size_bytes},nr_inodes={entries},mode=700")
 
 
+def mount_overlay(target: Path, lower: Path, upper: Path, spare: Path) -> None:
+    """`target` shows `upper` over `lower`, and changes go to `upper`. Only the name of `lower` may be untrusted."""
+    below = os.open(lower, os.O_PATH | os.O_DIRECTORY)
+    options = f"lowerdir=/proc/self/fd/{below},upperdir={upper},workdir={spare},userxattr"
+    _mount("overlay", target, "overlay", _NO_SETUID_OR_DEVICES, options)
+    os.close(below)
+
+
 def mount_working_folder(target: Path) -> None:
     """Gives the working folder a path that this user can follow. The provider's own folder may be closed to it."""
     _mount(".", target, "", _BIND)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+import re
 import select
 import signal
 import time
@@ -14,12 +15,12 @@ import msgspec
 
 from quorate.errors import UnsupportedMachine
 from quorate.execute import linux_calls
-from quorate.execute.engine import Execution, Glimpse, Tail
+from quorate.execute.engine import Execution, Glimpse, Limits, Tail
 from quorate.execute.frames import READ_BYTES
 from quorate.execute.sandbox import bubblewrap, scratch
 from quorate.execute.sandbox.messages import JailNews, RunCommand
 from quorate.execute.sandbox.share import JailShare, signal_all
-from quorate.execute.sandbox.usage import JailUsage
+from quorate.execute.sandbox.usage import JailUsage, threads_started
 from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.live import PROGRESS_MAX, TAIL_BYTES
 from quorate.model.trap import RunStatus
@@ -30,22 +31,37 @@ PROGRESS_BYTES = 32
 NOT_STARTED_CODE = 127
 """As in a shell."""
 LEFT_OUT = b"left out of the result: %d links, pipes, or names that a result cannot have\n"
+KILLED_CODE = 128 + signal.SIGKILL
+CROWDED_LOOKS_MAX = 10
+WARDEN_THREADS = 2
+"""They may count towards the kernel's limit, and a look does not see them."""
+NO_PROCESS = re.compile(rb"Resource temporarily unavailable|can't start new thread|Cannot fork")
+NO_SPACE = b"No space left on device"
+TOO_MANY_PROCESSES = b"quorate: the program wanted more than %d processes and threads; start fewer at once, in a pool\n"
+TOO_MANY_FILES = b"quorate: the program made more than %d files and folders; remove some, or write larger ones\n"
 
 
 def run(order: RunCommand, tell: Callable[[JailNews], None]) -> Execution:
     limits = order.command.limits
-    is_disk_less = 0 < limits.disk_bytes < limits.memory_bytes
     try:
-        scratch.fill(order.command, limits.disk_bytes if is_disk_less else limits.memory_bytes)
+        scratch.fill(order.command, min(limits.disk_bytes or limits.memory_bytes, limits.memory_bytes))
     except OSError as fault:
         if fault.errno != errno.ENOSPC:
             raise
-        return Execution(status=RunStatus.DISK_LIMIT if is_disk_less else RunStatus.MEMORY_LIMIT)
+        return Execution(status=_when_full(limits))
     jail = _Jail(order)
     jail.watch(tell)
     jail.end()
     usage = jail.usage
     return msgspec.structs.replace(jail.outcome(), cpu_ms=usage.cpu_ms, memory_peak_bytes=usage.memory_bytes)
+
+
+def _when_full(limits: Limits) -> RunStatus:
+    return RunStatus.DISK_LIMIT if 0 < limits.disk_bytes < limits.memory_bytes else RunStatus.MEMORY_LIMIT
+
+
+def _killed(remark: bytes) -> Execution:
+    return Execution(status=RunStatus.NONZERO_EXIT, exit_code=KILLED_CODE, log=remark)
 
 
 class _Written:
@@ -70,6 +86,7 @@ class _Jail:
         self._command, self._limits = order.command, order.command.limits
         self.usage = JailUsage(self._limits.memory_bytes)
         self._share = JailShare(self._limits.cpu_cores * order.cpu_per_mille)
+        self._crowded_looks = 0
         status, theirs = os.pipe()
         self._process = bubblewrap.start(order.bubblewrap, order.command, theirs)
         os.close(theirs)
@@ -91,13 +108,15 @@ class _Jail:
         """Returns when the command has ended, or is above a limit."""
         ended = linux_calls.pidfd_open(self._process.pid)
         look_at = news_at = time.monotonic() + LOOK_S
-        while self._process.poll() is None and self._exceeded() is None:
+        while self._process.poll() is None and self._exceeded() is None and self._crowded_looks < CROWDED_LOOKS_MAX:
             ready, _, _ = select.select([ended, *self._streams], [], [], max(0, look_at - time.monotonic()))
             for stream in self._streams.keys() & ready:
                 self._read(stream)
             if time.monotonic() >= look_at:
                 self.usage.look()
                 self._share.look(self.usage.cpu_ms)
+                if self._command.is_pinned and self.usage.threads + WARDEN_THREADS >= self._command.processes_max:
+                    self._crowded_looks += 1
                 look_at = time.monotonic() + LOOK_S
             if time.monotonic() >= news_at:
                 seen = Glimpse(self.usage.cpu_ms, self._reported(), self._output.tail(), self._log.tail())
@@ -120,6 +139,8 @@ class _Jail:
         agree."""
         if limit := self._exceeded():
             return Execution(status=limit)
+        if self._command.is_pinned and self._process.returncode and (refused := self._refused()):
+            return refused
         code = self._exit_code()
         left = scratch.collected(self._command, self._limits.output_bytes - self._output.size)
         if left is None:
@@ -133,6 +154,17 @@ class _Jail:
             log=bytes(self._log.kept),
             files=left.files,
         )
+
+    def _refused(self) -> Execution | None:
+        """The outcome of a run that failed because the kernel gave it no more. It may have ended between two looks, so
+        its log is asked too. Runs that are not pinned keep their logs: older members vote on those."""
+        most = self._command.processes_max
+        was_refused = threads_started() >= most and NO_PROCESS.search(self._log.kept)
+        if was_refused or self._crowded_looks >= CROWDED_LOOKS_MAX:
+            return _killed(TOO_MANY_PROCESSES % most)
+        if scratch.has_all_entries():
+            return _killed(TOO_MANY_FILES % scratch.ENTRIES_MAX)
+        return Execution(status=_when_full(self._limits)) if NO_SPACE in self._log.kept else None
 
     def _reported(self) -> int | None:
         last = b"".join(self._progress.tail().data.split()[-1:])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import stat
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -13,7 +14,7 @@ from quorate.model.units import KIB
 from quorate.model.workspace import FILES_MAX, RunFile, files_bytes, path_fault
 
 TOP = Path("/tmp")
-BASE, TREE, SHARED = FOLDERS = tuple(TOP / name for name in ("base", "tree", "shm"))
+BASE, TREE, SHARED, MERGED, SPARE = FOLDERS = tuple(TOP / name for name in ("base", "tree", "shm", "merged", "spare"))
 PROGRESS = TOP / "progress"
 ENTRIES_MAX = 4 * FILES_MAX
 ENTRY_BYTES = KIB
@@ -48,6 +49,13 @@ def fill(command: JailCommand, size_bytes: int) -> None:
     for link, target in command.links.items():
         place(link).parent.mkdir(parents=True, exist_ok=True)
         place(link).symlink_to(target)
+    if command.image_folder:
+        lower = BASE / command.image / command.image_folder.lstrip("/")
+        namespaces.mount_overlay(MERGED, lower, place(command.folder), SPARE)
+
+
+def has_all_entries() -> bool:
+    return not os.statvfs(TOP).f_ffree
 
 
 def used_bytes() -> int:
@@ -64,6 +72,8 @@ def collected(command: JailCommand, room_bytes: int) -> FilesLeft | None:
     files, left_out = [], 0
     for path, entry in _entries(work, ""):
         if entry.is_symlink() and f"{command.folder}/{path}" in command.links:
+            continue
+        if stat.S_ISCHR(entry.stat(follow_symlinks=False).st_mode):  # how an overlay notes a removed file
             continue
         if path_fault(path) or not entry.is_file(follow_symlinks=False):
             left_out += 1

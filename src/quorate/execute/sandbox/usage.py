@@ -33,6 +33,11 @@ def processes() -> list[int]:
     return sorted(int(name) for name in os.listdir(PROC) if name.isdigit())[1:]
 
 
+def threads_started() -> int:
+    """All that the warden's namespace has ever had: the last field is the newest process number."""
+    return int((PROC / "loadavg").read_text().split()[-1])
+
+
 class JailUsage:
     """The highest values that were seen."""
 
@@ -40,6 +45,8 @@ class JailUsage:
         self.cpu_ms = 0
         self.memory_bytes = 0
         self.disk_bytes = 0
+        self.threads = 0
+        """At the last look."""
         self._memory_bytes_max = memory_bytes_max
         self._ticks: dict[int, int] = {}
         self._ticks_seen = 0
@@ -47,15 +54,17 @@ class JailUsage:
     def look(self) -> None:
         found = processes()
         self.disk_bytes = max(self.disk_bytes, scratch.used_bytes())
-        self.cpu_ms = max(self.cpu_ms, self._time_ms(found))
+        stats = {pid: _read(PROC / f"{pid}/stat").rpartition(b")")[2].split() for pid in found}
+        self.threads = sum(int(fields[17]) for fields in stats.values() if fields)
+        self.cpu_ms = max(self.cpu_ms, self._time_ms(stats))
         self.memory_bytes = max(self.memory_bytes, self._memory([pid for pid in found if pid != BUBBLEWRAP_PID]))
 
-    def _time_ms(self, pids: list[int]) -> int:
+    def _time_ms(self, stats: dict[int, list[bytes]]) -> int:
         """The kernel adds the time of an ended process to its parent's, unless the parent declines. So this also sums
         what it has seen of each process, and takes the larger amount."""
         ticks, with_children = {}, 0
-        for pid in pids:
-            times = [int(field) for field in _read(PROC / f"{pid}/stat").rpartition(b")")[2].split()[11:15]]
+        for pid, fields in stats.items():
+            times = [int(field) for field in fields[11:15]]
             ticks[pid] = sum(times[:2])
             with_children += sum(times)
             self._ticks_seen += max(0, ticks[pid] - self._ticks.get(pid, 0))

@@ -25,12 +25,15 @@ RestartSec=5
 # The node stops its workers itself. A worker that runs out of memory must not end the node.
 KillMode=mixed
 OOMPolicy=continue
+# Each container and each native script gets a control group of its own.
+Delegate=memory pids
+Environment=QUORATE_CGROUP=delegated
 UMask=0077
 NoNewPrivileges=yes
-LockPersonality=yes
 RestrictRealtime=yes
 SystemCallArchitectures=native
 # Do not add MemoryDenyWriteExecute: guests are compiled to machine code.
+# Do not add LockPersonality or RestrictNamespaces: native scripts need fixed addresses and namespaces.
 # A SystemCallFilter must allow seccomp and landlock_*, with which workers jail themselves.
 
 [Install]

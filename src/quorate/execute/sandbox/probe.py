@@ -1,0 +1,61 @@
+"""The self-test of a jail: this machine's shell runs in one, and names each wall that it finds."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+import subprocess
+from pathlib import Path
+
+import msgspec
+
+from quorate.execute.engine import Limits
+from quorate.execute.sandbox.command import GUEST_ID, LAYERS, PROCESSES_MAX, JailCommand, JailMount
+from quorate.execute.sandbox.wardens import Wardens
+from quorate.model.trap import RunStatus
+from quorate.model.units import MIB
+
+SHELL = "/bin/sh"
+RUNTIME = "/runtime"
+SCRIPT = """
+exec > walls
+has() {{ while read -r line; do case $line in $2) return 0;; esac; done < "/proc/self/$1"; return 1; }}
+has status 'Uid:?{user}*' && has status 'CapBnd:?0000000000000000' && echo unprivileged
+has status 'NoNewPrivs:?1' && echo no_new_privs
+has limits 'Max processes* {processes} *' && echo rlimits
+has status 'Seccomp:?2' && echo seccomp
+[ $$ = 2 ] && [ ! -e /etc/passwd ] && echo namespaces
+exec 3< /proc/self/ns/net
+has fdinfo/3 'ino:*' && ! has fdinfo/3 'ino:?{network}' && echo no_network
+has mountinfo '* {root} ro,*' && ! (: > {root}/written) && echo read_only_root
+# The first process is bubblewrap's. It belongs to the same user, so only Landlock hides its root.
+[ -O /proc/1/environ ] && [ ! -e /proc/1/root/proc ] && echo landlock
+exit 0
+"""
+
+
+async def probe_walls(wardens: Wardens, base: Path, image: JailCommand | None = None) -> str:
+    """Sets the `layers` of the wardens, and returns what is wrong or an empty text. `image` is a command whose image
+    has the shell. Without it, `base` is mounted as a runtime would be. Raises as `Wardens.ask` does."""
+    network = os.stat("/proc/self/ns/net").st_ino
+    script = SCRIPT.format(user=GUEST_ID, processes=PROCESSES_MAX, network=network, root="/" if image else RUNTIME)
+    # Without a network of its own, all sockets of the machine count as its memory. It must still name that wall.
+    argv, limits = (SHELL, "-c", script), Limits(fuel=10**11, memory_bytes=2048 * MIB)
+    if image:
+        command = msgspec.structs.replace(image, argv=argv, limits=limits)
+    else:
+        files = {SHELL: Path(SHELL).read_bytes(), **await asyncio.to_thread(libraries_of, SHELL)}
+        command = JailCommand(argv=argv, limits=limits, mounts=(JailMount(".", RUNTIME),), system_files=files)
+    done = await wardens.run(base, command)
+    if done.status != RunStatus.SUCCESS:
+        return f"the self-test ended as {done.status}"
+    wardens.layers = tuple(b"".join(file.content for file in done.files).decode().split())
+    lacking = [layer for layer in LAYERS if layer not in wardens.layers]
+    return f"the self-test did not find these walls: {', '.join(lacking)}" if lacking else ""
+
+
+def libraries_of(program: str) -> dict[str, bytes]:
+    """By their paths. Name only a program that you trust, because `ldd` may run it."""
+    listed = subprocess.run(["ldd", program], capture_output=True, text=True, check=False).stdout
+    return {path: Path(path).read_bytes() for path in re.findall(r"(/\S+) \(0x", listed)}
