@@ -56,6 +56,8 @@ class RuntimeShelf:
 
     def __init__(self, folder: Path | None = None) -> None:
         self.folder = folder or Path(os.environ.get(VARIABLE) or cache_folder() / "runtimes").absolute()
+        self.packages_folder = self.folder / "native"
+        """The one cache of downloaded packages. The native runtime keeps its trees there too."""
         self._complete_at: dict[Digest, int] = {}
         """For each runtime that was found complete, when its folder had last changed."""
 

@@ -24,7 +24,7 @@ from packaging.specifiers import SpecifierSet
 from quorate.client.drafting.python.packages.package import COMPILED_FIX, Package, described
 from quorate.crypto.digests import blob_digest
 from quorate.errors import MissingPackage, WorldError
-from quorate.execute.runtimes.wheels import run_pip
+from quorate.execute.packages.pip import run_pip
 from quorate.execute.wasm.artefacts import cache_folder
 from quorate.model.workspace import path_fault
 

@@ -1,0 +1,148 @@
+"""Installs, mends and removes the native runtime. An interrupted install keeps its downloads."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import hashlib
+import os
+import shutil
+import zipfile
+from collections.abc import Callable
+from pathlib import Path
+
+from quorate.errors import UnsupportedMachine
+from quorate.execute.native import layout, machine
+from quorate.execute.native.root import PYTHON_VERSION, root_packages, tool_wheels
+from quorate.execute.native.store import NativeStore
+from quorate.execute.native.trees import PLAIN, TOOLS, TREE, link_trees, normalise, prepare
+from quorate.execute.packages.cache import CacheRecord, for_each, in_thread
+from quorate.execute.packages.files import Elsewhere, Package, PackageFiles, entry_name
+from quorate.execute.runtimes.published import published
+from quorate.execute.sandbox.wardens import Wardens
+from quorate.model.units import MIB
+
+Note = Callable[[str], None]
+ROOT_RECORD = CacheRecord(320 * MIB, is_permanent=True)
+CHECKSUM = "checksum"
+
+
+async def install_root(store: NativeStore, note: Note, elsewhere: Elsewhere | None = None) -> None:
+    """Does nothing if the root is there, and does not turn the lane on. Raises a WorldError."""
+    _require_machine()
+    with contextlib.ExitStack() as held, store.cache.typed_faults():
+        if not store.has_root():
+            await _download(store, note, held, elsewhere)
+            note("unpacking it, once")
+            await store.cache.make(store.root.name, held, functools.partial(_fill, store))
+
+
+async def add_native(store: NativeStore, note: Note, source: Path | None, elsewhere: Elsewhere | None = None) -> None:
+    """Installs or mends the root, tests it, and turns the lane on. `source` is a folder with the packages."""
+    from quorate.execute.native.selftest import self_test
+
+    _require_machine()
+    with store.cache.typed_faults():
+        if source is not None:
+            await _copy_packages(store, source)
+        if store.root.exists() and not await in_thread(lambda: _is_intact(store.root)):
+            note("the runtime is damaged, so it is made again")
+            for name, record in store.cache.records().items():
+                if store.root.name in record.needs:
+                    store.cache.discard(name)
+            store.cache.discard(store.root.name)
+        await install_root(store, note, elsewhere)
+        with Wardens() as wardens:
+            fault = await self_test(store, wardens)
+        if fault:
+            store.switch.unlink(missing_ok=True)
+            raise _unsupported(f"native failed its self-test: {fault}")
+        store.switch.touch()
+
+
+def remove_native(store: NativeStore) -> bool:
+    """Returns False if nothing of it was there. Scripts that run now keep their files."""
+    of_other_runtimes = {entry_name(bytes.fromhex(known.wheel.sha256)) for known in published()}
+    with store.cache.typed_faults():
+        names = store.cache.records().keys() - of_other_runtimes
+        for name in sorted(names, key=lambda name: name != store.root.name):
+            store.cache.discard(name)
+    return bool(names)
+
+
+def tree_digest(*folders: Path) -> str:
+    """Covers names, modes, contents and the targets of links."""
+    digest = hashlib.sha256()
+    for folder in folders:
+        for path in sorted(folder.rglob("*")):
+            content = bytes(path.readlink()) if path.is_symlink() else b"" if path.is_dir() else path.read_bytes()
+            digest.update(b"%s\0%o %d\0" % (bytes(path.relative_to(folder)), path.lstat().st_mode, len(content)))
+            digest.update(content)
+    return digest.hexdigest()
+
+
+def _packages() -> list[Package]:
+    return [*tool_wheels(), *root_packages()]
+
+
+async def _copy_packages(store: NativeStore, source: Path) -> None:
+    """The folder has the files under their own names, or is the store of another machine."""
+    files = PackageFiles(store.folder, is_permanent=True)
+    for package in _packages():
+        kept = PackageFiles(source).path(package.sha256)
+        await files.add(package, kept if os.path.exists(kept) else source / package.file_name)
+
+
+async def _download(store: NativeStore, note: Note, held: contextlib.ExitStack, elsewhere: Elsewhere | None) -> None:
+    files = PackageFiles(store.folder, is_permanent=True)
+    if size_bytes := sum(one.size_bytes for one in _packages() if not files.path(one.sha256).exists()):
+        note(f"downloading Python {PYTHON_VERSION} and its system libraries ({max(1, size_bytes / 1e6):.0f} MB)")
+    await for_each(_packages(), lambda package: files.hold(package, held, elsewhere), at_once=6)
+
+
+async def _fill(store: NativeStore, draft: Path) -> CacheRecord:
+    await store.cache.reserve(draft, ROOT_RECORD, "the native runtime")
+    await in_thread(lambda: _unpack(store.files, draft))
+    with Wardens() as wardens:
+        await prepare(wardens, draft, draft / "changed", ["root"])
+    await in_thread(lambda: _merge(draft, draft / "changed"))
+    return ROOT_RECORD
+
+
+def _unpack(files: PackageFiles, draft: Path) -> None:
+    for package in root_packages():
+        layout.unpack(files.path(package.sha256), draft / PLAIN)
+    layout.add_links(draft / PLAIN)
+    for wheel in tool_wheels():
+        with zipfile.ZipFile(files.path(wheel.sha256)) as archive:
+            archive.extractall(draft / PLAIN / TOOLS)
+    for path in (draft / PLAIN, *(draft / PLAIN).rglob("*")):
+        normalise(path, 0o755 if path.lstat().st_mode & 0o100 else 0o644)
+
+
+def _merge(draft: Path, changed: Path) -> None:
+    """Both trees get the bytecode. Only that of jobs gets the rewritten libraries."""
+    unpacked = (draft / PLAIN).rename(draft / "unpacked")
+    link_trees([unpacked, changed], draft / PLAIN)
+    for folder in (unpacked, changed):
+        shutil.rmtree(folder / TOOLS)
+    link_trees([changed, unpacked], draft / TREE)
+    for folder in (unpacked, changed):
+        shutil.rmtree(folder)
+    (draft / CHECKSUM).write_text(tree_digest(draft / TREE, draft / PLAIN))
+
+
+def _is_intact(root: Path) -> bool:
+    with contextlib.suppress(OSError):
+        return (root / CHECKSUM).read_bytes() == tree_digest(root / TREE, root / PLAIN).encode()
+    return False
+
+
+def _require_machine() -> None:
+    if lack := machine.lack():
+        raise _unsupported(lack)
+
+
+def _unsupported(why: str) -> UnsupportedMachine:
+    message, _, fix = why.partition("; fix: ")
+    return UnsupportedMachine(message, field="runtime", fix=fix or "see `quorate doctor`")

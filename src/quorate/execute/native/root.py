@@ -1,0 +1,37 @@
+"""The root: the interpreter and the system libraries that a native job sees below /usr. root.toml pins them."""
+
+from __future__ import annotations
+
+import functools
+import hashlib
+import tomllib
+from pathlib import Path
+
+from quorate.execute.packages.conda import CondaPackage
+from quorate.model.native import Wheel
+
+PYTHON_VERSION = "3.13"
+RECIPE = 1
+"""Raise it when the same packages give another tree, because providers with different trees must not share a vote."""
+PINS = Path(__file__).with_name("root.toml")
+REWRITER = Path(__file__).parent.parent / "pins" / "cpuid.py"
+
+
+@functools.cache
+def root_digest() -> bytes:
+    """Names all that decides the bytes of the root and of prepared wheels."""
+    return hashlib.sha256(b"%d\n" % RECIPE + PINS.read_bytes() + REWRITER.read_bytes()).digest()
+
+
+def root_packages() -> list[CondaPackage]:
+    return [CondaPackage(path.parent.name, path.name, sha256, size) for path, sha256, size in _pinned("packages")]
+
+
+def tool_wheels() -> list[Wheel]:
+    """What `jailed.py` imports."""
+    return [Wheel(path.name, sha256, size) for path, sha256, size in _pinned("tools")]
+
+
+def _pinned(table: str) -> list[tuple[Path, bytes, int]]:
+    rows = tomllib.loads(PINS.read_text())[table]
+    return [(Path(row["path"]), bytes.fromhex(row["sha256"]), row["size_bytes"]) for row in rows]

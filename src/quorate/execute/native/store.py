@@ -1,0 +1,140 @@
+"""The files of the native runtime, which all providers of a user share. Each is an entry of one cache:
+
+    root-DIGEST    the interpreter and the system libraries
+    file-SHA256    a package as it was downloaded
+    wheel-DIGEST   a wheel, unpacked and prepared
+    env-DIGEST     the /usr of a job: hard links into the root and its wheels
+
+Each DIGEST covers the root's, so two versions of Quorate can share the folder.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import hashlib
+import os
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+from packaging import tags
+
+from quorate.errors import InvalidField, UnsupportedMachine
+from quorate.execute.native.jailed import BLOCK_BYTES
+from quorate.execute.native.root import PYTHON_VERSION, root_digest
+from quorate.execute.native.trees import TREE, link_trees, prepare
+from quorate.execute.packages.cache import CacheRecord, FolderCache, for_each, in_thread
+from quorate.execute.packages.files import Elsewhere, PackageFiles
+from quorate.execute.runtimes.shelf import RuntimeShelf
+from quorate.execute.sandbox.command import JailMount
+from quorate.execute.sandbox.wardens import Wardens
+from quorate.model.native import Wheel, WheelLock
+from quorate.model.units import MIB
+
+AT_ONCE = min(4, 1 + (os.cpu_count() or 1))
+"""Wheels of one job. Jobs do not share these places, so a slow wheel holds up only those who need it."""
+SMALL_WHEEL_BYTES = 4 * MIB
+
+
+class NativeStore:
+    def __init__(self, folder: Path | None = None) -> None:
+        self.folder = folder or RuntimeShelf().packages_folder
+        self.cache = FolderCache(self.folder)
+        self.files = PackageFiles(self.folder)
+
+    @functools.cached_property
+    def root(self) -> Path:
+        return self.folder / f"root-{root_digest().hex()[:32]}"
+
+    @property
+    def switch(self) -> Path:
+        """It exists while the operator lets others use this root."""
+        return self.root / "on"
+
+    def has_root(self) -> bool:
+        return os.path.isdir(self.root / TREE)
+
+    def is_turned_on(self) -> bool:
+        return os.path.exists(self.switch)
+
+    @contextlib.asynccontextmanager
+    async def environment(
+        self, lock: WheelLock, wardens: Wardens, elsewhere: Elsewhere | None = None
+    ) -> AsyncIterator[tuple[JailMount, ...]]:
+        """Fetches and prepares what is missing, and keeps it from eviction. Raises a UserError for a wheel that no
+        provider would take, and a WorldError if this one cannot get it."""
+        name = _entry_name("env", *lock.wheels) if lock.wheels else self.root.name
+        with contextlib.ExitStack() as held:
+            with self.cache.typed_faults():
+                if not self.cache.hold(self.root.name, held):
+                    fix = "quorate runtime add native"
+                    raise UnsupportedMachine("native is not installed", field="runtime", fix=fix)
+                if not self.cache.hold(name, held):
+                    await self._hold_wheels(lock, held, wardens, elsewhere)
+                    await self.cache.make(name, held, functools.partial(self._link, lock))
+            yield (JailMount(f"{name}/{TREE}", "/usr"),)
+
+    async def _hold_wheels(
+        self, lock: WheelLock, held: contextlib.ExitStack, wardens: Wardens, elsewhere: Elsewhere | None
+    ) -> None:
+        async def hold(group: list[Wheel]) -> None:
+            with contextlib.ExitStack() as files:
+                # pip takes a second to start. If this fails, each wheel gets its own try.
+                if len(group) > 1 and not self.files.is_index_down:
+                    await self.files.download(group, files)
+                for wheel in group:
+                    path = await self.files.hold(wheel, files, elsewhere)
+                    unpack = functools.partial(self._unpack, wheel, path, wardens)
+                    await self.cache.make(_entry_name("wheel", wheel), held, unpack)
+
+        for wheel in lock.wheels:
+            _require_platform(wheel)
+        missing = [wheel for wheel in lock.wheels if not self.cache.hold(_entry_name("wheel", wheel), held)]
+        missing.sort(key=lambda wheel: -wheel.size_bytes)
+        small = [wheel for wheel in missing if wheel.size_bytes <= SMALL_WHEEL_BYTES]
+        await for_each([small, *([wheel] for wheel in missing if wheel not in small)], hold, AT_ONCE)
+
+    async def _unpack(self, wheel: Wheel, path: Path, wardens: Wardens, draft: Path) -> CacheRecord:
+        """Only the jail reads the wheel, so the first try guesses the room that it needs."""
+        size_bytes = min(2 * MIB + 32 * wheel.size_bytes, 32 * MIB)
+        room_bytes = 0
+        while size_bytes > room_bytes:
+            room_bytes = size_bytes
+            await self.cache.reserve(draft, CacheRecord(room_bytes), wheel.file_name)
+            try:
+                size_bytes = await prepare(wardens, self.root, draft / TREE, ("wheel", str(room_bytes)), path)
+            except InvalidField as fault:
+                fix = f"choose another version of {wheel.package}, or build it again"
+                raise InvalidField(f"{wheel.file_name} is refused: {fault}", field="wheels", fix=fix) from None
+        return CacheRecord(size_bytes)
+
+    async def _link(self, lock: WheelLock, draft: Path) -> CacheRecord:
+        names = (self.root.name, *(_entry_name("wheel", wheel) for wheel in lock.wheels))
+        trees = [self.folder / name / TREE for name in names]
+        folders = await in_thread(lambda: sum(1 for tree in trees for _ in os.walk(tree)))
+        record = CacheRecord(folders * BLOCK_BYTES, needs=names)
+        await self.cache.reserve(draft, record, "the environment")
+        await in_thread(lambda: link_trees(trees, draft / TREE))
+        return record
+
+
+def _entry_name(kind: str, *wheels: Wheel) -> str:
+    parts = (wheel.sha256 + wheel.size_bytes.to_bytes(8) for wheel in wheels)
+    return f"{kind}-{hashlib.sha256(root_digest() + b''.join(parts)).hexdigest()}"
+
+
+@functools.cache
+def supported_tags() -> tuple[tags.Tag, ...]:
+    """The tags of the wheels that run in the root, the best first."""
+    glibcs = [*(f"_2_{minor}" for minor in range(34, 4, -1)), "2014", "2010", "1"]
+    platforms = [*(f"manylinux{glibc}_x86_64" for glibc in glibcs), "linux_x86_64"]
+    return (*tags.cpython_tags((3, 13), ["cp313"], platforms), *tags.compatible_tags((3, 13), "cp313", platforms))
+
+
+def _require_platform(wheel: Wheel) -> None:
+    pythons, abis, platforms = (part.split(".") for part in wheel.file_name.removesuffix(".whl").split("-")[-3:])
+    if not any(
+        tag.interpreter in pythons and tag.abi in abis and tag.platform in platforms for tag in supported_tags()
+    ):
+        fix = f"lock the packages for Python {PYTHON_VERSION} on x86_64-manylinux_2_34"
+        raise InvalidField(f"{wheel.file_name} is for another platform", field="wheels", fix=fix)

@@ -1,0 +1,77 @@
+"""Makes the trees of the store: one by `jailed.py` in a jail, or one of hard links into others."""
+
+from __future__ import annotations
+
+import errno
+import os
+from collections.abc import Sequence
+from pathlib import Path
+
+from quorate.errors import InvalidField, WorldError
+from quorate.execute import jail
+from quorate.execute.engine import FUEL_MAX, Limits
+from quorate.execute.native import jailed
+from quorate.execute.native.root import REWRITER
+from quorate.execute.sandbox.command import JailCommand, JailMount
+from quorate.execute.sandbox.wardens import Wardens
+from quorate.model.trap import RunStatus
+from quorate.model.units import KIB, MIB
+from quorate.model.workspace import RunFile
+
+TREE, PLAIN, TOOLS = "usr", "plain", "tools"
+"""Jobs see the TREE of an entry. `jailed.py` runs in the root's PLAIN tree, which is not rewritten, so it needs no
+shim. TOOLS in it has the libraries that it imports."""
+LIMITS = Limits(memory_bytes=2048 * MIB, fuel=FUEL_MAX, run_ms=900_000, output_bytes=256 * KIB)
+TIMES = (jailed.FILE_TIME_S, jailed.FILE_TIME_S)
+
+
+async def prepare(wardens: Wardens, root: Path, target: Path, words: Sequence[str], wheel: Path | None = None) -> int:
+    """Lets `jailed.py` fill `target`, and returns its number. Raises InvalidField if it refuses, and WorldError."""
+    base = root.parent
+    target.mkdir(exist_ok=True)
+    normalise(target, 0o755)
+    sources = {"/usr": root / PLAIN} | ({"/in": wheel.parent} if wheel else {})
+    mounts = [JailMount(str(source.relative_to(base)), place) for place, source in sources.items()]
+    command = JailCommand(
+        argv=("/usr/bin/python3", "-SB", "-Wignore", "-Xutf8", "jailed.py", *words),
+        limits=LIMITS,
+        environment=("PYTHONHASHSEED=0", f"PYTHONPATH=/usr/{TOOLS}"),
+        files=tuple(RunFile(path.name, path.read_bytes()) for path in (REWRITER, Path(jailed.__file__))),
+        mounts=(*mounts, JailMount(str(target.relative_to(base)), f"{jailed.OUT}/usr", is_writable=True)),
+        links={"/lib64": "usr/lib64"},
+    )
+    ended = await wardens.run(base, command)
+    said = "".join(filter(str.isprintable, (ended.output[:200] or ended.log[-200:]).decode(errors="replace")))
+    if ended.status is RunStatus.SUCCESS and said.isdecimal():
+        return int(said)
+    if ended.exit_code == jailed.DISK_FULL:
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+    if ended.exit_code == jailed.REFUSED or ended.status is RunStatus.MEMORY_LIMIT:
+        raise InvalidField(said or f"it takes more than {LIMITS.memory_bytes // MIB:,} MiB of memory")
+    fix = "try again; the operator mends a damaged runtime with: quorate runtime add native"
+    raise WorldError(f"unpacking ended as {ended.status} {said}", field="runtime", fix=fix)
+
+
+def link_trees(sources: Sequence[str | Path], target: str | Path) -> None:
+    """Merges the sources into `target`. Of two that have one path, the first wins. No symbolic link is followed."""
+    found: dict[str, list[os.DirEntry[str]]] = {}
+    for source in sources:
+        for entry in os.scandir(source):
+            found.setdefault(entry.name, []).append(entry)
+    os.mkdir(target)
+    for name, entries in sorted(found.items()):
+        if entries[0].is_dir(follow_symlinks=False):
+            inner = [entry.path for entry in entries if entry.is_dir(follow_symlinks=False)]
+            link_trees(inner, f"{target}/{name}")
+        else:
+            os.link(entries[0].path, f"{target}/{name}", follow_symlinks=False)
+    normalise(target, 0o755)
+
+
+def normalise(path: str | Path, mode: int) -> None:
+    """A job sees the same owner, mode and time, whoever has made the file, and with whatever umask."""
+    if not os.path.islink(path):
+        os.chmod(path, mode)
+    if os.geteuid() == 0:
+        os.lchown(path, jail.NOBODY, jail.NOBODY)
+    os.utime(path, TIMES, follow_symlinks=False)

@@ -1,0 +1,252 @@
+"""A folder of entries that several processes share, with a limit on their size.
+
+An entry is a folder KIND-NAME. It is made as a draft, synced and renamed, so not even a power cut leaves half of it.
+flock(2) on the folder says who needs it: users share the lock, and who makes or evicts it has it alone. The kernel
+drops the locks of a killed process, so a draft without a lock is rubbish.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ctypes
+import fcntl
+import os
+import shutil
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
+from pathlib import Path
+from typing import TypeVar
+
+import msgspec
+
+from quorate.errors import DISK_FULL_CODES, DiskFull, InvalidField, WorldError
+from quorate.model.units import MIB
+
+LIMIT_VARIABLE = "QUORATE_WHEEL_CACHE_MIB"
+LIMIT_MIB = 20_480
+SPARE_BYTES = 256 * MIB
+"""The stores of nodes may lie on the same disk."""
+DISK_FIX = "make room, or name another folder in QUORATE_RUNTIMES"
+DRAFT, RECORD = ".draft", "record.json"
+LOOK_S = 0.02
+
+Made = TypeVar("Made")
+
+
+class CacheRecord(msgspec.Struct, frozen=True):
+    size_bytes: int = 0
+    """For a draft, the room that it has reserved."""
+    needs: tuple[str, ...] = ()
+    """The entries to whose files it has hard links. Evicting them first would free nothing."""
+    is_permanent: bool = False
+    """A part of a runtime. It is never evicted, and does not count towards the limit."""
+
+
+class FolderCache:
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+
+    def hold(self, name: str, held: contextlib.ExitStack) -> bool:
+        """Whether the entry is there. If so, it is not evicted until `held` is closed."""
+        lock = _locked(self.folder / name, fcntl.LOCK_SH)
+        if lock is None:
+            return False
+        held.callback(os.close, lock)
+        os.utime(lock, ns=(0, time.time_ns()))  # the kernel's own stamps are too coarse for an order
+        return True
+
+    async def make(self, name: str, held: contextlib.ExitStack, fill: Callable[[Path], Awaitable[CacheRecord]]) -> None:
+        """Holds the entry. If it is absent, one process lets `fill` make it in an empty folder, and the others wait."""
+        while not self.hold(name, held):
+            async with self.draft(name) as draft:
+                if not (self.folder / name).exists():
+                    _write_record(draft, await fill(draft))
+                    await in_thread(lambda: _sync(draft))
+                    draft.rename(self.folder / name)
+
+    @contextlib.asynccontextmanager
+    async def draft(self, name: str) -> AsyncIterator[Path]:
+        """An empty folder, which one task has at a time. Faults of the disk become a WorldError."""
+        path = self.folder / f"{name}{DRAFT}"
+        with self.typed_faults():
+            lock = await self._new_folder(path)
+            try:
+                path.chmod(0o755)
+                yield path
+            finally:
+                try:
+                    if _is_at(lock, path):
+                        await in_thread(lambda: _delete(path))
+                finally:
+                    os.close(lock)
+
+    async def reserve(self, draft: Path, record: CacheRecord, what: str) -> None:
+        """Evicts the least recently used entries until the draft has room. Raises DiskFull."""
+        _write_record(draft, record)  # first, so that two processes never count on the same room
+        await in_thread(lambda: self._make_room(record, what))
+
+    def discard(self, name: str) -> None:
+        """Nobody finds the entry from now on. If it is in use, its files stay until room is made the next time."""
+        with contextlib.suppress(FileNotFoundError):
+            self.evict(name if name.endswith(DRAFT) else _set_aside(self.folder / name).name)
+
+    def evict(self, name: str) -> bool:
+        """Returns False if the entry is in use."""
+        lock = _locked(self.folder / name, fcntl.LOCK_EX)
+        if lock is None:
+            return not (self.folder / name).exists()
+        try:
+            _delete(self.folder / name)
+        finally:
+            os.close(lock)
+        return True
+
+    def records(self) -> dict[str, CacheRecord]:
+        """All entries and drafts, the least recently used first."""
+        found = []
+        for path in filter(Path.is_dir, self.folder.glob("*[-.]*")):
+            with contextlib.suppress(FileNotFoundError):
+                found.append((path.stat().st_mtime_ns, path.name, _read_record(path)))
+        return {name: record for _, name, record in sorted(found)}
+
+    @contextlib.contextmanager
+    def typed_faults(self) -> Iterator[None]:
+        try:
+            yield
+        except OSError as fault:
+            error = DiskFull if fault.errno in DISK_FULL_CODES else WorldError
+            fix = "mend that, or name another folder in QUORATE_RUNTIMES"
+            raise error(f"{self.folder}: {fault.strerror}", field="runtime", fix=fix) from None
+
+    async def _new_folder(self, path: Path) -> int:
+        self.folder.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self.folder.mkdir(exist_ok=True)
+        self.folder.chmod(0o755)  # the jails of root are another user
+        while True:
+            with contextlib.suppress(FileExistsError):
+                path.mkdir()
+            lock = _locked(path, fcntl.LOCK_EX)
+            if lock is None:
+                await asyncio.sleep(LOOK_S)
+            elif os.listdir(lock):
+                try:
+                    _set_aside(path)
+                finally:
+                    os.close(lock)
+            else:
+                return lock
+
+    def _make_room(self, wanted: CacheRecord, what: str) -> None:
+        records = {name: one for name, one in self.records().items() if not (name.endswith(DRAFT) and self.evict(name))}
+        if fault := self._lack(records, wanted, what, if_emptied=True):
+            raise fault
+        while fault := self._lack(records, wanted, what):
+            needed = {name for record in records.values() for name in record.needs}
+            unneeded = (name for name, record in records.items() if not record.is_permanent and name not in needed)
+            evicted = next(filter(self.evict, unneeded), None)
+            if evicted is None:
+                raise fault
+            del records[evicted]
+
+    def _lack(
+        self, records: dict[str, CacheRecord], wanted: CacheRecord, what: str, if_emptied: bool = False
+    ) -> DiskFull | None:
+        """`if_emptied` asks whether evicting can help at all, so that a hopeless wish does not empty the cache."""
+        drafts = [record for name, record in records.items() if name.endswith(DRAFT)]
+        used_bytes = counted_bytes(records.values())
+        freed_bytes = used_bytes - counted_bytes(drafts) if if_emptied else 0
+        needs = f"{what} needs {-(-wanted.size_bytes // MIB):,} MiB"
+        if used_bytes - freed_bytes > limit_bytes():
+            fix = f"name fewer packages, or let the operator raise {LIMIT_VARIABLE}"
+            return DiskFull(f"{needs}, and the cache has no room", limit=f"{limit_bytes() // MIB:,} MiB", fix=fix)
+        free_bytes = shutil.disk_usage(self.folder).free
+        if free_bytes + freed_bytes - sum(draft.size_bytes for draft in drafts) < SPARE_BYTES:
+            limit = f"{SPARE_BYTES // MIB} MiB stay free"
+            return DiskFull(f"{needs}, and the disk has {free_bytes // MIB:,} MiB free", limit=limit, fix=DISK_FIX)
+        return None
+
+
+def limit_bytes() -> int:
+    text = os.environ.get(LIMIT_VARIABLE) or str(LIMIT_MIB)
+    if not text.isdecimal():
+        raise InvalidField(f"{text!r} is no number", field=LIMIT_VARIABLE, fix=f"give whole MiB, such as {LIMIT_MIB}")
+    return int(text) * MIB
+
+
+def counted_bytes(records: Iterable[CacheRecord]) -> int:
+    return sum(record.size_bytes for record in records if not record.is_permanent)
+
+
+async def in_thread(work: Callable[[], Made]) -> Made:
+    """A cancelled caller waits for the thread, which must not outlive the lock of the folder that it writes to."""
+    done = asyncio.get_running_loop().run_in_executor(None, work)
+    try:
+        return await asyncio.shield(done)
+    finally:
+        while not done.done():
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.wait([done])
+
+
+async def for_each(items: Iterable[Made], work: Callable[[Made], Awaitable[object]], at_once: int) -> None:
+    """The first error cancels the rest, and is raised as it is."""
+    waiting = iter(items)
+
+    async def worker() -> None:
+        for item in waiting:
+            await work(item)
+
+    try:
+        async with asyncio.TaskGroup() as group:
+            for _ in range(at_once):
+                group.create_task(worker())
+    except ExceptionGroup as faults:
+        raise faults.exceptions[0] from None
+
+
+def _locked(path: Path, mode: int) -> int | None:
+    try:
+        lock = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    except FileNotFoundError:
+        return None
+    with contextlib.suppress(BlockingIOError):
+        fcntl.flock(lock, mode | fcntl.LOCK_NB)
+        if _is_at(lock, path):  # the last holder may have renamed it
+            return lock
+    os.close(lock)
+    return None
+
+
+def _is_at(lock: int, path: Path) -> bool:
+    with contextlib.suppress(FileNotFoundError):
+        return os.path.samestat(os.fstat(lock), path.stat())
+    return False
+
+
+def _set_aside(path: Path) -> Path:
+    return path.rename(path.with_name(f"{os.urandom(8).hex()}{DRAFT}"))
+
+
+def _delete(path: Path) -> None:
+    shutil.rmtree(path if path.name.endswith(DRAFT) else _set_aside(path), ignore_errors=True)
+
+
+def _write_record(folder: Path, record: CacheRecord) -> None:
+    (folder / RECORD).write_bytes(msgspec.json.encode(record))
+
+
+def _read_record(folder: Path) -> CacheRecord:
+    with contextlib.suppress(FileNotFoundError, msgspec.DecodeError):
+        return msgspec.json.decode((folder / RECORD).read_bytes(), type=CacheRecord)
+    return CacheRecord()
+
+
+def _sync(folder: Path) -> None:
+    """One syncfs(2) is much faster than an fsync for each of thousands of files. Only Linux has it."""
+    libc = ctypes.CDLL(None, use_errno=True)
+    with (folder / RECORD).open() as file:
+        if not hasattr(libc, "syncfs"):
+            os.sync()
+        elif libc.syncfs(file.fileno()):
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))

@@ -1,0 +1,51 @@
+"""Downloads packages of conda-forge with rattler, which knows the channel's address."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from pathlib import Path
+from typing import BinaryIO, NamedTuple
+
+from quorate.execute.packages.pip import NO_ANSWER, SILENCE_S
+
+MIRROR_VARIABLE = "QUORATE_CONDA_MIRROR"
+
+
+class CondaPackage(NamedTuple):
+    subdir: str
+    file_name: str
+    sha256: bytes
+    size_bytes: int
+
+
+class _BoundedWriter(NamedTuple):
+    file: BinaryIO
+    size_bytes: int
+
+    def write(self, data: bytes) -> int:
+        if self.file.tell() + len(data) > self.size_bytes:
+            raise ValueError("the file is larger than stated")
+        return self.file.write(data)
+
+
+async def download(package: CondaPackage, folder: Path) -> str:
+    """Puts the file into `folder`. Returns why that failed, or nothing."""
+    from rattler import Channel, Client
+    from rattler.package_streaming import download_to_writer
+
+    channel = os.environ.get(MIRROR_VARIABLE) or Channel("conda-forge").base_url
+    address = f"{channel.rstrip('/')}/{package.subdir}/{package.file_name}"
+    with (folder / package.file_name).open("wb") as file:
+        writer = _BoundedWriter(file, package.size_bytes)
+        coming = asyncio.create_task(download_to_writer(Client.default_client(max_retries=1), address, writer))
+        try:
+            while not coming.done():
+                before = file.tell()
+                await asyncio.wait([coming], timeout=SILENCE_S)
+                if file.tell() == before and not coming.done():
+                    return NO_ANSWER
+        finally:
+            coming.cancel()
+    fault = str(coming.exception() or "")
+    return NO_ANSWER if fault.startswith("Request failed") else fault.partition(" for url")[0][:160]

@@ -1,0 +1,163 @@
+"""The files of packages, by their SHA-256. A name only helps to find a file, so a wrong one cannot harm another job."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import os
+import shutil
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from pathlib import Path
+
+from quorate.errors import InvalidField, UnreadableFile, WorldError
+from quorate.execute.packages import conda, pip
+from quorate.execute.packages.cache import CacheRecord, FolderCache, in_thread
+from quorate.execute.packages.conda import CondaPackage
+from quorate.model.native import Wheel
+
+Package = Wheel | CondaPackage
+Elsewhere = Callable[[bytes, int, Path], Awaitable[bool]]
+"""Writes the file with this SHA-256 and size to the path. Returns False if it has none. It need not be trusted."""
+CONTENT, PUBLIC = "package", "public"
+DOWN_S = 60
+"""For so long after an index has not answered, other sources come first. Else each file would wait for it again."""
+
+
+def entry_name(sha256: bytes) -> str:
+    return f"file-{sha256.hex()}"
+
+
+class PackageFiles:
+    """With `is_permanent`, the new files are those of a runtime: public, and never evicted."""
+
+    def __init__(self, folder: Path, is_permanent: bool = False) -> None:
+        self._cache = FolderCache(folder)
+        self._is_permanent = is_permanent
+        self._down_until = 0.0
+
+    @property
+    def is_index_down(self) -> bool:
+        return time.monotonic() < self._down_until
+
+    def path(self, sha256: bytes) -> Path:
+        """The file may be absent. If it is there, it is whole, and its hash was checked."""
+        return self._cache.folder / entry_name(sha256) / CONTENT
+
+    def is_public(self, sha256: bytes) -> bool:
+        """Whether the file came from an index, or belongs to a runtime."""
+        return self.path(sha256).with_name(PUBLIC).exists()
+
+    async def add(self, package: Package, source: Path) -> None:
+        """Keeps a copy of a local file. Raises a UserError if it is not that package."""
+        await in_thread(lambda: check_file(package, source))
+        with contextlib.ExitStack() as held:
+            if not await self._hold_intact(package, held):
+                async with self._cache.draft(os.urandom(8).hex()) as draft:
+                    await self._reserve(draft, package.size_bytes, package)
+                    await in_thread(lambda: shutil.copyfile(source, draft / CONTENT))
+                    await self._keep(package, draft / CONTENT, held, is_public=False)
+
+    async def fetch(self, package: Package, elsewhere: Elsewhere | None = None) -> Path:
+        """Asks the cache, this machine's index, and then `elsewhere`. Raises a QuorateError that names the file."""
+        with contextlib.ExitStack() as held:
+            return await self.hold(package, held, elsewhere)
+
+    async def hold(self, package: Package, held: contextlib.ExitStack, elsewhere: Elsewhere | None) -> Path:
+        """As `fetch`, and the file stays until `held` is closed."""
+        before, after = (elsewhere, None) if self.is_index_down else (None, elsewhere)
+        if not (await self._hold_intact(package, held) or await self._borrow(package, held, before)):
+            fault = await self.download([package], held)
+            if fault and not await self._borrow(package, held, after):
+                raise WorldError(f"{package.file_name} was not fetched: {fault}", fix=self._fix(package))
+        path = self.path(package.sha256)
+        if (size_bytes := path.stat().st_size) != package.size_bytes:
+            message = f"{package.file_name} has {size_bytes:,} bytes, not {package.size_bytes:,}"
+            raise InvalidField(message, field="wheels", fix="lock the packages again")
+        return path
+
+    async def download(self, packages: Sequence[Package], held: contextlib.ExitStack) -> str:
+        """One conda package, or wheels with one start of pip. Returns why that failed, or nothing."""
+        async with self._cache.draft(hashlib.sha256(repr(packages).encode()).hexdigest()) as draft:
+            missing = [one for one in packages if not self._cache.hold(entry_name(one.sha256), held)]
+            if not missing:
+                return ""
+            await self._reserve(draft, 2 * sum(one.size_bytes for one in missing), missing[0])  # pip makes a copy
+            if isinstance(missing[0], CondaPackage):
+                fault = await conda.download(missing[0], draft)
+            else:
+                fault = await pip.download([one for one in missing if isinstance(one, Wheel)], draft)
+            if fault == pip.NO_ANSWER:
+                self._down_until = time.monotonic() + DOWN_S
+            if fault:
+                return fault
+            kept = [await self._keep(one, draft / one.file_name, held, is_public=True) for one in missing]
+            return "" if all(kept) else "the download is cut off or altered, or has another name"
+
+    async def _borrow(self, package: Package, held: contextlib.ExitStack, elsewhere: Elsewhere | None) -> bool:
+        if elsewhere is None:
+            return False
+        # Nobody waits for this draft: a requester may stall, or may be a node that shares this cache.
+        async with self._cache.draft(os.urandom(8).hex()) as draft:
+            await self._reserve(draft, package.size_bytes, package)
+            has_come = await elsewhere(package.sha256, package.size_bytes, draft / CONTENT)
+            return has_come and await self._keep(package, draft / CONTENT, held, is_public=False)
+
+    async def _hold_intact(self, package: Package, held: contextlib.ExitStack) -> bool:
+        with self._cache.typed_faults():
+            if not self._cache.hold(entry_name(package.sha256), held):
+                return False
+            if await in_thread(lambda: _has_hash(self.path(package.sha256), package.sha256)):
+                return True
+            self._cache.discard(entry_name(package.sha256))
+            return False
+
+    async def _keep(self, package: Package, source: Path, held: contextlib.ExitStack, is_public: bool) -> bool:
+        async def fill(draft: Path) -> CacheRecord:
+            source.rename(draft / CONTENT).chmod(0o644)
+            if is_public or self._is_permanent:
+                (draft / PUBLIC).touch()
+            return CacheRecord((draft / CONTENT).stat().st_size, is_permanent=self._is_permanent)
+
+        is_right = await in_thread(lambda: _has_hash(source, package.sha256))
+        if is_right:
+            await self._cache.make(entry_name(package.sha256), held, fill)
+        return is_right
+
+    async def _reserve(self, draft: Path, size_bytes: int, package: Package) -> None:
+        await self._cache.reserve(draft, CacheRecord(size_bytes, is_permanent=self._is_permanent), package.file_name)
+
+    def _fix(self, package: Package) -> str:
+        if isinstance(package, CondaPackage):
+            return f"try again, name a mirror of conda-forge in {conda.MIRROR_VARIABLE}, or add --from FOLDER"
+        if self._is_permanent:
+            return f"try again, or run `{_by_hand(package)}` elsewhere and add --from FILE"
+        return "try again, lock the packages again, or let the operator check `pip config list`"
+
+
+def check_file(package: Package, path: Path) -> None:
+    """Raises UnreadableFile, or InvalidField unless the file is exactly that package."""
+    fix = f"get it with: {_by_hand(package)}" if isinstance(package, Wheel) else "copy it again"
+    try:
+        with path.open("rb") as file:
+            size = os.fstat(file.fileno()).st_size
+            found = hashlib.file_digest(file, "sha256").digest() if size == package.size_bytes else b""
+    except OSError as fault:
+        raise UnreadableFile(f"{path}: {fault.strerror}", field="from", fix=fix) from None
+    if size != package.size_bytes:
+        what = "is cut off or of another version" if size < package.size_bytes else "is of another version"
+        limit = f"{package.size_bytes:,} bytes"
+        raise InvalidField(f"{path} has {size:,} bytes: it {what}", field="from", limit=limit, fix=fix)
+    if found != package.sha256:
+        message = f"{path} is altered: its SHA-256 begins with {found.hex()[:16]}"
+        raise InvalidField(message, field="from", limit=package.sha256.hex()[:16], fix=fix)
+
+
+def _has_hash(path: Path, sha256: bytes) -> bool:
+    with contextlib.suppress(FileNotFoundError), path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").digest() == sha256
+    return False
+
+
+def _by_hand(wheel: Wheel) -> str:
+    return f"pip download --no-deps {wheel.package}=={wheel.version}"
