@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Self
 
 from quorate.client.access import Access
 from quorate.client.address import courier_for
-from quorate.client.answers import head_of, node_behind, require_job, status_of
+from quorate.client.answers import error_without_result, head_of, node_behind, require_job, status_of
 from quorate.client.audits import Audits
 from quorate.client.balances import affordable, may_shrink
 from quorate.client.channels import Channels
@@ -62,7 +62,6 @@ from quorate.client.tickets.trading import Tickets
 from quorate.client.watching import Watching
 from quorate.crypto.digests import blob_digest, body_digest
 from quorate.doors import verbs
-from quorate.doors.problems import error_named
 from quorate.doors.verbs import JobName, digest_named, require_job_id
 from quorate.errors import BadCommitment, MissingKey, NoNetwork, ProofTooLong, QuorateError, WorldError
 from quorate.execute.declared import contract_of
@@ -80,6 +79,7 @@ from quorate.model.tensors import TENSORS
 from quorate.model.transaction import AskContract, ContractHead, DepositStake, TakeStake, TransferCredits
 from quorate.model.units import DIGEST_BYTES, Digest, JobId
 from quorate.model.views import (
+    DISAGREE,
     DeploymentQuote,
     Explanation,
     JobList,
@@ -234,7 +234,7 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
         return self._keyring.origin_of(_id(job))
 
     async def status(self, job: str) -> JobView:
-        return await status_of(self._courier, _named(job).job)
+        return await self._explained(await status_of(self._courier, _named(job).job))
 
     async def watch(self, job: str) -> AsyncIterator[JobView]:
         """Yields the state at each change, until the job is settled. If the node restarts meanwhile, this goes on with
@@ -244,7 +244,7 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
             try:
                 changes = self._courier.changes(verbs.events, verbs.JobEventPlace(_named(job).job))
                 async for view in (change.job async for change in changes if change.job):
-                    yield view
+                    yield await self._explained(view)
             except NoNetwork:
                 await self._courier.wait_for_return()
 
@@ -274,7 +274,7 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
         listing = await self._when(job, timeout_s, final=final, results=True)
         (view,) = listing.jobs
         if not view.has_result:
-            raise error_named(view.error or "JobFailed", view.detail or f"the job is {view.state}")
+            raise error_without_result(await self._explained(view))
         return await self._result(view, listing.results)
 
     async def wait_settled(self, job: str, timeout_s: float | None = None) -> JobView:
@@ -326,7 +326,10 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
 
     async def result(self, job: str) -> Result:
         """The result, without waiting. Raises NotFinished, or the JobError that ended the job."""
-        return await self._result(await self.status(job), ())
+        view = await self.status(job)
+        if view.detail.startswith(DISAGREE):
+            raise error_without_result(view)
+        return await self._result(view, ())
 
     async def _result(self, view: JobView, ready: Sequence[Ready]) -> Result:
         found = await self._spot.checked(view, await self._opened(view, ready))
