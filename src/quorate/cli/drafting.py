@@ -25,6 +25,7 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import QUORUM, AskedLimits
 from quorate.client.drafting.programs import has_function
+from quorate.client.drafting.python.script_lanes import refuse_native_options
 from quorate.client.drafting.run import RunRequest, builder_of, is_function, is_model, refuse_script_options
 from quorate.client.drafting.sources import content_of, is_contract
 from quorate.client.elements import lines_of
@@ -55,7 +56,7 @@ def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
         from quorate.cli.applying import applied_builder
 
         refuse_contradictions(options)
-        refuse_script_options(_needed(options), options.seed)
+        _refuse_script_options(options)
         builder = applied_builder(options, program, rest, public=not tier_asked(options).wraps_keys)
         return with_options(builder.everyday(limits_of(options)), options, RunRequest(program=program))
     request = request_of(options, words)
@@ -134,7 +135,7 @@ def tier_asked(options: JobOptions) -> Tier:
             raise ContradictoryOptions(f"given with privacy {tier.name}", field="metadata", fix=fix)
         tier = tier_called(options.metadata)
     if tier.is_joint or tier.is_split:
-        refuse_script_options(_needed(options), options.seed)
+        _refuse_script_options(options)
     for name in () if tier.is_joint else FOR_SHARES:
         if getattr(options, name):
             raise ContradictoryOptions("given without --privacy shares", field=name, fix="add that, or leave it out")
@@ -191,6 +192,8 @@ def request_of(options: JobOptions, words: Sequence[str]) -> RunRequest:
         data=options.data,
         environment=dict(map(_variable, options.env)),
         runtime=options.runtime,
+        cores=None if options.cores is None else _amount("cores", options.cores),
+        same_processor=options.same_processor,
         container=bool(options.container),
         repeatable=options.repeatable,
         one_in=options.one_in,
@@ -206,6 +209,11 @@ def request_of(options: JobOptions, words: Sequence[str]) -> RunRequest:
         note=FewNotes(),
         inputs=_inputs(options),
     )
+
+
+def _refuse_script_options(options: JobOptions) -> None:
+    refuse_script_options(_needed(options), options.seed)
+    refuse_native_options(RunRequest(program="", cores=options.cores, same_processor=options.same_processor))
 
 
 def _needed(options: JobOptions) -> Literal["ask", "send", "skip"]:
@@ -249,6 +257,7 @@ def refuse_contradictions(options: JobOptions) -> None:
         ("wasm", "container", options.wasm is not None and bool(options.container)),
         ("profile", "container", options.profile is not None and bool(options.container)),
         ("send-needed", "skip-missing", options.send_needed and options.skip_missing),
+        ("cores", "cpu-cores", options.cores is not None and options.cpu_cores is not None),
         ("public", "private", options.public and options.private),
         ("hours", "run-seconds", options.hours is not None and options.run_seconds is not None),
     ):
@@ -305,7 +314,7 @@ def limits_of(options: JobOptions) -> AskedLimits:
 def resources_of(options: JobOptions) -> dict[str, int]:
     """The demands on the machine that were given, by field."""
     given = {
-        "cpu_cores": ("cpu-cores", options.cpu_cores, 1),
+        "cpu_cores": ("cpu-cores", options.cores or options.cpu_cores, 1),
         "storage_bytes": ("storage-mib", options.storage_mib, MIB),
         "bandwidth_bytes_per_s": ("bandwidth-kib", options.bandwidth_kib, KIB),
         "gpu_units": ("gpu-units", options.gpu_units, 1),

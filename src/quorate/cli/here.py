@@ -116,6 +116,8 @@ def passing_on(draft: Draft, where: Destination) -> PassingOn:
 
 
 def stand_in(draft: Draft, where: Destination, output: OutputOptions, live: PassingOn) -> int:
+    if not output.json:
+        summary.announce_packages(draft)
     began = time.monotonic()
     parts, logs, fuel = _run_shown(draft, None if output.json else live)
     elapsed_ms, log, limits = int(1000 * (time.monotonic() - began)), b"".join(logs), draft.limits

@@ -5,6 +5,6 @@ from quorate.cli.options import FOR_BUYING
 FOR_NETWORKS = (
     *("public", "replication", "proof", "threshold", "one_in", "allow", "budget", "region", "operators"),
     *("cpu_cores", "storage_mib", "bandwidth_kib", "gpu_units", "match_seconds", "transfer_seconds", "verify_seconds"),
-    *("no_ray", "label", "away", "name", "anonymous", "metadata", "prove_seconds"),
+    *("no_ray", "label", "away", "name", "anonymous", "metadata", "prove_seconds", "same_processor"),
     *FOR_BUYING,
 )

@@ -96,7 +96,10 @@ class JobOptions(TableOptions):
     name: Annotated[str, Parameter(group=WHAT)] = ""
     """A name to find the job by. It is not sealed: your node and your tenant can read it."""
     runtime: Annotated[str, Parameter(group=WHAT)] = ""
-    """The runtime of a script: python or python-small (default: one that has what the script imports)."""
+    """The runtime of a script: native, or python or python-small in WebAssembly (default: native if the script imports
+    packages and enough providers offer it)."""
+    cores: Annotated[int | None, Parameter(group=WHAT)] = None
+    """The cores that a native script or a container uses (default 1). With more, providers may disagree."""
     container: Annotated[str, Parameter(group=WHAT)] = ""
     """A saved image (docker save, or an OCI archive). PROGRAM is then a command in it (default: the image's own).
     Without --file and --dir, the files of this folder that the command names are sealed and sent."""
@@ -134,7 +137,9 @@ class JobOptions(TableOptions):
     public: Annotated[bool, Parameter(group=CHECKED)] = False
     """Seal nothing: everyone on the network may read script, files, input and result. --proof stark implies it."""
     repeatable: Annotated[bool, Parameter(group=CHECKED)] = False
-    """Every run of the container writes the same bytes, so providers can vote. Otherwise one provider runs it."""
+    """Let providers vote on the container. Clock and random numbers are pinned for programs that use glibc."""
+    same_processor: Annotated[bool, Parameter(group=CHECKED)] = False
+    """Draw providers whose processors have one maker, for a native script whose last digits depend on that."""
     replication: Annotated[int | None, Parameter(group=CHECKED)] = None
     """How many providers run the job (default: 4, of which 3 must agree; 3 of 3 if only three fit)."""
     proof: Annotated[ProofMethod | None, Parameter(group=CHECKED, help=PROOF_HELP)] = None
@@ -171,7 +176,7 @@ class JobOptions(TableOptions):
     """The most that the program's output and new files may hold, in KiB (default: what the network allows)."""
 
     cpu_cores: Annotated[int | None, Parameter(group=NEEDS)] = None
-    """Cores that the machine must have, and the most that a container uses (default 1)."""
+    """Cores that the machine must have, and the most that a container or a native script uses (default 1)."""
     storage_mib: Annotated[int | None, Parameter(group=NEEDS)] = None
     """Free storage that the machine must have, and the most that the program's files take, in MiB."""
     bandwidth_kib: Annotated[int | None, Parameter(group=NEEDS)] = None

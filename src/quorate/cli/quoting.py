@@ -14,7 +14,7 @@ from quorate.cli import render
 from quorate.cli.everywhere import OutputOptions
 from quorate.cli.explaining import print_quote, print_short_quote, refusal
 from quorate.cli.naming import crowd_as_data
-from quorate.cli.summary import is_favour
+from quorate.cli.summary import announce_packages, is_favour
 from quorate.doors.problems import exit_code
 from quorate.market.amounts import in_credits
 
@@ -99,7 +99,9 @@ async def unused_channel(client: Client, fitted: Fitted) -> str:
 
 async def print_quote_of(client: Client, draft: Draft, share: int, details: bool, output: OutputOptions) -> int:
     """`share` is that of the colluders, in thousandths. The answer is the exit code."""
-    fitted = draft
+    fitted = draft = await client.lanes.chosen(draft)
+    if not output.json:
+        announce_packages(draft)
     await _await_provers(client, draft)
     with contextlib.suppress(errors.CohortTooLarge):  # the quote then says who was left out
         fitted = (await client.fit(draft)).draft
@@ -109,7 +111,9 @@ async def print_quote_of(client: Client, draft: Draft, share: int, details: bool
             away = await client.fit(dataclasses.replace(draft, is_placed=True))
             found = replace(found, ways=(*found.ways, *away.quote.ways))
     if output.json:
-        render.say_json(asdict(found) | crowd_as_data(client))
+        render.say_json(
+            asdict(found) | crowd_as_data(client) | (draft.origin.runtime_as_data() if draft.origin else {})
+        )
     elif details:
         print_quote(found, as_friend=is_favour(draft))
     else:

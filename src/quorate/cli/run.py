@@ -68,6 +68,7 @@ REFUSALS = (
 RUN_PAGE = epilogue(
     "quorate run sales.py --file sales.csv\nquorate run words.wasm < book.txt > counts.txt\n"
     "quorate run main.go --dir notes --out results\nquorate run train.py --hours 6 -- --epochs 20\n"
+    "quorate run train.py --cores 4\nquorate run fit.py --runtime native --same-processor\n"
     "quorate run --container tool.tar -- tool in.svg\nquorate run classifier.onnx --input photo.npy\n"
     'quorate run search "river AND flood" --dir reports\n'
     "quorate run score.py at_least --arg income=90000 --arg debts=4000 --arg years=9 --arg bar=700 --proof stark\n"
@@ -125,6 +126,7 @@ def run(
         here = is_on_own_server(options, key)
     if here:
         from quorate.cli.here import forced_here, is_for_node, passing_on, stand_in
+        from quorate.client.here import in_lane_here
 
         options = forced_here(options, key)
     draft = _draft(options, words, key, output)
@@ -132,9 +134,10 @@ def run(
     reruns = RunAllowance(options.budget, options.file, options.dir)
 
     def once() -> int:
-        if live and not is_for_node(draft):
-            return stand_in(draft, where, output, live)
-        return _run_as_job(draft, options, where, key, output, reruns)
+        ready = in_lane_here(draft) if live else draft
+        if live and not is_for_node(ready):
+            return stand_in(ready, where, output, live)
+        return _run_as_job(ready, options, where, key, output, reruns)
 
     with _telling_cost(reruns, is_free=here):
         while True:
@@ -274,7 +277,9 @@ async def submitted(client: Client, draft: Draft, key: str, output: OutputOption
 
         draft = await on_reserved(client, (await fitted_soon(client, draft)).draft, key, output)
     known = bool(key) and await client.knows(key, draft)  # then it does not matter who could run it now
-    if not known:
+    if known:
+        draft = await client.lanes.chosen(draft, key)
+    else:
         draft, quoted = fitted = await fitted_soon(client, draft)
         if not output.json:
             announce(draft, quoted)
@@ -300,6 +305,7 @@ def _taken(job: str, draft: Draft) -> dict[str, Any]:
         "replicas": draft.proof.replicas,
         "elements": draft.elements,
         "program": draft.program.digest.hex(),
+        **(draft.origin.runtime_as_data() if draft.origin else {}),
     }
 
 

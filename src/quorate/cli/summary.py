@@ -16,6 +16,7 @@ from quorate.cli import render
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, QUORUM, SMALL_QUORUM
 from quorate.client.split.wording import cut_line
 from quorate.execute.kinds import kind_of
+from quorate.execute.native.root import PYTHON_VERSION
 from quorate.market.amounts import in_credits
 from quorate.model.call import CALL_OUTCOME
 from quorate.model.codec import decode
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
 
 NAMES_MAX = 3
 NOTES_MAX = 4
+PACKAGES_MAX = 5
 
 
 class FewNotes:
@@ -45,6 +47,7 @@ class FewNotes:
 
 def announce(draft: Draft, quote: Quote) -> None:
     """Says what is sent, who can read it, and what it may cost if that matters."""
+    announce_packages(draft)
     if draft.is_here:
         return
     if draft.tier.words.warning:
@@ -57,6 +60,17 @@ def announce(draft: Draft, quote: Quote) -> None:
         render.note_field("split", cut_line(draft.split.terms))
     if limit_matters(draft):
         render.note_field("price", favour_line(quote) if is_favour(draft) else price_line(quote))
+
+
+def announce_packages(draft: Draft) -> None:
+    """Of a native script, as in: 3.13 with duckdb 1.5, xgboost 3.2 and 4 more; native."""
+    if draft.lanes is None or (versions := draft.lanes.packing.packages) is None:
+        return
+    shown = draft.lanes.packing.named[:PACKAGES_MAX]
+    parts = [f"{name} {'.'.join(versions[name].split('.')[:2])}".strip() for name in shown]
+    parts += [f"{len(versions) - len(shown)} more"] * (len(versions) > len(shown))
+    listed = " and ".join(filter(None, (", ".join(parts[:-1]), *parts[-1:])))
+    render.note_field("python", f"{PYTHON_VERSION}{f' with {listed}' if listed else ''}; native")
 
 
 def limit_matters(draft: Draft) -> bool:

@@ -71,7 +71,8 @@ class AnonymousClient(Client):
         """The `name` stays on this machine. Its file is how the wallet knows the job, before the node does."""
         require_nameless(draft)
         budget_micro = MicroCredits(min(draft.budget_micro, max(1, self.amount_micro - self.genesis.bond_micro)))
-        return replace(draft, budget_micro=budget_micro, name=draft.name or "anonymous")
+        lanes = draft.lanes._replace(is_anonymous=True) if draft.lanes else None
+        return replace(draft, lanes=lanes, budget_micro=budget_micro, name=draft.name or "anonymous")
 
 
 def require_nameless(draft: Draft, key: str = "") -> None:

@@ -38,6 +38,7 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.calls import check_born_with
 from quorate.client.drafting.defaults import TRUST, Fitted, best_offered, least_demanding, within_caps, within_offers
 from quorate.client.drafting.functions import as_sold
+from quorate.client.drafting.lane_choice import in_webassembly
 from quorate.client.drafting.programs import outline_of
 from quorate.client.draws import Notary
 from quorate.client.friends import FriendVerbs
@@ -48,6 +49,7 @@ from quorate.client.membership import MemberVerbs
 from quorate.client.models.results import model_result
 from quorate.client.models.split_results import split_result
 from quorate.client.money import VALID_MS, account_named, checked_amount, order_of
+from quorate.client.network_lanes import NetworkLanes
 from quorate.client.origin import Origin
 from quorate.client.receipts import ReceiptVerbs
 from quorate.client.reservations import Reservations
@@ -152,6 +154,7 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
         self._submitter = Submitter(parties, notary, keyring, courier, self._draw)
         self._submitter.home = home or self._submitter.home
         self.placer, self.policies = self._submitter.placer, self._submitter.policies
+        self.lanes = NetworkLanes(self._submitter, keyring, self.genesis.caps.limits)
         self._spot = SpotChecks(self, notary.identity, courier, self.placer, self._submitter.keys)
         self.access = Access(courier, parties.requester, self.send)
         self.clauses = Clauses(courier)
@@ -192,18 +195,19 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
     async def submit(self, draft: Draft, key: str = "") -> str:
         """Seals, signs and sends the job. Returns its id once the node no longer needs this client to run it. The same
         `key` always gives the same job."""
+        draft = await self.lanes.chosen(draft, key)
         return (await self._submitter.submit(await self.reservations.for_job(draft, key), key)).hex()
 
     async def run(self, draft: Draft, attempts: int = ATTEMPTS, submitted: OnSubmitted | None = None) -> Result:
         """Submits and waits. After a failed session it tries again with fresh shares: see `sessions/attempts.py`. A
         stoppable job goes on after each stop: see `resuming.py`."""
         if is_stoppable(draft):
-            return await run_legs(self, draft, submitted)
+            return await run_legs(self, await self.lanes.chosen(draft), submitted)
         return await attempted(self, draft, attempts, submitted)
 
     async def resumed(self, draft: Draft, job: str) -> Draft:
         """What is left of `draft` after its `job` was stopped. Raises InvalidField."""
-        return resumed(draft, await self.result(job))
+        return resumed(in_webassembly(draft), await self.result(job))
 
     def operators_of(self, job: str) -> tuple[str, ...]:
         """Who got the shares of a job, by the draw that this client has checked. Empty for other jobs."""
@@ -218,12 +222,12 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
 
     async def submit_many(self, drafts: Sequence[Draft]) -> tuple[str, ...]:
         """Submits many jobs in batches, which is faster. If a job cannot be matched, its state says so."""
-        drafts = [await self.reservations.for_job(draft) for draft in drafts]
+        drafts = [await self.reservations.for_job(await self.lanes.chosen(draft)) for draft in drafts]
         return tuple(job.hex() for job in await self._submitter.submit_many(drafts))
 
     async def knows(self, key: str, draft: Draft) -> bool:
         """Whether the node has this draft under `key` already. Raises IdempotencyConflict."""
-        return await self._submitter.knows(draft, key)
+        return await self._submitter.knows(await self.lanes.chosen(draft, key), key)
 
     def name_of(self, job: str) -> str:
         """The name of the job's program. Only the client that submitted the job knows it."""
@@ -476,12 +480,12 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
     async def quote(self, draft: Draft, colluders_per_mille: int = COLLUDERS_PER_MILLE) -> Quote:
         """The price, who can read what, and the odds of a wrong result if that share of the operators colludes. The
         input is not sent."""
-        (draft,) = await self.placer.placed([draft])
+        (draft,) = await self.placer.placed([await self.lanes.chosen(draft)])
         return await self._submitter.quote(draft, colluders_per_mille)
 
     async def fit(self, draft: Draft) -> Fitted:
         """Fits what the draft leaves open to this network: see `client/drafting/defaults.py`. Raises CohortTooLarge."""
-        (draft,) = await self.placer.placed([draft])
+        (draft,) = await self.placer.placed([await self.lanes.chosen(draft)])
         fitting = self._fit_to_offers(draft)
         return await (
             affordable(self._courier, self.parties.requester, fitting, self.quote) if may_shrink(draft) else fitting

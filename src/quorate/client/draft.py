@@ -9,6 +9,7 @@ from typing import Literal
 import msgspec
 
 from quorate.client.first_demands import FirstDemands
+from quorate.client.lanes import ScriptLanes
 from quorate.client.origin import OnUnsent, Origin
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import (
@@ -132,6 +133,8 @@ class Draft:
     """The stopped job whose work this one finishes. It stays with the client."""
     data: tuple[DataUse, ...] = ()
     choices: tuple[tuple[Program, bytes], ...] = field(default=(), repr=False)
+    lanes: ScriptLanes | None = field(default=None, repr=False, compare=False)
+    """Of a script that may run natively. Until a client has chosen its lane, program and input may be incomplete."""
     usual_proof: Proof | None = None
     """The proof that the builder chose, if the user asked for none. While `proof` is this one, the job may run here."""
     is_placed: bool = False
@@ -207,7 +210,7 @@ class Draft:
             for name in self.__dataclass_fields__
             if name
             not in ("module", "dependencies", "input", "protections", "name", "listed_name", "hold", *self.left_open)
-            and name not in ("origin", "on_unsent")
+            and name not in ("origin", "on_unsent", "lanes")
         }
         if rest.pop("is_placed") and self.usual_proof and "proof" in rest:
             rest["proof"] = self.usual_proof

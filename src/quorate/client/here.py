@@ -5,15 +5,17 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
+from functools import partial
 from pathlib import Path
-from typing import NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 from quorate.client.address import courier_for
 from quorate.client.datasets import blocks_at_node
 from quorate.client.draft import Draft
+from quorate.client.drafting.lane_choice import LaneChoice, LanePlace, open_lanes, prepare_machine
 from quorate.client.elements import Element, element_of
 from quorate.client.sealing import Parties, quoted_core
 from quorate.errors import AboveCap, InvalidField, JobFailed, RunTimeout
@@ -28,6 +30,7 @@ from quorate.execute.kinds import kind_of
 from quorate.execute.models.task import ModelTask
 from quorate.execute.models.workers import ModelWorker
 from quorate.execute.native.engine import NativeScripts
+from quorate.execute.native.program import lock_of
 from quorate.execute.native.store import NativeStore
 from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
@@ -44,6 +47,8 @@ from quorate.node.config import home_folder
 _ZEROS = Digest(bytes(DIGEST_BYTES))
 _NOBODY = Parties(_ZEROS, NodeId(_ZEROS), NodeId(_ZEROS))
 LOOK_S = 0.05
+SLOW_WHEELS_S = 1.5
+_Done = TypeVar("_Done")
 
 Watch: TypeAlias = Callable[[Glimpse], Awaitable[None]]
 """Is told what a guest has written so far."""
@@ -60,9 +65,30 @@ class RanHere(NamedTuple):
 
 
 def run_here(draft: Draft, home: str | None = None) -> RanHere:
-    """`arun_here` without asyncio. It has a thread of its own, because a notebook already runs a loop in this one."""
+    """`arun_here` without asyncio."""
+    return _blocking(arun_here(draft, home))
+
+
+def in_lane_here(draft: Draft) -> Draft:
+    """The draft of a script in the lane that this machine gives it. Raises a UserError or a WorldError."""
+    return _blocking(_in_lane(draft)) if open_lanes(draft) else draft
+
+
+async def _in_lane(draft: Draft) -> Draft:
+    async def operators(variant: Draft) -> set[str]:
+        runtime = runtime_of(variant.program.digest)
+        return {"here"} if runtime is None or RuntimeShelf().has(runtime) else set()
+
+    if not (lanes := open_lanes(draft)):
+        return draft
+    choice = LaneChoice(draft, lanes, LanePlace(operators, partial(prepare_machine, lanes.note)))
+    return choice.chosen(await choice.packing())
+
+
+def _blocking(coroutine: Coroutine[Any, Any, _Done]) -> _Done:
+    """It has a thread of its own, because a notebook already runs a loop in this one."""
     loop = asyncio.new_event_loop()
-    work = loop.create_task(arun_here(draft, home))
+    work = loop.create_task(coroutine)
     try:
         with ThreadPoolExecutor(1) as thread:
             try:
@@ -82,7 +108,7 @@ async def arun_here(
 ) -> RanHere:
     """Raises a UserError, or a JobError for an end that would be no vote. Only data sets need a node: the one under
     `home` keeps their chunks."""
-    draft = _runnable_here(draft)
+    draft = _runnable_here(await _in_lane(draft))
     core, kind = quoted_core(draft, _NOBODY, Millis(time.time_ns() // 1_000_000)), kind_of(draft.program)
     kind.admit(core)
     guest = guest_of(core, draft.input, tuple(Module(*module) for module in draft.modules.items()), {})
@@ -93,14 +119,28 @@ async def arun_here(
             stack.push_async_callback(courier.close)
             guest = guest._replace(blocks=blocks_at_node(courier, guest.workspace.data))
         task = kind.task(b"here", core, guest)
-        if kept and (execution := await kept(task, watch)):
+        if kept and not kind.has_wheels and (execution := await kept(task, watch)):
             return _ran(execution, core.run_ms_most)
         engine = _engine(task, slots, stack)
         stack.push_async_callback(engine.close)
         await engine.start()
+        if isinstance(engine, NativeScripts):
+            await _hold_wheels(engine, draft, stack)
         arrays = Arrays(engine, slots)
         execution = await watched(arrays.run(task, core.run_ms_most), lambda: arrays.glimpse(task.id), watch)
         return _ran(execution, core.run_ms_most)
+
+
+async def _hold_wheels(engine: NativeScripts, draft: Draft, stack: AsyncExitStack) -> None:
+    """Before the clock of the run starts."""
+    lock = lock_of(draft.module)
+    size_mb = max(1, sum(wheel.size_bytes for wheel in lock.wheels) / 1e6)
+    note = draft.lanes.note if draft.lanes else lambda line: None
+    slow = asyncio.get_running_loop().call_later(SLOW_WHEELS_S, note, f"preparing its wheels ({size_mb:,.0f} MB), once")
+    try:
+        await stack.enter_async_context(engine.store.environment(lock, engine.wardens))
+    finally:
+        slow.cancel()
 
 
 async def watched(running: Awaitable[Execution], glimpse: Callable[[], Glimpse | None], watch: Watch) -> Execution:

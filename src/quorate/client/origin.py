@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, TypeAlias
 
 import msgspec
@@ -29,6 +29,11 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     writes: tuple[str, ...] = ()
     skips_missing: bool = False
     seed: str = ""
+    packages: Mapping[str, str] | None = None
+    """The versions of the packages of a native script. None for any other program."""
+
+    def runtime_as_data(self) -> dict[str, object]:
+        return {} if self.packages is None else {"runtime": "native", "packages": self.packages}
 
 
 class Unsent(NamedTuple):

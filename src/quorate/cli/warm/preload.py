@@ -20,7 +20,10 @@ LATE_IMPORTS = (
     "quorate.cli.script_words",
     "quorate.client.anonymous",
     "quorate.client.client",
+    "quorate.client.drafting.python.native.packing",
+    "quorate.client.packages",
     "quorate.client.reruns",
+    "quorate.execute.native.install",
     "quorate.market.shortage",
     "rich.progress",
 )
@@ -51,6 +54,7 @@ def preload() -> list[Callable[[], object]]:
     from quorate.client.drafting.python.starter import packed_sources
     from quorate.crypto import ristretto
     from quorate.doors.forms import form_of
+    from quorate.execute.native.program import entry
     from quorate.model.codec import Value, prepare
     from quorate.model.views import JobList, JobView, LiveView, NetworkView, Quote
 
@@ -61,4 +65,10 @@ def preload() -> list[Callable[[], object]]:
     commands = (app[name] for name in ("run", "submit", "quote"))
     options = [partial(command.prepare, OPTIONS) for command in commands if isinstance(command, PreparedApp)]
     views = [partial(form_of, kind) for kind in (JobList, JobView, LiveView, NetworkView, Quote)]
-    return [*options, packed_sources, *views, *(partial(prepare, kind) for kind in Value.__subclasses__())]
+    return [
+        *options,
+        packed_sources,
+        partial(entry, ""),
+        *views,
+        *(partial(prepare, kind) for kind in Value.__subclasses__()),
+    ]

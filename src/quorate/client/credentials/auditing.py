@@ -18,6 +18,7 @@ import msgspec
 from quorate.client.client import Client
 from quorate.client.credentials.cabinet import Cabinet
 from quorate.client.drafting.builder import Builder
+from quorate.client.drafting.lane_choice import in_webassembly
 from quorate.client.here import arun_here
 from quorate.client.spot import difference_of
 from quorate.errors import CohortTooLarge, InvalidField, JobError
@@ -54,7 +55,7 @@ async def audit_node(client: Client, cabinet: Cabinet, work: Builder, node: str 
         said = "no such provider has a valid credential of yours"
         raise InvalidField(said, field="node", fix="quorate credential issue node NAME")
     member, job = members[node := _DICE.choice(audited)], ""
-    draft = work.proof("trust").operators(member.operator).away().build()
+    draft = in_webassembly(work.proof("trust").operators(member.operator).away().build())
     if not kind_of(draft.program).runs_in_client:
         raise InvalidField("this machine cannot run it", field="program", fix="give a module or a Python script")
     try:

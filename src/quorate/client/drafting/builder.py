@@ -24,13 +24,16 @@ from quorate.client.drafting.defaults import (
     TRANSFER_MS,
     VERIFY_MS,
     AskedLimits,
+    wheels_ms,
 )
 from quorate.client.drafting.functions import USUAL_LIMITS, voted_on
+from quorate.client.drafting.lane_choice import first_packed
 from quorate.client.drafting.programs import check_use, linked, outline_of, program_of
 from quorate.client.drafting.proofs import AskedProof, unprovable
 from quorate.client.drafting.sources import Source, content_of, module_of
 from quorate.client.elements import Given, packed, with_workspace
 from quorate.client.first_demands import FirstDemands
+from quorate.client.lanes import ScriptLanes
 from quorate.client.origin import OnUnsent, Origin
 from quorate.crypto.data_sealing import uses_of
 from quorate.crypto.digests import blob_digest
@@ -203,9 +206,9 @@ class Builder:
         self._rest["data"] = uses_of(workspace.data)
         return self
 
-    def drafted(self, origin: Origin, on_unsent: OnUnsent | None) -> Builder:
-        """Where the job comes from, and what follows if it lacks files from there. Both stay with the client."""
-        self._rest |= {"origin": origin, "on_unsent": on_unsent}
+    def drafted(self, origin: Origin, on_unsent: OnUnsent | None, lanes: ScriptLanes | None = None) -> Builder:
+        """Where the job comes from, what follows if it lacks files from there, and its lanes. None is sent."""
+        self._rest |= {"origin": origin, "on_unsent": on_unsent, "lanes": lanes}
         return self
 
     def without(self, *words: str) -> Builder:
@@ -463,7 +466,9 @@ class Builder:
             rest.setdefault("budget_micro", self._asked.budget_micro(limits.fuel * given.elements))
         wish = self._proof.for_way(rest.get("buy"))
         proof, left_open = wish.decided(program, rest, is_everyday=self._asked is not None)
-        return Draft(
+        if rest.get("lanes") and ("transfer_ms" in self._timeouts or "expires_in_ms" in rest):
+            rest["lanes"] = rest["lanes"]._replace(has_named_clock=True)
+        draft = Draft(
             program=voted_on(program) if program.function and method_of(proof).places > 1 else program,
             module=self._module,
             dependencies=tuple(self._dependencies[digest] for digest in program.dependencies),
@@ -480,6 +485,7 @@ class Builder:
             timeouts=timeouts,
             **{**_defaults(timeouts), **rest},
         )
+        return first_packed(draft)
 
     def _open_limits(self) -> set[str]:
         if self._asked is None or self._limits is not None or self._tier != "none" or self._applied:
@@ -602,6 +608,7 @@ class Builder:
             clocks["match_ms"] += buy.answer_ms
         code_bytes = len(self._module or b"") + sum(map(len, self._dependencies.values()))
         clocks["transfer_ms"] += code_bytes // MIB * PREPARE_MS_PER_MIB
+        clocks["transfer_ms"] += wheels_ms(self._program, self._module or b"") if self._program else 0
         return Timeouts(**{name: Millis(value) for name, value in (clocks | self._timeouts).items()})
 
 

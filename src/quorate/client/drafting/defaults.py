@@ -15,11 +15,15 @@ import msgspec
 from quorate.client.draft import Draft, ResourceLimits
 from quorate.errors import CohortTooLarge
 from quorate.execute.engine import RELEASED_ENGINE
+from quorate.execute.kinds import kind_of
 from quorate.market.majority import dear_above
 from quorate.market.pricing import MEGA_FUEL
 from quorate.model.claim import FUEL_PER_CPU_MS
+from quorate.model.codec import decode
 from quorate.model.demands import Proof
 from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, DEFAULT_LIMITS, JobLimits
+from quorate.model.native import WheelLock
+from quorate.model.program import Program
 from quorate.model.reach import UNREACHABLE, out_of_reach
 from quorate.model.units import AMOUNT_MAX, DAY_MS, HOUR_MS, KIB, MIB, ROUNDS_MAX, MicroCredits
 from quorate.model.views import OfferLine, Quote
@@ -32,6 +36,7 @@ PAIR = Proof(method="quorum", replicas=2, threshold=2, one_in=1)
 
 BUDGET_DEFAULT_MICRO = 100_000_000
 MATCH_MS, TRANSFER_MS, VERIFY_MS = 30_000, 300_000, 60_000
+WHEEL_BYTES_PER_MS = 500
 MEMORY_BYTES = 1024 * MIB
 FUEL = 10**13
 """20 to 40 minutes of computing. So an endless loop runs out of fuel, which is a vote, before its hour is over."""
@@ -86,6 +91,12 @@ class Fitted(NamedTuple):
 
     draft: Draft
     quote: Quote
+
+
+def wheels_ms(program: Program, module: bytes) -> int:
+    """What the transfer clock allows a provider for fetching and preparing the wheels of a program."""
+    wheels = decode(module, WheelLock).wheels if module and kind_of(program).has_wheels else ()
+    return sum(wheel.size_bytes for wheel in wheels) // WHEEL_BYTES_PER_MS
 
 
 def within_caps(draft: Draft, caps: JobLimits) -> Draft:
@@ -155,9 +166,13 @@ def _is_pair_left(offers: Sequence[OfferLine], removed: Sequence[str]) -> bool:
 
 
 def _enough(needed: int, offers: Sequence[OfferLine]) -> int:
+    return enough_operators(needed, _operators(offers))
+
+
+def enough_operators(needed: int, operators: int) -> int:
     """How many operators a default has to suit. It is more than half: otherwise a few that work together could offer
     more than the others, and so get every place of every job."""
-    return max(needed, _operators(offers) // 2 + 1)
+    return max(needed, operators // 2 + 1)
 
 
 def _operators(offers: Sequence[OfferLine]) -> int:

@@ -26,6 +26,12 @@ class RunRequest:
     environment: Mapping[str, str] = field(default_factory=dict, repr=False)
     inputs: Sequence[bytes] = field(default=(b"",), repr=False)
     runtime: str = ""
+    cores: int | None = None
+    """The cores that a native script or a container uses."""
+    same_processor: bool = False
+    """Of a native script: all providers have processors of one maker."""
+    modules: Sequence[str] = ()
+    """Of a native script: modules that its libraries import, and whose packages it needs too."""
     container: bool = False
     """Whether `program` is a saved image. `arguments` are then the whole command, or empty for the image's own."""
     repeatable: bool = False

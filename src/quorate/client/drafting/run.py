@@ -22,7 +22,8 @@ from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.files import gathered, listed, placed
 from quorate.client.drafting.programs import is_command
 from quorate.client.drafting.python.file_needs import settled
-from quorate.client.drafting.python.script import Script, packed_script
+from quorate.client.drafting.python.script import ReadScript, Script, packed_for, read_script
+from quorate.client.drafting.python.script_lanes import Starting, choices_of, has_lanes, lanes_of, refuse_native_options
 from quorate.client.drafting.python.starter import STARTER, Start, starter_file
 from quorate.client.drafting.python.starting import is_python, script_of, start_of
 from quorate.client.drafting.python.working_folder import folders_for, usual_folders
@@ -34,8 +35,10 @@ from quorate.client.drafting.toolchains import built
 from quorate.client.drafting.unsent import origin_of, send_unsent
 from quorate.client.job_paths import JobFolders
 from quorate.client.keyring import keyring_of
+from quorate.client.lanes import ScriptLanes
 from quorate.errors import ContradictoryOptions, InvalidField, NotWasm
 from quorate.execute.functions.task import NAME
+from quorate.execute.runtimes.published import published
 from quorate.model.dataset import DataSet
 from quorate.model.workspace import RunFile, Workspace, path_fault
 from quorate.node.config import home_folder
@@ -58,6 +61,8 @@ class Runnable(NamedTuple):
     start: Start | None = None
     parts: Mapping[str, object] = {}
     script: Script | None = None
+    read: ReadScript | None = None
+    """Of a script whose lane is open. `files` then lacks its packages."""
 
 
 def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder:
@@ -65,6 +70,8 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
     the name of the program says what it is. Raises a UserError."""
     if request.runtime and not is_python(request.program):
         raise InvalidField("only a Python script has a runtime", field="runtime", fix="leave it out")
+    if not (is_python(request.program) and not request.container and has_lanes(request)):
+        refuse_native_options(request)
     if request.container:
         request, runnable = _container(request)
     elif request.repeatable:
@@ -82,7 +89,7 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
         request, sieve, writes = settled(request, runnable.script, own, _paths_in(data))
     else:
         refuse_script_options(request.needed, request.seed)
-    builder, (workspace, job) = runnable.builder, _workspace(request, runnable, data, sieve)
+    builder, (workspace, job, lanes) = runnable.builder, _workspace(request, runnable, data, sieve)
     _note_unsent(request, workspace)
     if not runnable.pure or workspace.files or workspace.environment or workspace.data:
         builder.workspace(workspace, runnable.name)
@@ -92,7 +99,9 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
         origin = msgspec.structs.replace(
             origin, sent=sent, job=job, writes=tuple(writes), left_out=tuple(sieve.left_out)
         )
-        builder.drafted(origin, partial(send_unsent, request, workspace, script))
+        builder.drafted(origin, partial(send_unsent, request, workspace, script), lanes)
+    if request.cores is not None:
+        builder.resources(cpu_cores=request.cores)
     if request.public:
         builder.array(request.inputs)
     else:
@@ -162,7 +171,7 @@ def model_builder(request: RunRequest, start: ModelStart) -> Builder:
 
 def _workspace(
     request: RunRequest, runnable: Runnable, data: tuple[DataSet, ...], sieve: Sieve
-) -> tuple[Workspace, JobFolders]:
+) -> tuple[Workspace, JobFolders, ScriptLanes | None]:
     """A script finds each folder that `sieve` has listed, even if no file lies in it."""
     named = () if runnable.script else _arguments_in_folders(request)
     files = {file.path: file for file in gathered([*request.files, *named], request.folders, sieve)}
@@ -171,19 +180,37 @@ def _workspace(
         if files.setdefault(file.path, file) != file:
             fix = "give it another name: --file NAME=PATH"
             raise InvalidField(f"{file.path} would cover a file of the program", field="file", fix=fix)
-    job = JobFolders()
-    if runnable.start:
-        paths, code = [*files, *_paths_in(data)], own_code(runnable.start.script, files.values())
-        job, empty = folders_for(request, code, paths), {*sieve.folders} - {"", *map(os.path.dirname, paths)}
-        defaults = {"HOME": job.home, "MPLCONFIGDIR": "/tmp/.matplotlib"}  # a cache must not come back
-        variables = {name: value for name, value in defaults.items() if name not in request.environment}
-        place = {"folder": job.folder, "home": job.home, "empty": sorted(empty), "environment": variables}
-        parts = {**world_parts(request, code, files.values()), **runnable.parts}
-        files[STARTER] = starter_file(runnable.start, place, parts, files.values())
+    job, lanes = JobFolders(), None
+    starting = partial(_starting, runnable, tuple(files.values()), data, sieve)
+    if runnable.read:
+        lanes = lanes_of(request, runnable.read, files.values(), starting)
+    elif runnable.start:
+        job, starter = starting(request, False)
+        files[STARTER] = starter(())
     environment = tuple(f"{name}={value}" for name, value in sorted(request.environment.items()))
     ordered = tuple(files[path] for path in sorted(files))
     name = STARTER if runnable.start else runnable.name
-    return Workspace(name=name, environment=environment, files=ordered, data=data), job
+    return Workspace(name=name, environment=environment, files=ordered, data=data), job, lanes
+
+
+def _starting(
+    runnable: Runnable,
+    files: Sequence[RunFile],
+    data: Sequence[DataSet],
+    sieve: Sieve,
+    request: RunRequest,
+    is_native: bool,
+) -> Starting:
+    start = runnable.start
+    assert start is not None
+    paths, code = [*(file.path for file in files), *_paths_in(data)], own_code(start.script, files)
+    job = folders_for(request, code, paths, is_native=is_native)
+    empty = {*sieve.folders} - {"", *map(os.path.dirname, paths)}
+    defaults = {"HOME": job.home, "MPLCONFIGDIR": "/tmp/.matplotlib"}  # a cache must not come back
+    variables = {name: value for name, value in defaults.items() if name not in request.environment}
+    place = {"folder": job.folder, "home": job.home, "empty": sorted(empty), "environment": variables}
+    parts = {**world_parts(request, code, files, is_native=is_native), **runnable.parts}
+    return job, lambda packages: starter_file(start, place, parts, (*files, *packages), is_native=is_native)
 
 
 def _paths_in(data: Sequence[DataSet]) -> list[str]:
@@ -218,9 +245,12 @@ def _container(request: RunRequest) -> tuple[RunRequest, Runnable]:
     """Also returns the request, with the arguments and the environment that the image adds."""
     from quorate.client.drafting.containers import container_start  # other jobs should not wait for tarfile and gzip
 
-    start = container_start(request.program, request.arguments, request.environment, repeatable=request.repeatable)
+    start = container_start(
+        request.program, request.arguments, request.environment, repeatable=request.repeatable, note=request.note
+    )
     request.note("the image is not sealed; it runs on the provider's kernel, and the kernel is the wall")
-    runnable = Runnable(Builder().program(start.program, start.archive), start.command[0])
+    builder = Builder().any_program(*start.choices) if start.choices[1:] else Builder().program(*start.choices[0])
+    runnable = Runnable(builder, start.command[0])
     return replace(request, arguments=start.command[1:], environment=start.environment), runnable
 
 
@@ -268,13 +298,18 @@ def python_runnable(request: RunRequest, script: Script | None = None) -> Runnab
     script = script or script_of(request.program, request.arguments)
     script = script._replace(project=None, is_alone=True) if request.is_uploaded else script
     sent = [file.path for file in listed(request.files, request.folders)]
-    files, runtimes, own = packed_script(script, request.runtime, sent, request.note)
-    memory = request.limits.memory_bytes
-    fitting = [each for each in runtimes if memory is None or memory >= each.runtime.memory_bytes_min] or runtimes[-1:]
-    builder = Builder().any_program(*((one.program, one.description) for each in fitting for one in each.editions))
-    start, parts = start_of(script, own)
+    read = read_script(script, sent, request.note)
+    if is_open := has_lanes(request):
+        read.report(read.sources.problems_of(is_native=True), lambda line: None)  # no lane can run these
+        files, runtimes = read.sources.files, list(published())
+    else:
+        files, runtimes, _ = packed_for(read, request.runtime, request.note)
+    builder = Builder().any_program(*choices_of(runtimes, request.limits.memory_bytes))
+    start, parts = start_of(script, read.sources.own)
     packed = tuple(RunFile(*file) for file in files.items())
-    return Runnable(builder, script.path, packed, start=start, parts=parts, script=script)
+    return Runnable(
+        builder, script.path, packed, start=start, parts=parts, script=script, read=read if is_open else None
+    )
 
 
 BY_SUFFIX: Mapping[str, Callable[[RunRequest], Runnable]] = {

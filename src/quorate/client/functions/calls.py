@@ -15,7 +15,7 @@ from quorate.client.drafting.unsent import RunAgain
 from quorate.client.elements import Element
 from quorate.client.functions.options import FunctionOptions
 from quorate.client.functions.returns import FunctionEnd, FunctionFailed, end_of_call
-from quorate.client.here import run_here
+from quorate.client.here import in_lane_here, run_here
 from quorate.client.reruns import PRICE_WAIT_S, RunAllowance
 from quorate.client.result_files import save_files
 from quorate.client.run_record import RunRecord
@@ -117,8 +117,10 @@ class FunctionCalls(Generic[R]):
             return
         options = self._options.changed({"budget": self._budget_micro})
         draft = self._draft_of([self._inputs[place] for place in places], options)
-        self._origin, self._on_unsent = draft.origin, draft.on_unsent
+        self._on_unsent = draft.on_unsent
         if self._options.here:
+            draft = in_lane_here(draft)
+            self._origin = draft.origin
             ran = run_here(draft, self._options.home)
             self._keep(places, ran.elements, ran.logs)
             return
@@ -126,6 +128,7 @@ class FunctionCalls(Generic[R]):
             draft, quote = compute.fit(dataclasses.replace(draft, name=f"{self._name}()"))
             if quote.error:
                 raise error_named(quote.error, quote.detail)
+            self._origin = draft.origin
             self.jobs.append(compute.submit(draft))
             self._is_shrunk = draft.hold == "shrunk"
         self._awaited = places

@@ -35,6 +35,8 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
     out: str | None = None
     name: str = ""
     runtime: str = ""
+    cores: _Positive | None = None
+    same_processor: bool = False
     seed: int | None = None
     memory_mib: _Positive | None = None
     fuel: _Positive | None = None
@@ -77,6 +79,8 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
             environment=self.env,
             inputs=inputs,
             runtime=self.runtime,
+            cores=self.cores,
+            same_processor=self.same_processor,
             seed=self.seed,
             public=self.public,
             limits=AskedLimits(memory_bytes=self.memory_mib and self.memory_mib * MIB, fuel=self.fuel, run_ms=run_ms),

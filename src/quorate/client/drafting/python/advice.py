@@ -19,6 +19,7 @@ class Obstacle(NamedTuple):
     instead: str
     names: str
     logged: str
+    holds_natively: bool = False
 
 
 JPEG = Obstacle(
@@ -72,7 +73,8 @@ OBSTACLES = (
         "download on this machine, and send the file with --file",
         r"socket\.(socket|create_\w+)|urllib\.request\.url(open|retrieve)|http\.client\.HTTPS?Connection"
         r"|(requests|httpx)(\.(get|post))?|sklearn\.datasets\.fetch_\w+",
-        r"URLError|'_?socket' has no attribute|^OSError(?s:.*)\n  File \".*\bsocket\.py",
+        r"URLError|gaierror|NameResolution|'_?socket' has no attribute|^(OS|Permission)Error(?s:.*)\n  File \".*\bsocket\.py",
+        holds_natively=True,
     ),
     Obstacle(
         "SQLite cannot open a file that is missing, damaged or in WAL mode",
@@ -86,8 +88,15 @@ OBSTACLES = (
         "let the script make the folder with os.makedirs",
         r"(?!)",
         r"into a non-existent directory",
+        holds_natively=True,
     ),
-    Obstacle("a job cannot ask you anything", "give its answers with < FILE", r"(?!)", r"EOF when reading a line"),
+    Obstacle(
+        "a job cannot ask you anything",
+        "give its answers with < FILE",
+        r"(?!)",
+        r"EOF when reading a line",
+        holds_natively=True,
+    ),
     Obstacle("an array has less than 2 GiB in the runtime", "work in parts", r"(?!)", r"array is too big"),
     JPEG,
     NARROW,
@@ -97,7 +106,18 @@ OBSTACLES = (
         r"(?!)",
         r"Cannot cast .*dtype\('int64'\) to dtype\('int32'\)",
     ),
-    Obstacle("the script calls itself too deeply", "end the recursion, or use a loop", r"(?!)", r"^RecursionError"),
+    Obstacle(
+        "the script calls itself too deeply",
+        "end the recursion, or use a loop",
+        r"(?!)",
+        r"^RecursionError",
+        holds_natively=True,
+    ),
+)
+NATIVE_OBSTACLES = (
+    *(obstacle for obstacle in OBSTACLES if obstacle.holds_natively),
+    Obstacle("the script has too many files open", "close each when it is done", r"(?!)", r"Too many open files"),
+    Obstacle("a job cannot open this database", "send the file with --file", r"(?!)", r"unable to open database file"),
 )
 WITHOUT_STARTER = (
     Obstacle(
@@ -128,7 +148,7 @@ def where_to_get(module: str) -> str:
     return "install its package here, or name it in a `# /// script` block; a compiled one needs --container"
 
 
-def advice_for(log: bytes) -> str:
+def advice_for(log: bytes, *, is_native: bool = False) -> str:
     """One line on the error that ended a script. Empty if its log shows no known cause."""
     _, traced, end = log[-16_000:].decode(errors="replace").rpartition("Traceback (most recent call last)")
     if not traced:
@@ -140,8 +160,11 @@ def advice_for(log: bytes) -> str:
     end = "\n".join(["\n".join(lines[first:])[:1500], *places[-1:]])
     if end.startswith("FileNotFoundError"):  # the rest is a name that the user chose
         return ""
-    for obstacle in OBSTACLES:
+    for obstacle in NATIVE_OBSTACLES if is_native else OBSTACLES:
         if re.search(obstacle.logged, end):
             return f"{obstacle.what}: {obstacle.instead}"
     missing = re.search(r"ModuleNotFoundError: No module named '(\w{1,60})'", end)
+    if is_native and (missing or re.match(r"(Import|ModuleNotFound)Error: (?s:.*)(install|required)", end)):
+        what = f"no module {missing[1]}" if missing else "only the packages that the script names"
+        return f"the job has {what}: name the missing package in a `# /// script` block"
     return f"the runtime has no module {missing[1]}: {where_to_get(missing[1])}" if missing else ""

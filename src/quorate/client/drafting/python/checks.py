@@ -8,7 +8,14 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from quorate.client.drafting.python.advice import JPEG, OBSTACLES, WITHOUT_STARTER, obstacle_named, where_to_get
+from quorate.client.drafting.python.advice import (
+    JPEG,
+    NATIVE_OBSTACLES,
+    OBSTACLES,
+    WITHOUT_STARTER,
+    obstacle_named,
+    where_to_get,
+)
 from quorate.client.drafting.python.reading import PythonFile, Reach
 from quorate.errors import BadScript, MissingPackage, UserError
 
@@ -43,11 +50,7 @@ def problems_in(file: PythonFile, reach: Reach, sent: Iterable[str], is_alone: b
     """`reach` says how surely the file is imported. `sent` has the paths of the job's files. A script that
     `is_alone` runs without the starter."""
     obstacles = (*OBSTACLES, *WITHOUT_STARTER) if is_alone else OBSTACLES
-    for module, statement in file.imports(""):
-        if f"{module}.".startswith("quorate.shares."):
-            what = "this is written for shares, but in an ordinary job each provider would read your files"
-            place = f"{file.path}, line {statement.lineno}"
-            yield ScriptFault(Reach.SURELY, BadScript(what, field=place, fix="add --privacy shares"))
+    yield from _for_shares(file)
     has_jpeg = any(map(_JPEG_NAME.fullmatch, sent))
     has_pillow = any(name.startswith(("PIL", "matplotlib")) for name, _ in file.imports(""))
     methods = (node for node in file.reach if isinstance(node, ast.FunctionDef) and node.name == "__hash__")
@@ -74,6 +77,22 @@ def problems_in(file: PythonFile, reach: Reach, sent: Iterable[str], is_alone: b
         if obstacle:
             place = f"{file.path}, line {call.lineno}"
             yield ScriptFault(surely, BadScript(obstacle.what, field=place, fix=obstacle.instead))
+
+
+def native_problems_in(file: PythonFile, reach: Reach) -> Iterator[ScriptFault]:
+    yield from _for_shares(file)
+    for call in sorted((node for node in file.reach if isinstance(node, ast.Call)), key=lambda node: node.lineno):
+        if obstacle := obstacle_named(file.dotted(call.func), NATIVE_OBSTACLES):
+            error = BadScript(obstacle.what, field=f"{file.path}, line {call.lineno}", fix=obstacle.instead)
+            yield ScriptFault(min(reach, file.reach[call]), error)
+
+
+def _for_shares(file: PythonFile) -> Iterator[ScriptFault]:
+    for module, statement in file.imports(""):
+        if f"{module}.".startswith("quorate.shares."):
+            what = "this is written for shares, but in an ordinary job each provider would read your files"
+            place = f"{file.path}, line {statement.lineno}"
+            yield ScriptFault(Reach.SURELY, BadScript(what, field=place, fix="add --privacy shares"))
 
 
 def _names_root_class(file: PythonFile) -> bool:

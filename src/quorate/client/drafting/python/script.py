@@ -5,12 +5,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
+from functools import cached_property
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, NamedTuple
 
 from quorate import guest
 from quorate.client.drafting.files import Named, placed
-from quorate.client.drafting.python.checks import ImportedModule, ScriptFault, problems_in
+from quorate.client.drafting.python.checks import ImportedModule, ScriptFault, native_problems_in, problems_in
 from quorate.client.drafting.python.own_folders import ImportFolders, advice_on_own, layout_of
 from quorate.client.drafting.python.own_modules import OwnModule, OwnModules
 from quorate.client.drafting.python.packages.choice import editable_places, packages_for
@@ -65,6 +66,32 @@ class PackedScript(NamedTuple):
     own: OwnModules
 
 
+class ReadScript(NamedTuple):
+    """A script with the user's modules, before any runtime is chosen. `foreign` has the imports that these do not
+    serve."""
+
+    script: Script
+    importer: Importer
+    sources: ScriptSources
+    foreign: list[ImportedModule]
+
+    @property
+    def code(self) -> str:
+        own = [module.source for path, module in self.sources.own.found.items() if path != self.script.path]
+        first = self.script.whole if self.script.notebook else self.script.source
+        return b"\n".join([first, *own]).decode(errors="replace")
+
+    def guest_files(self) -> dict[str, bytes]:
+        """The package `quorate` as a job has it, if the script needs it."""
+        if not (self.script.function or any(module.name == "quorate" for module in self.sources.imported)):
+            return {}
+        names = "*.py" if self.script.function else "__init__.py"
+        return {f"quorate/{path.name}": path.read_bytes() for path in Path(guest.__file__).parent.glob(names)}
+
+    def report(self, problems: Sequence[ScriptFault], note: Callable[[str], None]) -> None:
+        report_faults([_told(problem, self.script) for problem in problems], note)
+
+
 def script_at(named: Named) -> Script:
     path, source = placed(named)
     content = content_of(source, "program", INPUT_BYTES_MAX)
@@ -75,19 +102,25 @@ def script_at(named: Named) -> Script:
 def packed_script(script: Script, runtime: str, sent: Sequence[str], note: Callable[[str], None]) -> PackedScript:
     """`runtime` is a name, or empty for any. `sent` has the paths of the job's other files. Raises BadScript or
     MissingPackage."""
-    runtimes = [runtime_named(runtime)] if runtime else list(published())
+    return packed_for(read_script(script, sent, note), runtime, note)
+
+
+def read_script(script: Script, sent: Sequence[str], note: Callable[[str], None]) -> ReadScript:
     whole = script.whole or script.source
     importer = Importer(script.path, whole, None if script.is_alone else script.folder, bool(script.function))
     sources = _sources_of(script, importer, sent, note)
     importer = importer._replace(own=frozenset(sources.own.tops))
-    runtimes = _new_enough(runtimes, sources.own.needs, script.path)
     own = {name for path in sent if path.endswith(".py") for name in path[:-3].split("/")}
     own |= set() if script.is_alone else {"multiprocessing"}  # the starter has it
-    foreign = [module for module in sources.imported if module.name not in own]
+    return ReadScript(script, importer, sources, [module for module in sources.imported if module.name not in own])
+
+
+def packed_for(read: ReadScript, runtime: str, note: Callable[[str], None]) -> PackedScript:
+    """For the runtimes in WebAssembly."""
+    script, importer, sources, foreign = read
+    runtimes = _new_enough([runtime_named(runtime)] if runtime else list(published()), sources.own.needs, script.path)
     packages, runtimes, refused = packages_for(importer, foreign, runtimes, note)
-    if script.function or any(module.name == "quorate" for module in sources.imported):
-        names = "*.py" if script.function else "__init__.py"
-        packages |= {f"quorate/{path.name}": path.read_bytes() for path in Path(guest.__file__).parent.glob(names)}
+    packages |= read.guest_files()
     brought = {path.partition("/")[0].removesuffix(".py") for path in packages}
     # The lists of the runtimes have only public modules.
     needed = [module for module in foreign if module.name not in brought and not module.name.startswith("_")]
@@ -95,7 +128,7 @@ def packed_script(script: Script, runtime: str, sent: Sequence[str], note: Calla
     worst = {name: sorted((each.reach for each in found if each.reach), reverse=True) for name, found in lacks.items()}
     best = [each for each in reversed(runtimes) if worst[each.name] == min(worst.values())]
     missing = [refused.get(module.name) or _missing(module, best[0].name, script) for module in lacks[best[0].name]]
-    report_faults([_told(problem, script) for problem in (*missing, *sources.problems)], note)
+    read.report([*missing, *sources.problems], note)
     files = sources.files | {PACKAGES + path: content for path, content in packages.items()}
     return PackedScript(files, best, sources.own)
 
@@ -124,12 +157,23 @@ class ScriptSources:
         for name, place, reach, _ in self.own.foreign:
             if not (script.notebook and script.notebook.provides(name)):
                 self.imported.append(ImportedModule(name.partition(".")[0], place, min(reach, most)))
-        self.problems: list[ScriptFault] = []
+        self._sent, self._is_newer, self._is_alone = sent, is_newer, script.is_alone
+
+    @cached_property
+    def problems(self) -> list[ScriptFault]:
+        """Those in WebAssembly."""
+        return self.problems_of(is_native=False)
+
+    def problems_of(self, *, is_native: bool) -> list[ScriptFault]:
+        problems: list[ScriptFault] = []
         for _, _, reach, file in self.own.found.values():
             if isinstance(file, BadScript):
-                self.problems.append(ScriptFault(min(reach, Reach.PERHAPS) if is_newer else reach, file))
+                problems.append(ScriptFault(min(reach, Reach.PERHAPS) if self._is_newer else reach, file))
+            elif is_native:
+                problems += native_problems_in(file, reach)
             else:
-                self.problems += problems_in(file, reach, sent, script.is_alone)
+                problems += problems_in(file, reach, self._sent, self._is_alone)
+        return problems
 
 
 def own_modules(script: Script) -> OwnModules:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from typing import Any
 
 import msgspec
 from packaging.requirements import Requirement
@@ -16,17 +17,27 @@ _BLOCK = re.compile(r"(?m)^# /// script\n((?:#(?: .*)?\n)*?)# ///$")
 class _Block(msgspec.Struct, rename="kebab"):
     dependencies: list[str] = []
     requires_python: str = ""
+    tool: dict[str, Any] = {}
 
 
 def declared(path: str, source: bytes) -> tuple[list[Requirement], SpecifierSet]:
     """The packages and the versions of Python that the block asks for."""
+    return _read(path, source)[:2]
+
+
+def uv_table(path: str, source: bytes) -> Any:
+    """The block's [tool.uv], unchecked."""
+    return _read(path, source)[2]
+
+
+def _read(path: str, source: bytes) -> tuple[list[Requirement], SpecifierSet, Any]:
     blocks = _BLOCK.findall(source.decode("utf-8-sig", "replace").replace("\r\n", "\n"))
     fix = 'write the lines `# /// script`, `# dependencies = ["NAME"]` and `# ///`, once'
     if len(blocks) != 1:
         raise BadScript(f"{len(blocks)} complete `# /// script` blocks", field=path, limit="1", fix=fix)
     try:
         block = msgspec.toml.decode(re.sub(r"(?m)^# ?", "", blocks[0]), type=_Block)
-        return list(map(Requirement, block.dependencies)), SpecifierSet(block.requires_python)
+        return list(map(Requirement, block.dependencies)), SpecifierSet(block.requires_python), block.tool.get("uv", {})
     except (msgspec.MsgspecError, ValueError) as fault:
         reason = str(fault).partition("\n")[0]
         raise BadScript(f"its `# /// script` block is wrong: {reason}", field=path, fix=fix) from None

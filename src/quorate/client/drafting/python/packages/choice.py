@@ -49,7 +49,7 @@ def packages_for(
     foreign = [one for name, one in strongest.items() if _is_foreign(name)]
     project = nearest_project(script.folder) if script.folder and not script.has_block else None
     chosen = ChosenPackages({}, runtimes, {})
-    if script.has_block or any(_may_be_found(one, script) for one in foreign if _is_in_none(one.name, runtimes)):
+    if script.has_block or any(may_be_found(one, script) for one in foreign if _is_in_none(one.name, runtimes)):
         from quorate.client.drafting.python.packages.gathering import PackageGathering  # slow to import
 
         gathering = PackageGathering(script, project, runtimes)
@@ -62,7 +62,7 @@ def packages_for(
         gathering.report(note)
         chosen = ChosenPackages(gathering.files(), gathering.runtimes, refused)
     if "importlib" in strongest:
-        chosen.files.update(_own_metadata(script, project))
+        chosen.files.update(own_metadata(script, project))
     if project:
         possible = _having_most(foreign, chosen.runtimes, {path.partition("/")[0] for path in chosen.files})
         chosen = chosen._replace(runtimes=_by_python(project, chosen.runtimes, possible, note))
@@ -76,7 +76,7 @@ def editable_places(script: Importer, modules: Iterable[str]) -> list[Path]:
     return list(own_places(sorted(unknown), script.environments())) if unknown else []
 
 
-def _own_metadata(script: Importer, project: Project | None) -> dict[str, bytes]:
+def own_metadata(script: Importer, project: Project | None) -> dict[str, bytes]:
     """An installed project often asks `importlib.metadata` for its own version."""
     names = {*map(normalised, script.own), *([project.name] if project and project.name else [])}
     files = {}
@@ -89,7 +89,7 @@ def _own_metadata(script: Importer, project: Project | None) -> dict[str, bytes]
     return files
 
 
-def _may_be_found(one: ImportedModule, script: Importer) -> bool:
+def may_be_found(one: ImportedModule, script: Importer) -> bool:
     """Nothing is fetched for an import that may fail."""
     return bool(script.folder and (one.reach or any(each.place_of(one.name) for each in script.environments()[:1])))
 

@@ -61,9 +61,7 @@ class PackageGathering:
     def report(self, note: Callable[[str], None]) -> None:
         """Says what is taken from this machine, and where the runtime's version of a package is not as asked."""
         if taken := [package for package in self._packages.values() if package.origin]:
-            more = f" and {len(taken) - NAMES_MAX} more" if taken[NAMES_MAX:] else ""
-            origins = " and ".join(dict.fromkeys(_short(package.origin) for package in taken))
-            note(f"taking {', '.join(map(str, taken[:NAMES_MAX]))}{more} from {origins}")
+            note(taken_line(taken))
         has = self.runtimes[0].packages
         needs = [(each, need) for each in taken for need in each.needs_in(self.runtimes[0]) if name_of(need) in has]
         for each, need in [(each, need) for each, need in needs if not allows(need, has[name_of(need)])][:1]:
@@ -228,7 +226,7 @@ class PackageGathering:
                 if runtime is self.runtimes[-1]:
                     raise
             else:
-                _require_room(self._packages | found)
+                require_room(self._packages | found)
                 larger = [
                     one for one in self.runtimes[place + 1 :] if also_fit([wanting, *found.values()], runtime, one)
                 ]
@@ -244,12 +242,20 @@ class PackageGathering:
         return None
 
 
+def taken_line(packages: Iterable[Package]) -> str:
+    """Names those that are taken from the user's Pythons. It is empty if none is."""
+    taken = [package for package in packages if package.origin]
+    more = f" and {len(taken) - NAMES_MAX} more" if taken[NAMES_MAX:] else ""
+    origins = " and ".join(dict.fromkeys(_short(package.origin) for package in taken))
+    return f"taking {', '.join(map(str, taken[:NAMES_MAX]))}{more} from {origins}" if taken else ""
+
+
 def _excluded(pythons: SpecifierSet, runtime: PublishedRuntime, why: str) -> MissingPackage:
     what = f"{pythons} excludes the runtime {runtime.title}, but {why}"
     return MissingPackage(what, field="requires-python", fix=f"allow {runtime.runtime.version}")
 
 
-def _require_room(packages: dict[str, Package]) -> None:
+def require_room(packages: dict[str, Package]) -> None:
     for measure, most, unit in ((sum, INPUT_BYTES_MAX, "bytes"), (len, FILES_MAX, "files")):
         amounts = {str(package): measure(list(package.sizes.values())) for package in packages.values()}
         if sum(amounts.values()) > most:

@@ -26,8 +26,11 @@ COMPILED = frozenset(
     | {"scikit-learn", "scipy", "statsmodels"}
 )
 """The larger runtime has these. Asking pip in vain for the smaller one would cost seconds."""
+LOCK_FILES = ("pylock.toml", "uv.lock", "poetry.lock")
 _NAME = re.compile(r"[A-Za-z0-9][\w.-]*(?=\s*($|[\[(<>=!~;@]))")
 _INCLUDE = re.compile(r"(-r|-c|--requirement|--constraint)[\s=]*(.+)")
+_SOURCE = re.compile(r"(-i|-f|--(?:extra-)?index-url|--find-links|--trusted-host|--no-index)[\s=]*(.*)")
+_WHEEL = re.compile(r"((?:[^@]*/|\w+://\S*/)?([\w.]+)-[^/\s]+\.whl(?:#\S*)?)(\[.*\])?\s*(;.*)?")
 
 
 def normalised(name: str) -> str:
@@ -52,14 +55,15 @@ def nearest_project(folder: Path) -> Project | None:
         for name, read in (("pyproject.toml", project.read_pyproject), ("requirements.txt", project.read_requirements)):
             if os.path.isfile(each / name):
                 read(each / name)
-        if project.lines or project.name or project.faults:
+        is_locked = any(os.path.isfile(each / name) for name in LOCK_FILES)
+        if project.lines or project.name or project.faults or is_locked:
             return project
     return None
 
 
 class Project:
     """`lines` has the requirements of each package by its normalised name, and `places` the name of their file.
-    `faults` has each file and line that cannot be read, with the reason."""
+    `faults` has each file and line that cannot be read, with the reason. `options` name indexes, as --NAME=VALUE."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -67,12 +71,15 @@ class Project:
         self.lines: dict[str, list[str]] = {}
         self.places: dict[str, str] = {}
         self.faults: list[tuple[Path, str]] = []
-        self._constraints: dict[str, list[str]] = {}
+        self.constraints: dict[str, list[str]] = {}
+        self.hashes: dict[str, str] = {}
+        self.options: list[str] = []
+        self.uv_table: Any = {}
         self._read: set[str] = set()
 
     def bound_lines(self, name: str) -> list[str]:
         """All that limits the version of a package, also if only another package needs it."""
-        return [*self.lines.get(name, ()), *self._constraints.get(name, ()), *self._pins.get(name, ())]
+        return [*self.lines.get(name, ()), *self.constraints.get(name, ()), *self._pins.get(name, ())]
 
     def bounds(self, name: str) -> list[Requirement]:
         from packaging.requirements import InvalidRequirement, Requirement
@@ -89,15 +96,17 @@ class Project:
         several Pythons, gets no pin."""
         versions: dict[str, list[str]] = {}
         for path in [self.folder / name for name in ("uv.lock", "poetry.lock") if (self.folder / name).is_file()][:1]:
-            for name, version in re.findall(r'\[\[package]]\nname = "(.+)"\nversion = "(.+)"', self._text(path)):
+            for name, version in re.findall(r'\[\[package]]\nname = "(.+)"\nversion = "(.+)"', self.text(path)):
                 versions.setdefault(normalised(name), []).append(f"{name}=={version}")
         return {name: lines for name, lines in versions.items() if len(lines) == 1}
 
     def read_pyproject(self, path: Path) -> None:
         try:
-            tables = tomllib.loads(self._text(path))
+            tables = tomllib.loads(self.text(path))
             project, poetry = tables.get("project", {}), tables.get("tool", {}).get("poetry", {})
             self.name = normalised(project.get("name") or poetry.get("name") or "")
+            self.uv_table = tables.get("tool", {}).get("uv", {})
+            self.options += [f"--index={one['url']}" for one in poetry.get("source", ()) if "url" in one]
             listed = dict(poetry.get("dependencies", {}))
             self.pythons = str(project.get("requires-python") or _poetry_bounds(listed.pop("python", "*")))
             for line in project.get("dependencies") or [_poetry_line(*entry) for entry in listed.items()]:
@@ -117,15 +126,26 @@ class Project:
         if os.path.realpath(path) in self._read:
             return
         self._read.add(os.path.realpath(path))
-        for whole in self._text(path).replace("\\\n", " ").splitlines():
+        for whole in self.text(path).replace("\\\n", " ").splitlines():
             line = re.sub(r"(^|\s)#.*|\s--(hash|config-settings|global-option)\b.*", "", whole).strip()
             if included := _INCLUDE.fullmatch(line):
                 limits = only_limits or included[1] in ("-c", "--constraint")
                 self.read_requirements(path.parent / included[2].strip("\"'"), only_limits=limits)
             elif egg := re.search(r"(\S+)#egg=([\w.-]+)", line):
                 self._add(f"{egg[2]} @ {egg[1]}", path, self.lines)
+            elif source := _SOURCE.fullmatch(line):
+                name = {"-i": "--index-url", "-f": "--find-links"}.get(source[1], source[1])
+                value = os.path.expandvars(source[2].strip("\"'"))
+                is_folder = name == "--find-links" and "://" not in value
+                self.options.append(f"{name}={path.parent / value if is_folder else value}")
+            elif wheel := _WHEEL.fullmatch(line):
+                address = wheel[1] if ":" in wheel[1] else (self.folder / wheel[1]).absolute().as_uri()
+                line = f"{wheel[2]}{wheel[3] or ''} @ {address} {wheel[4] or ''}"
+                self._add(line, path, self.lines)
             elif line and not line.startswith(("-", ".", "/")):  # an option, or a folder of the user
-                self._add(line, path, self._constraints if only_limits else self.lines)
+                self._add(line, path, self.constraints if only_limits else self.lines)
+            if "--hash" in whole and (named := _NAME.match(line)):
+                self.hashes[normalised(named[0])] = self.hashes.get(normalised(named[0]), "") + whole
 
     def _add(self, line: str, path: Path, lines: dict[str, list[str]], *, is_optional: bool = False) -> None:
         named = _NAME.match(line.strip())
@@ -135,7 +155,7 @@ class Project:
             lines.setdefault(normalised(named[0]), []).append(line.strip())
             self.places.setdefault(normalised(named[0]), path.name)
 
-    def _text(self, path: Path) -> str:
+    def text(self, path: Path) -> str:
         """PowerShell writes UTF-16 for `pip freeze > requirements.txt`."""
         try:
             if not path.is_file():

@@ -57,7 +57,7 @@ class Index:
             except (OSError, subprocess.TimeoutExpired) as fault:
                 what = f"{name} could not be fetched: {fault}"
                 raise WorldError(what, field="dependencies", fix="try again") from None
-            self._answers[folder] = _package_in(answer) if isinstance(answer, Path) else answer
+            self._answers[folder] = package_in(answer) if isinstance(answer, Path) else answer
         return self._answers[folder]
 
     def _kept(self, folder: Path) -> Path | NoWheel | None:
@@ -98,7 +98,7 @@ def _opened(wheel: Path) -> Iterator[zipfile.ZipFile]:
         raise MissingPackage(f"{wheel.name} is damaged: {fault}", field="dependencies", fix=f"remove {wheel}") from None
 
 
-def _package_in(wheel: Path) -> Package:
+def package_in(wheel: Path) -> Package:
     with _opened(wheel) as archive:
         entries = _placed(archive)
         (about,) = (entry for path, entry in entries.items() if re.fullmatch(r"[^/]+\.dist-info/METADATA", path))

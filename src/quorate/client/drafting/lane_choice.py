@@ -1,0 +1,230 @@
+"""Chooses the lane of a script, for a network or for this machine, and packs its draft for that lane.
+
+A script that prefers native gets it if its options allow that, enough operators offer it, and its wheels can be locked.
+Otherwise it runs in WebAssembly, and a note says why. Any other script runs natively only if WebAssembly cannot run it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import replace
+from typing import NamedTuple
+
+import msgspec
+
+from quorate.client.draft import Draft
+from quorate.client.drafting.defaults import enough_operators, wheels_ms
+from quorate.client.elements import packed, with_workspace
+from quorate.client.lanes import Choices, Packing, ScriptLane, ScriptLanes
+from quorate.errors import BadScript, ContradictoryOptions, MissingPackage, QuorateError, UserError, WorldError
+from quorate.execute.native import machine
+from quorate.execute.native.program import lock_of
+from quorate.execute.runtimes.published import published, runtime_of
+from quorate.execute.sandbox.command import LAYERS
+from quorate.model.buying import STOPPABLE
+from quorate.model.codec import decode
+from quorate.model.program import GIVEN
+from quorate.model.units import ROUNDS_MAX, Millis
+from quorate.model.workspace import RunInput
+from quorate.verify.methods import method_of
+
+ADD_IT = "fix: on each provider, quorate runtime add native"
+
+
+class LanePlace(NamedTuple):
+    """Where a job may run. `operators` gives those that offer a draft's program, and a job needs so many `places`.
+    `prepare` gets the native lane ready if that is the user's to do, and returns why it cannot be had, with the fix."""
+
+    operators: Callable[[Draft], Awaitable[set[str]]]
+    prepare: Callable[[], Awaitable[str]]
+    places: int = 1
+
+
+class LaneChoice:
+    """`why_not` says why a script that prefers native does not get it."""
+
+    def __init__(self, draft: Draft, lanes: ScriptLanes, place: LanePlace) -> None:
+        self._draft = draft
+        self._lanes = lanes
+        self._place = place
+        self._offers: dict[tuple[bytes, str], set[str]] = {}
+        self.why_not = ""
+
+    async def packing(self) -> Packing:
+        """Raises a UserError or a WorldError if no lane can run the script."""
+        lanes = self._lanes
+        if lanes.forced_by:
+            return await self._forced()
+        if hindrance := _hindrance(self._draft):
+            return await self._webassembly_only("{1}; fix: leave out --{0}".format(*hindrance))
+        if lanes.is_anonymous:
+            why = (
+                "the list of its wheels would be public, and could identify you; fix: accept that with --runtime native"
+            )
+            return await self._webassembly_only(why)
+        if not lanes.prefers_native or not (self._draft.private or self._draft.resources.cpu_cores > 1):
+            self.why_not = "only there can a jury judge a public job; fix: do without one, with --runtime native"
+            with suppress(UserError, WorldError):
+                if await self._count((packing := await _pack(lanes.webassembly)).choices):
+                    return packing
+        if lack := await self._place.prepare():
+            return await self._webassembly_only(lack)
+        return await self._by_offers()
+
+    def chosen(self, packing: Packing) -> Draft:
+        """Also tells the user what there is to know."""
+        runtime = runtime_of(packing.choices[0][0].digest)
+        if runtime and self._lanes.prefers_native:
+            one_core = " on one core" * (self._draft.resources.cpu_cores > 1)
+            self._lanes.note(f"it runs in WebAssembly{one_core}, not natively: {self.why_not}")
+        for line in packing.notes:
+            self._lanes.note(line)
+        return packed_draft(self._draft, packing, is_chosen=True)
+
+    async def _forced(self) -> Packing:
+        if hindrance := _hindrance(self._draft):
+            said = f"given with {self._lanes.forced_by}, but {hindrance[1]}"
+            raise ContradictoryOptions(said, field=hindrance[0], fix="give one of them")
+        if lack := await self._place.prepare():
+            what, _, fix = lack.partition("; fix: ")
+            raise ContradictoryOptions(f"native cannot run here: {what}", field="runtime", fix=fix or "leave it out")
+        return await _pack(self._lanes.native)
+
+    async def _by_offers(self) -> Packing:
+        """The rule is that of `best_offered`."""
+        lanes = self._lanes
+        await asyncio.gather(*(self._count((one,)) for one in (*lanes.native.probes, *lanes.webassembly.probes)))
+        native = await self._count(lanes.native.probes)
+        everyone = len(set[str]().union(*self._offers.values()))
+        self.why_not = f"{f'only {native} of {everyone} operators offer' if native else 'no provider offers'} native"
+        self.why_not += f"; {ADD_IT}"
+        if everyone and not native:
+            return await self._webassembly_only(self.why_not)
+        if native < enough_operators(self._place.places, everyone):
+            with suppress(UserError, WorldError):
+                packing = await _pack(lanes.webassembly)
+                if not native or await self._count(packing.choices) > native:
+                    return packing
+        try:
+            return await _pack(lanes.native)
+        except (MissingPackage, BadScript, WorldError) as fault:
+            self.why_not = str(fault)
+            with suppress(UserError, WorldError):
+                if await self._count((packing := await _pack(lanes.webassembly)).choices):
+                    return packing
+            raise
+
+    async def _webassembly_only(self, why_not: str) -> Packing:
+        self.why_not = why_not
+        try:
+            return await _pack(self._lanes.webassembly)
+        except (MissingPackage, BadScript) as fault:
+            try:
+                native = await _pack(self._lanes.native)
+            except (UserError, WorldError):
+                raise fault from None
+            raise _needs_native(fault, native, why_not) from None
+
+    async def _count(self, choices: Choices) -> int:
+        """The most operators that offer one of these."""
+        counts = [0]
+        for variant in replace(self._draft, choices=choices).variants:
+            key = (variant.program.digest, variant.program.entry)
+            if key not in self._offers:
+                self._offers[key] = await self._place.operators(replace(variant, choices=()))
+            counts.append(len(self._offers[key]))
+            if counts[-1] >= self._place.places:
+                break
+        return max(counts)
+
+
+def open_lanes(draft: Draft) -> ScriptLanes | None:
+    return draft.lanes if draft.lanes and not draft.lanes.is_chosen else None
+
+
+def first_packed(draft: Draft) -> Draft:
+    """A new draft is packed at once if its lane is all but sure."""
+    if draft.lanes and draft.lanes.forced_by:
+        return packed_draft(draft, draft.lanes.native.pack())
+    if draft.lanes and not draft.lanes.prefers_native:
+        with suppress(UserError):  # native may run it
+            return packed_draft(draft, draft.lanes.webassembly.pack())
+    return draft
+
+
+def in_webassembly(draft: Draft) -> Draft:
+    """For a use that no native script has. One that the user has forced stays as it is, and is refused later."""
+    lanes = open_lanes(draft)
+    return packed_draft(draft, lanes.webassembly.pack(), is_chosen=True) if lanes and not lanes.forced_by else draft
+
+
+def packed_draft(draft: Draft, packing: Packing, *, is_chosen: bool = False) -> Draft:
+    """The draft with `packing` in place of the one that it had. Raises TooLarge."""
+    assert draft.lanes is not None
+    assert draft.origin is not None
+    before, lanes = draft.lanes.packing, draft.lanes._replace(packing=packing, is_chosen=is_chosen)
+    if packing is before:
+        return replace(draft, lanes=lanes)
+    given = decode(draft.input, RunInput)
+    dropped = {file.path for file in (*before.files, *packing.files)}
+    files = [*(file for file in given.workspace.files if file.path not in dropped), *packing.files]
+    workspace = msgspec.structs.replace(given.workspace, files=tuple(sorted(files, key=lambda file: file.path)))
+    more_ms = 0 if lanes.has_named_clock else wheels_ms(*packing.choices[0]) - wheels_ms(draft.program, draft.module)
+    return replace(
+        draft,
+        lanes=lanes,
+        choices=packing.choices,
+        dependencies=packing.dependencies,
+        input=with_workspace(packed(draft.private, given.inputs), workspace, given.arguments),
+        origin=msgspec.structs.replace(draft.origin, job=packing.job, packages=packing.packages),
+        timeouts=msgspec.structs.replace(draft.timeouts, transfer_ms=Millis(draft.timeouts.transfer_ms + more_ms)),
+        expires_in_ms=Millis(draft.expires_in_ms + ROUNDS_MAX * more_ms),
+    ).variants[0]
+
+
+async def prepare_machine(note: Callable[[str], None]) -> str:
+    """Installs the root at its first need. Returns why this machine cannot run the lane, with the fix."""
+    from quorate.client.packages import from_peers
+    from quorate.execute.native.install import install_root
+    from quorate.execute.native.store import NativeStore
+
+    if lack := machine.lack():
+        return lack
+    try:
+        await install_root(NativeStore(), note, from_peers)
+    except (UserError, WorldError) as fault:
+        return str(fault)
+    return ""
+
+
+async def _pack(lane: ScriptLane) -> Packing:
+    return await asyncio.to_thread(lane.pack)
+
+
+def _hindrance(draft: Draft) -> tuple[str, str] | None:
+    """The first option that a native script cannot honour, and why."""
+    for option, is_given, why in (
+        ("privacy", draft.tier.enclave, "cannot run in an enclave"),
+        ("metadata", draft.tier.step_ms, "shows its wheels and its time, so it cannot be padded"),
+        ("buy", draft.buy and draft.buy.hold == STOPPABLE, "cannot save its work for a stop"),
+        ("resume", draft.continues, "cannot go on from a save"),
+        ("proof", method_of(draft.proof).is_checked_by_owner, "is not run again for a spot check"),
+        ("fuel", "fuel" not in draft.left_open, "counts time (--run-seconds), not instructions"),
+        ("without", set(GIVEN) - set(draft.program.given), "cannot be denied clock, environment, files or random"),
+        ("jail_layers_min", set(draft.demands.jail_layers_min) - set(LAYERS), "has other walls"),
+    ):
+        if is_given:
+            return option, f"a native script {why}"
+    return None
+
+
+def _needs_native(fault: QuorateError, native: Packing, why_not: str) -> QuorateError:
+    why, _, fix = why_not.partition("; fix: ")
+    what = fault.message
+    wheels = [wheel for wheel in lock_of(native.choices[0][1]).wheels if wheel.package not in published()[-1].packages]
+    compiled = [wheel.package for wheel in wheels if not wheel.file_name.endswith("-any.whl")]
+    if isinstance(fault, MissingPackage) and compiled:
+        what = f"{next((name for name in native.named if name in compiled), compiled[0])} is compiled"
+    return type(fault)(f"{what}; it needs the runtime native, but {why}", field=fault.field, fix=fix or fault.fix)

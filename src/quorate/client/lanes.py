@@ -1,0 +1,48 @@
+"""A script can run in two lanes: natively, or in WebAssembly. They need other programs, packages and starters, and only
+the place of the run shows which is right. So a draft can pack both. `drafting/lane_choice.py` chooses."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import NamedTuple
+
+from quorate.client.job_paths import JobFolders
+from quorate.model.program import Program
+from quorate.model.workspace import RunFile
+
+Choices = tuple[tuple[Program, bytes], ...]
+
+
+class Packing(NamedTuple):
+    """What a lane adds to the user's files. `notes` are told only if it is chosen. A native one has the version of each
+    of its `packages`; the script has `named` some of them itself."""
+
+    choices: Choices
+    files: tuple[RunFile, ...] = ()
+    dependencies: tuple[bytes, ...] = ()
+    job: JobFolders = JobFolders()
+    notes: tuple[str, ...] = ()
+    packages: Mapping[str, str] | None = None
+    named: tuple[str, ...] = ()
+
+
+class ScriptLane(NamedTuple):
+    """`pack` may ask an index, and raises if the lane cannot run the script. `probes` are programs that the same
+    providers offer, and that cost nothing to make."""
+
+    pack: Callable[[], Packing]
+    probes: Choices
+
+
+class ScriptLanes(NamedTuple):
+    """`forced_by` names the option that allows only native. `packing` is what the draft holds now."""
+
+    native: ScriptLane
+    webassembly: ScriptLane
+    note: Callable[[str], None]
+    prefers_native: bool
+    forced_by: str = ""
+    is_anonymous: bool = False
+    has_named_clock: bool = False
+    packing: Packing = Packing(())
+    is_chosen: bool = False
