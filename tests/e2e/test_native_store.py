@@ -22,6 +22,8 @@ from quorate.execute.sandbox.wardens import Wardens
 from quorate.model.native import WheelLock
 from quorate.model.units import MIB
 
+ROOT_TREE = "7e7d8af390f5a23993091d2d8f28d03b702d4097cd9fe98ac524c03ae140bc7d"
+"""If it changes while `root_digest()` stays, raise RECIPE in execute/native/root.py."""
 LINK = zipfile.ZipInfo("link")
 LINK.external_attr = (stat.S_IFLNK | 0o777) << 16
 
@@ -72,9 +74,10 @@ async def printed(store, wardens, lock, source) -> list[str]:
 
 async def test_the_root_has_what_wheels_and_scripts_assume(store, wardens):
     source = """if True:
-        import ctypes, os, sqlite3, ssl, sysconfig, tkinter, zoneinfo
+        import ctypes.util, os, sqlite3, ssl, sysconfig, tkinter, zoneinfo
         for name in "GL.1 glib-2.0.0 gthread-2.0.0 X11.6 Xext.6 Xrender.1 SM.6 xcb.1 stdc++.6 gomp.1 z.1".split():
             ctypes.CDLL("lib%s.so.%s" % tuple(name.rsplit(".", 1)))
+        assert ctypes.util.find_library("m")
         os.system("TZ=Asia/Tokyo date -d @0 +%H | grep 9 | sed s/0/at/")
         print(zoneinfo.ZoneInfo("Asia/Tokyo"), sysconfig.get_config_var("LIBDIR"))"""
     assert await printed(store, wardens, WheelLock(()), source) == ["at9", "Asia/Tokyo", "/usr/lib"]
@@ -180,7 +183,7 @@ def test_the_command_mends_a_root_from_a_folder_to_equal_bytes_whatever_the_umas
     (store.root / "usr/lib/python3.13/this.py").unlink()
     assert runtime("list")["runtimes"][-1]["state"] == "only for you"
     assert runtime("add", "native", "--from", STORE.folder)["state"] == "ready"
-    assert tree_digest(store.root / "usr") == tree_digest(STORE.root / "usr")
+    assert tree_digest(store.root / "usr") == ROOT_TREE
     assert not index.downloads
     assert runtime("remove", "native")["removed"]
     assert not os.listdir(store.folder)

@@ -11,23 +11,22 @@ import zipfile
 from collections.abc import Callable
 from pathlib import Path
 
-from quorate.errors import UnsupportedMachine
+from quorate.errors import UnreadableFile, UnsupportedMachine
 from quorate.execute.native import layout, machine
 from quorate.execute.native.root import PYTHON_VERSION, root_packages, tool_wheels
 from quorate.execute.native.store import NativeStore
 from quorate.execute.native.trees import PLAIN, TOOLS, TREE, link_trees, normalise, prepare
 from quorate.execute.packages.cache import CacheRecord, for_each, in_thread
-from quorate.execute.packages.files import Elsewhere, Package, PackageFiles, entry_name
+from quorate.execute.packages.files import PackageFiles, PackageSource, PinnedPackage, entry_name
 from quorate.execute.runtimes.published import published
 from quorate.execute.sandbox.wardens import Wardens
 from quorate.model.units import MIB
 
-Note = Callable[[str], None]
 ROOT_RECORD = CacheRecord(320 * MIB, is_permanent=True)
 CHECKSUM = "checksum"
 
 
-async def install_root(store: NativeStore, note: Note, elsewhere: Elsewhere | None = None) -> None:
+async def install_root(store: NativeStore, note: Callable[[str], None], elsewhere: PackageSource | None = None) -> None:
     """Does nothing if the root is there, and does not turn the lane on. Raises a WorldError."""
     _require_machine()
     with contextlib.ExitStack() as held, store.cache.typed_faults():
@@ -37,7 +36,9 @@ async def install_root(store: NativeStore, note: Note, elsewhere: Elsewhere | No
             await store.cache.make(store.root.name, held, functools.partial(_fill, store))
 
 
-async def add_native(store: NativeStore, note: Note, source: Path | None, elsewhere: Elsewhere | None = None) -> None:
+async def add_native(
+    store: NativeStore, note: Callable[[str], None], source: Path | None, elsewhere: PackageSource | None = None
+) -> None:
     """Installs or mends the root, tests it, and turns the lane on. `source` is a folder with the packages."""
     from quorate.execute.native.selftest import self_test
 
@@ -81,7 +82,7 @@ def tree_digest(*folders: Path) -> str:
     return digest.hexdigest()
 
 
-def _packages() -> list[Package]:
+def _packages() -> list[PinnedPackage]:
     return [*tool_wheels(), *root_packages()]
 
 
@@ -89,11 +90,17 @@ async def _copy_packages(store: NativeStore, source: Path) -> None:
     """The folder has the files under their own names, or is the store of another machine."""
     files = PackageFiles(store.folder, is_permanent=True)
     for package in _packages():
-        kept = PackageFiles(source).path(package.sha256)
-        await files.add(package, kept if os.path.exists(kept) else source / package.file_name)
+        places = (PackageFiles(source).path(package.sha256), source / package.file_name)
+        found = next(filter(os.path.exists, places), None)
+        if found is None:
+            fix = "name a copy of the folder runtimes/native of a machine that has the runtime"
+            raise UnreadableFile(f"{source} lacks {package.file_name}", field="from", fix=fix)
+        await files.add(package, found)
 
 
-async def _download(store: NativeStore, note: Note, held: contextlib.ExitStack, elsewhere: Elsewhere | None) -> None:
+async def _download(
+    store: NativeStore, note: Callable[[str], None], held: contextlib.ExitStack, elsewhere: PackageSource | None
+) -> None:
     files = PackageFiles(store.folder, is_permanent=True)
     if size_bytes := sum(one.size_bytes for one in _packages() if not files.path(one.sha256).exists()):
         note(f"downloading Python {PYTHON_VERSION} and its system libraries ({max(1, size_bytes / 1e6):.0f} MB)")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import json
 import re
 import sys
@@ -19,18 +20,20 @@ else:
 PREFIX = b"/usr"
 SYSROOT = "x86_64-conda-linux-gnu/sysroot/"
 OF_GLIBC = re.compile(r"lib64/.*|usr/lib64/(gconv|locale/C\.utf8)/.*|usr/bin/(getconf|ldd|locale)")
-KEPT = re.compile(r"(bin|lib|libexec|ssl|share/zoneinfo)/.*|share/terminfo/./(dumb|xterm)|include/.*/pyconfig\.h")
+KEPT = re.compile(r"(bin|lib|libexec|ssl|share/zoneinfo)/.*|share/terminfo/../(dumb|xterm)|include/.*/pyconfig\.h")
 LEFT_OUT = re.compile(r"\.(a|o|pyc)$|/(pkgconfig|cmake|idlelib|ensurepip|turtledemo|demos)/")
-LINKS = {"lib64": "lib", "bin/sh": "bash"}
-"""This glibc looks for libraries in lib64 only."""
+LINKS = {"lib64": "lib", "bin/sh": "bash", "lib/libc.so": "libc.so.6", "lib/libm.so": "libm.so.6"}
+"""This glibc looks for libraries in lib64 only, and `ctypes.util.find_library` for names without a version."""
 
 
 def unpack(package: Path, target: Path) -> None:
     with zipfile.ZipFile(package) as archive:
-        info = {member.name: content for member, content in _members(archive, "info-")}
+        about = list(_members(archive, "info-"))
+        licences = [(member, content) for member, content in about if member.name.startswith("info/licenses/")]
+        info = {member.name: content for member, content in about}
         listed = {row["_path"]: row for row in json.loads(info["info/paths.json"])["paths"]}
         name = json.loads(info["info/index.json"])["name"]
-        for member, content in _members(archive, "pkg-"):
+        for member, content in itertools.chain(licences, _members(archive, "pkg-")):
             path = target / _place(member.name).replace("info/licenses", f"share/licenses/{name}")
             path.parent.mkdir(parents=True, exist_ok=True)
             path.unlink(missing_ok=True)

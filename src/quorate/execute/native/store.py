@@ -24,7 +24,7 @@ from quorate.execute.native.jailed import BLOCK_BYTES
 from quorate.execute.native.root import PYTHON_VERSION, root_digest
 from quorate.execute.native.trees import TREE, link_trees, prepare
 from quorate.execute.packages.cache import CacheRecord, FolderCache, for_each, in_thread
-from quorate.execute.packages.files import Elsewhere, PackageFiles
+from quorate.execute.packages.files import PackageFiles, PackageSource
 from quorate.execute.runtimes.shelf import RuntimeShelf
 from quorate.execute.sandbox.command import JailMount
 from quorate.execute.sandbox.wardens import Wardens
@@ -59,7 +59,7 @@ class NativeStore:
 
     @contextlib.asynccontextmanager
     async def environment(
-        self, lock: WheelLock, wardens: Wardens, elsewhere: Elsewhere | None = None
+        self, lock: WheelLock, wardens: Wardens, elsewhere: PackageSource | None = None
     ) -> AsyncIterator[tuple[JailMount, ...]]:
         """Fetches and prepares what is missing, and keeps it from eviction. Raises a UserError for a wheel that no
         provider would take, and a WorldError if this one cannot get it."""
@@ -75,7 +75,7 @@ class NativeStore:
             yield (JailMount(f"{name}/{TREE}", "/usr"),)
 
     async def _hold_wheels(
-        self, lock: WheelLock, held: contextlib.ExitStack, wardens: Wardens, elsewhere: Elsewhere | None
+        self, lock: WheelLock, held: contextlib.ExitStack, wardens: Wardens, elsewhere: PackageSource | None
     ) -> None:
         async def hold(group: list[Wheel]) -> None:
             with contextlib.ExitStack() as files:

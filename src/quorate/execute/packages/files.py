@@ -16,8 +16,8 @@ from quorate.execute.packages.cache import CacheRecord, FolderCache, in_thread
 from quorate.execute.packages.conda import CondaPackage
 from quorate.model.native import Wheel
 
-Package = Wheel | CondaPackage
-Elsewhere = Callable[[bytes, int, Path], Awaitable[bool]]
+PinnedPackage = Wheel | CondaPackage
+PackageSource = Callable[[bytes, int, Path], Awaitable[bool]]
 """Writes the file with this SHA-256 and size to the path. Returns False if it has none. It need not be trusted."""
 CONTENT, PUBLIC = "package", "public"
 DOWN_S = 60
@@ -48,7 +48,7 @@ class PackageFiles:
         """Whether the file came from an index, or belongs to a runtime."""
         return self.path(sha256).with_name(PUBLIC).exists()
 
-    async def add(self, package: Package, source: Path) -> None:
+    async def add(self, package: PinnedPackage, source: Path) -> None:
         """Keeps a copy of a local file. Raises a UserError if it is not that package."""
         await in_thread(lambda: check_file(package, source))
         with contextlib.ExitStack() as held:
@@ -58,25 +58,25 @@ class PackageFiles:
                     await in_thread(lambda: shutil.copyfile(source, draft / CONTENT))
                     await self._keep(package, draft / CONTENT, held, is_public=False)
 
-    async def fetch(self, package: Package, elsewhere: Elsewhere | None = None) -> Path:
+    async def fetch(self, package: PinnedPackage, elsewhere: PackageSource | None = None) -> Path:
         """Asks the cache, this machine's index, and then `elsewhere`. Raises a QuorateError that names the file."""
         with contextlib.ExitStack() as held:
             return await self.hold(package, held, elsewhere)
 
-    async def hold(self, package: Package, held: contextlib.ExitStack, elsewhere: Elsewhere | None) -> Path:
+    async def hold(self, package: PinnedPackage, held: contextlib.ExitStack, elsewhere: PackageSource | None) -> Path:
         """As `fetch`, and the file stays until `held` is closed."""
         before, after = (elsewhere, None) if self.is_index_down else (None, elsewhere)
         if not (await self._hold_intact(package, held) or await self._borrow(package, held, before)):
             fault = await self.download([package], held)
             if fault and not await self._borrow(package, held, after):
-                raise WorldError(f"{package.file_name} was not fetched: {fault}", fix=self._fix(package))
+                raise self._not_fetched(package, fault)
         path = self.path(package.sha256)
         if (size_bytes := path.stat().st_size) != package.size_bytes:
             message = f"{package.file_name} has {size_bytes:,} bytes, not {package.size_bytes:,}"
             raise InvalidField(message, field="wheels", fix="lock the packages again")
         return path
 
-    async def download(self, packages: Sequence[Package], held: contextlib.ExitStack) -> str:
+    async def download(self, packages: Sequence[PinnedPackage], held: contextlib.ExitStack) -> str:
         """One conda package, or wheels with one start of pip. Returns why that failed, or nothing."""
         async with self._cache.draft(hashlib.sha256(repr(packages).encode()).hexdigest()) as draft:
             missing = [one for one in packages if not self._cache.hold(entry_name(one.sha256), held)]
@@ -94,7 +94,9 @@ class PackageFiles:
             kept = [await self._keep(one, draft / one.file_name, held, is_public=True) for one in missing]
             return "" if all(kept) else "the download is cut off or altered, or has another name"
 
-    async def _borrow(self, package: Package, held: contextlib.ExitStack, elsewhere: Elsewhere | None) -> bool:
+    async def _borrow(
+        self, package: PinnedPackage, held: contextlib.ExitStack, elsewhere: PackageSource | None
+    ) -> bool:
         if elsewhere is None:
             return False
         # Nobody waits for this draft: a requester may stall, or may be a node that shares this cache.
@@ -103,7 +105,7 @@ class PackageFiles:
             has_come = await elsewhere(package.sha256, package.size_bytes, draft / CONTENT)
             return has_come and await self._keep(package, draft / CONTENT, held, is_public=False)
 
-    async def _hold_intact(self, package: Package, held: contextlib.ExitStack) -> bool:
+    async def _hold_intact(self, package: PinnedPackage, held: contextlib.ExitStack) -> bool:
         with self._cache.typed_faults():
             if not self._cache.hold(entry_name(package.sha256), held):
                 return False
@@ -112,7 +114,7 @@ class PackageFiles:
             self._cache.discard(entry_name(package.sha256))
             return False
 
-    async def _keep(self, package: Package, source: Path, held: contextlib.ExitStack, is_public: bool) -> bool:
+    async def _keep(self, package: PinnedPackage, source: Path, held: contextlib.ExitStack, is_public: bool) -> bool:
         async def fill(draft: Path) -> CacheRecord:
             source.rename(draft / CONTENT).chmod(0o644)
             if is_public or self._is_permanent:
@@ -124,18 +126,21 @@ class PackageFiles:
             await self._cache.make(entry_name(package.sha256), held, fill)
         return is_right
 
-    async def _reserve(self, draft: Path, size_bytes: int, package: Package) -> None:
+    async def _reserve(self, draft: Path, size_bytes: int, package: PinnedPackage) -> None:
         await self._cache.reserve(draft, CacheRecord(size_bytes, is_permanent=self._is_permanent), package.file_name)
 
-    def _fix(self, package: Package) -> str:
+    def _not_fetched(self, package: PinnedPackage, why: str) -> WorldError:
+        message = f"{package.file_name} was not fetched: {why}"
+        fix = "try again, lock the packages again, or let the operator check `pip config list`"
         if isinstance(package, CondaPackage):
-            return f"try again, name a mirror of conda-forge in {conda.MIRROR_VARIABLE}, or add --from FOLDER"
-        if self._is_permanent:
-            return f"try again, or run `{_by_hand(package)}` elsewhere and add --from FILE"
-        return "try again, lock the packages again, or let the operator check `pip config list`"
+            fix = f"try again, name a mirror of conda-forge in {conda.MIRROR_VARIABLE}, or add --from FOLDER"
+        elif self._is_permanent:
+            message = f"pip did not get {package.package} {package.version}: {why}"
+            fix = f"try again, or run `{_by_hand(package)}` elsewhere and add --from PATH"
+        return WorldError(message, field="runtime" if self._is_permanent else "", fix=fix)
 
 
-def check_file(package: Package, path: Path) -> None:
+def check_file(package: PinnedPackage, path: Path) -> None:
     """Raises UnreadableFile, or InvalidField unless the file is exactly that package."""
     fix = f"get it with: {_by_hand(package)}" if isinstance(package, Wheel) else "copy it again"
     try:

@@ -20,7 +20,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import DiskFull, UnsupportedMachine, WorldError
 from quorate.execute.engine import COMMAND, OUTPUT_BYTES_MAX, Limits, Task
 from quorate.execute.packages.cache import FolderCache
-from quorate.execute.packages.files import Elsewhere, PackageFiles, entry_name
+from quorate.execute.packages.files import PackageFiles, PackageSource, entry_name
 from quorate.execute.pool.compiler import CompileFailed, compile_module
 from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
@@ -70,7 +70,7 @@ class Installer:
         self._files = PackageFiles(shelf.packages_folder, is_permanent=True)
         self._wheel = Wheel(known.wheel.file_name, bytes.fromhex(known.wheel.sha256), known.wheel.size_bytes)
 
-    async def add(self, wheel: Path | None, free_memory_bytes: int, elsewhere: Elsewhere | None = None) -> None:
+    async def add(self, wheel: Path | None, free_memory_bytes: int, elsewhere: PackageSource | None = None) -> None:
         """Makes what is missing or damaged, and runs the self-test. Without `wheel`, the package is downloaded. It is
         kept for peers, and none of its Python code runs. Raises a UserError for a wrong file, and a WorldError."""
         if wheel is not None:
@@ -150,7 +150,7 @@ class Installer:
                 fix="make room, or name another folder in QUORATE_RUNTIMES",
             )
 
-    async def _archive(self, elsewhere: Elsewhere | None) -> zipfile.ZipFile:
+    async def _archive(self, elsewhere: PackageSource | None) -> zipfile.ZipFile:
         pin = self._known.wheel
         if not self._files.path(self._wheel.sha256).exists():
             self._note(f"downloading {pin.package} {pin.version} ({pin.size_bytes / 1e6:.0f} MB)")

@@ -87,7 +87,7 @@ def runtime_named(name: str) -> PublishedRuntime:
     for known in published():
         if known.name == name:
             return known
-    names = ", ".join(known.name for known in published())
+    names = ", ".join([*(known.name for known in published()), "native"])
     raise InvalidField(f"no runtime is called {name[:40]!r}", field="runtime", limit=names, fix="choose one of them")
 
 
