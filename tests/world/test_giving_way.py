@@ -62,7 +62,7 @@ def test_others_run_between_the_jobs_of_a_batch_and_it_still_begins_whole_or_not
         assert await world.customers[0].list() == ()
         assert not world.money.open
         (requester,) = world.nodes[0].node.roles
-        assert (requester._lending._needs, requester._lending._jobs) == ({}, {})
+        assert (requester.lending._needs, requester.lending._jobs) == ({}, {})
         assert not world.computers["sequencer"].node.pacing.gives_way
 
     monkeypatch.setattr(JobDesk, "_begin", failing)

@@ -301,6 +301,7 @@ ROWS = {
     **dict.fromkeys(("own_price", "set_price", "open_gateway"), not_here()),
     "confirm_clock": not_here(),
     "check_backup": not_here(name="one"),
+    "runtime_package": Row("owner", lambda scene: {"sha256": "00" * 32}, owner="UnknownBlob"),
     "restore": not_here(name="one")._replace(scope="owner"),
     **dict.fromkeys(("invitations", "drain", "resume"), plain("node:operate")),
 }

@@ -77,6 +77,17 @@ class Fetcher:
         came = await asyncio.gather(*(self._shared(digest, sources, in_order, waiter, absence_s) for digest in lacking))
         return tuple(digest for digest, here in zip(lacking, came, strict=True) if not here)
 
+    async def bring_into(
+        self, shelf: Downloads, digest: Digest, size_max: int, sources: Sequence[NodeId], others: Sequence[NodeId]
+    ) -> bool:
+        """As `bring`, for one file that is no blob. `shelf` takes it and checks its digest."""
+        download = _Download(self, shelf, digest, list(others))
+        download.join(sources, _Waiter(lambda: True, None, size_max), ABSENCE_S_MAX if sources else 0.0)
+        try:
+            return await download.run()
+        finally:
+            download.close()
+
     async def is_sent_by(self, digest: Digest, source: NodeId) -> bool:
         """Whether the source sends all bytes of a blob that is already here."""
         if (data := await self.shelf.get(digest)) is None:
@@ -106,7 +117,7 @@ class Fetcher:
         absence_s: float,
     ) -> bool:
         if digest not in self.under_way:
-            begun = _Download(self, digest, [peer for peer in others if peer not in sources])
+            begun = _Download(self, self.shelf, digest, [peer for peer in others if peer not in sources])
             self.under_way[digest] = begun, asyncio.ensure_future(self._run(digest, begun))
         download, task = self.under_way[digest]
         download.join(sources, waiter, absence_s)
@@ -147,8 +158,8 @@ class _Question(NamedTuple):
 class _Download:
     """One blob on its way. `_authors` sent what is on the disk; None stands for those of an earlier download."""
 
-    def __init__(self, fetcher: Fetcher, digest: Digest, others: list[NodeId]) -> None:
-        self._fetcher, self._shelf, self._ranges = fetcher, fetcher.shelf, fetcher.ranges
+    def __init__(self, fetcher: Fetcher, shelf: Downloads, digest: Digest, others: list[NodeId]) -> None:
+        self._fetcher, self._shelf, self._ranges = fetcher, shelf, fetcher.ranges
         self._digest = digest
         self._others = others
         self._now = asyncio.get_running_loop().time
@@ -227,7 +238,7 @@ class _Download:
     def _ask(self) -> None:
         """Nobody says how long a blob is. So the first range is asked for alone, and a short range is the last."""
         may_hurry = self._offset and not (self._fetcher.line or self._cap())
-        ahead = max(1, RANGES_AHEAD // len(self._fetcher.under_way)) if may_hurry else 1
+        ahead = max(1, RANGES_AHEAD // max(1, len(self._fetcher.under_way))) if may_hurry else 1
         holders = list(self._holders)[: 1 if self._one_at_a_time else None]
         holders.sort(key=lambda peer: self._ranges.took_s.get(peer, LATE_S))
         for offset in range(self._offset, self._offset + ahead * RANGE_BYTES, RANGE_BYTES):

@@ -60,6 +60,7 @@ from quorate.node.timers import Alarm, SteadyClock, TimerKey, Timers
 from quorate.node.transactions import Transactions, signed_first
 from quorate.node.turn import Turn, Work, attempted
 from quorate.node.voices import Voices
+from quorate.ports import BlobSource
 
 log = logging.getLogger("quorate.node")
 OneRole = TypeVar("OneRole", bound=Role)
@@ -99,6 +100,7 @@ class Shell:
         self.timers = Timers()
         self.policies = NodePolicies(ports.store)
         self.fetcher = Fetcher(self.ports.blobs, ports.transport, genesis.caps.blob_bytes)
+        self.package_sources: list[BlobSource] = []
         self.heard: dict[NodeId, Millis] = {}
         self.skewed: dict[NodeId, int] = {}
         self.clocks = PeerClocks(ports.clock)
@@ -524,4 +526,9 @@ class Shell:
 
         await self._restored.wait()  # a peer that hears no does not ask again
         found = await self.ports.blobs.read_range(digest, offset, size) if lends(digest) else None
-        return self.data.read_range(digest, offset, size, lends) if found is None else found
+        if found is None:
+            found = self.data.read_range(digest, offset, size, lends)
+        for source in self.package_sources:
+            if found is None:
+                found = await source(peer, digest, offset, size)
+        return found

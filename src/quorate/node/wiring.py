@@ -60,6 +60,7 @@ from quorate.node.bandwidth import bandwidth_of
 from quorate.node.config import BUCKET_KEY, NodeConfig, load_genesis
 from quorate.node.home import is_local
 from quorate.node.own_ports import Ports
+from quorate.node.packages import lend_runtime_package
 from quorate.node.releases import Releases
 from quorate.node.role import Role
 from quorate.node.roles.authority.role import AuthorityRole, Office
@@ -71,6 +72,7 @@ from quorate.node.roles.provider.prover import ProverProcesses
 from quorate.node.roles.provider.role import Provider
 from quorate.node.roles.provider.selftest import measured_offer
 from quorate.node.roles.requester.role import Requester
+from quorate.node.roles.requester.wheels import WheelRelay
 from quorate.node.roles.sequencer import Sequencer
 from quorate.node.shell import Shell
 from quorate.node.trust_folder import TrustFolder
@@ -97,6 +99,7 @@ def build(config: NodeConfig) -> Shell:
     node.policies.resolver = lambda at_ms: trusted.trust().resolver(at_ms)
     node.policies.of_person = trusted.of_person
     node.part(Releases)
+    node.package_sources.append(partial(lend_runtime_package, NativeStore().files))
     for role in config.roles:
         node.take(ROLES[role](config, node))
     return node
@@ -134,6 +137,7 @@ def _ports(config: NodeConfig, genesis: Genesis, identity: Identity) -> Ports:
 
 def _requester(config: NodeConfig, node: Shell) -> Requester:
     role = Requester(node, config.device_class, Path(config.home), config.region)
+    node.package_sources.append(WheelRelay(role, NativeStore().files).read_range)
     if config.runs_jobs and "provider" not in config.roles and tiers_of(config.device_class):
         role.here.duty = _duty(msgspec.structs.replace(config, sim_enclave=False), node)
     return role

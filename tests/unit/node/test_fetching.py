@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import hashlib
+import io
 from collections.abc import Callable
 from dataclasses import dataclass
 from random import Random
@@ -17,6 +19,7 @@ from tests.world.wire import Wire
 from quorate.adapters.blobs import MemoryBlobs
 from quorate.crypto.digests import blob_digest
 from quorate.model.units import Digest, NodeId
+from quorate.node import packages
 from quorate.node.fetching import ABSENCE_S_MAX, RANGE_BYTES, Allowance, Fetcher
 
 RANGES = 24
@@ -60,8 +63,8 @@ class End(NamedTuple):
     took_s: float
 
 
-def download(*holders: Holder, begun: bytes = b"", size_max: int | None = None) -> End:
-    """The first holder has announced the blob. `begun` is on the disk already."""
+def download(*holders: Holder, begun: bytes = b"", size_max: int | None = None, is_package: bool = False) -> End:
+    """The first holder has announced the blob, unless it `is_package`. `begun` is on the disk already."""
 
     async def ignore(sender: NodeId, message: bytes) -> None:
         pass
@@ -75,6 +78,11 @@ def download(*holders: Holder, begun: bytes = b"", size_max: int | None = None) 
         await (end := wire.end(own)).start(ignore, lambda peer, *wanted: shelf.read_range(*wanted))
         await shelf.append(digest, 0, begun)
         fetcher = Fetcher(shelf, end, len(BLOB) + RANGE_BYTES)
+        if is_package:
+            file = io.BytesIO()
+            has_come = await packages.download(fetcher, hashlib.sha256(BLOB).digest(), len(BLOB), file, (), peers)
+            assert has_come == (file.getvalue() == BLOB)
+            return End(has_come, asyncio.get_running_loop().time())
         missing = await fetcher.bring([digest], peers[:1], peers, allowed=Allowance(size_max=size_max))
         assert await shelf.has(digest) == (not missing)
         return End(await shelf.get(digest) == holders[0].blob, asyncio.get_running_loop().time())
@@ -175,3 +183,19 @@ def test_a_download_goes_on_after_a_restart() -> None:
 
 def test_the_only_holder_is_not_blamed_for_what_a_power_cut_damaged() -> None:
     assert download(Holder(), begun=bytes(RANGE_BYTES)).whole
+
+
+@pytest.mark.parametrize("lie", LIES)
+def test_a_package_comes_by_its_sha256_past_a_liar(lie: str) -> None:
+    assert not download(Holder(lie=LIES[lie]), is_package=True).whole
+    assert download(Holder(lie=LIES[lie]), Holder(0.1), is_package=True).whole
+
+
+def test_a_silent_or_slowing_peer_costs_a_package_bounded_time() -> None:
+    def slower(offset: int, part: bytes) -> bytes:
+        dripping.range_s = 20 if len(part) > 1 else 9
+        return part
+
+    dripping = Holder(lie=slower)
+    assert download(Holder(NEVER * NEVER), is_package=True) == (False, pytest.approx(10, abs=1))
+    assert download(dripping, is_package=True) == (False, pytest.approx(packages.patience_s(len(BLOB)), abs=1))

@@ -1,4 +1,4 @@
-"""The verbs for those who run a node: probes, metrics and backups."""
+"""The verbs for those who run a node: probes, metrics, backups and the packages of runtimes."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 from msgspec import Meta
 
 from quorate.doors.forms import Parameters
-from quorate.doors.verbs.table import EVERY_NODE, Caller, Scope, verb
+from quorate.doors.verbs.table import EVERY_NODE, Caller, Scope, digest_named, verb
 from quorate.errors import NotServing
 from quorate.model.watch_views import BackupView, Health
 
@@ -21,6 +21,10 @@ BACKUPS = "backups"
 
 class BackupName(Parameters, frozen=True):
     name: Annotated[str, Meta(description="The name of a backup.")]
+
+
+class PackageHash(Parameters, frozen=True):
+    sha256: Annotated[str, Meta(pattern="^[0-9a-f]{64}$", description="The SHA-256 of the package's file.")]
 
 
 @verb("GET", "/healthz", Scope.PUBLIC, role=EVERY_NODE)
@@ -45,6 +49,14 @@ async def metrics(desk: Shell, caller: Caller, ask: None) -> str:
     from quorate.node.condition import metrics_of
 
     return metrics_of(desk)
+
+
+@verb("GET", "/v1/packages/{sha256}", Scope.OWNER, role=EVERY_NODE, weight=10)
+async def runtime_package(desk: Shell, caller: Caller, ask: PackageHash) -> bytes:
+    """Fetches a package of a runtime from the node's peers, for a machine whose index lacks it."""
+    from quorate.node.packages import runtime_package_from_peers
+
+    return await runtime_package_from_peers(desk, digest_named(ask.sha256, "sha256"))
 
 
 @verb("POST", "/v1/backups", Scope.NODE_OPERATE, status=201, role=BACKUPS, weight=10)

@@ -86,6 +86,7 @@ from quorate.node.roles.provider.selling.ways import Ways
 from quorate.node.roles.provider.sessions import WithSessions
 from quorate.node.roles.provider.showing import Showing
 from quorate.node.roles.provider.stages import LeaseSpans
+from quorate.node.roles.provider.wheels import MemberWheels
 from quorate.node.shell import Shell
 from quorate.node.telemetry.meters import by_stage
 from quorate.node.turn import Turn
@@ -124,7 +125,7 @@ class Provider(Role):
         self.ways = Ways(node, self.leases.live, self.earning, self.answers, lambda: self.promise.offer)
         self.friends = self.ways.favours.friends
         self.pulses = Pulses(
-            node, self.leases.live, lambda key: self.runs.glimpse(key), lambda key: key in self.runs.fetching
+            node, self.leases.live, lambda key: self.runs.glimpse(key), lambda key: self.runs.is_fetching(key)
         )
         node.data.needs.append(self._data_in_use)
         self._forget_briefs = node.alarm("briefs", self._forget_old_briefs)
@@ -150,6 +151,7 @@ class Provider(Role):
         arrays = Arrays(self.engine, self.promise.offer.slots)
         self.runs = Runs(self.node, self.held, arrays, self._seal_key, self._tell)
         self.runs.enclave = self.enclave
+        self.runs.wheels = MemberWheels(self.node, self._duty.native) if self._duty.native else None
         self.ways.open(self.runs.holds)
 
     def restore(self, turn: Turn) -> None:

@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
+from contextlib import AsyncExitStack
 from functools import partial
 from typing import NamedTuple
 from weakref import WeakValueDictionary
@@ -28,6 +29,7 @@ from quorate.node.roles.provider.data import DataUnavailable, MemberData, wanted
 from quorate.node.roles.provider.enclave import EnclaveHost
 from quorate.node.roles.provider.held import HeldBlobs
 from quorate.node.roles.provider.selling.holds import Holds, NoSlot
+from quorate.node.roles.provider.wheels import MemberWheels, WheelsUnavailable
 from quorate.node.shell import Shell
 from quorate.privacy.tier import Place
 from quorate.privacy.tiers import tier_of
@@ -56,8 +58,7 @@ class ProgramInUse:
 
 
 class Runs:
-    """The runs of one provider. `tell` passes an event to a lease while its guest runs. `fetching` has the leases that
-    wait for data sets."""
+    """The runs of one provider. `tell` passes an event to a lease while its guest runs."""
 
     def __init__(
         self,
@@ -70,7 +71,8 @@ class Runs:
         self.arrays = arrays
         self.holds = Holds(node, arrays)
         self.enclave: EnclaveHost | None = None
-        self.fetching: set[bytes] = set()
+        self.wheels: MemberWheels | None = None
+        self._awaiting_data: set[bytes] = set()
         self._data = MemberData(node)
         self._node = node
         self._held = held
@@ -81,6 +83,14 @@ class Runs:
 
     async def run(self, key: bytes, state: LeaseState, is_wanted: Callable[[], bool]) -> Ended:
         """Runs the guest of a lease. The blobs are its result, its log, and what the run leaves behind."""
+        async with AsyncExitStack() as held:
+            return await self._run(key, state, is_wanted, held)
+
+    def is_fetching(self, key: bytes) -> bool:
+        """Whether the lease waits for data sets or wheels."""
+        return key in self._awaiting_data or bool(self.wheels and self.wheels.is_fetching(key))
+
+    async def _run(self, key: bytes, state: LeaseState, is_wanted: Callable[[], bool], held: AsyncExitStack) -> Ended:
         job = state.job
         kind, tier = kind_of(job.core.program), tier_of(job.core).member
         program = self._in_use.setdefault((state.node, job.core.program), ProgramInUse())
@@ -105,9 +115,12 @@ class Runs:
             guest = guest_of(job.core, opened.plaintext, modules, further)._replace(engine=state.terms.engine)
             if opened.seeds:
                 guest = guest._replace(trio=Trio(state.agreement_id, state.members, state.number, opened.seeds))
+            if kind.has_wheels and self.wheels:
+                self._tell(key, lease.Lingering())
+                held.push_async_exit(await self.wheels.bring(key, state.node, modules, is_wanted))
             if job.core.data or guest.workspace.data:
                 guest = await self._with_data(key, state, guest, is_wanted)
-        except DataUnavailable as fault:
+        except (DataUnavailable, WheelsUnavailable) as fault:
             return Ended(lease.Unopenable(str(fault)))
         except (BadSeal, BadCommitment, MalformedBytes) as fault:
             log.info("input of %s is not as committed: %s", key.hex()[:8], type(fault).__name__)
@@ -173,12 +186,12 @@ class Runs:
         if tuple(wanted.use for wanted in sets) != state.job.core.data:
             raise DataUnavailable("the input has other data sets than the job names")
         self._tell(key, lease.Lingering())
-        self.fetching.add(key)
+        self._awaiting_data.add(key)
         try:
             for wanted in sets:
                 await self._data.bring(wanted)
         finally:
-            self.fetching.discard(key)
+            self._awaiting_data.discard(key)
         return guest._replace(blocks=partial(self._data.block, sets))
 
     def _tell_started(self, key: bytes) -> None:

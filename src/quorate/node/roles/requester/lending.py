@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from functools import partial
 
-from quorate.execute.kinds import blobs_of
+from quorate.execute.kinds import blobs_of, kind_of
 from quorate.jobs.requester.state import JobState
 from quorate.model.units import Digest, NodeId
 from quorate.node.retention.calendar import Calendar
@@ -22,10 +22,15 @@ class Lending:
         self._calendar = calendar
         self._needs: dict[bytes, set[Digest]] = {}
         self._jobs = defaultdict[Digest, set[bytes]](set)
+        self.locks: set[Digest] = set()
+        """The programs of open jobs that are lists of wheels."""
 
     def allows(self, peer: NodeId, digest: Digest) -> bool:
+        return any(self.jobs_needing(peer, digest)) or self._calendar.is_held(digest)
+
+    def jobs_needing(self, peer: NodeId, digest: Digest) -> Iterator[bytes]:
         states = (self._live.get(job) for job in self._jobs.get(digest, ()))
-        return any(state and self._may_work(state, peer) for state in states) or self._calendar.is_held(digest)
+        return (state.job_id for state in states if state and self._may_work(state, peer))
 
     def _may_work(self, state: JobState, peer: NodeId) -> bool:
         """A node asks members before it has saved whom. So for a job from before its start, the roster has to do."""
@@ -42,6 +47,8 @@ class Lending:
             self._needs[job] = {*(digest for _, digest in blobs_of(value)), *(use.digest for use in value.core.data)}
             for digest in self._needs[job]:
                 self._jobs[digest].add(job)
+            if kind_of(value.core.program).has_wheels:
+                self.locks.add(value.core.program.digest)
             turn.undoing.append(partial(self._forget, job))
 
     def _forget(self, job: bytes) -> None:
@@ -49,3 +56,4 @@ class Lending:
             self._jobs[digest].remove(job)
             if not self._jobs[digest]:
                 del self._jobs[digest]
+                self.locks.discard(digest)

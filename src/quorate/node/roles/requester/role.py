@@ -134,7 +134,7 @@ class Requester(Role):
         self.paying.is_taken = self.reservations.uses
         self.friends: Collection[NodeId] = ()
         self.challenges = EvidenceDesk(node, self.jobs.live)
-        self._lending = Lending(self.jobs.live, node.calendar, node.now())
+        self.lending = Lending(self.jobs.live, node.calendar, node.now())
         self.history = JobHistory(self.jobs, node.ports.store)
         self.juries = Juries(node, self.history.get)
         self.by_agreement: dict[bytes, JobId] = {}
@@ -173,7 +173,7 @@ class Requester(Role):
         self.offers.ask_soon()
 
     def lends(self, peer: NodeId, digest: Digest) -> bool:
-        return self._lending.allows(peer, digest) or self.juries.lends(peer, digest)
+        return self.lending.allows(peer, digest) or self.juries.lends(peer, digest)
 
     def end_of_turn(self, turn: Turn) -> None:
         self.paying.end_of_turn(turn)
@@ -275,7 +275,7 @@ class Requester(Role):
                 turn.after.append(partial(self.contracts.keep_state, state))
         elif state.agreement:
             turn.put(self.by_agreement, state.agreement_id, state.job_id)
-        self._lending.changed(state, turn)
+        self.lending.changed(state, turn)
         self.chronicle.changed(state, turn)
         turn.after.append(partial(self.waiting.changed, state))
 

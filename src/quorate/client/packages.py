@@ -1,0 +1,22 @@
+"""Gets a package of a runtime from other machines, through the node that runs on this one."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from quorate.client.courier import Courier
+from quorate.doors.verbs.operating import PackageHash, runtime_package
+from quorate.errors import QuorateError
+from quorate.model.units import HOUR_MS
+from quorate.node.home import DOOR, home_path
+
+
+async def from_peers(sha256: bytes, size_bytes: int, target: Path) -> bool:
+    """A `PackageSource`. False if no node runs here, or if none of its peers has the package."""
+    try:
+        async with Courier(Path(home_path(), DOOR)) as courier:
+            content = await courier.ask(runtime_package, PackageHash(sha256.hex()), HOUR_MS)
+    except QuorateError:
+        return False
+    target.write_bytes(content)
+    return True

@@ -1,0 +1,118 @@
+"""Sends package files between nodes, for machines whose index lacks them. A peer asks for ranges of a file as for those
+of a blob, with its SHA-256 in the place of the digest.
+
+Every node lends the packages of the runtimes. For wheels, see `wheels.py` of the provider and of the requester.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import io
+from collections.abc import Callable, Sequence
+from functools import cache
+from typing import IO, Any
+
+from quorate.errors import UnknownBlob
+from quorate.execute.native.root import root_packages, tool_wheels
+from quorate.execute.packages.files import PackageFiles, PinnedPackage
+from quorate.execute.runtimes.published import published
+from quorate.model.units import Digest, NodeId
+from quorate.node.fetching import Fetcher
+from quorate.node.ranges import PAUSE_S
+from quorate.node.shell import Shell
+
+BEGIN_S = 60
+BYTES_PER_S_MIN = 100_000
+
+
+def patience_s(size_bytes: int) -> float:
+    """How long a file may take. A peer that sends it drop by drop costs no more."""
+    return BEGIN_S + size_bytes / BYTES_PER_S_MIN
+
+
+async def download(
+    fetcher: Fetcher,
+    sha256: bytes,
+    size_bytes: int,
+    file: IO[bytes],
+    sources: Sequence[NodeId],
+    others: Sequence[NodeId],
+) -> bool:
+    """Whether the right bytes came into `file`. The `sources` have them, and `others` may. Raises OSError."""
+    arriving, digest = _ArrivingFile(file), Digest(sha256)
+    await arriving.discard(digest)
+    try:
+        async with asyncio.timeout(patience_s(size_bytes)):
+            return await fetcher.bring_into(arriving, digest, size_bytes, sources, others)
+    except TimeoutError:
+        return False
+
+
+async def file_range(files: PackageFiles, sha256: bytes, offset: int, size: int) -> bytes | None:
+    def read() -> bytes | None:
+        try:
+            with files.path(sha256).open("rb") as file:
+                file.seek(offset)
+                return file.read(size)
+        except OSError:
+            return None
+
+    return await asyncio.to_thread(read)
+
+
+async def wait_while(is_wanted: Callable[[], bool], task: asyncio.Future[Any]) -> None:
+    """Waits until `task` is done or not wanted. Only if the waiting is cancelled, the task is too."""
+    try:
+        while is_wanted() and not task.done():
+            await asyncio.wait([task], timeout=PAUSE_S)
+    except asyncio.CancelledError:
+        task.cancel()
+        await asyncio.wait([task])
+        raise
+
+
+async def lend_runtime_package(
+    files: PackageFiles, peer: NodeId, sha256: Digest, offset: int, size: int
+) -> bytes | None:
+    return await file_range(files, sha256, offset, size) if sha256 in _runtime_sizes() else None
+
+
+async def runtime_package_from_peers(node: Shell, sha256: bytes) -> bytes:
+    """Raises UnknownBlob. The largest one is smaller than the largest blob, so it may lie in memory."""
+    size_bytes, file = _runtime_sizes().get(sha256), io.BytesIO()
+    peers = sorted(node.peers() - {node.node_id})
+    if not size_bytes or not await download(node.fetcher, sha256, size_bytes, file, sources=(), others=peers):
+        raise UnknownBlob(f"no peer has a runtime's package {sha256.hex()[:16]}", field="sha256")
+    return file.getvalue()
+
+
+@cache
+def _runtime_sizes() -> dict[bytes, int]:
+    native: list[PinnedPackage] = [*root_packages(), *tool_wheels()]
+    sizes = {bytes.fromhex(known.wheel.sha256): known.wheel.size_bytes for known in published()}
+    return sizes | {package.sha256: package.size_bytes for package in native}
+
+
+class _ArrivingFile:
+    """The `Downloads` of one package file."""
+
+    def __init__(self, file: IO[bytes]) -> None:
+        self._file = file
+        self._hash = hashlib.sha256()
+
+    def received(self, digest: Digest) -> int:
+        return self._file.tell()
+
+    async def append(self, digest: Digest, offset: int, data: bytes) -> int:
+        self._hash.update(data)
+        self._file.write(data)
+        return self._file.tell()
+
+    async def finish(self, digest: Digest, name: Digest | None = None) -> bool:
+        return self._hash.digest() == digest
+
+    async def discard(self, digest: Digest) -> None:
+        self._file.seek(0)
+        self._file.truncate()
+        self._hash = hashlib.sha256()

@@ -1,0 +1,76 @@
+"""Lends wheels from this machine's cache or index to members that have found them nowhere else.
+
+The index may be private, and a download costs the node's owner. So only a member may ask, only for a wheel of its job,
+and nothing is downloaded before one asks. Until the wheel is here, the answer is a range without bytes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import os
+
+from quorate.errors import QuorateError
+from quorate.execute.native.program import lock_of
+from quorate.execute.packages.files import PackageFiles
+from quorate.model.native import Wheel, WheelLock
+from quorate.model.units import Digest, NodeId
+from quorate.node.packages import file_range, wait_while
+from quorate.node.roles.requester.role import Requester
+
+log = logging.getLogger("quorate.node")
+
+DOWNLOADS_MAX = 4
+FAILURE_S = 3.0
+"""How long a download that has failed is not tried again. In that time all members that wait hear of it."""
+
+
+class WheelRelay:
+    def __init__(self, requester: Requester, files: PackageFiles) -> None:
+        self._requester = requester
+        self._node = requester.node
+        self._lending = requester.lending
+        self._files = files
+        self._is_coming: dict[Wheel, bool] = {}
+        self._places = asyncio.Semaphore(DOWNLOADS_MAX)
+
+    async def read_range(self, peer: NodeId, sha256: Digest, offset: int, size: int) -> bytes | None:
+        for lock in list(self._lending.locks):
+            jobs = list(self._lending.jobs_needing(peer, lock))
+            if jobs and (wheel := await self._wheel_in(lock, sha256)):
+                # A tenant must not get a local wheel of the owner by naming its hash.
+                is_lent = self._files.is_public(sha256) or not all(map(self._requester.is_of_tenant, jobs))
+                if is_lent and os.path.exists(self._files.path(sha256)):
+                    return await file_range(self._files, sha256, offset, size)
+                return b"" if self._is_ordered(lock, wheel) else None
+        return None
+
+    async def _wheel_in(self, lock: Digest, sha256: bytes) -> Wheel | None:
+        data = await self._node.ports.blobs.read_range(lock, 0, WheelLock.size_max)
+        if data and sha256 in data:
+            with contextlib.suppress(QuorateError):  # a tenant may have sent any bytes
+                return next((wheel for wheel in lock_of(data).wheels if wheel.sha256 == sha256), None)
+        return None
+
+    def _is_ordered(self, lock: Digest, wheel: Wheel) -> bool:
+        """Begins the download if it is due. Returns whether it is under way."""
+        if wheel not in self._is_coming:
+            self._is_coming[wheel] = True
+            self._node.errand(lock, self._download(lock, wheel))
+        return self._is_coming[wheel]
+
+    async def _download(self, lock: Digest, wheel: Wheel) -> None:
+        try:
+            async with self._places:
+                task = asyncio.ensure_future(self._files.fetch(wheel))
+                await wait_while(lambda: lock in self._lending.locks, task)
+            if not task.cancel():
+                task.result()
+        except (QuorateError, OSError) as fault:
+            log.info("a member lacks %s, and this node did not get it: %s", wheel.file_name, fault)
+        finally:
+            self._is_coming[wheel] = False
+            # If the job has only ended, another one may still need the wheel.
+            pause_s = FAILURE_S if lock in self._lending.locks else 0
+            asyncio.get_running_loop().call_later(pause_s, self._is_coming.pop, wheel)
