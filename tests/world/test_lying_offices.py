@@ -45,7 +45,7 @@ def test_the_office_cannot_steer_a_sealed_step(monkeypatch: pytest.MonkeyPatch) 
             await until(lambda: words in ann.said("refused") and words in ben.said("refused"))
 
         # The log names the pinned file, and the job gets another.
-        monkeypatch.setattr(steps, "run_builder", lambda one, program, _: honest(one, program, parcels(400)))
+        monkeypatch.setattr(steps, "run_builder", lambda one, program, *_: honest(one, program, parcels(400)))
         await refused("swapped", "another input or script")
         with monkeypatch.context() as patch:
             patch.setattr(Witnessing, "_private_files", lambda _, case: {case.outputs["loss"].file})

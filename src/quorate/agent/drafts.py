@@ -9,6 +9,7 @@ from pathlib import Path
 
 from quorate.clauses.clause import Clause, Step
 from quorate.clauses.step_files import STDIN, step_workspace
+from quorate.clauses.wheel_list import read_wheel_list
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.calls import function_named
@@ -17,6 +18,7 @@ from quorate.client.drafting.programs import is_command
 from quorate.client.drafting.python.script import Script, packed_script
 from quorate.client.drafting.sources import module_of
 from quorate.errors import BadText, NotProvable
+from quorate.execute.native.program import native_program
 from quorate.language.declaration import contract_of
 from quorate.model.program import Program
 
@@ -27,10 +29,13 @@ MAY_DIFFER = frozenset({"cause", "demands", "call"})
 """Two agents may have seen other policies, offers or states of a contract. The first job under a key counts."""
 
 
-def run_builder(step: Step, program: bytes, inputs: Mapping[str, bytes]) -> Builder:
-    """For a script, a module or a function. Raises a UserError."""
+def run_builder(step: Step, program: bytes, inputs: Mapping[str, bytes], wheels: bytes = b"") -> Builder:
+    """For a script, a module or a function. `wheels` is the signed list of a native step. Raises a UserError."""
     files, builder = {name: content for name, content in inputs.items() if name != STDIN}, Builder()
-    if step.kind == "script":
+    if step.wheels:
+        builder.program(*native_program(read_wheel_list(wheels, step.wheels)))
+        files[step.program] = program
+    elif step.kind == "script":
         builder.any_program(*_runtimes(step.program, program, step.runtime, tuple(files), step.memory_bytes))
         files[step.program] = program
     elif step.kind == "function":
@@ -83,7 +88,8 @@ def require_runnable(clause: Clause, files: Mapping[str, bytes]) -> None:
     for step in clause.all_steps:
         if step.kind in ("script", "module", "function"):
             inputs = {each.name: b"" for each in step.inputs}
-            step_draft(run_builder(step, files.get(step.program, b""), inputs), clause, step)
+            builder = run_builder(step, files.get(step.program, b""), inputs, files.get(step.wheels, b""))
+            step_draft(builder, clause, step)
         elif step.kind == "proved":
             require_provable_step(step, files[step.program])
 

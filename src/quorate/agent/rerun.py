@@ -105,11 +105,12 @@ async def repeated_step(
         raise BrokenLog("is verified, but names no receipt or no output", field=f"step {vote.step}")
     step = clause.step(vote.step)
     program = await read(submitted.program) if step.program in clause.files else b""
+    wheels = await read(clause.files[step.wheels]) if step.wheels else b""
     inputs = {each.name: await _content(clause, each, start, read) for each in submitted.inputs}
     kept = KeptOutput.of(await read(vote.output), private=submitted.private)
     exam = Exam(decode(await read(vote.receipt), Receipt))
     check_result(exam.receipt, kept.canonical, kept.out_key)
-    draft = run_builder(step, program, inputs).name(f"rerun of {vote.job[:8]}").build()
+    draft = run_builder(step, program, inputs, wheels).name(f"rerun of {vote.job[:8]}").build()
     return RepeatedStep(vote, _like(draft, exam.job.core), kept.canonical, exam.agreement.engine)
 
 

@@ -70,7 +70,8 @@ class StepJobs:
             builder = proved_builder(step, files.file(clause.files[step.program]), _arguments(step, files))
         else:
             program = files.file(clause.files[step.program]) if step.program in clause.files else b""
-            builder = run_builder(step, program, {told.name: content for told, content in inputs})
+            wheels = files.file(clause.files[step.wheels]) if step.wheels else b""
+            builder = run_builder(step, program, {told.name: content for told, content in inputs}, wheels)
         return PreparedStep(step_draft(builder, clause, step), tuple(told for told, _ in inputs))
 
     async def submit(self, case: CaseState, run: StepRun, prepared: PreparedStep) -> StepSubmitted | StepHeld:

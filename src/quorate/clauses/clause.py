@@ -11,6 +11,7 @@ import msgspec
 from quorate.clauses.entries import EntryLabels, FileName, file_name
 from quorate.errors import BadText
 from quorate.model.grant import DID
+from quorate.model.program import NATIVE
 from quorate.texts.authorities import Authorities
 from quorate.texts.cel import Condition, Expression, WholeNumber
 
@@ -18,6 +19,8 @@ LATE = "late"
 """The name of the step in the table [late]."""
 SALT = ".salt"
 """The salt of the pinned file PATH lies beside it, in PATH.salt."""
+WHEEL_LISTS = {NATIVE: ".wheels"}
+"""The script PATH of a step in this runtime has its wheels listed beside it, in PATH.wheels."""
 SEALED_SOURCE = "sealed"
 """The source of a private file of the owner. It is no privacy tier."""
 
@@ -97,6 +100,11 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
     amount: WholeNumber | None = None
     amount_micro_max: int | None = None
 
+    @property
+    def wheels(self) -> str:
+        """The path of the list of its wheels. Empty unless it runs natively."""
+        return self.program + WHEEL_LISTS[self.runtime] if self.runtime in WHEEL_LISTS else ""
+
 
 class Clause(msgspec.Struct, frozen=True, kw_only=True):
     """`digest` is the SHA-256 of the text. `files` has the SHA-256 of every program and `file` input, by its path. For
@@ -132,7 +140,8 @@ class Clause(msgspec.Struct, frozen=True, kw_only=True):
     def public_paths(self) -> tuple[str, ...]:
         """The public files. The signatures bind them."""
         programs = (step.program for step in self.all_steps if step.kind in ("script", "module", "proved"))
-        return tuple(sorted({*programs, *self._paths("file")}))
+        wheels = (step.wheels for step in self.all_steps if step.wheels)
+        return tuple(sorted({*programs, *wheels, *self._paths("file")}))
 
     @property
     def sealed_paths(self) -> tuple[str, ...]:

@@ -59,7 +59,7 @@ def own_name(identity: Identity, dids: Iterable[str], resolve: Resolver) -> str:
     return next((did for did in dids if did == own or identity.bundle in resolve(did)), own)
 
 
-def files_beside(path: Path, clause: Clause, *, sealed: bool = True) -> dict[str, bytes]:
-    """The programs and inputs of the clause in `path`. Without `sealed`, only the public ones."""
-    names = (*clause.public_paths, *(clause.sealed_paths + clause.salt_paths if sealed else ()))
+def files_beside(path: Path, clause: Clause) -> dict[str, bytes]:
+    """The programs and inputs of the clause in `path`."""
+    names = (*clause.public_paths, *clause.sealed_paths, *clause.salt_paths)
     return {name: content_of(path.parent / name, name, FILE_BYTES_MAX) for name in names}

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import re
+
+from msgspec.structs import replace
+
 from quorate.audit.files import unsalted
 from quorate.audit.links.story import Story, VerifiedStep
 from quorate.clauses.clause import SEALED_SOURCE, Input, Step
@@ -10,11 +14,13 @@ from quorate.clauses.entries import FileName, StepInput, StepSubmitted, StepVote
 from quorate.clauses.events import AHEAD_MS_MAX
 from quorate.clauses.read import steps_read_by
 from quorate.clauses.step_files import KeptOutput, step_input
+from quorate.clauses.wheel_list import read_wheel_list
 from quorate.crypto.commitments import salted
 from quorate.crypto.digests import blob_digest
 from quorate.execute.contracts.outcomes import arguments_value
 from quorate.execute.functions.task import function_program
 from quorate.execute.kinds import kind_of
+from quorate.execute.native.program import native_program
 from quorate.execute.runtimes.published import runtime_of
 from quorate.execute.wasm.policy import ENTRY_DEFAULT
 from quorate.model.call import CALL_OUTCOME
@@ -36,6 +42,8 @@ AGREEING_MIN = 3
 """The smallest quorum that a client chooses by itself."""
 EARLY_MS_MAX = 2 * AHEAD_MS_MAX
 """The sender's clock may be ahead of the office's, and that of the ledger's."""
+_ANY_EDITION = re.compile(r"python 3\.[0-9]+ [0-9a-f]{16}")
+"""An export outlives the release that ran it, and an honest member runs only the edition that it has."""
 
 
 def receipt_in(story: Story, name: FileName | None, what: str) -> Receipt:
@@ -126,6 +134,8 @@ def check_program(story: Story, step: Step, core: JobCore) -> None:
         require(
             (program.kind, program.digest, program.entry) == (due.kind, due.digest, due.entry), "another function ran"
         )
+    elif step.wheels:
+        _check_wheels(story, step, core)
     elif step.kind == "script":
         known = runtime_of(program.digest)
         is_known = known is not None and known.program == program and step.runtime in ("", known.name)
@@ -133,6 +143,15 @@ def check_program(story: Story, step: Step, core: JobCore) -> None:
     else:
         due_module = ("wasm", blob_digest(_module(_program(story, step))), ENTRY_DEFAULT.get(program.profile))
         require((program.kind, program.digest, program.entry) == due_module, f"another module ran than {step.program}")
+
+
+def _check_wheels(story: Story, step: Step, core: JobCore) -> None:
+    """Cores and the processor's maker can change last digits, so the office must not choose them."""
+    lock = read_wheel_list(story.file(story.clause.files[step.wheels], step.wheels), step.wheels)
+    signed, _ = native_program(lock)
+    require(replace(core.program, entry=signed.entry) == signed, f"other wheels ran than those of {step.wheels}")
+    is_plain = core.resources.cpu_cores == 1 and bool(_ANY_EDITION.fullmatch(core.program.entry))
+    require(is_plain, "the job chooses cores or a processor, which the clause does not name")
 
 
 def _program(story: Story, step: Step) -> bytes:

@@ -108,13 +108,15 @@ def check(
     """
     from quorate.clauses.read import read_clause
     from quorate.clauses.trying import tried_events
+    from quorate.cli.clauses.wheels import new_wheel_lists
     from quorate.client.drafting.sources import content_of
     from quorate.client.text_files import text_at
     from quorate.client.wording.units import plural
 
     unbound: list[str] = []
     clause = read_clause(text_at(file), str(file), unbound)
-    notes = _notes(file, clause, _checked_files(file, clause) | _pinned_files(file, clause, salts=False), unbound)
+    digests = _checked_files(file, clause, new_wheel_lists(file, clause)) | _pinned_files(file, clause, salts=False)
+    notes = _notes(file, clause, digests, unbound)
     lines = None if events is None else content_of(events, "try", EVENTS_BYTES_MAX)
     tried = [] if lines is None else list(tried_events(clause, lines, time.time_ns() // 1_000_000))
     starting, refused = ([one for one in tried if one.outcome == word] for word in ("starts", "refused"))
@@ -143,14 +145,16 @@ def _say_some(tried: list[TriedEvent]) -> None:
         render.say(f"  and {len(tried) - SHOWN_MAX:,} more; --json has all")
 
 
-def _checked_files(file: Path, clause: Clause) -> dict[str, str]:
+def _checked_files(file: Path, clause: Clause, unwritten: dict[str, bytes]) -> dict[str, str]:
     """The digests of the public files. Each program is checked as `quorate run` would check it."""
     from quorate.clauses.entries import file_name
-    from quorate.client.drafting.python.script import Script, packed_script
-    from quorate.client.drafting.sources import module_of
-    from quorate.client.text_files import files_beside
+    from quorate.cli.clauses.wheels import read_step
+    from quorate.client.drafting.python.script import packed_for
+    from quorate.client.drafting.sources import content_of, module_of
+    from quorate.client.text_files import FILE_BYTES_MAX
 
-    contents = files_beside(file, clause, sealed=False)
+    written = (name for name in clause.public_paths if name not in unwritten)
+    contents = {name: content_of(file.parent / name, name, FILE_BYTES_MAX) for name in written} | unwritten
     for step in clause.all_steps:
         inputs = [each.name for each in step.inputs]
         if step.kind == "module":
@@ -160,8 +164,8 @@ def _checked_files(file: Path, clause: Clause) -> dict[str, str]:
 
             require_provable_step(step, contents[step.program])
         elif step.kind == "script":
-            script = Script(step.program, contents[step.program], (file.parent / step.program).resolve().parent)
-            packed, *_ = packed_script(script._replace(is_alone=True), step.runtime, inputs, lambda line: None)
+            read = read_step(file, step)
+            packed = read.sources.files if step.wheels else packed_for(read, step.runtime, lambda line: None).files
             if loose := sorted(set(packed) - {step.program, *inputs}):
                 said = f"{step.program} imports {loose[0]}, which no signature would bind"
                 raise errors.BadText(said, field=f"{file}: step {step.name}", fix=f'add "{loose[0]}" = "file" to input')
@@ -278,10 +282,13 @@ def _completed(file: Path, data: bytes, home: Path, *, pin: bool) -> bytes:
     from quorate.clauses.pinning import pinned
     from quorate.clauses.read import read_clause
     from quorate.cli.clauses.templates import known_names
+    from quorate.cli.clauses.wheels import new_wheel_lists
+    from quorate.cli.files_out import write_whole
 
     unbound: list[str] = []
     draft = read_clause(data, str(file), unbound)
-    digests = _checked_files(file, draft) | _pinned_files(file, draft, salts=True)
+    lists = new_wheel_lists(file, draft)
+    digests = _checked_files(file, draft, lists) | _pinned_files(file, draft, salts=True)
     if (changed := _changed(draft, digests)) and not pin:
         fix = "restore it; or add --pin, and let every authority sign again"
         raise errors.BadText(f"is not the file that {draft.id} names", field=changed, fix=fix)
@@ -291,4 +298,8 @@ def _completed(file: Path, data: bytes, home: Path, *, pin: bool) -> bytes:
         make, value = ("cover new", "ID") if word in contracts else ("key new", "did:...")
         fix = f'write {word} = "{value}" under [names], or make it here: quorate {make} {word}'
         raise errors.BadText(f"{word} stands for nothing", field=f"{file}: names", fix=fix)
-    return pinned(data, names, digests, str(file))
+    completed = pinned(data, names, digests, str(file))
+    for path, content in lists.items():
+        write_whole(file.parent / path, content, secret=False, field="file")
+        render.note(f"wrote {path}; pass it on with the clause")
+    return completed
