@@ -54,7 +54,7 @@ def loopback_bytes() -> int:
 
 def job(running: Network, client: quorate.Quorate) -> Measured:
     limits = AskedLimits(memory_bytes=MEMORY_MIB * MIB)
-    request = RunRequest(program=SCRIPT, arguments=["3"], data=[client.data("trips")], limits=limits)
+    request = RunRequest(program=SCRIPT, runtime="python", arguments=["3"], data=[client.data("trips")], limits=limits)
     before, sent, began = running.use()["provider-1"], loopback_bytes(), time.perf_counter()
     draft, _ = client.fit(builder_of(request).proof("trust").build())
     output = client.wait(client.submit(draft)).decrypt()

@@ -82,7 +82,7 @@ def pair(net: Network, *script: str) -> Cost:
     before = children_cpu_s()
     expected, native_s = typed(net, sys.executable, *script)
     native_cpu_s, before = children_cpu_s() - before, provider_cpu_s(net)
-    output, job_s = typed(net, QUORATE, "run", *script, "--file", "sales.csv")
+    output, job_s = typed(net, QUORATE, "run", "--runtime", "python", *script, "--file", "sales.csv")
     if output != expected:
         raise SystemExit(f"{script[0]} printed {output!r}, and {expected!r} in native Python")
     return Cost(native_s, native_cpu_s, job_s, provider_cpu_s(net) - before)
