@@ -56,7 +56,7 @@ def finding(data: bytes, network: str | None) -> Case:
 
 def unpublished() -> set[str]:
     wanted = {"bottleneck", "function", "split_enclave", "owners_drop_out", *(cheat.__name__ for _, cheat in TABLE)}
-    wanted |= {"channel", "later_keys", "proof_spot", "proof_own", "upgraded", "first_keys"}
+    wanted |= {"channel", "later_keys", "proof_spot", "proof_own", "upgraded", "first_keys", "native"}
     return wanted - {case["name"] for case in cases()}
 
 

@@ -99,6 +99,7 @@ def specimens() -> Iterator[Specimen]:
         of_the_table,
         of_other_settlers,
         of_other_jobs,
+        of_native_jobs,
         of_cases,
         of_functions,
         of_splits,
@@ -201,6 +202,18 @@ def of_other_jobs() -> Iterator[Specimen]:
     own, other = (town.stamps[signed.stamp].signature for signed in (receipt.job, receipt.agreement))
     for name, signature in (("ed25519", own[:64] + other[64:]), ("ml_dsa", other[:64] + own[64:])):
         yield Specimen(f"only_{name}_holds", _restamped(Forge(town), receipt, signature), STEP["signatures"], "hybrid")
+
+
+def of_native_jobs() -> Iterator[Specimen]:
+    script = replace(Town(providers=1).core(TRUST).program, kind="native", entry="python 3.13 0123456789abcdef amd")
+    town = Town(providers=6, offer={"capabilities": script.capabilities})
+    yield Specimen("native", town.receipt(town.run(town.job(quorum(3), private=True, program=script))))
+    for name, votes in {
+        "split_vote_of_all": {1: "wrong", 2: "other"},
+        "split_vote_in_two_rounds": {0: "wrong", 4: "wrong"},
+        "split_vote_before_a_failure": {0: "wrong", 1: "fail", 3: "fail"},
+    }.items():
+        yield Specimen(name, town.receipt(town.run(town.job(quorum(3), program=script), votes)))
 
 
 def of_cases() -> Iterator[Specimen]:

@@ -31,6 +31,7 @@ from quorate.model.demands import Proof
 from quorate.model.identity import KeyBundle, Suite
 from quorate.model.job import ARRAY_FUEL_MAX, ARRAY_OUTPUT_BYTES_MAX, ELEMENTS_MAX, InputPart, Job, JobCore
 from quorate.model.layout import described
+from quorate.model.native import Wheel
 from quorate.model.network import Genesis
 from quorate.model.offer import PRICED_ROWS, Prices
 from quorate.model.owners import Consent, DataOwner, OwnersProposal
@@ -49,8 +50,9 @@ def value_types() -> list[type[Value]]:
     """Every type with a byte form, in every module that is shipped."""
     for module in pkgutil.walk_packages(quorate.__path__, "quorate."):
         if not module.name.endswith("__main__") and not module.name.startswith("quorate.guest"):
-            # These need the extra for models. Every node must read every value, so none is declared there.
-            may_fail = [ImportError] if module.name.startswith("quorate.execute.models.") else []
+            # These need the extra for models, or the native root. Every node must read every value, so none is there.
+            optional = ("quorate.execute.models.", "quorate.execute.pins.cpuid")
+            may_fail = [ImportError] if module.name.startswith(optional) else []
             with contextlib.suppress(*may_fail):
                 importlib.import_module(module.name)
     found = {kind for kind in _below(Value) if is_of_today(kind)}
@@ -359,6 +361,7 @@ BOUND: dict[type, Any] = {
     KeyBundle: _of_bundle,
     Signature: _of_signature,
     Tensor: _of_tensor,
+    Wheel: lambda made, place, full: {"file_name": f"p{place.count('1')}-1.0-py3-none-any.whl", "size_bytes": 1000},
     Workspace: _of_workspace,
 }
 

@@ -211,7 +211,8 @@ class Jobs:
         if verdict is None or settled.cause != "settle":
             return
         # Where nothing is accepted, a member that the node has not heard may open in the ledger's window.
-        heard_later = {item.account for item in settled.payments if item.reason == "attempt"}.intersection(
+        earned = ("attempt", "price") if state.terms.pays_split_vote else ("attempt",)
+        heard_later = {item.account for item in settled.payments if item.reason in earned}.intersection(
             member for tally in verdict.rounds for member in tally.silent
         )
         may_differ = bool(heard_later) and not (verdict.accepted or settled.accepted)

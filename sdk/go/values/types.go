@@ -104,7 +104,8 @@ type AgreedSlot struct {
 // (`execute.kinds`). `roster` is the digest of the roster. For a contract call it is the contract's id, and the ledger
 // names the members. A delivery has the `results` of so many agreeing members. With `by_neighbourhood`, the draw takes
 // one member of each neighbourhood. If it is `attested`, each claim names the evidence of an enclave. `channel` pays
-// for the job, and the roster has only its payee. It is empty if an escrow pays.
+// for the job, and the roster has only its payee. It is empty if an escrow pays. With `pays_split_vote`, a job whose
+// votes differ has a price also without a quorum (`verify.split_votes`).
 type Agreement struct {
 	Network         Digest      `json:"network"`
 	Job             Digest      `json:"job"`
@@ -126,6 +127,7 @@ type Agreement struct {
 	AuditCommitment Digest      `json:"audit_commitment"`
 	Channel         []byte      `json:"channel"`
 	SettleByMs      int64       `json:"settle_by_ms"`
+	PaysSplitVote   bool        `json:"pays_split_vote"`
 }
 
 func (Agreement) ValueNoun() string { return "agreement" }
@@ -4177,6 +4179,20 @@ type Welcome struct {
 
 func (Welcome) ValueNoun() string { return "welcome" }
 
+// One file of a package. A job names no address: each provider asks its own sources.
+type Wheel struct {
+	FileName  string `json:"file_name"`
+	Sha256    Digest `json:"sha256"`
+	SizeBytes int64  `json:"size_bytes"`
+}
+
+// Every wheel that a native job can import. The bytes of this value are the job's program.
+type WheelLock struct {
+	Wheels []Wheel `json:"wheels"`
+}
+
+func (WheelLock) ValueNoun() string { return "wheel_lock" }
+
 // The windows of a forced round, in milliseconds of block time: members first commit, then open.
 type Windows struct {
 	CommitMs int64 `json:"commit_ms"`
@@ -5898,6 +5914,7 @@ var Nouns = map[string]func() Value{
 	"web_reply":           func() Value { return new(WebReply) },
 	"web_request":         func() Value { return new(WebRequest) },
 	"welcome":             func() Value { return new(Welcome) },
+	"wheel_lock":          func() Value { return new(WheelLock) },
 	"windows_opened":      func() Value { return new(WindowsOpened) },
 	"withdraw_offer":      func() Value { return new(WithdrawOffer) },
 	"wrap_info":           func() Value { return new(WrapInfo) },

@@ -19,6 +19,11 @@ for (const each of CASES) {
   });
 }
 
+test("the payments of a split vote are recomputed", () => {
+  for (const each of ["split_vote_of_all", "split_vote_in_two_rounds", "split_vote_before_a_failure"].map(named))
+    assert.match(verify(fileOf(each), each).steps[12].sentence, /recomputed to the unit/);
+});
+
 test("published: plans and their costs", () => {
   for (const { plan, cost } of vector("plans.json")) {
     const found = () => costOf(circuitOf(decode("plan", bytes(plan))));

@@ -114,7 +114,8 @@ def ending(view: JobView) -> QuorateError | None:
         return out_of_stack()
     name = view.error or "JobFailed"
     fix = more_time(view) if name == "RunTimeout" and view.elements == 1 else ADVICE.get(name, "")
-    return error_named(name, view.detail or f"the job is {view.state}", field="job", fix=fix)
+    said, _, own_fix = view.detail.partition("; fix: ")
+    return error_named(name, said or f"the job is {view.state}", field="job", fix=own_fix or fix)
 
 
 class LineTeller:

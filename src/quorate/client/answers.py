@@ -5,7 +5,8 @@ from __future__ import annotations
 from quorate.client.courier import Courier
 from quorate.crypto.digests import value_digest
 from quorate.doors import verbs
-from quorate.errors import BadCommitment, PolicyRefused
+from quorate.doors.problems import error_named
+from quorate.errors import BadCommitment, PolicyRefused, QuorateError
 from quorate.model.network import Genesis
 from quorate.model.transaction import AskContract, ContractHead
 from quorate.model.units import NodeId, digest_named
@@ -51,3 +52,8 @@ async def node_behind(courier: Courier, genesis: Genesis) -> tuple[NodeId, bool]
             "the node serves another network", field="network", fix="restart the network under this QUORATE_HOME"
         )
     return NodeId(digest_named(overview.node, "node")), isinstance(overview, NetworkView) and overview.runs_jobs
+
+
+def error_without_result(view: JobView) -> QuorateError:
+    said, _, fix = view.detail.partition("; fix: ")
+    return error_named(view.error or "JobFailed", said or f"the job is {view.state}", fix=fix)

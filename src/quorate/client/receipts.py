@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from quorate.client.answers import require_job
 from quorate.client.courier import Courier
 from quorate.client.results import Result
 from quorate.client.sealing import Parties
+from quorate.client.submitting import Submitter
 from quorate.crypto.checkpoints import Lineage
 from quorate.crypto.digests import body_digest
 from quorate.doors import verbs
-from quorate.errors import BadCommitment
+from quorate.errors import BadCommitment, QuorateError
 from quorate.model.evm import EvmReceipt
 from quorate.model.network import Genesis
 from quorate.model.outcome import Receipt
+from quorate.model.units import Digest, JobId
+from quorate.model.views import DISAGREE, JobView
 
 
 class ReceiptVerbs:
@@ -21,6 +26,7 @@ class ReceiptVerbs:
     parties: Parties
     genesis: Genesis
     _courier: Courier
+    _submitter: Submitter
 
     async def receipt(self, job: str) -> Receipt:
         verbs.require_job_id(named := job.strip().lower())
@@ -56,6 +62,20 @@ class ReceiptVerbs:
             raise BadCommitment("the node answered another question", field="statement", fix="check your node")
         lineage = Lineage(self.genesis, told.handovers)
         return evm_receipt_of(lineage, told.job, told.statement, told.stdout, told.signatures)
+
+    async def _explained(self, view: JobView) -> JobView:
+        """The view of a split vote with its cause and fix, if this client has the job's keys."""
+        if view.detail != DISAGREE:
+            return view
+        from quorate.client.split_votes import cause_and_fix
+
+        try:
+            keys = await self._submitter.keys.unless_public(JobId(Digest(bytes.fromhex(view.job))))
+            cause, fix = await cause_and_fix(await self.receipt(view.job), keys, self._courier.get)
+        except QuorateError:
+            return view
+        # A provider's text must not pass for the fix.
+        return replace(view, detail=f"{DISAGREE}: {cause.replace('; fix:', ', fix:')}; fix: {fix}")
 
     async def _proved(self, found: Result) -> Result:
         from quorate.client.proved import proved_result

@@ -125,7 +125,9 @@ class SpotChecks:
         machine, core, program = await self._placer.machine(), self._placer.core(draft), draft.program
         if not hindrance(core, machine):
             _, known = await self._answer(replace(draft, proof=OWN), f"spot {view.job} here")
-            return _Finding("your node", difference_of(program, given, known))
+            difference = difference_of(program, given, known)
+            if not (difference and program.may_split):  # else the program itself may be the cause
+                return _Finding("your node", difference)
         if kind_of(program).runs_in_client and not beyond_class(core, machine.device_class) and not draft.data:
             from quorate.client.here import arun_here
 

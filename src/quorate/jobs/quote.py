@@ -39,6 +39,9 @@ SEEN_HERE = "Your own node runs the job and reads it. Nothing is sent to others.
 HERE = WayLine("here", 0, 0, is_estimate=False, starts_in_ms=0, note="on your own node; nobody checks the result")
 CHECK_COSTS = "a check is free if your machine can run the job; if not, it costs one or two more jobs"
 PRICE_CHOOSES = "In an auction the price chooses: whoever wants to be a provider of your job only has to bid least."
+SPLIT_IS_PAID = (
+    "If the providers disagree, you pay for the commonest results of one round, and learn where they differ."
+)
 SCRIPT_IS_INPUT = "Script, arguments and files are part of the input. A compiled program or an image is never sealed."
 
 
@@ -73,6 +76,8 @@ def quoted(
     terms = found.agreement
     if on_ray := clusters(listed):
         common["who_sees"] += (on_ray,)
+    if terms.pays_split_vote:
+        common["sentences"] += (SPLIT_IS_PAID,)
     if session:
         odds_ppb, sentence = collusion(found.roster, terms, core.demands, colluders_per_mille)
         common["session"] = msgspec.structs.replace(session, odds_ppb=odds_ppb, sentence=sentence)

@@ -7,6 +7,7 @@ all use this code.
                        earn nothing; a member that the closing left out and that opened in the ledger windows the
                        attempt fee
     round without one  each valid opening the attempt fee, at most `attempt_max_micro` (R6)
+    the last split     with `pays_split_vote`, if no round is accepted: the commonest votes the price instead
     after a Cancel     a signed commitment the attempt fee, opened or not (R6), and so does a run that had started
     the rest           back to the requester, its bond included
 
@@ -27,7 +28,7 @@ from quorate.crypto.digests import value_digest
 from quorate.ledger.ballots import Ballot, Ballots, JudgedTerms, Seat, Verify, gathered
 from quorate.ledger.call import BlockContext
 from quorate.ledger.status import Status, refuse_if
-from quorate.market.pricing import attempt_pay, billed, member_pay
+from quorate.market.pricing import Usage, attempt_pay, billed, billed_split, member_pay
 from quorate.model.claim import Opening, Vote
 from quorate.model.evidence import Signed
 from quorate.model.settlement import CallSettled, Payment, ReputationEvent, Settlement
@@ -35,6 +36,7 @@ from quorate.model.units import COHORT_MAX, Digest, MicroCredits, Millis, NodeId
 from quorate.model.verdict import Tally, Verdict
 from quorate.verify.claims import needs_check
 from quorate.verify.methods import method_of
+from quorate.verify.split_votes import is_scattered, leading, split_voters
 from quorate.verify.verdicts import contradictory, tally, verdict_of, vote_of
 
 SettleCause = Literal["settle", "cancel", "expire", "force"]
@@ -147,7 +149,24 @@ def judged(terms: JudgedTerms, ballots: Ballots, pay_commits: bool = False) -> J
         reputation += [ReputationEvent(member, "attempted") for member in stopped]
     verdict = verdict_of(agreement, terms.agreement_id, tallies, vote, reexecuted)
     complete = [ended.round for ended in tallies if ended.outcome == "split"] == [*range(1, agreement.rounds + 1)]
-    return Judgement(verdict, paid, complete, tuple(dues), tuple(reputation), tuple(unopened), divided)
+    ruling = Judgement(verdict, paid, complete, tuple(dues), tuple(reputation), tuple(unopened), divided)
+    return ruling if verdict.accepted else _with_split_paid(terms, ballots, ruling)
+
+
+def _with_split_paid(terms: JudgedTerms, ballots: Ballots, ruling: Judgement) -> Judgement:
+    """It takes no proof of delivery: the openings name the results, and members lend what is named."""
+    agreement = terms.agreement
+    for ballot, ended in zip(reversed(ballots.rounds), reversed(ruling.verdict.rounds), strict=True):
+        openings = (seat.opening for seat in ballot.seats if seat.opening and seat.member in ended.dissented)
+        if not (voters := split_voters(agreement, openings)):
+            continue
+        usage = billed_split([voter.body for voter in voters], method_of(agreement.proof).places)
+        prices = {voter.member: _price(terms, voter.member, usage) for voter in leading(voters)}
+        is_last = ballot.number == agreement.rounds or is_scattered(agreement, voters)
+        is_whole = ballot.close is not None and not ended.silent  # else an opening may have been hidden
+        dues = tuple(prices.get(due.account, due) for due in ruling.dues)
+        return ruling._replace(dues=dues, conclusive=is_last and is_whole)
+    return ruling
 
 
 def _vote(ballot: Ballot, ended: Tally) -> Vote | None:
@@ -172,7 +191,11 @@ def _prices(terms: JudgedTerms, ballot: Ballot, ended: Tally) -> Iterator[Due]:
     agreed = {seat.member: seat.opening.body for seat in ballot.seats if seat.member in ended.agreed and seat.opening}
     usage = billed(list(agreed.values()), terms.meter)
     for member in agreed:
-        yield Due(member, member_pay(terms.prices[member], usage, terms.agreement.price_max_micro), "price")
+        yield _price(terms, member, usage)
+
+
+def _price(terms: JudgedTerms, member: NodeId, usage: Usage) -> Due:
+    return Due(member, member_pay(terms.prices[member], usage, terms.agreement.price_max_micro), "price")
 
 
 def _attempts(ballot: Ballot, pay_commits: bool) -> Iterator[NodeId]:

@@ -31,7 +31,7 @@ from quorate.market.experience import GATE, STRANGER, left_out
 from quorate.market.finding import Seats, distance
 from quorate.market.fitting import misfit, unwanted
 from quorate.market.majority import TOO_DEAR, common_engine, dear_above, no_common_engine
-from quorate.market.pricing import job_price_at_most, meter_of, price_at_most, priced, term_ms_least
+from quorate.market.pricing import job_price_at_most, meter_of, pays_split_vote, price_at_most, priced, term_ms_least
 from quorate.market.shortage import absent_operator, too_few
 from quorate.model.agreement import Agreement, Roster, RosterEntry
 from quorate.model.demands import Timeouts
@@ -494,4 +494,5 @@ def _agreement(request: MatchRequest, listings: Sequence[Listing], roster: Roste
         audit_commitment=digest("audit-seed", request.audit_seed),
         channel=b"",
         settle_by_ms=Millis(request.now_ms + core.timeouts.match_ms + term),
+        pays_split_vote=pays_split_vote(core, (item.offer for item in listings)),
     )

@@ -27,6 +27,7 @@ from quorate.model.demands import Timeouts
 from quorate.model.job import Job, JobCore
 from quorate.model.network import Genesis, Windows
 from quorate.model.offer import PRICED_ROWS, Offer, Prices
+from quorate.model.protocols import rules_among
 from quorate.model.units import AMOUNT_MAX, KIB, MIB, MicroCredits, Millis
 from quorate.verify.methods import method_of
 
@@ -118,6 +119,18 @@ def billed_fuel(agreed: Sequence[ClaimBody]) -> int:
     if agreed[0].vote.fuel_bucket != BY_PROCESSOR_TIME:
         return agreed[0].vote.fuel_bucket
     return FUEL_PER_CPU_MS * _middle(body.cpu_bucket_ms for body in agreed)
+
+
+def pays_split_vote(core: JobCore, offers: Iterable[Offer]) -> bool:
+    """What an agreement with these offers has to say."""
+    is_voted = core.program.may_split and method_of(core.proof).places > 1
+    return is_voted and rules_among(offer.protocol for offer in offers).pays_split_votes
+
+
+def billed_split(votes: Sequence[ClaimBody], places: int) -> Usage:
+    """The usage of a split round. Nobody has agreed on its fuel, so the middle of all places counts. One without a vote
+    has used none, so that half of the places cannot raise the bill while the others are absent."""
+    return Usage(_middle([billed_fuel([body]) for body in votes] + [0] * (places - len(votes))))
 
 
 def billed(agreed: Sequence[ClaimBody], meter: Meter) -> Usage:

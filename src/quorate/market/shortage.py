@@ -9,6 +9,7 @@ from quorate.execute.kinds import kind_of
 from quorate.market.book import Listing
 from quorate.market.majority import TOO_DEAR
 from quorate.model.job import JobCore
+from quorate.model.protocols import rules_among
 from quorate.model.reach import UNREACHABLE, out_of_reach
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
@@ -42,6 +43,9 @@ def _lack(core: JobCore, found: int, listings: Sequence[Listing]) -> str:
     if wanted and regions and not set(wanted) & set(regions):
         return f"no provider is in region {' or '.join(wanted)}; there are: {', '.join(regions)}"
     program, offered = core.program, {word for one in listings for word in one.offer.capabilities}
+    if offered and not rules_among(one.offer.protocol for one in listings).allows(program.capabilities[0]):
+        fix = "its founder runs quorate network upgrade"
+        return f"the protocol of this network is too old for {program.kind.replace('_', ' ')} jobs; fix: {fix}"
     if (
         offered
         and program.capabilities[0] not in offered

@@ -7,6 +7,7 @@ import msgspec
 
 from quorate.model.codec import Part, Value
 from quorate.model.demands import Proof, Timeouts
+from quorate.model.protocols import Since
 from quorate.model.units import (
     COHORT_MAX,
     DIGEST_BYTES,
@@ -58,7 +59,8 @@ class Agreement(Value, frozen=True, tag="agreement"):
     (`execute.kinds`). `roster` is the digest of the roster. For a contract call it is the contract's id, and the
     ledger names the members. A delivery has the `results` of so many agreeing members. With `by_neighbourhood`, the
     draw takes one member of each neighbourhood. If it is `attested`, each claim names the evidence of an enclave.
-    `channel` pays for the job, and the roster has only its payee. It is empty if an escrow pays."""
+    `channel` pays for the job, and the roster has only its payee. It is empty if an escrow pays. With
+    `pays_split_vote`, a job whose votes differ has a price also without a quorum (`verify.split_votes`)."""
 
     network: Hash
     job: Job32
@@ -80,6 +82,7 @@ class Agreement(Value, frozen=True, tag="agreement"):
     audit_commitment: Hash
     channel: Annotated[bytes, msgspec.Meta(max_length=DIGEST_BYTES)]
     settle_by_ms: Ms
+    pays_split_vote: Annotated[bool, Since(10)] = False
 
     @property
     def is_joint(self) -> bool:

@@ -21,6 +21,7 @@ BYTECODE = "bytecode"
 RUNTIME = "runtime"
 """The kind of programs that providers install beforehand. An offer names each by the beginning of its digest."""
 CONTAINER = "container"
+PINNED_CONTAINER = "pinned_container"
 NATIVE = "native"
 FUNCTION = "function"
 REPEATABLE: Final = "repeatable"
@@ -70,9 +71,19 @@ class Program(Value, frozen=True, tag="program"):
         return bool(self.function) and self.profile == REPEATABLE
 
     @property
+    def may_split(self) -> bool:
+        """Whether its author can make honest members vote differently."""
+        return self.kind in (CONTAINER, PINNED_CONTAINER, NATIVE)
+
+    @property
+    def has_fine_time(self) -> bool:
+        """Whether claims round its processor time in small steps. Receipts of older kinds promise a power of two."""
+        return self.kind == NATIVE
+
+    @property
     def capabilities(self) -> tuple[str, ...]:
         """The capabilities that an offer needs to run this program. One machine runs all bytecode, deployed or not."""
         tier = () if self.wasm_tier == "none" else (f"tier:{self.wasm_tier}",)
         which = {RUNTIME: self.digest.hex()[:16], BYTECODE: "contract"}
-        which |= dict.fromkeys((CONTAINER, FUNCTION, NATIVE), self.entry)
+        which |= dict.fromkeys((CONTAINER, PINNED_CONTAINER, FUNCTION, NATIVE), self.entry)
         return (f"{self.kind}:{which.get(self.kind, self.profile)}", *tier, *((LINKED,) if self.dependencies else ()))

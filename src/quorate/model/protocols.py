@@ -6,7 +6,7 @@ A released row of that table never changes, because blocks are replayed by the r
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -27,16 +27,29 @@ class Since:
 
 class Rules(NamedTuple):
     """With `offers_name_protocol`, the ledger takes only offers of providers that speak the protocol in force.
-    Panels and seats are drawn on `engine_at_tie` if exactly half of the operators run it. It is empty for none."""
+    Panels and seats are drawn on `engine_at_tie` if exactly half of the operators run it. It is empty for none.
+    No provider offers the `later_kinds` of programs, because other nodes may not know them."""
 
     offers_name_protocol: bool
     engine_at_tie: str
+    later_kinds: tuple[str, ...] = ()
+    pays_split_votes: bool = True
+
+    def allows(self, capability: str) -> bool:
+        return capability.partition(":")[0] not in self.later_kinds
 
 
 RULES: Mapping[int, Rules] = {
-    9: Rules(offers_name_protocol=False, engine_at_tie=""),
+    9: Rules(
+        offers_name_protocol=False, engine_at_tie="", later_kinds=("native", "pinned_container"), pays_split_votes=False
+    ),
     10: Rules(offers_name_protocol=True, engine_at_tie="wasmtime-50.0.1+c5d5de38c2ca6064"),
 }
+
+
+def rules_among(protocols: Iterable[int]) -> Rules:
+    """The rules in force, as far as the `protocol` of standing offers shows them."""
+    return RULES[min(NEWEST, max((OLDEST, *protocols)))]
 
 
 def require_spoken(version: object) -> None:

@@ -277,6 +277,21 @@ OF_DIALS = {
         "could let one job reach another. Its clock and its random numbers are real.\nA container is billed by the "
         "processor time that its providers report: the middle report of those that agree."
     ),
+    "kind.pinned_container.other_engines": "Members may have run different kernels.",
+    "kind.pinned_container.caveats": (
+        "The program is a container. It runs on the provider's own kernel, and the kernel is the wall: a fault in it "
+        "could let one job reach another. What it asks of glibc is pinned: the date is the job's, and random numbers "
+        "follow from the input. It sees the real processor.\nA container is billed by the processor time that its "
+        "providers report: the middle report of those that agree."
+    ),
+    "kind.native.other_engines": "Members may have run different kernels.",
+    "kind.native.caveats": (
+        "The script runs natively, on the provider's own kernel, and the kernel is the wall: a fault in it could let "
+        "one job reach another.\nThe list of its wheels is public. While it runs, its data sets lie unsealed on the "
+        "disks of its providers.\nAll members run the same Python and the same wheels. Their authors are trusted: no "
+        "vote finds a fault in them.\nIt is billed by the processor time that its providers report: the middle report "
+        "of those that agree. Unlike other usage, that time is rounded up by at most an eighth."
+    ),
     "kind.plan.other_engines": "A plan computes with whole numbers, so its result is the same on every machine.",
     "kind.plan.caveats": "",
     "kind.model.other_engines": (

@@ -18,6 +18,8 @@ SpotMark = Literal["", "right", "wrong", "doubted"]
 VERIFYING = "verifying"
 NO_STAKE = "a stake: have credits sent to the id that quorate account shows, then quorate stake add AMOUNT"
 """What a provider waits for that has joined for a puzzle, or has lost its stake."""
+DISAGREE = "the providers disagree"
+"""The `detail` of a job whose vote is split, and whose node has fetched the results. The client adds cause and fix."""
 
 
 class NoteView(msgspec.Struct, frozen=True):

@@ -20,6 +20,12 @@ def bucket(amount: int, least: int) -> int:
     return max(least, 1 << max(0, amount - 1).bit_length()) if amount else 0
 
 
+def fine_bucket(amount: int) -> int:
+    """`amount` rounded up to one of eight steps between two powers of two, so by at most an eighth."""
+    step = max(1, bucket(amount, 1) // 16)
+    return -(-amount // step) * step
+
+
 def plain_outcome(execution: Execution) -> tuple[bytes, bytes]:
     """The canonical bytes of output and log, from which tags are computed. An array whose elements all ended has them
     packed."""
@@ -33,7 +39,9 @@ def plain_outcome(execution: Execution) -> tuple[bytes, bytes]:
     return encode(output), encode(Log(stderr=execution.log))
 
 
-def claim(execution: Execution, tags: tuple[Digest, Digest], blobs: tuple[bytes, bytes]) -> ClaimBody:
+def claim(
+    execution: Execution, tags: tuple[Digest, Digest], blobs: tuple[bytes, bytes], *, has_fine_time: bool = False
+) -> ClaimBody:
     """The body of the claim. `tags` and `blobs` belong to result and log, in this order."""
     vote = Vote(
         status=str(execution.status),
@@ -48,7 +56,7 @@ def claim(execution: Execution, tags: tuple[Digest, Digest], blobs: tuple[bytes,
         log_digest=blob_digest(blobs[1]),
         log_bytes=len(blobs[1]),
         memory_bucket_bytes=bucket(execution.memory_peak_bytes, MEMORY_BUCKET_MIN),
-        cpu_bucket_ms=bucket(execution.cpu_ms, 1),
+        cpu_bucket_ms=fine_bucket(execution.cpu_ms) if has_fine_time else bucket(execution.cpu_ms, 1),
         seconds=-(-execution.metered_ms // 1000),
         in_bucket_bytes=bucket(execution.in_bytes, 1),
         out_bucket_bytes=bucket(len(execution.output) + files_bytes(execution.files) + len(execution.log), 1),

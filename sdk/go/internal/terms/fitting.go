@@ -106,7 +106,7 @@ func capabilities(program values.Program) []string {
 	switch program.Kind {
 	case "runtime":
 		which = program.Digest.String()[:16]
-	case "container", "function":
+	case "container", "pinned_container", "function", "native":
 		which = program.Entry
 	case "bytecode":
 		which = "contract"

@@ -106,7 +106,8 @@ export interface AgreedSlot {
  * (`execute.kinds`). `roster` is the digest of the roster. For a contract call it is the contract's id, and the ledger
  * names the members. A delivery has the `results` of so many agreeing members. With `by_neighbourhood`, the draw takes
  * one member of each neighbourhood. If it is `attested`, each claim names the evidence of an enclave. `channel` pays
- * for the job, and the roster has only its payee. It is empty if an escrow pays.
+ * for the job, and the roster has only its payee. It is empty if an escrow pays. With `pays_split_vote`, a job whose
+ * votes differ has a price also without a quorum (`verify.split_votes`).
  */
 export interface Agreement {
   readonly type: "agreement";
@@ -130,6 +131,7 @@ export interface Agreement {
   readonly audit_commitment: Uint8Array;
   readonly channel: Uint8Array;
   readonly settle_by_ms: bigint;
+  readonly pays_split_vote?: boolean;
 }
 
 /**
@@ -4651,6 +4653,23 @@ export interface Welcome {
 }
 
 /**
+ * One file of a package. A job names no address: each provider asks its own sources.
+ */
+export interface Wheel {
+  readonly file_name: string;
+  readonly sha256: Uint8Array;
+  readonly size_bytes: bigint;
+}
+
+/**
+ * Every wheel that a native job can import. The bytes of this value are the job's program.
+ */
+export interface WheelLock {
+  readonly type: "wheel_lock";
+  readonly wheels: ReadonlyArray<Wheel>;
+}
+
+/**
  * The windows of a forced round, in milliseconds of block time: members first commit, then open.
  */
 export interface Windows {
@@ -6628,6 +6647,7 @@ export interface Nouns {
   web_reply: WebReply;
   web_request: WebRequest;
   welcome: Welcome;
+  wheel_lock: WheelLock;
   windows_opened: WindowsOpened;
   withdraw_offer: WithdrawOffer;
   wrap_info: WrapInfo;
@@ -7067,6 +7087,10 @@ export interface Verbs {
    * Takes a witness's objection to a step. When too few witnesses are left to approve, the job is cancelled.
    */
   object_to_step: { takes: { body: Uint8Array }; gives: Heard };
+  /**
+   * Fetches a package of a runtime from the node's peers, for a machine whose index lacks it.
+   */
+  runtime_package: { takes: { sha256: string }; gives: Uint8Array };
   /**
    * The policies and emergency orders by which this node decides.
    */

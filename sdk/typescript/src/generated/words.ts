@@ -370,6 +370,34 @@ export const WORDS = {
     "The program is a function that its provider has installed. Name and build are that provider's word.",
     "A function is billed by what its provider reports: seconds, bytes, and processor time as fuel. No instruction is counted. The limits of the job bound the bill."
    ]
+  },
+  {
+   "word": "native",
+   "profiles": [
+    "command"
+   ],
+   "any_engine": false,
+   "runs_in_enclave": false,
+   "other_engines": "Members may have run different kernels.",
+   "caveats": [
+    "The script runs natively, on the provider's own kernel, and the kernel is the wall: a fault in it could let one job reach another.",
+    "The list of its wheels is public. While it runs, its data sets lie unsealed on the disks of its providers.",
+    "All members run the same Python and the same wheels. Their authors are trusted: no vote finds a fault in them.",
+    "It is billed by the processor time that its providers report: the middle report of those that agree. Unlike other usage, that time is rounded up by at most an eighth."
+   ]
+  },
+  {
+   "word": "pinned_container",
+   "profiles": [
+    "repeatable"
+   ],
+   "any_engine": false,
+   "runs_in_enclave": false,
+   "other_engines": "Members may have run different kernels.",
+   "caveats": [
+    "The program is a container. It runs on the provider's own kernel, and the kernel is the wall: a fault in it could let one job reach another. What it asks of glibc is pinned: the date is the job's, and random numbers follow from the input. It sees the real processor.",
+    "A container is billed by the processor time that its providers report: the middle report of those that agree."
+   ]
   }
  ],
  "plan_cost": {

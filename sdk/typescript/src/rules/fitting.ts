@@ -107,7 +107,14 @@ function engineFor(program: v.Program, offer: v.Offer): string {
 
 function capabilitiesFor({ kind, digest, entry, profile, wasm_tier, dependencies }: v.Program): string[] {
   const named = new Map(
-    Object.entries({ runtime: short(digest), container: entry, function: entry, bytecode: "contract" }),
+    Object.entries({
+      runtime: short(digest),
+      container: entry,
+      pinned_container: entry,
+      function: entry,
+      native: entry,
+      bytecode: "contract",
+    }),
   );
   const which = named.get(kind) ?? profile;
   return [

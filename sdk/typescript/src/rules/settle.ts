@@ -1,7 +1,7 @@
 /** From ballots to verdict and payments, by the rules of the ledger (protocol message 9, R5 to R7). */
 import type * as v from "../generated/values.js";
 import { WORDS } from "../generated/words.js";
-import { min } from "../model/amounts.js";
+import { ascending, min } from "../model/amounts.js";
 import { type Bytes, among, distinct, hex, same } from "../model/bytes.js";
 import type { Ballot, Seat, Terms } from "./ballots.js";
 import { type Method, methodOf } from "./dials.js";
@@ -82,9 +82,29 @@ export function judged(terms: Terms, ballots: readonly Ballot[], cancelled = fal
   return {
     verdict: { type: "verdict", network: agreement.network, agreement: id, rule: method.rule, ...found },
     paid,
-    dues,
+    dues: !vote && agreement.pays_split_vote ? withSplitPaid(terms, ballots, rounds, dues) : dues,
     reputation,
   };
+}
+
+/** In the last round whose votes differ, the commonest votes earn the middle price in place of the attempt fee. */
+function withSplitPaid(terms: Terms, ballots: readonly Ballot[], rounds: readonly v.Tally[], dues: Due[]): Due[] {
+  for (let place = ballots.length - 1; place >= 0; place--) {
+    const voters = ballots[place].seats.filter(({ member }) => among(rounds[place].dissented, member));
+    const counts = voters.map((one) => voters.filter(({ claim }) => same(claim!.vote, one.claim!.vote)).length);
+    const top = Math.max(0, ...counts);
+    if (top === voters.length) continue;
+    const leading = membersOf(voters.filter((_, at) => counts[at] === top));
+    return dues.map((due): Due => {
+      if (!among(leading, due.account)) return due;
+      const offered = terms.prices.get(hex(due.account))!;
+      const bills = voters.map(({ claim }) => billed(offered, terms.job, [claim!]));
+      while (bills.length < methodOf(terms.agreement.proof).places) bills.push(offered.base_micro);
+      const middle = bills.sort(ascending)[(bills.length - 1) >> 1];
+      return { ...due, reason: "price", amount_micro: min(middle, terms.agreement.price_max_micro) };
+    });
+  }
+  return dues;
 }
 
 /** The dues in their order while there is money, and then the refund, which includes `backMicro`. */

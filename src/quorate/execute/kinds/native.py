@@ -20,7 +20,13 @@ KERNEL = (
     "job reach another."
 )
 SHOWN = "The list of its wheels is public. While it runs, its data sets lie unsealed on the disks of its providers."
-TIME = "It is billed by the processor time that its providers report: the middle report of those that agree."
+AUTHORS = (
+    "All members run the same Python and the same wheels. Their authors are trusted: no vote finds a fault in them."
+)
+TIME = (
+    "It is billed by the processor time that its providers report: the middle report of those that agree. Unlike other "
+    "usage, that time is rounded up by at most an eighth."
+)
 
 
 class NativeKind(ProgramKind):
@@ -33,7 +39,8 @@ class NativeKind(ProgramKind):
     reads_data = True
     runs_in_client = False
     has_wheels = True
-    caveats = (KERNEL, SHOWN, TIME)
+    other_engines = "Members may have run different kernels."
+    caveats = (KERNEL, SHOWN, AUTHORS, TIME)
 
     def self_tests(self) -> tuple[KnownProgram, ...]:
         """None for the pool. Where the lane is turned on, its engine tests itself."""
@@ -48,9 +55,8 @@ class NativeKind(ProgramKind):
         walls = [layer for layer in core.demands.jail_layers_min if layer not in LAYERS]
         for field, asked, why in (
             ("without", withheld, f"cannot be denied {', '.join(withheld)}"),
-            ("dependencies", core.program.dependencies, "links no modules"),
             ("tier", core.program.wasm_tier != "none", "has no tier"),
-            ("jail_layers_min", walls, f"runs without {', '.join(walls)}"),
+            ("jail_layers_min", walls, f"cannot promise {', '.join(walls)}"),
         ):
             if asked:
                 raise ContradictoryOptions(f"a native script {why}", field=field, fix="leave it out")
@@ -63,4 +69,5 @@ class NativeKind(ProgramKind):
 
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
         self.require_options(core)  # the requester's node may have left this out
-        return msgspec.structs.replace(super().task(key, core, guest), profile=NATIVE)
+        # Its dependencies are the user's own wheels, which are in the store by now.
+        return msgspec.structs.replace(super().task(key, core, guest), profile=NATIVE, dependencies=())

@@ -36,6 +36,7 @@ from quorate.model.transaction import (
 )
 from quorate.model.units import Millis
 from quorate.verify.claims import needs_check
+from quorate.verify.verdicts import vote_of
 
 RETRY_MS = 5_000
 MARGIN_MS = 250
@@ -87,7 +88,7 @@ def tick(state: LeaseState, event: LeaseTick, now: Millis) -> LeaseStep:
 def windows(state: LeaseState, event: WindowsOpened, now: Millis) -> LeaseStep:
     """Handles windows that the ledger has opened. In a forced round, the member commits in the first window, opens in
     the second, and then has the round closed. Before a cancellation, it shows its commitment to earn the attempt fee.
-    If it knows that its result is accepted, it forces its round."""
+    If its round may have earned the price, it forces it."""
     if state.forced in REVEALING:
         return state, ()
     if event.cause == "force" and event.round < state.order.round and state.close is None:
@@ -97,9 +98,7 @@ def windows(state: LeaseState, event: WindowsOpened, now: Millis) -> LeaseStep:
     if event.cause != "force":
         if state.commit is None:
             return cancelled(state, event, now)
-        return (
-            _ask(state, now) if state.stage == "delivered" else (_next(state, "", 0, since_ms=now), (_commit(state),))
-        )
+        return _ask(state, now) if _may_earn_price(state) else (_next(state, "", 0, since_ms=now), (_commit(state),))
     window_ms = event.commit_by_ms - event.time_ms
     state = _next(
         state,
@@ -109,6 +108,13 @@ def windows(state: LeaseState, event: WindowsOpened, now: Millis) -> LeaseStep:
         close_due_ms=Millis(now + event.reveal_by_ms - event.time_ms + MARGIN_MS),
     )
     return show_if_closed(state)
+
+
+def _may_earn_price(state: LeaseState) -> bool:
+    """A member may not have heard the others, so it does not wait to see that the vote is split."""
+    if state.stage == "opened" and state.terms.pays_split_vote:
+        return vote_of(claim(state).opening) is not None
+    return state.stage == "delivered"
 
 
 def cancelled(state: LeaseState, event: WindowsOpened, now: Millis) -> LeaseStep:

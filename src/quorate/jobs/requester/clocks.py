@@ -65,7 +65,7 @@ def phase_deadline(state: JobState) -> Millis:
         return Millis(state.escrow_ms + clocks.transfer_ms)
     if state.stage == "round":
         return _round_deadline(state)
-    if state.stage in ("opening", "delivering"):
+    if state.stage in ("opening", "delivering", "collecting"):
         return Millis(state.stage_ms + clocks.verify_ms)
     if state.stage == "stopping":
         return Millis(state.stage_ms + STOP_MS)
@@ -133,4 +133,4 @@ def running_clock(state: JobState) -> str:
         return "run"
     if state.stage == "round":
         return "transfer" if any(not slot.started_ms for slot in state.current.live) else "run"
-    return "verify" if state.stage in ("opening", "delivering") else "none"
+    return "verify" if state.stage in ("opening", "delivering", "collecting") else "none"

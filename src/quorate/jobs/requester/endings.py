@@ -16,7 +16,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from quorate.jobs.events import Received, Settled, TransactionRefused
-from quorate.jobs.refusals import refusal_words
+from quorate.jobs.refusals import FIX, refusal_words
 from quorate.jobs.requester import stops, vouchers
 from quorate.jobs.requester.clocks import JOINT_PATIENCE_MS, STOP_SILENCE_MS, phase_deadline, running_clock
 from quorate.jobs.requester.state import (
@@ -39,6 +39,7 @@ from quorate.model.transaction import Cancel, CloseForced, Settle
 from quorate.model.trap import LATE, RunStatus
 from quorate.model.units import Millis, NodeId
 from quorate.model.verdict import Verdict
+from quorate.model.views import DISAGREE
 from quorate.verify.methods import method_of
 from quorate.verify.verdicts import verdict_of, vote_of
 
@@ -147,7 +148,14 @@ def reject(state: JobState, now: Millis) -> JobStep:
     if vouchers.may_move(state):
         return vouchers.moved(state, now)
     lacking = NO_PROOF if method_of(state.terms.proof).is_proved else NO_QUORUM
-    reason = NO_PANEL if state.value.core.effective_call else lacking + _commonest_refusal(state)
+    return _rejected(state, NO_PANEL if state.value.core.effective_call else _with_refusal(state, lacking), now)
+
+
+def disagreed(state: JobState, now: Millis) -> JobStep:
+    return _rejected(state, DISAGREE, now)
+
+
+def _rejected(state: JobState, reason: str, now: Millis) -> JobStep:
     state = replace(state, ending="rejected", error="JobRejected", detail=reason, verdict=_verdict(state))
     return _conclude(note(state, now, f"rejected: {reason}"), now)
 
@@ -177,10 +185,17 @@ def missing_logs(state: JobState) -> tuple[Effect, ...]:
     return tuple(Fetch((opening.body.log_digest,), (opening.member,)) for opening in opened)
 
 
-def _commonest_refusal(state: JobState) -> str:
-    """It often says what the user can mend, such as a damaged data set. Its text comes from strangers."""
+def _with_refusal(state: JobState, lacking: str) -> str:
+    """The commonest refusal often says what the user can mend, such as a damaged data set. If it has a fix, and at
+    least half of the members have refused, it is the whole reason. Its text comes from strangers."""
     gone = Counter(slot.gone for past in state.rounds for slot in past.slots if slot.gone.startswith("refused: "))
-    return "".join(f"; {count} {ascii(why)[1:-1][:140]}" for why, count in gone.most_common(1))
+    if not gone:
+        return lacking
+    why, count = gone.most_common(1)[0]
+    said, asked = ascii(why)[1:-1][:140], len(_slots(state))
+    if FIX in said and 2 * gone.total() >= asked:
+        return f"{count} of {asked} providers {said}"
+    return f"{lacking}; {count} {said}"
 
 
 def undelivered(state: JobState, now: Millis) -> JobStep:
@@ -323,6 +338,8 @@ def settled(state: JobState, event: Settled, now: Millis) -> JobState:
     )
     if state.stage == "settling":
         return _over(state, ruled, now)
+    if state.stage == "collecting":
+        return state
     if ruled.accepted and state.stage in ("round", "opening", "delivering"):
         return note(state, now, "paid for; asking the members for the result")
     return _unclaimed(state, ruled, now)

@@ -4,6 +4,7 @@
                                    └── public job: no wraps ────▶ ▲                        │    │ threshold
                                                                   └── split: fresh cohort ─┘    ▼
                                             done ◀──Settled── settling ◀──Stored── delivering ◀─┘
+    a split vote that is paid for, and no further round: opening ──▶ collecting ──Stored──▶ settling
     before settling: CancelAsked ──▶ stopping ──members answered──▶ settling
                      a phase clock runs out ──▶ stopping
     the match clock runs out in escrow: the job is over, and cancelled should the escrow still open
@@ -23,7 +24,7 @@ from typing import TypeAlias
 
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
 from quorate.jobs.refusals import FIX, refusal_line, refusal_words
-from quorate.jobs.requester import attesting, endings, goodbyes, here, proofs, rounds, stops, vouchers
+from quorate.jobs.requester import attesting, endings, goodbyes, here, proofs, rounds, split_votes, stops, vouchers
 from quorate.jobs.requester.clocks import phase_deadline
 from quorate.jobs.requester.state import (
     CancelAsked,
@@ -105,6 +106,8 @@ def deadline(state: JobState) -> Millis | None:
         return again if state.ended_ms else min(again, phase_deadline(state))
     if state.stage == "settling":
         return Millis(state.stage_ms + SETTLE_RETRY_MS)
+    if state.stage == "collecting":
+        return split_votes.next_look(state)
     return Millis(min(rounds.next_probe(state), phase_deadline(state)))
 
 
@@ -324,7 +327,7 @@ def _cancel_later(state: JobState, event: JobEvent, now: Millis) -> JobStep:
 def _settled(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     assert isinstance(event, Settled)
     after = endings.settled(state, event, now)
-    return (after, ()) if after is state or after.stage == "done" else rounds.resume(after, now)
+    return (after, ()) if after is state or after.stage in ("done", "collecting") else rounds.resume(after, now)
 
 
 def _settle_again(state: JobState, event: JobEvent, now: Millis) -> JobStep:
@@ -388,6 +391,11 @@ TABLE: dict[tuple[Stage, type[JobEvent]], JobHandler] = {
     ("delivering", Returned): _returned,
     ("delivering", Restarted): _restart,
     ("delivering", Settled): _settled,
+    ("collecting", Stored): split_votes.stored,
+    ("collecting", Tick): split_votes.tick,
+    ("collecting", CancelAsked): lambda state, event, now: endings.disagreed(state, now),
+    ("collecting", Restarted): lambda state, event, now: split_votes.collect_or_reject(state, now),
+    ("collecting", Settled): _settled,
     ("stopping", Received): _received,
     ("stopping", ProofRefuted): _refuted,
     ("stopping", Tick): _round_tick,

@@ -15,7 +15,7 @@ import msgspec
 
 from quorate.crypto.digests import remembered_digest
 from quorate.jobs.events import Received
-from quorate.jobs.requester import endings, reserves
+from quorate.jobs.requester import endings, reserves, split_votes
 from quorate.jobs.requester.clocks import (
     PROBE_MS,
     PROBES_WITHOUT_WORDS,
@@ -58,8 +58,8 @@ def start(state: JobState, now: Millis) -> JobStep:
     if state.settlement is not None:
         return endings.undelivered(state, now)
     cohort, width = reserves.next_cohort(state)
-    if not cohort:
-        return endings.reject(state, now)
+    if not cohort or split_votes.is_hopeless(state):
+        return split_votes.collect_or_reject(state, now)
     slots = tuple(Slot(member=member, asked_ms=now, assigned_ms=now, probed_ms=now, heard_ms=now) for member in cohort)
     current = Round(number=len(state.rounds) + 1, width=width, drawn=len(slots), slots=slots)
     state = replace(state, stage="round", stage_ms=now, rounds=(*state.rounds, current), decided_ms=Millis(0))

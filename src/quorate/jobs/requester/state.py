@@ -32,7 +32,19 @@ from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.verdict import Tally, Verdict
 from quorate.privacy.tiers import tier_of
 
-Stage = Literal["matching", "escrow", "wraps", "round", "opening", "delivering", "stopping", "settling", "here", "done"]
+Stage = Literal[
+    "matching",
+    "escrow",
+    "wraps",
+    "round",
+    "opening",
+    "delivering",
+    "collecting",
+    "stopping",
+    "settling",
+    "here",
+    "done",
+]
 StateWord = Literal["pending", "assigned", "running", "completed", "failed", "timed_out", "cancelled", "rejected"]
 """Where a job stands, for its owner."""
 NOTES_MAX = 64

@@ -73,7 +73,7 @@ class OpenMember(MemberSide):
     def seal(self, job: Job, place: Place, opened: OpenedInput, execution: Execution, draw: RandomBytes) -> Sealed:
         output, log = plain_outcome(execution)
         tags = public_result_tag(output), public_log_tag(log)
-        return Sealed(claim(execution, tags, (output, log)), output, log)
+        return Sealed(claim(execution, tags, (output, log), has_fine_time=job.core.program.has_fine_time), output, log)
 
     def seal_live(self, job: Job, agreement: Digest, member: NodeId, data: bytes, draw: RandomBytes) -> bytes:
         return data

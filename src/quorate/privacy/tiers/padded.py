@@ -90,7 +90,7 @@ class PaddedPublic(SealedPublic):
         for field, given, why in (
             ("array", core.is_array, "an array cannot be padded: the number of its runs would show"),
             ("data", core.data, "a data set cannot be padded: its size would show"),
-            ("program", core.program.kind not in ("wasm", "runtime"), "only modules and scripts can be padded"),
+            ("program", core.program.kind not in ("wasm", "runtime"), "only what runs in WebAssembly can be padded"),
         ):
             if given:
                 raise ContradictoryOptions(why, field=field, fix="leave out --metadata padded")

@@ -221,7 +221,7 @@ class SealedMember(MemberSide):
             if execution.log or execution.ends
             else b"",
         )
-        return Sealed(claim(execution, tags, blobs), *blobs)
+        return Sealed(claim(execution, tags, blobs, has_fine_time=job.core.program.has_fine_time), *blobs)
 
     def seal_live(self, job: Job, agreement: Digest, member: NodeId, data: bytes, draw: RandomBytes) -> bytes:
         """Each part has a new key. So a member that restarts cannot use a nonce twice, and other members cannot read

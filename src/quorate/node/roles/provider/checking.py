@@ -11,7 +11,7 @@ from quorate.jobs.member.lease import LeaseState
 from quorate.mail.postbox import Postbox
 from quorate.market.dues import check_channel
 from quorate.market.fitting import broken_terms, misfit
-from quorate.market.pricing import job_price_at_most, prices_for
+from quorate.market.pricing import job_price_at_most, pays_split_vote, prices_for
 from quorate.model.agreement import EscrowOpened
 from quorate.model.channel import ChannelOpened
 from quorate.model.codec import decode
@@ -105,6 +105,8 @@ def _job(state: LeaseState, offer: Offer, now_ms: Millis) -> str:
         return "the client has no evidence of its enclave"
     if terms.engine != agreed_engine(job.core.program.kind, offer.engine_for(job.core.program)):
         return "another engine version"
+    if pays_split_vote(job.core, [offer]) and not terms.pays_split_vote:
+        return "the agreement does not pay for a split vote"
     if job.core.expires_ms + CLOCK_SKEW_MS_MAX < now_ms:
         return "job expired"
     if terms.settle_by_ms + CLOCK_SKEW_MS_MAX < now_ms:

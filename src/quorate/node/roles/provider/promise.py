@@ -54,7 +54,7 @@ class Promise:
     def __init__(self, node: Shell, measured: Offer, runtimes: tuple[str, ...]) -> None:
         self._node = node
         self._measured, self.runtimes = measured.capabilities, runtimes
-        measured = self._with_protocol(_able_to(measured, self._measured + runtimes))
+        measured = self._as_offered(measured)
         self._saved, made = (
             b"" if node.service.is_recovering else node.ports.store.load("own_offer", key) or b""
             for key in (b"offer", b"made")
@@ -70,13 +70,15 @@ class Promise:
         self._look = node.alarm("offer age", self._renew_if_old)
         node.members.on_upgraded.append(self._upgraded)
 
-    def _with_protocol(self, offer: Offer) -> Offer:
-        rules = RULES.get(self._node.members.protocol)
-        return msgspec.structs.replace(offer, protocol=NEWEST if rules and rules.offers_name_protocol else OLDEST)
+    def _as_offered(self, offer: Offer) -> Offer:
+        """The offer with all that this machine can do, and that the protocol in force allows."""
+        rules = RULES.get(self._node.members.protocol, RULES[OLDEST])
+        offer = _able_to(offer, tuple(filter(rules.allows, self._measured + self.runtimes)))
+        return msgspec.structs.replace(offer, protocol=NEWEST if rules.offers_name_protocol else OLDEST)
 
     def _upgraded(self, turn: Turn) -> None:
         """Makes a new offer. The old one stays valid, so that no job waits for it."""
-        if (offer := self._with_protocol(self.offer)) != self.offer:
+        if (offer := self._as_offered(self.offer)) != self.offer:
             self.offer = offer
             self.renew(turn)
 
@@ -159,7 +161,7 @@ class Promise:
         if not set(self.runtimes).issubset(runtimes):
             self.withdraw(self.offer.issued_ms, turn)
         self.runtimes = runtimes
-        self.offer = _able_to(self.offer, self._measured + runtimes)
+        self.offer = self._as_offered(self.offer)
         self.renew(turn)
 
     def offer_functions(self, functions: tuple[FunctionOffer, ...], turn: Turn) -> None:
@@ -167,7 +169,7 @@ class Promise:
         if functions != self.offer.functions:
             self.withdraw(self.offer.issued_ms, turn)
             offer = msgspec.structs.replace(self.offer, functions=functions)
-            self.offer = _able_to(offer, self._measured + self.runtimes)
+            self.offer = self._as_offered(offer)
             self.renew(turn)
 
     def offer_credentials(self, credentials: tuple[Digest, ...], turn: Turn) -> None:

@@ -12,6 +12,7 @@ from quorate import errors
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.errors import JobError, NotFinished, QuorateError, ResultGone
 from quorate.jobs.explain import setbacks
+from quorate.jobs.refusals import FIX
 from quorate.jobs.requester import here
 from quorate.jobs.requester.clocks import ADVICE, running_clock
 from quorate.jobs.requester.conclude import KeptKeys
@@ -106,7 +107,8 @@ def error_of(state: JobState) -> QuorateError:
     kind = getattr(errors, state.error, None)
     if not (isinstance(kind, type) and issubclass(kind, QuorateError)):
         kind = JobError
-    return kind(state.detail or state.state, field="job", fix=ADVICE.get(state.error, ""))
+    said, _, fix = state.detail.partition(FIX)
+    return kind(said or state.state, field="job", fix=fix or ADVICE.get(state.error, ""))
 
 
 def receipt(

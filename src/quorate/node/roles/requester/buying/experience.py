@@ -51,10 +51,11 @@ class OwnExperience:
 
     def job_ended(self, state: JobState, turn: Turn) -> None:
         """Only a job with a result teaches something. Without one, the job or this node may be at fault. A user
-        who names operators could have one outvoted on purpose."""
+        who names operators could have one outvoted on purpose. Where honest members can differ, dissent is no lie."""
         if state.accepted is None or state.value.core.demands.operators:
             return
+        dissent: Lesson = "failed" if state.value.core.program.may_split else "wrong"
         for slot in (slot for past in state.rounds for slot in past.slots):
             vote = vote_of(slot.opening) if slot.opening else None
-            lesson: Lesson = "failed" if vote is None else "good" if vote == state.accepted else "wrong"
+            lesson: Lesson = "failed" if vote is None else "good" if vote == state.accepted else dissent
             self.learn_of(state, slot.member, "failed" if lesson == "good" and overstates_time(slot) else lesson, turn)

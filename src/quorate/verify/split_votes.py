@@ -1,0 +1,36 @@
+"""The rules for a vote that honest members can split: who is paid for it, and when no further round can help.
+
+The requester can read the differing results. So if no round is accepted, the last split round is paid for.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+
+from quorate.model.agreement import Agreement
+from quorate.model.claim import Opening
+from quorate.verify.methods import method_of
+from quorate.verify.verdicts import vote_of
+
+SCATTERED_VOTES_MIN = 3
+"""Two different votes take only one liar."""
+
+
+def split_voters(terms: Agreement, openings: Iterable[Opening]) -> list[Opening]:
+    """The votes of a round without a quorum. Empty unless they differ, and the agreement pays for that."""
+    voters = [opening for opening in openings if vote_of(opening)] if terms.pays_split_vote else []
+    return voters if len({voter.body.vote for voter in voters}) > 1 else []
+
+
+def leading(voters: list[Opening]) -> list[Opening]:
+    """Those whose vote is among the commonest. Only they earn the price, so a lone liar gains nothing by spoiling a
+    round in which the others agree."""
+    counts = Counter(voter.body.vote for voter in voters)
+    return [voter for voter in voters if counts[voter.body.vote] == max(counts.values())]
+
+
+def is_scattered(terms: Agreement, voters: list[Opening]) -> bool:
+    """Whether enough members for a quorum have voted, and no two alike. Another cohort would do the same."""
+    is_enough = len(voters) >= max(SCATTERED_VOTES_MIN, method_of(terms.proof).least)
+    return is_enough and len({voter.body.vote for voter in voters}) == len(voters)
