@@ -26,6 +26,7 @@ def wheel(
     with zipfile.ZipFile(f"wheels/{name}-{version}-{tag}.whl", "w") as archive:
         archive.writestr(f"{name}-{version}.dist-info/METADATA", _metadata(name, version, needs, pythons))
         archive.writestr(f"{name}-{version}.dist-info/WHEEL", f"Wheel-Version: 1.0\nTag: {tag}\n")
+        archive.writestr(f"{name}-{version}.dist-info/RECORD", "")
         for path, text in files.items():
             archive.writestr(path, text)
 

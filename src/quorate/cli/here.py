@@ -128,7 +128,7 @@ def stand_in(draft: Draft, where: Destination, output: OutputOptions, live: Pass
     if not live.fits(stdout_of(parts)):
         said = "the output so far is that of a run that lacked files, and with them it is another"
         raise UnsentFiles(said, fix="run it again, with --file or --dir for the files that the note above names")
-    facts: dict[str, Any] = record.as_data()
+    facts: dict[str, Any] = {**record.as_data(), **(draft.origin.runtime_as_data() if draft.origin else {})}
     if draft.model is not None:
         parts, facts = shown_model(parts[0], draft.model.labels, where)
     if draft.output_media == CALL_OUTCOME:

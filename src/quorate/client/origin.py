@@ -32,8 +32,12 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     packages: Mapping[str, str] | None = None
     """The versions of the packages of a native script. None for any other program."""
 
+    @property
+    def is_native(self) -> bool:
+        return self.packages is not None
+
     def runtime_as_data(self) -> dict[str, object]:
-        return {} if self.packages is None else {"runtime": "native", "packages": self.packages}
+        return {"runtime": "native", "packages": self.packages} if self.is_native else {}
 
 
 class Unsent(NamedTuple):

@@ -30,8 +30,6 @@ class RunRequest:
     """The cores that a native script or a container uses."""
     same_processor: bool = False
     """Of a native script: all providers have processors of one maker."""
-    modules: Sequence[str] = ()
-    """Of a native script: modules that its libraries import, and whose packages it needs too."""
     container: bool = False
     """Whether `program` is a saved image. `arguments` are then the whole command, or empty for the image's own."""
     repeatable: bool = False

@@ -160,9 +160,10 @@ class FunctionCalls(Generic[R]):
             return
         for line in record.notes(in_python=True):
             print(f"quorate: {self._name}: {line}", file=sys.stderr)
+        is_native = self._origin is not None and self._origin.is_native
         for place, element, log in zip(places, elements, logs, strict=True):
             name = self._name if len(self._inputs) == 1 else f"{self._name}, call {place}"
-            end = self._ends[place] = end_of_call(name, element, log, self._class_named)
+            end = self._ends[place] = end_of_call(name, element, log, self._class_named, is_native=is_native)
             sys.stdout.write(end.printed)
             sys.stderr.write(end.logged)
             if end.error is not None:

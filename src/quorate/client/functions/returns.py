@@ -22,6 +22,7 @@ _LIMITS = {
     "disk_limit": ("wrote more files than its storage holds", "ask for more storage"),
     "output_limit": ("returned, printed or wrote more than its limit", "return less, or map over fewer items at once"),
 }
+_NATIVE_LIMITS = _LIMITS | {"out_of_fuel": ("used up its processor time", "a higher hours= or budget=")}
 _NOT_MIRRORED = (StopIteration, StopAsyncIteration, SyntaxError, UnicodeError, BaseExceptionGroup)
 """These would end a loop of the caller in silence, or need more than a message."""
 _CONTROL = re.compile(rf"{CONTROLS}|[\ud800-\udfff]")  # surrogates cannot be printed
@@ -46,7 +47,12 @@ class FunctionEnd(NamedTuple):
 
 
 def end_of_call(
-    name: str, element: Element, log: bytes, class_named: Callable[[str], type] | None = None
+    name: str,
+    element: Element,
+    log: bytes,
+    class_named: Callable[[str], type] | None = None,
+    *,
+    is_native: bool = False,
 ) -> FunctionEnd:
     files, logged = dict(element.files), _harmless(log.decode(errors="replace"))
     returned, raised = files.pop(RETURNED, None), files.pop(RAISED, None)
@@ -55,11 +61,13 @@ def end_of_call(
         if element.ok and returned is not None:
             value = unpack(returned, class_named)
         elif raised:
-            error = _raised(name, unpack(raised))
+            error = _raised(name, unpack(raised), is_native)
             logged = logged.removesuffix(error.trace)
         else:
             ended = f"ended without a value ({_harmless(element.status).replace('_', ' ')})"
-            what, fix = _LIMITS.get(element.status, (ended, advice_for(log)))
+            what, fix = (_NATIVE_LIMITS if is_native else _LIMITS).get(
+                element.status, (ended, advice_for(log, is_native=is_native))
+            )
             error = FunctionFailed(what, field=name, fix=fix)
     except ImportError as fault:
         fix = f"pip install {fault.name}, or return lists and dicts"
@@ -73,14 +81,14 @@ def end_of_call(
     return FunctionEnd(value, error, _harmless(element.written.decode(errors="replace")), logged, files)
 
 
-def _raised(name: str, told: object) -> FunctionFailed:
+def _raised(name: str, told: object, is_native: bool) -> FunctionFailed:
     if type(told) is not list or not all(type(text) is str for text in told):
         raise ValueError("an error has another form")
     message, trace, *families = map(_harmless, told)
     known = (vars(builtins).get(family) for family in families)
     errors = (kind for kind in known if isinstance(kind, type) and issubclass(kind, Exception))
     family: type = next((kind for kind in errors if not issubclass(kind, _NOT_MIRRORED)), Exception)
-    fix = _MORE_MEMORY if family is MemoryError else advice_for(trace.encode())
+    fix = _MORE_MEMORY if family is MemoryError else advice_for(trace.encode(), is_native=is_native)
     if family is FileNotFoundError:
         fix = fix or "name the file in files= or dirs= of @quorate.job"
     error = _also(family)(message[:1000], field=name, fix=fix)

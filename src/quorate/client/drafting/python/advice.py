@@ -73,7 +73,8 @@ OBSTACLES = (
         "download on this machine, and send the file with --file",
         r"socket\.(socket|create_\w+)|urllib\.request\.url(open|retrieve)|http\.client\.HTTPS?Connection"
         r"|(requests|httpx)(\.(get|post))?|sklearn\.datasets\.fetch_\w+",
-        r"URLError|gaierror|NameResolution|'_?socket' has no attribute|^(OS|Permission)Error(?s:.*)\n  File \".*\bsocket\.py",
+        r"URLError|gaierror|NameResolution|'_?socket' has no attribute"
+        r"|^(OS|Permission)Error(?s:.*)\n  File \".*\bsocket\.py",
         holds_natively=True,
     ),
     Obstacle(
@@ -166,5 +167,5 @@ def advice_for(log: bytes, *, is_native: bool = False) -> str:
     missing = re.search(r"ModuleNotFoundError: No module named '(\w{1,60})'", end)
     if is_native and (missing or re.match(r"(Import|ModuleNotFound)Error: (?s:.*)(install|required)", end)):
         what = f"no module {missing[1]}" if missing else "only the packages that the script names"
-        return f"the job has {what}: name the missing package in a `# /// script` block"
+        return f"the job has {what}: import the missing one at the top of the script"
     return f"the runtime has no module {missing[1]}: {where_to_get(missing[1])}" if missing else ""

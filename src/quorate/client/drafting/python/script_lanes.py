@@ -59,7 +59,7 @@ def lanes_of(
 ) -> ScriptLanes:
     """`files` are those of the job. `starting` is told whether the lane is native."""
     makers = MAKERS if request.same_processor else ("",)
-    modules = (*request.modules, *_pickled(files))
+    modules = _pickled(files)
 
     def native(note: Callable[[str], None]) -> Packing:
         from quorate.client.drafting.python.native.packing import native_packing  # slow to import

@@ -64,6 +64,7 @@ class DeclaredPackages:
             raise MissingPackage(what, field="requires-python", fix=f"allow {PYTHON_VERSION}")
         for need in needs:
             is_own = script.folder and os.path.isfile(script.folder / need.name / "__init__.py")
+            is_own = is_own or name_of(need) in map(normalised, script.own)
             if holds(need.marker) and not is_own and name_of(need) != "quorate":
                 self.block.append(self._add(need))
         self._read_uv_table(uv_table(script.path, script.source), script.path)

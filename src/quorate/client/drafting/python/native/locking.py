@@ -5,9 +5,12 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from quorate.client.drafting.python.native.known import HEADLESS
+from msgspec.structs import replace
+
+from quorate.client.drafting.python.native.known import HEADLESS, WELL_KNOWN
 from quorate.client.drafting.python.native.uv import FoundWheel, Uv, UvAnswer, UvQuestion
 from quorate.client.drafting.python.native.wanted import WantedPackages, is_wheel
+from quorate.client.drafting.sieve import some
 from quorate.errors import InvalidField, MissingPackage
 from quorate.execute.native.root import PYTHON_VERSION
 
@@ -17,6 +20,9 @@ _ABSENT = re.compile(r"([\w-]+)(?:\[\S*\])? was not found in|there (?:is|are) no
 
 
 class Locking:
+    """numpy 1 has no wheel for this Python. Libraries of its time do not say that numpy 2 breaks them, so their
+    versions give way with it."""
+
     def __init__(self, wanted: WantedPackages, uv: Uv) -> None:
         self._wanted = wanted
         self._declared = wanted.declared
@@ -28,13 +34,13 @@ class Locking:
     def wheels(self) -> dict[str, FoundWheel]:
         """By package. Raises a UserError, or a WorldError if the index fails."""
         answer = self._uv.answer(self._question())
-        while self._gives_way(answer.refusal) if answer.refusal else self._replaces(answer):
+        while self._gives_way(answer.refusal) if answer.refusal else self._replaces(answer) or self._frees(answer):
             answer = self._uv.answer(self._question())
         if answer.refusal:
             raise self._error(answer.refusal)
         wheels = {name: self._checked(name, found) for name, found in sorted(answer.packages.items())}
         self._drop_cuda(wheels)
-        if others := ", ".join(self._other_versions(wheels)):
+        if others := some(list(self._other_versions(wheels))):
             self.notes.append(f"your versions have no wheels that fit {PLATFORM}, so it uses {others}")
         self._uv.keep()
         return wheels
@@ -48,7 +54,10 @@ class Locking:
         limits = {name: self._bounds(name) for name in self._declared.bounds} | addresses
         constraints = [name + limit for name, limit in sorted(limits.items()) if limit]
         excludes = sorted(self._excluded | (self._declared.addresses.keys() - addresses.keys()))
-        return UvQuestion(requirements, constraints, excludes, self._wanted.preferred, self._declared.options)
+        preferred = self._wanted.preferred
+        if preferred.get("numpy", "").startswith("1."):
+            preferred = {name: version for name, version in preferred.items() if name not in WELL_KNOWN}
+        return UvQuestion(requirements, constraints, excludes, preferred, self._declared.options)
 
     def _bounds(self, name: str) -> str:
         return "" if name in self._loosened else self._asked(name)
@@ -60,21 +69,41 @@ class Locking:
         """A project's pins are often for an older Python. Those of a block are meant for this script, so they stand."""
         wanted, declared = self._wanted, self._declared
         unbuilt = _NO_WHEEL.findall(refusal)
-        for name in (*unbuilt, *_absent(refusal)):
-            if name not in self._excluded and (name in wanted.carried or wanted.carry(name)):
-                self._excluded.add(name)
-                return True
+        if any(map(self._carries, (*unbuilt, *_absent(refusal)))):
+            return True
         named = set(re.findall(r"[\w-]+", refusal))
         # A newer version may need newer ones of others.
         blamed = unbuilt or [name for name in sorted(named) if self._loosened & named or "+" in self._bounds(name)]
         for name in (*blamed, *(sorted(named) if unbuilt else ())):
             if self._bounds(name) and name in declared.names and name not in declared.block:
-                self._loosened.add(name)
+                self._loosened |= WELL_KNOWN.difference(declared.block) if name == "numpy" else {name}
                 return True
         for name in sorted(wanted.optional & wanted.extras.keys() & named) if unbuilt or _absent(refusal) else ():
             del wanted.extras[name]
             self.notes.append(f"{name} is left out: {self._error(refusal).message}")
             return True
+        return False
+
+    def _carries(self, name: str) -> bool:
+        if name in self._excluded or not (name in self._wanted.carried or self._wanted.carry(name)):
+            return False
+        self._excluded.add(name)
+        return True
+
+    def _frees(self, answer: UvAnswer) -> bool:
+        """Without a word, uv goes back by years to a version that does not need a package without a wheel."""
+        question = self._question()
+        rare = [line for line in question.requirements if line.partition("[")[0] not in WELL_KNOWN and "==" not in line]
+        alone = self._uv.answer(replace(question, requirements=rare, follows_needs=False))
+        for name, (newest, *_) in alone.packages.items():
+            if (version := answer.packages[name][0].wheel.version) == newest.wheel.version:
+                continue
+            refusal = self._uv.answer(replace(question, requirements=[f"{name}=={newest.wheel.version}"])).refusal
+            if any(map(self._carries, _NO_WHEEL.findall(refusal))):
+                return True
+            if refusal:
+                fault = self._error(refusal)
+                self.notes.append(f"it uses {name} {version}, not {newest.wheel.version}: {fault.message}; {fault.fix}")
         return False
 
     def _replaces(self, answer: UvAnswer) -> bool:
@@ -126,7 +155,7 @@ class Locking:
             self.notes.append(f"each provider fetches {size} for CUDA, though a job has no GPU; fix: {fix}")
 
     def _other_versions(self, wheels: dict[str, FoundWheel]) -> Iterator[str]:
-        for name, found in wheels.items():
+        for name, found in sorted(wheels.items(), key=lambda item: item[0] not in self._wanted.named):
             version = found.wheel.version.partition("+")[0]
             own = self._wanted.preferred.get(name, version)
             if not self._declared.allows(name, found.wheel.version):

@@ -6,6 +6,7 @@ import asyncio
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -19,6 +20,7 @@ from quorate.client.drafting.python.native.wanted import CARRIED_BYTES_MAX, Want
 from quorate.client.drafting.python.own_folders import advice_on_own
 from quorate.client.drafting.python.packages.choice import own_metadata
 from quorate.client.drafting.python.packages.gathering import require_room, taken_line
+from quorate.client.drafting.python.packages.package import Package
 from quorate.client.drafting.python.packages.project import normalised
 from quorate.client.drafting.python.packages.wheels import package_in
 from quorate.client.drafting.python.reading import Reach
@@ -64,13 +66,12 @@ def native_packing(
     programs = (native_program(lock, maker) for maker in makers)
     versions = {name: package.version for name, package in wanted.carried.items()}
     versions |= {name: found.wheel.version for name, found in wheels.items()}
-    named = [name for name in (*wanted.extras, *wanted.carried) if name not in wanted.optional]
     return Packing(
         choices=tuple((msgspec.structs.replace(program, dependencies=digests), text) for program, text in programs),
         files=tuple(RunFile(PACKAGES + path, content) for path, content in files.items()),
         dependencies=tuple(sent),
         packages=versions,
-        named=tuple(name for name in dict.fromkeys(named or wanted.extras) if name in versions),
+        named=tuple(name for name in dict.fromkeys(wanted.named or wanted.extras) if name in versions),
     )
 
 
@@ -82,6 +83,7 @@ def _locked(
     for name in declared.block:
         wanted.add(name)
     faults = dict(_add_imports(wanted, read, modules))
+    wanted.add_mentioned(read.code)
     uv = Uv(declared.folder, remembers=remembers)
     locking = Locking(wanted, uv)
     try:
@@ -130,14 +132,18 @@ def _carried_files(
     for name, found in list(wheels.items()):
         wanted.carried.pop(name, None)
         if found.path.endswith("-none-any.whl") and name not in WELL_KNOWN:
-            package = package_in(Path(found.path))
-            if sum(package.sizes.values()) <= CARRIED_BYTES_MAX:
-                wanted.carried[name] = package
-                del wheels[name]
+            with suppress(MissingPackage):  # whoever unpacks it says what is wrong
+                wanted.carried |= _if_small(package_in(Path(found.path)))
+        if name in wanted.carried:
+            del wheels[name]
     require_room(wanted.carried)
     if line := taken_line(wanted.carried.values()):
         note(line)
     return {path: content for package in wanted.carried.values() for path, content in package.read().items()}
+
+
+def _if_small(package: Package) -> dict[str, Package]:
+    return {package.name: package} if sum(package.sizes.values()) <= CARRIED_BYTES_MAX else {}
 
 
 def _sent_wheels(local: list[FoundWheel], note: Callable[[str], None]) -> list[bytes]:

@@ -3,6 +3,7 @@ tomorrow, without uv and without a network."""
 
 from __future__ import annotations
 
+import configparser
 import hashlib
 import os
 import re
@@ -11,7 +12,6 @@ import sys
 import tempfile
 import tomllib
 from contextlib import suppress
-from functools import cached_property
 from pathlib import Path
 from typing import Any
 from urllib.parse import unquote, urlsplit
@@ -43,7 +43,7 @@ _VARIABLES = {
     "proxy": "ALL_PROXY",
 }
 """Addresses may hold passwords, so they stay out of the command line."""
-_CHOOSES = re.compile(r"(UV|PIP)_.*(INDEX|LINKS|CONFIG|NEWER|TORCH|RESOLUTION|PRERELEASE)")
+_CHOOSES = re.compile(r"UV_.*(INDEX|LINKS|CONFIG|NEWER|TORCH|RESOLUTION|PRERELEASE)")
 _INDEX_FIX = "try again, or check the index that pip or uv is set up for"
 
 
@@ -55,6 +55,7 @@ class UvQuestion(msgspec.Struct, frozen=True):
     excludes: list[str]
     preferred: dict[str, str]
     options: list[str]
+    follows_needs: bool = True
 
 
 class FoundWheel(msgspec.Struct, frozen=True):
@@ -79,6 +80,7 @@ class Uv:
         self._folder = folder
         self._remembers = remembers
         self._kept = cache_folder() / "locks"
+        self._pip_options = _pip_options()
         self.new: dict[Path, UvAnswer] = {}
         self.has_remembered = False
 
@@ -112,12 +114,11 @@ class Uv:
                 os.replace(file.name, path)
 
     def _key(self, question: UvQuestion) -> str:
-        settings = {name: value for name, value in os.environ.items() if _CHOOSES.match(name)}
-        places = [*(option.partition("=")[2] for option in question.options), *" ".join(settings.values()).split()]
+        settings = [f"{name}={value}" for name, value in sorted(os.environ.items()) if _CHOOSES.match(name)]
+        settings += [option for option in self._pip_options if re.match(r"[\w-]*(index|links)", option)]
+        places = [option.partition("=")[2] for option in (*settings, *question.options)]
         places += [str(self._folder / "uv.toml")] if self._folder else []
-        changes = sorted(
-            os.stat(place).st_mtime_ns for place in places if os.path.exists(place) and place != os.devnull
-        )
+        changes = sorted(os.stat(place).st_mtime_ns for place in places if os.path.exists(place))
         known = (PYTHON_VERSION, question, settings, changes)
         return hashlib.sha256(msgspec.json.encode(known, order="deterministic")).hexdigest()
 
@@ -127,6 +128,7 @@ class Uv:
         variables, lines = _settings([*self._pip_options, *question.options])
         (scratch / "requirements").write_text("\n".join([*lines, *question.requirements]))
         command = [find_uv_bin(), *_COMPILE, str(scratch / "requirements"), f"--output-file={scratch}/pylock.toml"]
+        command += [] if question.follows_needs else ["--no-deps"]
         for name in ("constraints", "excludes"):
             (scratch / name).write_text("\n".join(getattr(question, name)))
             command.append(f"--{name}={scratch / name}")
@@ -145,17 +147,6 @@ class Uv:
             return UvAnswer(refusal=_refusal(done.stderr.decode(errors="replace")))
         packages = tomllib.loads((scratch / "pylock.toml").read_text("utf-8")).get("packages", ())
         return UvAnswer({package["name"]: self._wheels_of(package, question, scratch) for package in packages})
-
-    @cached_property
-    def _pip_options(self) -> list[str]:
-        """uv does not read pip's settings. Its own variables count for more."""
-        listed = run_pip("config", "list").stdout
-        found: dict[str, str] = {}
-        for section in ("global", "install", "download", ":env:"):
-            found.update(re.findall(rf"(?m)^{section}\.([\w-]+)='(.*)'$", listed))
-        found = {name: text.replace("\\n", " ") for name, text in found.items()}
-        names = [name for name in found if _VARIABLES.get(name, "") not in os.environ]
-        return [f"--{name}={value}" for name in names for value in found[name].split()]
 
     def _wheels_of(self, package: dict[str, Any], question: UvQuestion, scratch: Path) -> list[FoundWheel]:
         files = sorted(package.get("wheels") or [package.get("archive", {})], key=_rank)
@@ -193,6 +184,23 @@ class Uv:
         if done.returncode:
             raise WorldError(f"{path.name} did not arrive, or arrived altered", field="dependencies", fix=_INDEX_FIX)
         return _local(path)
+
+
+def _pip_options() -> list[str]:
+    """uv does not read pip's settings, and asking pip takes half a second. The variables of uv count for more."""
+    user = os.environ.get("XDG_CONFIG_HOME") or "~/.config"
+    folders = ("/etc/xdg/pip", "/etc", "~/.pip", "~/Library/Application Support/pip", f"{user}/pip", sys.prefix)
+    named = os.environ.get("PIP_CONFIG_FILE", "")
+    parser = configparser.RawConfigParser(strict=False)
+    try:
+        parser.read([] if named == os.devnull else [*(os.path.expanduser(f"{one}/pip.conf") for one in folders), named])
+    except (configparser.Error, UnicodeError):
+        raise WorldError("it cannot be read", field="pip.conf", fix="see `pip config debug`") from None
+    items = [item for name in ("global", "install", "download") if name in parser for item in parser.items(name)]
+    items += [(name.removeprefix("PIP_"), text) for name, text in os.environ.items() if name.startswith("PIP_")]
+    found = {name.lower().replace("_", "-"): text for name, text in items}
+    names = [*(name for name, variable in _VARIABLES.items() if variable not in os.environ), "find-links", "no-index"]
+    return [f"--{name}={value}" for name in names for value in found.get(name, "").split()]
 
 
 def _settings(options: list[str]) -> tuple[dict[str, str], list[str]]:

@@ -42,6 +42,8 @@ class WantedPackages:
         self.optional: set[str] = set()
         self.carried: dict[str, Package] = {}
         self.preferred: dict[str, str] = {}
+        self.named = list(declared.block)
+        """Those that the script itself declares or surely imports."""
         self._environments = environments
 
     def add_import(self, module: str, reach: Reach) -> bool:
@@ -61,7 +63,16 @@ class WantedPackages:
         names = named or owners or usual
         for name in names[:1] if module in EDITIONS else names:
             self.add(name, environment, is_optional=reach is not Reach.SURELY)
+            self.named += [name] if reach is Reach.SURELY else []
         return bool(names)
+
+    def add_mentioned(self, code: str) -> None:
+        """A text may name a listed package for a library to load, as an engine, a format or a driver."""
+        words = set(map(normalised, re.findall(r"""["'+]([a-z]\w{3,})(?:["']|://)""", code)))
+        for name in self.declared.project.lines if self.declared.project else ():
+            if words & {name, name.removeprefix("python-"), name.removesuffix("py"), name.removesuffix("-engine")}:
+                with suppress(MissingPackage):
+                    self.add(name, is_optional=True)
 
     def guess(self, module: str) -> bool:
         """Adds the listed packages that may have a module whose package is not known. Returns whether there is one."""
