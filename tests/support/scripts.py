@@ -9,6 +9,7 @@ import time
 from functools import cache
 from pathlib import Path
 
+from tests.support.native import STORE, native_visible
 from tests.support.runtimes import runtime_pool, runtimes_visible
 
 from quorate.client import here
@@ -17,6 +18,7 @@ from quorate.client.sealing import quoted_core
 from quorate.execute.engine import Module
 from quorate.execute.kind import guest_of
 from quorate.execute.kinds import kind_of
+from quorate.execute.native.engine import NativeScripts
 from quorate.execute.pool.placement import PoolSettings
 
 
@@ -25,6 +27,11 @@ def _worker(runtime):
     runner, stack = asyncio.Runner(loop_factory=asyncio.new_event_loop), contextlib.AsyncExitStack()
     atexit.register(runner.close)
     atexit.register(lambda: runner.run(stack.aclose()))
+    if runtime == "native":
+        engine = NativeScripts(STORE, 1)
+        stack.push_async_callback(engine.close)
+        runner.run(engine.start())
+        return runner, engine
     return runner, runner.run(stack.enter_async_context(runtime_pool(PoolSettings(slots=1, memory_bytes_max=2**30))))
 
 
@@ -37,11 +44,11 @@ def write(files):
 
 def run_script(program, runtime="python-small", **request):
     """The element and the log of a run in the current folder."""
-    with runtimes_visible(runtime):
+    with native_visible() if runtime == "native" else runtimes_visible(runtime):
         draft = here._runnable_here(builder_of(RunRequest(program=program, runtime=runtime, **request)).build())
+        runner, pool = _worker(runtime)
     core = quoted_core(draft, here._NOBODY, time.time_ns() // 1_000_000)
     guest = guest_of(core, draft.input, tuple(Module(*module) for module in draft.modules.items()), {})
-    runner, pool = _worker(runtime)
     ran = here._ran(runner.run(pool.run(kind_of(draft.program).task(b"here", core, guest))), core.run_ms_most)
     return ran.elements[0], ran.logs[0].decode()
 

@@ -30,7 +30,7 @@ def recorded(source, name="", runtime="python-small", **request):
     return RunRecord(origin, [element]), element, log
 
 
-@pytest.mark.parametrize("runtime", ["python-small", "python"])
+@pytest.mark.parametrize("runtime", ["python-small", "python", "native"])
 @pytest.mark.parametrize(
     ("source", "name", "unsent"),
     [

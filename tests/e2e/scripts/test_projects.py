@@ -119,7 +119,7 @@ def test_pythonpath_counts(monkeypatch) -> None:
     assert printed("a.py") == "5\n"
 
 
-@pytest.mark.parametrize("runtime", ["python-small", "python"])
+@pytest.mark.parametrize("runtime", ["python-small", "python", "native"])
 def test_an_own_module_wins_over_one_of_the_runtime(runtime) -> None:
     write({"statistics.py": "N = 1", "csv.py": "N = 2", "email/__init__.py": "", "email/utils.py": "N = 3"})
     write({"html/parser.py": "1/0"})  # without __init__.py, it loses

@@ -26,7 +26,7 @@ def saved(source, out=None, **request):
     return {str(file.place): file.how for file in files}, record.notes()
 
 
-@pytest.mark.parametrize("runtime", ["python-small", "python"])
+@pytest.mark.parametrize("runtime", ["python-small", "python", "native"])
 def test_the_folders_have_their_names(runtime, tmp_path, monkeypatch):
     monkeypatch.setenv("HOME", str(tmp_path / "home"))
     assert output_of(WHERE, runtime) == f"{tmp_path}/work {tmp_path} {tmp_path}/home ['job.py']\n"

@@ -247,7 +247,6 @@ EVENTS: "dict[str, Any]" = {
 if IS_NATIVE:
     EVENTS |= {
         "tempfile.mkdtemp": lambda path: noted("temporary", placed(path)),
-        "os.system": lambda command: part("programs").in_shell(command),
-        "subprocess.Popen": lambda program, words, *_: part("programs").started(program, words, callers()[2]),
-        "webbrowser.open": lambda _: note("browser"),
+        "os.system": lambda command: part("programs").started(["/bin/sh", "-c", command], True),
+        "subprocess.Popen": lambda program, words, *_: part("programs").started([program, *words[1:]], callers()[2]),
     }

@@ -15,7 +15,8 @@ def begin(zone: "tuple[str, bytes] | None") -> None:
         return
     name, tzif = zone
     # Libraries with their own tables, such as duckdb, need the name.
-    if not os.path.isfile(f"/usr/share/zoneinfo/{name}"):
+    is_rule = tzif.endswith(os.fsencode(f"\n{name}\n"))
+    if not is_rule and not os.path.isfile(f"/usr/share/zoneinfo/{name}"):
         with open(FILE, "wb") as file:
             file.write(tzif)
         name = f":{FILE}"

@@ -6,31 +6,11 @@ import posix
 
 from . import note
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
-
-SHELL = "/bin/sh"
-_FOR_THE_SCREEN = ("", "clear", "cls", "color", "pause", "title")
-_PROBES = (
-    "fc-list",
-    "lscpu",
-    "ldconfig",
-    "gcc",
-    "cc",
-    "ld",
-    "objdump",
-    "uname",
-    "file",
-    "pgrep",
-    "ip",
-    "ifconfig",
-    "sh",
-)
+_PROBES = ("fc-list", "lscpu", "ldconfig", "gcc", "cc", "ld", "objdump", "file", "pgrep", "ip", "ifconfig")
 """Libraries ask these about the machine, and do without."""
 
 
-def wanted(program: "Any", is_own: bool) -> None:
+def wanted(program: "str | bytes", is_own: bool) -> None:
     name = os.fsdecode(program)
     if is_own or os.path.basename(name) not in _PROBES:
         places = [name] if "/" in name else [f"{folder}/{name}" for folder in os.get_exec_path()]
@@ -38,15 +18,8 @@ def wanted(program: "Any", is_own: bool) -> None:
             note("programs", name)
 
 
-def started(program: "Any", arguments: "Any", is_own: bool) -> None:
-    if is_own and program == SHELL:
-        in_shell(arguments[-1])
-    wanted(program, is_own)
-
-
-def in_shell(command: "Any") -> None:
-    """`os.system` would only return a number, which few scripts read."""
-    name = os.fsdecode(command).strip().partition(" ")[0]
-    if name not in _FOR_THE_SCREEN:
-        note("programs", "sh")  # the script may catch the error
-        raise OSError(f"a job has no shell to run {name}; fix: do it in Python, or use --container")
+def started(words: "list[str | bytes]", is_own: bool) -> None:
+    """The shell tells of the names that it does not find (see `native`), but not of paths."""
+    wanted(words[0], is_own)
+    if words[:2] == ["/bin/sh", "-c"] and "/" in (first := os.fsdecode(words[-1]).partition(" ")[0]):
+        wanted(first, is_own)

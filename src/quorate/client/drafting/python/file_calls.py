@@ -9,7 +9,7 @@ import ast
 import posixpath
 import re
 import warnings
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Literal, NamedTuple
 
 from quorate.client.drafting.python.reading import syntax_of
@@ -40,11 +40,21 @@ class PathUse(NamedTuple):
 _READS = (
     r"read(_\w+|file)?|load(_\w+|txt|mat|arff)?|genfromtxt|from_?(\w+_)?(file|csv|json|yaml|pretrained)|[im]mread"
     r"|imread|ExcelFile|(open|scan)_\w+|getlines?|truetype|run_path|(iter)?parse|Pdf\w*Reader"
+    r"|from_parquet|Parquet(File|Dataset)|VideoCapture|CascadeClassifier|readNet\w*|imreadmulti|DMatrix|Booster"
+    r"|InferenceSession"
 )
-_WRITES = r"to_(?!datetime|numeric|timedelta|period|sql)\w+|save\w*|write_\w+|im(write|save)|dump|tofile|ExcelWriter"
+_WRITES = (
+    r"to_(?!datetime|numeric|timedelta|period|sql)\w+|save\w*|(write|sink)_\w+|im(write|save)|dump|tofile"
+    r"|(Excel|Parquet|Video)Writer"
+)
 _OPENS = r"open|(Zip|Gzip|BZ2|LZMA|Tar)?File|FileIO|memmap"
 _CHECKS = r"l?exists|is_?(file|dir)|get(size|[acm]time)|l?stat|access"
-_NAME_KEYWORDS = r"file|\w*(path|name|dir)|\w+_or_buf\w*|io|fp|src|source|database|top|url|excel_writer|filenames"
+_NAME_KEYWORDS = (
+    r"(model_)?file|\w*(path|name|dir)|\w+_or_buf\w*|io|fp|src|source|database|top|url|excel_writer|filenames"
+)
+_TAKES_PATTERNS = r"(polars|duckdb|dask[\w.]*)?\.(read|scan|from)_(csv|parquet|ipc|(nd)?json)|xarray\.open_mfdataset"
+_TAKES_FOLDERS = r".*\.((read|scan)_parquet|parquet\.read_table|ParquetDataset|dataset\.dataset|open_zarr)"
+_SQL_NAMES = r"""(?i)(?:\b(from|join|to|attach)\s+|\b(?:read_\w+|\w+_scan)\(\s*)(\[[^\]]*\]|'[^']+'|"[^"]+")"""
 _PATHS = ("pathlib.Path", "pathlib.PurePath", "pathlib.PosixPath", "pathlib.PurePosixPath")
 _TEXT_METHODS = ("lower", "upper", "strip", "lstrip", "rstrip", "replace", "removesuffix", "removeprefix", "zfill")
 _TEXT_METHODS_WHOLE = (*_TEXT_METHODS, "split", "rsplit", "startswith", "endswith")
@@ -180,6 +190,8 @@ def uses_of(called: str, given: list[Any], named: dict[str, Any]) -> list[PathUs
         return [*archive, PathUse("write", ANY, is_optional=True)]
     if not names or called.startswith(("webbrowser.", "dateutil.", "ast.", "urllib.")):
         return []
+    if last in ("sql", "execute", "query"):
+        return list(_in_sql(first))
     if called in (".open", ".read", ".parse") and not re.search(r"\.(ini|cfg|conf)", str(names[0])):
         return [PathUse("read", first, is_sure=False)]  # it may be a member of an archive
     if called.startswith("shutil.") and last.startswith(("copy", "move")):
@@ -192,7 +204,29 @@ def uses_of(called: str, given: list[Any], named: dict[str, Any]) -> list[PathUs
         return [PathUse("check", first, is_optional=True)]
     if last in ("mkdir", "makedirs", "chdir"):
         return [PathUse("chdir" if last == "chdir" else "mkdir", first)]
-    return _opening(called, names, named)
+    return _of_tables(called, first) or _opening(called, names, named)
+
+
+def _of_tables(called: str, name: str) -> list[PathUse]:
+    """Libraries for tables take a pattern or a folder in the place of a file."""
+    if "*" in name and re.fullmatch(_TAKES_PATTERNS, called):
+        return [_matching(name)]
+    if ANY not in name and re.fullmatch(_TAKES_FOLDERS, called):
+        return [PathUse("read", name), PathUse("list", name, "**/*", sees_hidden=False, is_optional=True)]
+    return []
+
+
+def _in_sql(text: str) -> Iterator[PathUse]:
+    """DuckDB takes a file in the place of a table."""
+    for word, quoted in re.findall(_SQL_NAMES, text):
+        kind: UseKind = "write" if word.lower() == "to" else "change" if word.lower() == "attach" else "read"
+        for name in re.findall(r"""["']([^"',]*[.*][^"',]*)["']""", quoted):
+            yield _matching(name) if "*" in name else PathUse(kind, name, is_optional=True)
+
+
+def _matching(pattern: str) -> PathUse:
+    start = re.match(r"([^*?[]*/)?", pattern)[0]  # type: ignore[index]
+    return PathUse("list", start, pattern[len(start) :], sees_hidden=False)
 
 
 def _opening(called: str, names: list[Any], named: dict[str, Any]) -> list[PathUse]:
@@ -210,7 +244,11 @@ def _opening(called: str, names: list[Any], named: dict[str, Any]) -> list[PathU
         "shutil.rmtree",
         "Path.touch",
     ):
-        target = text_of((*names, UNKNOWN)[1]) if last == "dump" else first
+        target = (
+            text_of((*names, UNKNOWN)[1])
+            if last == "dump" or (called.startswith("pyarrow.") and last.islower())
+            else first
+        )
         is_file = target != ANY or re.fullmatch(r"save(txt|z)?|to_(csv|json|pickle|excel)|write_(text|bytes)", last)
         return [PathUse("change" if mode == "a" else "write", target, is_optional=True)] if is_file else []
     if re.fullmatch(_READS, last) or called in ("fileinput.input", "fileinput.FileInput"):
@@ -225,10 +263,9 @@ def _opening(called: str, names: list[Any], named: dict[str, Any]) -> list[PathU
 
 def _listing(called: str, folder: str, second: str, named: dict[str, Any]) -> PathUse | None:
     if called in ("glob.glob", "glob.iglob"):
-        start = re.match(r"([^*?[]*/)?", folder)[0]  # type: ignore[index]
-        pattern = folder[len(start) :] if named.get("recursive") else folder[len(start) :].replace("**", "*")
-        top = joined(named.get("root_dir") or "", start)
-        return PathUse("list", top, pattern, sees_hidden=named.get("include_hidden") is True)
+        use = _matching(folder if named.get("recursive") else folder.replace("**", "*"))
+        top = joined(named.get("root_dir") or "", use.name)
+        return use._replace(name=top, sees_hidden=named.get("include_hidden") is True)
     patterns = {
         **dict.fromkeys(("os.listdir", "os.scandir", "Path.iterdir"), "*"),
         **dict.fromkeys(("os.walk", "Path.walk"), "**/*"),
@@ -242,7 +279,7 @@ def entry_of(called: str, use: PathUse) -> Any:
     """What stands for each item that a listing yields."""
     if called == "os.listdir":
         return ANY
-    if "**" in use.pattern or called == "os.scandir":
+    if "**" in use.pattern or not called.startswith(("glob.", "Path.")):
         return UNKNOWN
     entry = joined(use.name, re.sub(r"[*?]|\[.*?\]", ANY, use.pattern))
     return PathText(entry) if called.startswith("Path.") else entry

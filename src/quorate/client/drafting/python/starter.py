@@ -21,7 +21,10 @@ _IN_BOTH = (
     *("variables", "windows", "for_PIL_ImageShow", "for_locale", "for_matplotlib", "for_numpy_random", "for_random"),
     "for_plotly_io",
 )
-_NATIVE = ("native", "native_zone", "journal", "programs", "root_names", "for_cv2", "for_multiprocessing_connection")
+_NATIVE = (
+    *("native", "native_zone", "journal", "programs", "root_names"),
+    *("for_cv2", "for_multiprocessing_connection", "for_webbrowser"),
+)
 """All other modules imitate what WebAssembly lacks."""
 _PATTERN = rb"""(?<=["'])[\w./=-]*\*[\w./=*?-]*(?=\\?["'])"""
 _BRINGS_NUMPY = rb"numpy|pandas|scipy|sklearn|matplotlib|pylab|seaborn|statsmodels|patsy|networkx|joblib|pickle"

@@ -1,0 +1,162 @@
+"""The starter in real CPython: with processes, any kind of end, and libraries that open files in C."""
+
+import json
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+from tests.e2e.scripts.test_local_time import STANDARD, plain
+from tests.e2e.scripts.test_lookups import HERE, recorded
+from tests.e2e.scripts.test_notebooks import ran
+from tests.e2e.scripts.test_pools import SCRIPTS, printed
+from tests.support.scripts import output_of, run_script, write
+
+from quorate.client.run_record import RunRecord
+
+IMPORTS = "import atexit, os, shutil, subprocess, sys, tempfile, threading, time\n"
+
+
+def native(source, **request):
+    """The element, the log, and the notes from before and after the run."""
+    write({"job.py": IMPORTS + source})
+    notes = []
+    element, log = run_script("job.py", "native", note=notes.append, **request)
+    return element, log, "\n".join(notes + RunRecord(None, [element]).notes())
+
+
+@pytest.mark.parametrize(
+    ("end", "code"),
+    [
+        ("file = open('out', 'w'); file.write('1')", 0),
+        ("save(); os._exit(3)", 3),
+        ("save(); os.kill(os.getpid(), 9)", 137),
+        ("save(); raise KeyboardInterrupt", 130),
+        ("atexit.register(save)", 0),
+        ("threading.Timer(0.05, save).start()", 0),
+        ("os.fork() or time.sleep(0.1) or save()", 0),
+        ("save(); os.execv(sys.executable, ['python', '-c', 'exit(4)'])", 4),
+        ("save(); os.chmod('out', 0); os.chmod('.', 0o500)", 0),
+    ],
+)
+def test_files_come_back_after_any_end(end, code):
+    element, log, _ = native(f"def save(): open('out', 'w').write('1')\n{end}")
+    assert (element.exit_code, element.files) == (code, {"out": b"1"}), log
+
+
+def test_files_outside_the_working_folder_come_back_and_caches_do_not():
+    write({"own.py": "", "in.txt": "1", "../far.txt": "2"})
+    source = """import own
+for name in ("../up", "/top", "/tmp/left"):
+    open(name, "w").write(open("/in.txt").read() + open("../far.txt").read())
+tempfile.mkstemp(prefix="x")"""
+    element, log, notes = native(source, files=["in.txt", "../far.txt"])
+    assert (element.files, log) == ({".outside/1/up": b"12", "top": b"12"}, "")
+    assert "it left /tmp/left in" in notes
+
+
+def test_a_traceback_is_that_of_python():
+    log = native("try: os.stat('x')\nfinally: 1 / 0")[1]
+    frames = [line for line in log.splitlines() if line.startswith("  File")]
+    assert frames == [f'  File "{os.getcwd()}/job.py", line {line}, in <module>' for line in (2, 3)]
+
+
+@pytest.mark.parametrize("name", ["processes", "spawned"])
+def test_pools_print_what_python_prints(name):
+    assert output_of((SCRIPTS / f"{name}.py.txt").read_text(), "native") == printed(name)
+
+
+@pytest.mark.parametrize("method", ["fork", "spawn", "forkserver"])
+def test_what_a_worker_misses_and_draws_is_recorded(method):
+    write(HERE)
+    source = f"""import multiprocessing as mp, os, random
+def work(name): return os.path.exists(name), random.random()
+if __name__ == "__main__":
+    with mp.get_context({method!r}).Pool(mp.cpu_count() - 1) as pool: pool.map(work, [name])"""
+    record, _, log = recorded(source, "in.txt", "native")
+    assert (log, [each.source for each in record.unsent()]) == ("", ["in.txt"])
+    assert ["drew random numbers" in note for note in record.notes()] == [True]
+
+
+def test_the_record_depends_on_no_order_and_no_temporary_name():
+    source = """for name in sys.argv[1]:
+    subprocess.run([sys.executable, "-c", f"import os; os.path.exists({name!r})"])
+with tempfile.TemporaryDirectory(dir=".") as folder, tempfile.NamedTemporaryFile(suffix=".db"):
+    os.path.exists(folder + "/x"), os.listdir(folder), os.mkdir(folder + "/" + name)"""
+    first, second = (native(source, arguments=[order])[0].record for order in ("ab", "ba"))
+    assert first == second
+    assert b"missing\0a\0missing\0b\0" in first
+
+
+@pytest.mark.parametrize(
+    ("source", "code", "said"),
+    [
+        ("os.system('cd . && git status 2> /dev/null')", 0, "wanted the program git"),
+        (f"subprocess.run('{shutil.which('git')} status', shell=True)", 0, "/git, which a job lacks"),
+        ("try: subprocess.run(['git'])\nexcept OSError: pass", 0, "wanted the program git"),
+        ("shutil.which('git')", 0, "wanted the program git"),
+        ("began = time.time(); print(time.time() - began)", 0, "durations that it measures are not real"),
+        ("import locale; locale.setlocale(locale.LC_ALL, 'de_DE')", 0, "no locale de_DE"),
+        ("import webbrowser; webbrowser.open('a.html')", 0, "open a browser"),
+        ("os.getenv('PYTEST_CURRENT_TEST')", 0, "variable PYTEST_CURRENT_TEST"),
+    ],
+)
+def test_what_a_job_lacks_is_said(source, code, said):
+    element, log, notes = native(source)
+    assert (element.exit_code, said in log + notes) == (code, True), log + notes
+
+
+def test_a_script_that_lacks_nothing_gets_no_note():
+    source = (
+        "import quorate; quorate.progress(0.5); os.system('echo | cat'); subprocess.run(['python', '-V']); time.time()"
+    )
+    element, log, _ = native(source)
+    assert (element.exit_code, log, RunRecord(None, [element]).notes()) == (0, "", [])
+
+
+@pytest.mark.parametrize("zone", ["Europe/Berlin", "CET-1CEST,M3.5.0,M10.5.0/3"])
+def test_libraries_in_c_follow_the_zone_too(zone, monkeypatch):
+    monkeypatch.setenv("TZ", zone)
+    query = "select datetime(1700000000, 'unixepoch', 'localtime')"
+    source = f"{STANDARD}import sqlite3; print(*sqlite3.connect('').execute({query!r}))"
+    assert output_of(source, "native").splitlines() == plain(source, zone)
+
+
+def test_a_file_keeps_its_time_of_change():
+    write({"a": ""})
+    os.utime("a", ns=(0, 10**18 + 1))
+    assert output_of("import os; print(os.stat('a').st_mtime_ns)", "native", files=["a"]) == f"{10**18 + 1}\n"
+
+
+def test_a_notebook_gets_its_outputs():
+    outputs = ran("import asyncio; x = await asyncio.to_thread(abs, -6)", "x * 7", runtime="native")[2]
+    assert '"text/plain": "42"' in json.dumps(outputs[1])
+
+
+@pytest.mark.parametrize(
+    ("call", "name", "unsent"),
+    [
+        ("c.fopen(path, b'r')", "in.txt", ["in.txt"]),
+        ("c.access(path, 0)", "in.txt", ["in.txt"]),
+        ("c.access(path, 0); c.fopen(path, b'w'); open(name)", "in.txt", []),
+        ("c.opendir(path)", "sales", ["sales/a.csv", "sales/b.txt"]),
+        ("c.opendir(path); pattern = 'sales/*.csv'", "sales", ["sales/a.csv"]),
+    ],
+)
+def test_what_a_library_in_c_misses_is_recorded(call, name, unsent):
+    write(HERE)
+    source = f"import importlib; c = importlib.import_module('sepytc'[::-1]).CDLL(None); path = name.encode()\n{call}"
+    record, _, log = recorded(source, name, "native")
+    assert (log, [each.source for each in record.unsent()]) == ("", unsent)
+
+
+def test_the_windows_of_opencv_come_back_and_an_endless_wait_stops():
+    source = """import cv2, numpy as np
+for width in range(1, 31):
+    cv2.imshow("video", np.ones((1, width)))
+    cv2.waitKey(1)
+while cv2.waitKey(0) != ord("x"): pass"""
+    element, log, _ = native(source)
+    widths = {Path(name).stem: png[19] for name, png in element.files.items()}
+    assert widths == {f"figure-{number}": width for number, width in enumerate([*range(1, 21), 30], 1)}
+    assert (element.exit_code, "nobody can click or press a key" in log) == (1, True)
