@@ -1,7 +1,7 @@
 # Every target prepares .venv by itself; nothing but python3 (3.11 to 3.14) and make is needed.
 # ARGS="..." is handed on: make test ARGS="-k receipt", make demo ARGS="--json"
 .POSIX:
-.PHONY: help setup demo test check bench sim vectors docs guests proofs prover lock clean
+.PHONY: help setup demo test check bench sim vectors docs guests shim proofs prover lock clean
 
 PYTHON_IN_VENV = .venv/bin/python
 
@@ -15,6 +15,7 @@ help:
 	@echo 'make vectors  write all vectors, transcripts and generated tables anew, after a value has changed'
 	@echo 'make docs     write the generated pages, run every command of the documentation'
 	@echo 'make guests   rebuild the example guests (fetches a compiler and libraries, about 300 MB)'
+	@echo 'make shim     rebuild the programs in C that run inside a jail; ARGS=--check only compares'
 	@echo 'make proofs   rebuild the proof system stark.wasm (needs rustup); ARGS=--check only compares'
 	@echo 'make prover   build a native prover that makes the same proofs faster (needs rustup)'
 	@echo 'make lock     resolve the dependencies again'
@@ -60,6 +61,10 @@ docs:
 guests:
 	@sh scripts/setup guests
 	@$(PYTHON_IN_VENV) examples/guests/build.py $(ARGS)
+
+shim:
+	@sh scripts/setup guests
+	@$(PYTHON_IN_VENV) scripts/shim.py $(ARGS)
 
 proofs:
 	@sh scripts/setup base

@@ -1,0 +1,56 @@
+"""Build the programs in C that run inside a jail. With --check, only compare them with the files in the tree.
+
+The locked ziglang writes the same bytes on every machine. Another shim or loader makes another native runtime.
+"""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+import tempfile
+from importlib.resources import files
+from pathlib import Path
+
+from quorate.execute.pins.pinning import FOLDER, GLIBC_MIN
+
+EXECUTE = FOLDER.parent
+HEADERS = Path(str(files("ziglang"))) / "lib/libc/include"
+SHIM_SOURCES = sorted(f"pins/c/{path.name}" for path in FOLDER.glob("c/*.c") if path.name != "loader.c")
+PINS = ["-O2", "-fPIC", "-fvisibility=hidden", "-fno-strict-aliasing", "-fwrapv", "-Wall", "-Werror"]
+PRELOADED = ["-target", f"x86_64-linux-gnu.{GLIBC_MIN}", "-shared", "-Wl,-Bsymbolic", "-Wno-deprecated-declarations"]
+WITHOUT_LIBC = [
+    *("-target", "x86_64-linux-musl", "-static", "-nostdlib", "-ffreestanding", "-fno-stack-protector"),
+    *(f"-isystem{HEADERS / name}" for name in ("x86_64-linux-musl", "generic-musl", "x86-linux-any", "any-linux-any")),
+]
+BUILDS = {
+    "pins/shim.bin": [*PRELOADED, *PINS, *SHIM_SOURCES],
+    "pins/loader.bin": [
+        *WITHOUT_LIBC,
+        *PINS,
+        "-Wl,--image-base=0x100000000000",
+        "pins/c/loader.c",
+        "pins/c/processor.c",
+    ],
+    "sandbox/launcher.bin": [*WITHOUT_LIBC, "-Os", "sandbox/launcher.c"],
+}
+
+
+def build(name: str) -> bytes:
+    with tempfile.TemporaryDirectory() as folder:
+        target = Path(folder, Path(name).name)
+        command = [sys.executable, "-m", "ziglang", "cc", *BUILDS[name], "-s", "-rtlib=none", "-o", str(target)]
+        subprocess.run(command, cwd=EXECUTE, check=True)
+        return target.read_bytes()
+
+
+def main(arguments: list[str]) -> None:
+    for name in BUILDS:
+        built = build(name)
+        if "--check" not in arguments:
+            (EXECUTE / name).write_bytes(built)
+        elif built != (EXECUTE / name).read_bytes():
+            sys.exit(f"{name} does not match its sources; fix: make shim")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])

@@ -1,0 +1,66 @@
+"""The self-test of the native lane: the walls stand, and a script prints here what it prints everywhere."""
+
+from __future__ import annotations
+
+from quorate.execute.engine import Limits
+from quorate.execute.native.command import LINKS, PYTHON
+from quorate.execute.native.program import NO_WHEELS
+from quorate.execute.native.store import NativeStore
+from quorate.execute.pins.pinning import pinned
+from quorate.execute.sandbox.command import JailCommand
+from quorate.execute.sandbox.probe import probe_walls
+from quorate.execute.sandbox.wardens import Wardens
+from quorate.model.trap import RunStatus
+from quorate.model.units import MIB
+
+STARTED_MS = 1_700_000_000_000
+PREAMBLE = """
+import ctypes, math, os, time, zlib
+libc = ctypes.CDLL(None)
+libc.__x86_get_cpuid_feature_leaf.restype = ctypes.c_void_p
+functions = (math.exp, math.log, math.sin, math.tan, math.atan, math.erf, math.lgamma, math.cbrt)
+for name in "bca":
+    os.mkdir(name)
+"""
+CHECKS = {
+    "processor": (
+        "ctypes.string_at(libc.__x86_get_cpuid_feature_leaf(0), 16).hex()",
+        "c3060300000801000332d83efffb8b07",
+    ),
+    "digits": ("zlib.crc32(repr([f(x / 7) for f in functions for x in range(1, 500)]).encode())", "1548424132"),
+    "random numbers": ("os.urandom(4).hex(), open('/dev/urandom', 'rb').read(4).hex()", "f7490eec 6c29ae94"),
+    "clock": ("time.sleep(0.001) or time.time_ns()", "1700000000001400000"),
+    "files": ("*os.listdir(), int(os.path.getmtime('a'))", "a b c 1700000000"),
+    "machine": ("os.cpu_count(), os.sysconf('SC_PHYS_PAGES')", "1 65536"),
+    "addresses": (
+        "hex(id(int)), *(hex(id(bytes(size)) >> 28) for size in (9, 9000))",
+        "0x1000009234e0 0x20000 0x18000",
+    ),
+    "stack": ("hex(ctypes.c_void_p.in_dll(libc, '__libc_stack_end').value >> 12)", "0x16fffffff"),
+}
+"""What the script prints, and the line that must come of it."""
+
+
+async def self_test(store: NativeStore, wardens: Wardens) -> str:
+    """Returns the fault, or an empty text."""
+    if fault := await probe_walls(wardens, store.folder):
+        return fault
+    script = PREAMBLE + "".join(f"print({expression})\n" for expression, _ in CHECKS.values())
+    async with store.environment(NO_WHEELS, wardens) as mounts:
+        command = JailCommand(
+            argv=(PYTHON, "-c", script),
+            limits=Limits(fuel=10**11, memory_bytes=256 * MIB),
+            started_ms=STARTED_MS,
+            mounts=mounts,
+            links=LINKS,
+        )
+        done = await wardens.run(store.folder, pinned(command, b"self-test"))
+    lines = done.output.decode(errors="replace").splitlines()
+    if done.status != RunStatus.SUCCESS or len(lines) != len(CHECKS):
+        said = done.log.decode(errors="replace").strip().rpartition("\n")[2][:200]
+        why = said or f"{done.status.value}, exit code {done.exit_code}"
+        return f"Python does not run in the jail ({why}); fix: quorate runtime add native"
+    for (subject, (_, expected)), line in zip(CHECKS.items(), lines, strict=True):
+        if line != expected:
+            return f"this machine would split votes: the test of {subject} gave {line[:80]}, not {expected}"
+    return ""

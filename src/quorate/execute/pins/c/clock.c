@@ -1,0 +1,245 @@
+/* The job's clock. All threads and processes share it. Computing takes no time on it: it moves when a wait runs out,
+   and by a tick at each reading.
+
+   A tick goes to the next multiple of a step. The main thread's step is large, so its readings do not depend on a few
+   readings by others. Code that polls while others compute would make each run differ. So its waits do not move the
+   job's clock: they add to a lead that only such code sees. That holds for a script's compiled libraries, and for
+   POLLING_MODULES. */
+#include "shim.h"
+
+#include <sys/resource.h>
+#include <sys/time.h>
+#include <sys/times.h>
+#include <sys/wait.h>
+
+#define MAIN_STEP (100 * MICROSECOND)
+/* Then the step is a microsecond, or keep_pace() would slow a hot loop down without end. */
+#define MAIN_STEPS_MAX 100000
+#define UPTIME (1000000 * SECOND)
+#define FOREVER (INT64_MAX / 2)
+#define POLL_MAX (50 * MILLISECOND)
+#define PACE (10 * MILLISECOND)
+
+static const char *const POLLING_MODULES[] = {"threading",   "queue",   "selectors", "subprocess", "multiprocessing.",
+                                              "concurrent.", "joblib.", "importlib.", "tqdm._monitor", NULL};
+/* How often an event loop turns depends on other threads, but its timers must come due while it spins. */
+static const char *const EVENT_LOOPS[] = {"asyncio.", NULL};
+
+_Atomic int program_threads;
+PER_THREAD bool is_side_thread;
+bool is_main_process;
+static _Atomic int64_t library_lead_ns, processor_ns;
+static PER_THREAD struct {
+    bool is_polling, is_monitor;
+    int64_t lead_ns, library_wall_ns, last_reading_ns;
+    int64_t unpaced_ns, paced_at_ns;
+    int64_t deadline_ns; /* of `wait`, if no reading has followed */
+    struct wait wait;
+} thread;
+
+int64_t to_ns(const struct timespec *time) {
+    return time->tv_sec >= FOREVER / SECOND ? FOREVER : MAX(time->tv_sec, -1) * SECOND + time->tv_nsec;
+}
+
+struct timespec from_ns(int64_t ns) {
+    return (struct timespec){ns / SECOND, ns % SECOND};
+}
+
+static int64_t real_ns(clockid_t clock) {
+    struct timespec now = {0};
+    KERNEL(clock_gettime, clock, &now);
+    return to_ns(&now);
+}
+
+static bool is_wall(clockid_t clock) {
+    return clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE || clock == CLOCK_TAI;
+}
+
+static int64_t origin_ns(clockid_t clock) {
+    return is_wall(clock) ? settings()->started_ns : UPTIME;
+}
+
+static void raise_to(_Atomic int64_t *value, int64_t least) {
+    int64_t seen = *value;
+    while (seen < least && !atomic_compare_exchange_weak(value, &seen, least))
+        continue;
+}
+
+int64_t tick(int64_t step_ns) {
+    _Atomic int64_t *elapsed = &job()->elapsed_ns;
+    int64_t seen = *elapsed;
+    while (!atomic_compare_exchange_weak(elapsed, &seen, roundup(seen + 1, step_ns)))
+        continue;
+    return roundup(seen + 1, step_ns);
+}
+
+/* A loop that spins until another thread or process is done must not reach its timeout sooner than in real time. */
+static void keep_pace(int64_t step_ns) {
+    if ((thread.unpaced_ns += step_ns) < PACE)
+        return;
+    siginfo_t child;
+    struct timespec due = from_ns(thread.paced_at_ns + PACE);
+    if (program_threads > 0 || !is_main_process || !KERNEL(waitid, P_ALL, 0, &child, WEXITED | WNOHANG | WNOWAIT))
+        KERNEL(clock_nanosleep, CLOCK_MONOTONIC, TIMER_ABSTIME, &due);
+    thread.paced_at_ns = real_ns(CLOCK_MONOTONIC);
+    thread.unpaced_ns = 0;
+}
+
+static int64_t program_reading(const char *module) {
+    static int64_t main_steps;
+    thread.is_polling = starts_with_any(module, POLLING_MODULES);
+    if (thread.is_polling && !thread.is_monitor && !strcmp(module, "tqdm._monitor")) {
+        thread.is_monitor = true; /* it wakes every ten seconds, and nobody waits for it */
+        program_threads--;
+    }
+    if (thread.is_polling)
+        return tick(1);
+    bool is_main = is_main_process && !is_side_thread && !starts_with_any(module, EVENT_LOOPS);
+    int64_t step_ns = is_main && main_steps++ < MAIN_STEPS_MAX ? MAIN_STEP : MICROSECOND;
+    keep_pace(step_ns);
+    return tick(step_ns);
+}
+
+/* Rust seeds hash tables by the wall clock, so there each thread has a lead of its own. */
+static int64_t library_reading(bool is_wall, int64_t step_ns) {
+    int64_t elapsed_ns = job()->elapsed_ns / MICROSECOND * MICROSECOND;
+    if (is_wall)
+        return thread.library_wall_ns = MAX(thread.library_wall_ns, elapsed_ns) + step_ns;
+    return elapsed_ns + (library_lead_ns += step_ns);
+}
+
+static int64_t reading(clockid_t clock, void *caller) {
+    if (clock < 0 || clock == CLOCK_PROCESS_CPUTIME_ID || clock == CLOCK_THREAD_CPUTIME_ID)
+        return processor_ns += MAIN_STEP;
+    thread.deadline_ns = 0;
+    if (is_library(caller)) /* allocators read the coarse clock in the background */
+        return origin_ns(clock) + library_reading(is_wall(clock), clock == CLOCK_MONOTONIC_COARSE ? 0 : MICROSECOND);
+    const char *module = running_module();
+    thread.last_reading_ns = module ? program_reading(module) : job()->elapsed_ns;
+    if (thread.is_polling && !is_wall(clock))
+        thread.last_reading_ns += thread.lead_ns;
+    return origin_ns(clock) + thread.last_reading_ns;
+}
+
+clockid_t clock_near(const struct timespec *deadline) {
+    int64_t origin = to_ns(deadline) - job()->elapsed_ns;
+    return labs(origin - UPTIME) < labs(origin - settings()->started_ns) ? CLOCK_MONOTONIC : CLOCK_REALTIME;
+}
+
+struct wait wait_for(enum wait_kind kind, int64_t length_ns, void *caller) {
+    struct wait wait = {.moves = JOB_CLOCK, .from_ns = job()->elapsed_ns, .length_ns = length_ns};
+    if (length_ns <= 0 || thread.is_monitor || (kind == CONDITION && is_interpreter(caller))) /* the last is the GIL */
+        return (struct wait){.moves = NOTHING};
+    bool is_pause = kind == SLEEP && length_ns > POLL_MAX;
+    if (is_library(caller) && !is_standard_module(caller)) {
+        if (is_side_thread || !(is_pause || kind == POLL)) {
+            wait.moves = LIBRARY_LEAD;
+            wait.from_ns = library_reading(false, 0);
+        }
+    } else if (kind == SLEEP && !is_pause && thread.is_polling) {
+        wait.moves = THREAD_LEAD;
+    }
+    wait.real_from_ns = real_ns(CLOCK_MONOTONIC);
+    return wait;
+}
+
+struct wait wait_until(enum wait_kind kind, clockid_t clock, const struct timespec *deadline, void *caller) {
+    if (thread.deadline_ns && thread.deadline_ns == to_ns(deadline)) /* it goes on after a signal */
+        return thread.wait;
+    int64_t now_ns = is_interpreter(caller) ? thread.last_reading_ns
+                     : is_library(caller)   ? library_reading(is_wall(clock), 0)
+                                            : job()->elapsed_ns;
+    int64_t length_ns = MAX(0, to_ns(deadline) - origin_ns(clock) - now_ns);
+    thread.deadline_ns = to_ns(deadline);
+    thread.wait = wait_for(kind, length_ns, caller);
+    thread.wait.is_wall = is_wall(clock);
+    thread.wait.real_deadline = from_ns(real_ns(clock) + length_ns);
+    return thread.wait;
+}
+
+/* A wait that succeeds takes no time of its own: what it has waited for has moved the clock. */
+void end_wait(const struct wait *wait, int error) {
+    if (wait->moves == NOTHING || (error != ETIMEDOUT && error != EINTR))
+        return;
+    int64_t length_ns = wait->length_ns;
+    if (error == EINTR) {
+        int64_t passed_ns = real_ns(CLOCK_MONOTONIC) - wait->real_from_ns;
+        length_ns = MIN(length_ns, passed_ns < POLL_MAX ? passed_ns : roundup(passed_ns - 2 * PACE, POLL_MAX));
+    }
+    if (wait->moves == JOB_CLOCK) {
+        raise_to(&job()->elapsed_ns, roundup(wait->from_ns + 1, MAIN_STEP) + roundup(length_ns, MAIN_STEP));
+    } else if (wait->moves == THREAD_LEAD) {
+        thread.lead_ns += length_ns;
+    } else {
+        thread.library_wall_ns += thread.library_wall_ns ? length_ns : 0;
+        if (!wait->is_wall)
+            raise_to(&library_lead_ns, wait->from_ns + length_ns + MICROSECOND - job()->elapsed_ns);
+    }
+}
+
+int read_clock(clockid_t clock, struct timespec *time, void *caller) {
+    if (clock > CLOCK_TAI)
+        return with_errno(-EINVAL);
+    *time = from_ns(reading(clock, caller));
+    return 0;
+}
+
+EXPORT int clock_gettime(clockid_t clock, struct timespec *time) {
+    return read_clock(clock, time, CALLER);
+}
+
+EXPORT int clock_getres(clockid_t clock, struct timespec *resolution) {
+    if (resolution)
+        *resolution = from_ns(1);
+    return 0;
+}
+
+static struct timeval to_timeval(int64_t ns) {
+    return (struct timeval){ns / SECOND, ns % SECOND / MICROSECOND};
+}
+
+EXPORT int gettimeofday(struct timeval *time, void *zone) {
+    if (time)
+        *time = to_timeval(reading(CLOCK_REALTIME, CALLER));
+    if (zone)
+        *(struct timezone *)zone = (struct timezone){0};
+    return 0;
+}
+
+EXPORT time_t time(time_t *copy) {
+    time_t now = reading(CLOCK_REALTIME, CALLER) / SECOND;
+    if (copy)
+        *copy = now;
+    return now;
+}
+
+EXPORT int timespec_get(struct timespec *time, int base) {
+    return base == TIME_UTC && !read_clock(CLOCK_REALTIME, time, CALLER) ? base : 0;
+}
+
+EXPORT clock_t clock(void) {
+    return reading(CLOCK_PROCESS_CPUTIME_ID, CALLER) / MICROSECOND;
+}
+
+EXPORT clock_t times(struct tms *spent) {
+    int64_t unit_ns = SECOND / sysconf(_SC_CLK_TCK);
+    if (spent)
+        *spent = (struct tms){.tms_utime = reading(CLOCK_PROCESS_CPUTIME_ID, CALLER) / unit_ns};
+    return reading(CLOCK_MONOTONIC, CALLER) / unit_ns;
+}
+
+EXPORT int getrusage(__rusage_who_t who, struct rusage *usage) {
+    *usage = (struct rusage){.ru_utime = to_timeval(reading(CLOCK_PROCESS_CPUTIME_ID, CALLER))};
+    return 0;
+}
+
+static void in_child(void) {
+    is_main_process = false;
+    is_side_thread = false;
+}
+
+ON_LOAD void begin(void) {
+    atomic_compare_exchange_strong(&job()->main_process, &(int32_t){0}, getpid());
+    is_main_process = job()->main_process == getpid();
+    __register_atfork(NULL, NULL, in_child, NULL);
+}

@@ -1,0 +1,49 @@
+/* Opening files: the random devices, and the made-up files of /proc. */
+#include "shim.h"
+
+static const char *made_up(const char *path) {
+    for (const char *name = settings()->files; *name;) {
+        const char *content = strchr(name, 0) + 1;
+        if (!strcmp(name, path))
+            return content;
+        name = strchr(content, 0) + 1;
+    }
+    return NULL;
+}
+
+static long open_text(const char *content, int flags) {
+    long file = nameless_file(flags & O_CLOEXEC);
+    KERNEL(pwrite64, file, content, strlen(content));
+    return file;
+}
+
+int open_file(int folder, const char *path, int flags, mode_t mode, void *caller) {
+    const char *content;
+    if (!path)
+        return with_errno(-EFAULT);
+    if (!strcmp(path, "/dev/urandom") || !strcmp(path, "/dev/random")) /* see pinned_read() */
+        return with_errno(KERNEL(openat, folder, "/dev/urandom", O_WRONLY | (flags & O_CLOEXEC)));
+    if (!strncmp(path, "/proc/", 6) && (content = made_up(path)))
+        return with_errno(open_text(content, flags));
+    bool is_replaced = flags & (O_TRUNC | O_EXCL);
+    bool is_made = !is_replaced && flags & O_CREAT && KERNEL(faccessat, folder, path, F_OK) == -ENOENT;
+    long file = KERNEL(openat, folder, path, flags, mode);
+    if (is_replaced || is_made || file == -ENOENT)
+        record(is_replaced ? 'W' : 'R', folder, path, caller);
+    if (file >= 0 && (flags & O_ACCMODE) != O_RDONLY)
+        note_written(file);
+    return with_errno(file);
+}
+
+static int pinned_open(const char *path, int flags, mode_t mode) {
+    return open_file(AT_FDCWD, path, flags, mode, CALLER);
+}
+
+static int pinned_openat(int folder, const char *path, int flags, mode_t mode) {
+    return open_file(folder, path, flags, mode, CALLER);
+}
+
+ON_LOAD void begin(void) {
+    redirect("open", pinned_open);
+    redirect("openat", pinned_openat);
+}

@@ -1,0 +1,121 @@
+/* The shim is preloaded into every process of a job, and makes honest runs equal. It is no wall: a program that goes
+   around it only splits its own vote.
+
+   It replaces a function of glibc in one of two ways. EXPORT hides the function from other libraries, and NEXT still
+   reaches it. redirect() overwrites the function, so glibc's own calls arrive too. */
+#pragma once
+#include "kernel.h"
+
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#define EXPORT __attribute__((visibility("default")))
+#define ON_LOAD __attribute__((constructor)) static
+#define PER_THREAD __thread __attribute__((tls_model("initial-exec")))
+#define CALLER __builtin_return_address(0)
+#define NEXT(name) \
+    ({ \
+        static void *next; \
+        (__typeof__(&name))(next ?: (next = glibc_function(#name))); \
+    })
+
+#define MICROSECOND 1000L
+#define MILLISECOND 1000000L
+#define SECOND 1000000000L
+
+struct key {
+    uint32_t words[8];
+};
+
+/* As pinning.py writes them. */
+struct settings {
+    struct key seed;
+    int64_t started_ns, memory_bytes;
+    int32_t cores, has_image;
+    char files[]; /* paths and contents by turns, each closed by a zero; then one more zero */
+};
+
+/* What all processes of the job share. */
+struct job {
+    _Atomic int64_t elapsed_ns;
+    _Atomic int32_t main_process;
+    _Atomic uint32_t orphan_count, inode_count;
+    _Atomic uint32_t program_counts[2048]; /* by the key of the thread that starts them */
+    struct heir {
+        pid_t process;
+        struct key key;
+    } heirs[256];
+    struct inode {
+        _Atomic uint64_t identity;
+        _Atomic uint32_t number;
+        int64_t written_ns;
+    } inodes[8192];
+};
+
+/* pthread_atfork, without the need for libpthread. */
+int __register_atfork(void (*before)(void), void (*in_parent)(void), void (*in_child)(void), void *library);
+
+/* shim.c */
+extern dev_t scratch_device;
+const struct settings *settings(void);
+struct job *job(void);
+long checked(long result);
+long with_errno(long result);
+long nameless_file(int flags);
+bool starts_with_any(const char *text, const char *const *beginnings);
+
+/* symbols.c */
+void *glibc_function(const char *name);
+void redirect(const char *name, void *replacement);
+
+/* random.c */
+enum purpose { NUMBERS, THREADS, PROCESSES, ORPHANS, PROGRAMS };
+struct key draw_key(enum purpose purpose);
+void take_key(struct key key);
+ssize_t getrandom(void *target, size_t size, unsigned flags);
+
+/* clock.c */
+enum wait_kind { SLEEP, POLL, LOCK, CONDITION };
+struct wait {
+    enum { JOB_CLOCK, THREAD_LEAD, LIBRARY_LEAD, NOTHING } moves;
+    bool is_wall;
+    int64_t from_ns, length_ns, real_from_ns;
+    struct timespec real_deadline;
+};
+extern _Atomic int program_threads;
+extern bool is_main_process;
+extern PER_THREAD bool is_side_thread;
+int64_t to_ns(const struct timespec *time);
+struct timespec from_ns(int64_t ns);
+int64_t tick(int64_t step_ns);
+int read_clock(clockid_t clock, struct timespec *time, void *caller);
+clockid_t clock_near(const struct timespec *deadline);
+struct wait wait_for(enum wait_kind kind, int64_t length_ns, void *caller);
+struct wait wait_until(enum wait_kind kind, clockid_t clock, const struct timespec *deadline, void *caller);
+void end_wait(const struct wait *wait, int error);
+
+/* waits.c */
+long futex(long word, int operation, long value, const struct timespec *timeout, long other, long mask, void *caller);
+
+/* python.c */
+bool is_interpreter(void *caller);
+bool is_library(void *caller);
+bool is_standard_module(void *caller);
+const char *running_module(void);
+
+/* memory.c */
+extern PER_THREAD long region;
+long new_region(void);
+
+/* files.c, status.c and journal.c */
+int open_file(int folder, const char *path, int flags, mode_t mode, void *caller);
+int pinned_statx(int folder, const char *path, int flags, unsigned mask, struct statx *status);
+uint64_t inode_number(dev_t device, ino_t inode, bool is_wanted);
+void note_written(int file);
+void record(char kind, int folder, const char *path, void *caller);
+long record_if_missing(long result, int folder, const char *path, void *caller);

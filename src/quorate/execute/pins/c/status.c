@@ -1,0 +1,150 @@
+/* What stat says of a file. Inodes are numbered in the order in which the job meets them. A file's time is the one that
+   the job has set, or else that of its last opening for writing, or else the job's start. */
+#include "shim.h"
+
+#include <sys/sysmacros.h>
+#include <sys/time.h>
+#include <utime.h>
+
+/* A time that the job sets is stored this far in the future. So it cannot be taken for one that the kernel has set. */
+#define SHIFT_S (1L << 40)
+#define FIRST_INODE 1000
+#define GUEST_ID 1000
+
+static uint64_t identity_of(dev_t device, ino_t inode) {
+    return (device * 0x9e3779b97f4a7c15 + inode) | 1UL << 63;
+}
+
+/* NULL for a new file if the table is nearly full, or the file is not `is_wanted`. */
+static struct inode *find_inode(uint64_t identity, bool is_wanted) {
+    struct job *shared = job();
+    for (uint64_t at = identity * 0x9e3779b97f4a7c15 >> 32;; at++) {
+        struct inode *inode = shared->inodes + at % COUNT(shared->inodes);
+        if (!inode->identity && (!is_wanted || shared->inode_count >= COUNT(shared->inodes) * 7 / 8))
+            return NULL;
+        atomic_compare_exchange_strong(&inode->identity, &(uint64_t){0}, identity);
+        if (inode->identity != identity)
+            continue;
+        if (!inode->number)
+            atomic_compare_exchange_strong(&inode->number, &(uint32_t){0}, FIRST_INODE + shared->inode_count++);
+        return inode;
+    }
+}
+
+uint64_t inode_number(dev_t device, ino_t inode, bool is_wanted) {
+    struct inode *found = find_inode(identity_of(device, inode), is_wanted);
+    return found ? found->number : identity_of(device, inode);
+}
+
+void note_written(int file) {
+    struct stat status;
+    struct inode *inode;
+    if (!KERNEL(fstat, file, &status) && (inode = find_inode(identity_of(status.st_dev, status.st_ino), true)))
+        inode->written_ns = tick(MICROSECOND);
+}
+
+static struct timespec own_time(struct timespec stored, struct timespec otherwise) {
+    return stored.tv_sec > SHIFT_S / 2 ? (struct timespec){stored.tv_sec - SHIFT_S, stored.tv_nsec} : otherwise;
+}
+
+static void pin(struct stat *status) {
+    struct inode *inode = find_inode(identity_of(status->st_dev, status->st_ino), true);
+    bool is_scratch = status->st_dev == scratch_device;
+    bool is_folder = S_ISDIR(status->st_mode);
+    /* Python finds a new module only if the time of its folder has changed. In memory, the size counts the entries. */
+    int64_t changed_ns = is_scratch && is_folder ? status->st_size * MICROSECOND : inode ? inode->written_ns : 0;
+    status->st_ctim = from_ns(settings()->started_ns + changed_ns);
+    bool is_from_archive = settings()->has_image && !is_scratch && !status->st_mtim.tv_nsec;
+    if (!is_from_archive)
+        status->st_mtim = own_time(status->st_mtim, status->st_ctim);
+    status->st_atim = own_time(status->st_atim, status->st_mtim);
+    status->st_ino = inode_number(status->st_dev, status->st_ino, true);
+    status->st_dev = 1;
+    status->st_uid = GUEST_ID;
+    status->st_gid = GUEST_ID;
+    status->st_nlink = is_scratch ? status->st_nlink : 1;
+    status->st_size = is_folder ? PAGE : status->st_size;
+    status->st_blksize = PAGE;
+    status->st_blocks = roundup(status->st_size, PAGE) / 512;
+}
+
+static int get_status(int folder, const char *path, struct stat *status, int flags, void *caller) {
+    long result = KERNEL(newfstatat, folder, path, status, flags);
+    if (!result)
+        pin(status);
+    return record_if_missing(result, folder, path, caller);
+}
+
+/* Programs that were built before glibc 2.33 call the form with a version. */
+#define STATUS(name, folder, path, flags, ...) \
+    static int pinned_##name(__VA_ARGS__) { \
+        return get_status(folder, path, status, flags, CALLER); \
+    } \
+    static int versioned_##name(int version, __VA_ARGS__) { \
+        return get_status(folder, path, status, flags, CALLER); \
+    }
+STATUS(stat, AT_FDCWD, path, 0, const char *path, struct stat *status)
+STATUS(lstat, AT_FDCWD, path, AT_SYMLINK_NOFOLLOW, const char *path, struct stat *status)
+STATUS(fstat, MAX(file, -1), "", AT_EMPTY_PATH, int file, struct stat *status)
+STATUS(fstatat, folder, path, flags, int folder, const char *path, struct stat *status, int flags)
+
+int pinned_statx(int folder, const char *path, int flags, unsigned mask, struct statx *status) {
+    struct stat plain;
+    if (get_status(folder, path, &plain, flags & ~AT_STATX_SYNC_TYPE, CALLER))
+        return -1;
+    *status = (struct statx){
+        .stx_mask = STATX_BASIC_STATS,
+        .stx_blksize = plain.st_blksize,
+        .stx_nlink = plain.st_nlink,
+        .stx_uid = plain.st_uid,
+        .stx_gid = plain.st_gid,
+        .stx_mode = plain.st_mode,
+        .stx_ino = plain.st_ino,
+        .stx_size = plain.st_size,
+        .stx_blocks = plain.st_blocks,
+        .stx_atime = {.tv_sec = plain.st_atim.tv_sec, .tv_nsec = plain.st_atim.tv_nsec},
+        .stx_ctime = {.tv_sec = plain.st_ctim.tv_sec, .tv_nsec = plain.st_ctim.tv_nsec},
+        .stx_mtime = {.tv_sec = plain.st_mtim.tv_sec, .tv_nsec = plain.st_mtim.tv_nsec},
+        .stx_rdev_major = major(plain.st_rdev),
+        .stx_rdev_minor = minor(plain.st_rdev),
+        .stx_dev_minor = plain.st_dev,
+    };
+    return 0;
+}
+
+EXPORT int utimensat(int folder, const char *path, const struct timespec times[2], int flags) {
+    struct timespec now = from_ns(settings()->started_ns + tick(MICROSECOND));
+    struct timespec stored[2];
+    for (int index = 0; index < 2; index++) {
+        stored[index] = times && times[index].tv_nsec != UTIME_NOW ? times[index] : now;
+        stored[index].tv_sec += SHIFT_S;
+    }
+    return with_errno(KERNEL(utimensat, folder, path, stored, flags));
+}
+
+EXPORT int futimens(int file, const struct timespec times[2]) {
+    return utimensat(file, NULL, times, 0);
+}
+
+EXPORT int utimes(const char *path, const struct timeval times[2]) {
+    struct timespec exact[2];
+    for (int index = 0; times && index < 2; index++)
+        TIMEVAL_TO_TIMESPEC(times + index, exact + index);
+    return utimensat(AT_FDCWD, path, times ? exact : NULL, 0);
+}
+
+EXPORT int utime(const char *path, const struct utimbuf *times) {
+    return utimes(path, times ? (struct timeval[]){{times->actime, 0}, {times->modtime, 0}} : NULL);
+}
+
+ON_LOAD void begin(void) {
+    redirect("stat", pinned_stat);
+    redirect("lstat", pinned_lstat);
+    redirect("fstat", pinned_fstat);
+    redirect("fstatat", pinned_fstatat);
+    redirect("statx", pinned_statx);
+    redirect("__xstat", versioned_stat);
+    redirect("__lxstat", versioned_lstat);
+    redirect("__fxstat", versioned_fstat);
+    redirect("__fxstatat", versioned_fstatat);
+}

@@ -1,0 +1,79 @@
+"""Adds the pins to a command: the loader and the shim, which `make shim` builds from `c/`, and their settings."""
+
+from __future__ import annotations
+
+import hashlib
+import struct
+from functools import cache
+from pathlib import Path
+
+import msgspec
+
+from quorate.execute.sandbox.command import JailCommand
+from quorate.model.units import KIB
+
+FOLDER = Path(__file__).parent
+GLIBC_MIN = "2.17"
+SHIM = "/dev/job/shim.so"
+SETTINGS = "/dev/job/pins"
+LOADER = "/usr/lib64/ld-linux-x86-64.so.2"
+ENVIRONMENT = ("PYTHONHASHSEED=0", "TQDM_MAXINTERVAL=inf")
+"""Without the second, a thread of tqdm redraws bars by the real time."""
+IMAGE_ENVIRONMENT = ("GLIBC_TUNABLES=glibc.cpu.hwcaps=-AVX512F,-AVX512CD,-AVX512BW,-AVX512DQ,-AVX512VL,-FMA4",)
+"""An image keeps its own loader and its `cpuid`, so it sees the real processor."""
+PROCESSOR = (
+    "processor\t: {core}\nvendor_id\t: GenuineIntel\ncpu family\t: 6\nmodel\t\t: 60\nmodel name\t: x86-64-v3\n"
+    "cpu MHz\t\t: 2000.000\nphysical id\t: 0\nsiblings\t: {cores}\ncore id\t\t: {core}\ncpu cores\t: {cores}\n"
+    "flags\t\t: fpu tsc cx8 cmov mmx fxsr sse sse2 lm pni pclmulqdq ssse3 fma cx16 sse4_1 sse4_2 movbe popcnt aes "
+    "xsave avx f16c lahf_lm abm bmi1 avx2 bmi2\n\n"
+)
+"""As in `c/processor.c`."""
+
+
+def pinned(command: JailCommand, seed: bytes) -> JailCommand:
+    """The same command with the same seed draws the same random numbers."""
+    files = {SHIM: _built("shim.bin"), "/etc/ld.so.preload": f"{SHIM}\n".encode(), SETTINGS: _settings(command, seed)}
+    if not command.image:
+        files[LOADER] = _built("loader.bin")
+    return msgspec.structs.replace(
+        command,
+        environment=ENVIRONMENT + (IMAGE_ENVIRONMENT if command.image else ()) + command.environment,
+        system_files=command.system_files | files,
+        is_pinned=True,
+    )
+
+
+@cache
+def pins_digest() -> bytes:
+    """Providers whose pins differ would not agree, so it is part of the runtime's name."""
+    parts = [_built("shim.bin"), _built("loader.bin"), _built("cpuid.py"), ENVIRONMENT, _proc_files(1, KIB)]
+    return hashlib.sha256(msgspec.msgpack.encode(parts)).digest()
+
+
+@cache
+def _built(name: str) -> bytes:
+    return (FOLDER / name).read_bytes()
+
+
+def _settings(command: JailCommand, seed: bytes) -> bytes:
+    """`struct settings` of `c/shim.h`."""
+    cores, memory_bytes = command.limits.cpu_cores, command.limits.memory_bytes
+    numbers = struct.pack("<qqii", command.started_ms * 10**6, memory_bytes, cores, bool(command.image))
+    files = "".join(f"/proc/{name}\0{content}\0" for name, content in _proc_files(cores, memory_bytes).items())
+    return hashlib.sha256(seed).digest() + numbers + files.encode() + b"\0"
+
+
+def _proc_files(cores: int, memory_bytes: int) -> dict[str, str]:
+    """What libraries read to size their pools and buffers (proc(5))."""
+    memory = dict.fromkeys(("MemTotal", "MemFree", "MemAvailable"), memory_bytes // KIB)
+    memory |= dict.fromkeys(("Buffers", "Cached", "Active", "Inactive", "SwapTotal", "SwapFree", "Shmem"), 0)
+    return {
+        "cpuinfo": "".join(PROCESSOR.format(core=core, cores=cores) for core in range(cores)),
+        "meminfo": "".join(f"{name}: {size} kB\n" for name, size in memory.items()),
+        "stat": "".join(f"cpu{core}{' 0' * 10}\n" for core in (" ", *range(cores))) + "btime 0\n",
+        "loadavg": "0.00 0.00 0.00 1/1 1\n",
+        "uptime": "1000000.00 0.00\n",
+        "version": "Linux version 5.14.0\n",
+        "self/cgroup": "0::/\n",
+        "sys/vm/overcommit_memory": "0\n",
+    }

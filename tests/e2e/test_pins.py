@@ -1,0 +1,187 @@
+"""The pins, seen from scripts: each behaves as under plain Python, and writes the same bytes on another processor."""
+
+from __future__ import annotations
+
+import asyncio
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from cryptography.hazmat.primitives.ciphers import Cipher, algorithms
+from tests.support.emulated import IS_EMULATED, emulated
+from tests.support.native import STORE, native_visible, run_native
+
+from quorate.execute.native.selftest import self_test
+from quorate.execute.sandbox.wardens import Wardens
+
+ROOT = Path(__file__).parents[2]
+
+RANDOM = """
+import ctypes, os, random, subprocess, sys, tempfile, threading, uuid
+libc = ctypes.CDLL("libc.so.6")
+libc.getauxval.restype = ctypes.c_void_p
+drawn = [os.urandom(8), random.random(), uuid.uuid4(), tempfile.mkdtemp(), ctypes.string_at(libc.getauxval(25), 16)]
+drawn += [open(f"/dev/{name}", "rb").read(1 << 20)[-8:] for name in ("urandom", "urandom", "random")]
+of_threads = {}
+threads = [threading.Thread(target=lambda i=i: of_threads.update({i: os.urandom(8)})) for i in range(3)]
+[thread.start() for thread in threads], [thread.join() for thread in threads]
+drawn += [of_threads[i] for i in range(3)]
+for _ in range(2):
+    ours, theirs = os.pipe()
+    os.fork() or os._exit(os.write(theirs, os.urandom(8)))
+    drawn.append(os.read(ours, 8))
+child = [sys.executable, "-I", "-c", "import hashlib, os; print(os.urandom(8), hash('a'), object())"]
+children = [subprocess.Popen(child, env={}, stdout=-1) for _ in range(2)]
+drawn += [child.communicate()[0] for child in children]
+drawn += [subprocess.check_output("head -c 8 < /dev/urandom", shell=True) for _ in range(2)]
+assert all(drawn) and len(set(drawn)) == len(drawn)
+print(drawn)
+"""
+WAITS = """
+import asyncio, contextlib, multiprocessing, queue, select, subprocess, threading, time
+from concurrent.futures import ThreadPoolExecutor
+def joined(thread):
+    thread.start()
+    thread.join()
+def spin():
+    end = time.time() + 0.1
+    while time.time() < end: pass
+held = threading.Lock()
+held.acquire()
+for index, wait in enumerate([
+    lambda: time.sleep(0.1),
+    lambda: held.acquire(timeout=0.1),
+    lambda: queue.Queue().get(timeout=0.1),
+    lambda: queue.SimpleQueue().get(timeout=0.1),
+    lambda: multiprocessing.Semaphore(0).acquire(timeout=0.1),
+    lambda: select.select([], [], [], 0.1),
+    lambda: asyncio.run(asyncio.wait_for(asyncio.sleep(60), 0.1)),
+    lambda: joined(multiprocessing.Process(target=time.sleep, args=(0.1,))),
+    lambda: joined(threading.Timer(0.1, int)),
+    lambda: ThreadPoolExecutor().submit(time.sleep, 0.1).result(60),
+    lambda: subprocess.run(["sleep", "0.1"], timeout=60),
+    spin,
+]):
+    began = time.perf_counter()
+    with contextlib.suppress(queue.Empty, TimeoutError):
+        wait()
+    print(took := time.perf_counter() - began)
+    assert 0.1 <= took < 0.11, (index, took)
+"""
+STOP_WATCHES = """
+import ctypes, datetime, os, resource, threading, time
+from concurrent.futures import ThreadPoolExecutor
+steady = ctypes.CDLL("libstdc++.so.6")._ZNSt6chrono3_V212steady_clock3nowEv
+steady.restype = ctypes.c_int64
+clocks = [time.time, time.monotonic, time.process_time, datetime.datetime.now, steady, lambda: resource.getrusage(0)]
+with ThreadPoolExecutor(1) as pool:
+    for clock in clocks:
+        readings = [clock(), pool.submit(lambda: clock()).result(), clock()]
+        assert readings[0] < readings[1] < readings[2], readings
+        print(readings)
+    busy = pool.submit(lambda: sum(i for i in range(300_000)))
+    print(sum(i for i in range(300_000)), busy.result(60), time.time(), os.times())
+assert int(time.time()) == 1_790_000_000
+"""
+FILES = """
+import filecmp, os, pathlib, shutil, subprocess, time
+for name in "mzab":
+    pathlib.Path(f"{name}.py").write_text(f"name = {name!r}")
+    assert __import__(name).name == name
+assert os.listdir() == ["a.py", "b.py", "m.py", "main.py", "z.py"]
+assert sorted(os.listdir(), key=os.path.getmtime) == ["main.py", "m.py", "z.py", "a.py", "b.py"]
+assert not filecmp.cmp("a.py", "b.py") and not os.path.samefile("a.py", "b.py")
+assert all(entry.inode() == entry.stat().st_ino for entry in os.scandir())
+for moment in (0, 10**9, int(time.time()) + 5):
+    os.utime("a.py", (moment, moment))
+    assert os.path.getmtime(shutil.copy2("a.py", "c.py")) == moment
+assert os.stat(os.__file__)[3::5] == (1, 1_790_000_000)
+print([os.stat(path) for path in (".", "b.py", "/usr", os.__file__)], subprocess.check_output(["stat", "b.py"]))
+"""
+MACHINE = """
+import faulthandler, mmap, os, signal, threading
+faulthandler.enable()
+signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+import hashlib  # OpenSSL asks for the processor
+assert os.cpu_count() == os.process_cpu_count() == open("/proc/cpuinfo").read().count("x86-64-v3") == 1
+assert os.sysconf("SC_PHYS_PAGES") == 1 << 18 and os.uname().release == "5.14.0"
+growing = bytearray()
+for step in range(40):
+    growing += bytes([step]) * 100_000
+assert growing[::100_000] == bytes(range(40))
+print({object() for _ in range(9)}, {int, str, mmap.mmap}, id(bytes(1000)), id(bytes(9 << 20)), threading.get_ident())
+shared = mmap.mmap(-1, 10)
+os.waitpid(os.fork() or os._exit(shared.write(b"child")), 0)
+assert shared[:5] == b"child"
+"""
+SCRIPTS = {"random": RANDOM, "waits": WAITS, "stop watches": STOP_WATCHES, "files": FILES, "machine": MACHINE}
+
+
+def printed(source: str, **options) -> str:
+    done = run_native(source, **options)
+    assert (done.status.name, done.log.decode()) == ("SUCCESS", ""), done.log.decode()
+    return done.output.decode()
+
+
+@pytest.mark.parametrize("name", SCRIPTS)
+def test_another_processor_prints_the_same(name: str) -> None:
+    here = printed(SCRIPTS[name] + IS_EMULATED)
+    with emulated():
+        there = printed(SCRIPTS[name] + IS_EMULATED)
+    assert here.removesuffix("False\n") + "True\n" == there
+
+
+def test_timeouts_come_neither_early_nor_never() -> None:
+    source = """
+import select, signal, subprocess, threading, time
+done = threading.Event()
+threading.Timer(0.3, done.set).start()
+end = time.monotonic() + 5
+while not done.is_set() and time.monotonic() < end: pass
+print(done.is_set())
+try:
+    subprocess.run(["sleep", "60"], timeout=0.2)
+except subprocess.TimeoutExpired:
+    print("expired")
+signal.signal(signal.SIGALRM, lambda *_: None)
+signal.setitimer(signal.ITIMER_REAL, 0.02, 0.02)
+print(time.sleep(0.1), select.select([], [], [], 0.1), threading.Event().wait(0.1))
+signal.alarm(0)
+"""
+    assert printed(source, run_ms=30_000) == "True\nexpired\nNone ([], [], []) False\n"
+
+
+def test_random_numbers_are_chacha20() -> None:
+    def stream(key: bytes, nonce: int, size: int) -> bytes:
+        cipher = Cipher(algorithms.ChaCha20(key, bytes(8) + nonce.to_bytes(8, "little")), None)
+        return cipher.encryptor().update(bytes(size))
+
+    words = printed("import os; print(open('/dev/job/pins', 'rb').read(32).hex(), os.urandom(200).hex())").split()
+    seed, drawn = map(bytes.fromhex, words)
+    assert drawn in stream(stream(seed, 3, 32), 0, 4096)
+
+
+def test_an_instruction_that_is_really_invalid_still_ends_the_script() -> None:
+    done = run_native("import faulthandler; faulthandler.enable()" + IS_EMULATED.replace("0fa2", "0f0b"))
+    assert (done.exit_code, done.log.splitlines()[0]) == (132, b"Fatal Python error: Illegal instruction")
+
+
+def self_test_fault() -> str:
+    async def story() -> str:
+        with Wardens() as wardens:
+            return await self_test(STORE, wardens)
+
+    with native_visible():
+        return asyncio.run(story())
+
+
+def test_the_self_test_passes_on_both_processors() -> None:
+    assert self_test_fault() == ""
+    with emulated():
+        assert self_test_fault() == ""
+
+
+def test_the_built_files_match_their_sources() -> None:
+    pytest.importorskip("ziglang")
+    subprocess.run([sys.executable, ROOT / "scripts/shim.py", "--check"], check=True)
