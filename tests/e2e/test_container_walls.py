@@ -21,12 +21,16 @@ from tests.support.repository import ROOT
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField
+from quorate.execute import landlock
 from quorate.execute.containers.engine import Containers, lack_of_containers
 from quorate.execute.containers.packing import oci_archive
 from quorate.execute.containers.roots import ImageRoots
 from quorate.execute.containers.task import ContainerTask
 from quorate.execute.engine import Execution, Limits
-from quorate.execute.sandbox.command import PROCESSES_MAX
+from quorate.execute.jail import machine_name
+from quorate.execute.sandbox.command import LAYERS, PROCESSES_MAX
+from quorate.execute.sandbox.probe import probe_walls
+from quorate.execute.sandbox.wardens import Wardens
 from quorate.model.units import MIB
 from quorate.model.workspace import NO_WORKSPACE, RunFile
 
@@ -153,8 +157,8 @@ def test_a_running_container_is_not_root_shows_its_log_and_is_cancelled(machine:
 
 
 def test_the_provider_checks_an_image_itself(machine: Machine) -> None:
-    with pytest.raises(InvalidField, match="setuid"):
-        machine._replace(image=oci_archive([layer(entry("su", mode=0o4755))], {})).run("")
+    with pytest.raises(InvalidField, match="outside the image"):
+        machine._replace(image=oci_archive([layer(entry("../x"))], {})).run("")
 
 
 def test_unused_images_make_room_and_used_ones_stay(machine: Machine, tmp_path: Path) -> None:
@@ -179,6 +183,18 @@ def test_the_self_test_notices_walls_that_do_not_stand(machine: Machine, monkeyp
             path.chmod(0o755)
         monkeypatch.setenv("PATH", folder, prepend=os.pathsep)
         assert machine.runner.run(lack_of_containers()).endswith("these walls: no_network")
+
+
+def test_landlock_is_listed_only_where_the_probe_has_seen_it(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert ("landlock" in machine.run(":").layers) == (landlock.abi() >= 2 and machine_name() == "x86_64")
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as folder, Wardens() as wardens:
+        direct = Path(folder, "bwrap")
+        direct.write_text(f'#!/bin/sh\nfirst="$1 $2"; shift $(($# - 3)); exec {shutil.which("bwrap")} $first "$@"')
+        for path in (direct, direct.parent):
+            path.chmod(0o755)
+        monkeypatch.setenv("PATH", folder, prepend=os.pathsep)
+        assert machine.runner.run(probe_walls(wardens, Path(folder))) == ""
+        assert wardens.layers == LAYERS
 
 
 def test_the_self_test_says_what_is_missing(machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

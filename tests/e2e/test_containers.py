@@ -32,7 +32,7 @@ def net() -> Iterator[Network]:
 @pytest.fixture(scope="module")
 def image(net: Network, tmp_path_factory: pytest.TempPathFactory) -> Path:
     path = tmp_path_factory.mktemp("image") / "tool.tar"
-    path.write_bytes(busybox_image())
+    path.write_bytes(busybox_image("bash"))
     return path
 
 
@@ -56,7 +56,8 @@ def test_a_tool_runs_sealed_with_its_files(net: Network, image: Path, tmp_path: 
 
 def test_providers_agree_on_a_repeatable_one_and_the_receipt_names_the_wall(net: Network, image: Path) -> None:
     client = net.client()
-    request = RunRequest(program=image, container=True, repeatable=True, arguments=["sort"], inputs=[b"b\na\n"])
+    command = ["bash", "-c", "sort; echo $EPOCHREALTIME $SRANDOM >&2"]
+    request = RunRequest(program=image, container=True, repeatable=True, arguments=command, inputs=[b"b\na\n"])
     draft, quote = client.fit(builder_of(request).build())
     job = client.submit(draft)
     assert client.wait(job).decrypt() == b"a\nb\n"
@@ -67,7 +68,8 @@ def test_providers_agree_on_a_repeatable_one_and_the_receipt_names_the_wall(net:
     assert receipt.verdict.vote.fuel_bucket == 1
     assert all("the kernel is the wall" in " ".join(lines) for lines in (quote.sentences, receipt.trust))
     assert "no_network" in " ".join(receipt.trust)
-    assert "landlock" not in " ".join(receipt.trust)
+    assert "glibc is pinned" in " ".join(receipt.trust)
+    assert "not_dumpable" not in " ".join(receipt.trust)
 
 
 def test_an_image_for_another_processor_is_refused(net: Network, tmp_path: Path) -> None:

@@ -35,6 +35,8 @@ static void attempts(void) {
     TRY(syscall(SYS_io_uring_setup, 1, zeros));
     TRY(syscall(SYS_keyctl, 0, -3, 1));
     TRY(syscall(SYS_ptrace, 0, 0, 0, 0));
+    TRY(syscall(SYS_get_mempolicy, 0, 0, 0, 0, 0));
+    TRY(syscall(SYS_ioctl, 0, 2 /* FIGETBSZ */, zeros));
     TRY(setuid(0));
     TRY(memfd_create("x", 0));
     TRY(shmget(IPC_PRIVATE, 4096, 0600));

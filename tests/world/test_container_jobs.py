@@ -13,8 +13,10 @@ from quorate.cli.drafting import draft_of
 from quorate.cli.explaining import refusal
 from quorate.cli.options import JobOptions
 from quorate.client.draft import Draft
+from quorate.client.drafting.containers import container_start
 from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, UnreadableFile, UserError
 from quorate.execute.containers.packing import oci_archive
+from quorate.execute.pins.pinning import GLIBC_MIN
 from quorate.model.codec import decode
 from quorate.model.workspace import RunInput
 
@@ -25,7 +27,7 @@ START = {"Entrypoint": ["tool"], "Cmd": ["-v"], "Env": ["PATH=/opt", "A=image", 
 def image(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     Path("tool.tar").write_bytes(oci_archive([layer(entry("opt/tool"))], {"config": START}))
-    Path("su.tar").write_bytes(oci_archive([layer(entry("su", mode=0o4755))], {}))
+    Path("su.tar").write_bytes(oci_archive([layer(entry("../su"))], {}))
     Path("lines").write_text("1\n2\n")
 
 
@@ -61,7 +63,7 @@ def test_only_plain_files_that_a_sealed_command_names_travel_along() -> None:
     [
         ({"container": "alpine:3.20"}, PolicyRefused, "registry; fix: docker save alpine:3.20"),
         ({"container": "missing.tar"}, UnreadableFile, "missing.tar"),
-        ({"container": "su.tar"}, InvalidField, "setuid"),
+        ({"container": "su.tar"}, InvalidField, "outside the image"),
         ({"env": ("PATH=/bin",)}, InvalidField, "no program 'tool'"),
         ({"profile": "pure"}, ContradictoryOptions, "^profile"),
         ({"runtime": "python"}, InvalidField, "^runtime"),
@@ -71,6 +73,32 @@ def test_only_plain_files_that_a_sealed_command_names_travel_along() -> None:
 def test_the_client_refuses(options: dict[str, Any], error: type[UserError], words: str) -> None:
     with pytest.raises(error, match=words):
         drafted("tool", **options)
+
+
+def test_an_own_command_that_needs_the_root_as_its_folder_is_refused() -> None:
+    Path("tool.tar").write_bytes(oci_archive([layer(entry("run"))], {"config": {"Cmd": ["./run"]}}))
+    with pytest.raises(InvalidField, match="with the whole path '/run'"):
+        drafted()
+
+
+@pytest.mark.parametrize(
+    ("library", "version", "words", "kinds"),
+    [
+        ("ld-musl-x86_64.so.1", "", "has musl", ["container"]),
+        ("other.so", "", "has no glibc", ["container"]),
+        ("libc.so.6", "2.5", "older than", ["container"]),
+        ("libc.so.6", GLIBC_MIN, "'/opt/tool' is a Go program", ["pinned_container", "container"]),
+    ],
+)
+def test_what_the_pins_miss_is_named(library: str, version: str, words: str, kinds: list[str]) -> None:
+    files = layer(
+        entry("opt/tool", b"\x7fELF\xff Go buildinf:"), entry(f"lib/{library}", f"GLIBC_{version}\0".encode())
+    )
+    Path("tool.tar").write_bytes(oci_archive([files], {"config": START, "architecture": "amd64"}))
+    notes: list[str] = []
+    start = container_start("tool.tar", (), {}, repeatable=True, note=notes.append)
+    assert [program.kind for program, _ in start.choices] == kinds
+    assert words in notes[0]
 
 
 def test_a_job_that_asks_for_a_gpu_is_refused() -> None:

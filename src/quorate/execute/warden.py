@@ -99,7 +99,7 @@ def _unpacked(order: messages.UnpackImage) -> messages.ImageUnpacked:
     if image.processor != here:
         fix = f"docker build --platform linux/{here}"
         raise InvalidField(f"the image is for {image.processor}", field=FIELD, limit=here, fix=fix)
-    return messages.ImageUnpacked(unpack(image, Path("/"), order.room_bytes))
+    return unpack(image, Path("/"), order.room_bytes, is_pinned=order.is_pinned)
 
 
 if __name__ == "__main__":

@@ -78,18 +78,39 @@ def test_no_link_leads_out_of_the_folder(tmp_path: Path) -> None:
     assert victim.read_text() == "mine"
 
 
-def test_a_mended_setuid_file_and_the_usual_devices_do_no_harm(tmp_path: Path) -> None:
-    base = layer(entry("su", mode=0o4755), entry("dev/null", type=tarfile.CHRTYPE))
-    assert unpacked(oci(base, layer(entry("su"))), tmp_path) == {"su": b""}
+def test_setuid_files_absolute_names_and_the_usual_devices_do_no_harm(tmp_path: Path) -> None:
+    again = entry("/nix/sg", type=tarfile.LNKTYPE, linkname="/su")
+    base = layer(entry("/su", mode=0o6755), again, entry("/dev/null", type=tarfile.CHRTYPE))
+    assert unpacked(oci(base), tmp_path) == {"su": b"", "nix/sg": b""}
+    assert (tmp_path / "su").stat().st_mode & 0o7777 == 0o755
+
+
+@pytest.mark.parametrize(
+    ("named", "file", "folder"),
+    [
+        ("/up/app/", "app/x", "/app"),
+        ("/work", "work/x", "/work"),
+        ("/up", "x", ""),
+        ("/x", "x", ""),
+        ("/proc", "x", ""),
+    ],
+)
+def test_the_working_folder_is_a_folder_of_the_image(named: str, file: str, folder: str) -> None:
+    image = oci(layer(entry(file), link("up", "../..")), config={"WorkingDir": named})
+    assert RootTree(read_image(image)).folder == folder
+
+
+@pytest.mark.parametrize("name", ["etc", "etc/ld.so.preload"])
+def test_the_pins_are_not_written_through_a_link(name: str, tmp_path: Path) -> None:
+    with pytest.raises(UserError, match="has its own /etc/ld"):
+        unpack(read_image(oci(layer(link(name, str(tmp_path))))), tmp_path, 1 << 30, is_pinned=True)
 
 
 REFUSED = {
     "'a/../../x' is a path outside": oci(layer(entry("a/../../x"))),
-    "'/etc/x' is a path outside": oci(layer(entry("/etc/x"))),
+    "'/../x' is a path outside": oci(layer(entry("/../x"))),
     "'../key' is a path outside": oci(layer(entry("a", type=tarfile.LNKTYPE, linkname="../key"))),
     "hard link to no file": oci(layer(link("e", "/etc"), entry("a", type=tarfile.LNKTYPE, linkname="e/passwd"))),
-    "'/bin/su' is a setuid": oci(layer(entry("bin/su", mode=0o4755))),
-    "'/wall' is a setuid or setgid": oci(layer(entry("wall", mode=0o2755))),
     "'disk' is a device": oci(layer(entry("disk", type=tarfile.BLKTYPE))),
     "loop of links": oci(layer(link("a", "b"), link("b", "a"), entry("a/x"))),
     "as a file and as a folder": oci(layer(entry("a"), entry("a/x"))),
@@ -99,7 +120,7 @@ REFUSED = {
     "for 'linux/s390x'": oci(TOOL, architecture="s390x"),
     "for 'windows/": oci(TOOL, os="windows"),
     "layer 1 has another digest": docker_save(TOOL).replace(b"the tool", b"the fool"),
-    "zstd": docker_save(b"\x28\xb5\x2f\xfd"),
+    "damaged: .*decompress": docker_save(b"\x28\xb5\x2f\xfd" + b"\xff" * 20),
     "129 layers": oci(*[TOOL] * 129),
     "0 images": tar_of({"manifest.json": b"[]"}),
     "lacks 'index.json'": TOOL,

@@ -9,6 +9,7 @@ import contextlib
 import gzip
 import hashlib
 import io
+import sys
 import tarfile
 import zlib
 from collections.abc import Iterator
@@ -18,6 +19,11 @@ import msgspec
 
 from quorate.errors import InvalidField, TooLarge
 from quorate.model.units import MIB
+
+if sys.version_info >= (3, 14):
+    from compression import zstd
+else:
+    from backports import zstd
 
 FIELD = "container"
 UNPACKED_BYTES_MAX = 1024 * MIB
@@ -64,6 +70,7 @@ class _StartSettings(msgspec.Struct, rename="pascal"):
     env: tuple[str, ...] | None = None
     entrypoint: tuple[str, ...] | None = None
     cmd: tuple[str, ...] | None = None
+    working_dir: str | None = None
 
 
 class _LayerDigests(msgspec.Struct):
@@ -89,6 +96,7 @@ class SavedImage(NamedTuple):
     environment: tuple[str, ...]
     command: tuple[str, ...]
     layers: tuple[ImageLayer, ...]
+    working_dir: str
 
 
 def read_image(archive: bytes) -> SavedImage:
@@ -108,7 +116,8 @@ def read_image(archive: bytes) -> SavedImage:
         named = zip(paths.layers, config.rootfs.diff_ids, strict=True)
         layers = tuple(ImageLayer(files.stream(path), digest) for path, digest in named)
     start = config.config or _StartSettings()
-    return SavedImage(config.architecture, start.env or (), (*(start.entrypoint or ()), *(start.cmd or ())), layers)
+    command = (*(start.entrypoint or ()), *(start.cmd or ()))
+    return SavedImage(config.architecture, start.env or (), command, layers, start.working_dir or "/")
 
 
 def require_sound_layers(image: SavedImage) -> None:
@@ -143,8 +152,8 @@ def require_entries(count: int) -> None:
 
 @contextlib.contextmanager
 def damage_named() -> Iterator[None]:
-    """Turns the many errors of tarfile, gzip and JSON into one of ours."""
-    packing = (tarfile.TarError, gzip.BadGzipFile, zlib.error, EOFError, msgspec.MsgspecError)
+    """Turns the many errors of tarfile, gzip, zstd and JSON into one of ours."""
+    packing = (tarfile.TarError, gzip.BadGzipFile, zlib.error, zstd.ZstdError, EOFError, msgspec.MsgspecError)
     try:
         yield
     except (*packing, ValueError, LookupError, OverflowError, RecursionError) as fault:
@@ -226,5 +235,5 @@ def _decompressed(stream: IO[bytes]) -> IO[bytes]:
     magic = stream.read(len(_ZSTD))
     stream.seek(0)
     if magic == _ZSTD:
-        raise InvalidField("is compressed with zstd", field=FIELD, limit="gzip or none", fix="save it with gzip")
+        return cast(IO[bytes], zstd.ZstdFile(stream))
     return cast(IO[bytes], gzip.GzipFile(fileobj=stream, mode="rb")) if magic.startswith(_GZIP) else stream

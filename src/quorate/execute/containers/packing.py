@@ -6,9 +6,7 @@ import gzip
 import hashlib
 import io
 import json
-import re
 import shutil
-import subprocess
 import tarfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -16,6 +14,7 @@ from pathlib import Path
 from quorate.errors import UnreadableFile
 from quorate.execute.containers.archive import PROCESSORS
 from quorate.execute.jail import machine_name
+from quorate.execute.sandbox.probe import libraries_of
 
 MEDIA = "application/vnd.oci.image."
 
@@ -26,15 +25,14 @@ def image_of_programs(*names: str) -> bytes:
 
 
 def layer_of_programs(*names: str) -> bytes:
-    files: dict[str, Path] = {}
+    files: dict[str, bytes] = {}
     for name in names:
         program = shutil.which(name)
         if program is None:
             raise UnreadableFile(f"{name} is not installed", field="program", fix="install it, or give its path")
-        listed = subprocess.run(["ldd", program], capture_output=True, text=True, check=False).stdout
-        files |= {path[1:]: Path(path) for path in re.findall(r"(/\S+) \(0x", listed)}
-        files[f"bin/{Path(name).name}"] = Path(program)
-    return tar_of({path: source.read_bytes() for path, source in files.items()})
+        files |= {path[1:]: content for path, content in libraries_of(program).items()}
+        files[f"bin/{Path(name).name}"] = Path(program).read_bytes()
+    return tar_of(files)
 
 
 def oci_archive(layers: Sequence[bytes], settings: Mapping[str, object]) -> bytes:

@@ -1,52 +1,54 @@
-"""The self-test for containers: this machine's shell runs in one, and names each wall that it finds."""
+"""The self-test for containers. Its image has programs of this machine."""
 
 from __future__ import annotations
 
-import os
+from typing import NamedTuple
 
 import msgspec
 
 from quorate.crypto.digests import blob_digest
-from quorate.execute.containers.packing import image_of_programs
-from quorate.execute.containers.task import ContainerTask
-from quorate.execute.engine import Execution, Limits
-from quorate.execute.sandbox.command import GUEST_ID, LAYERS, PROCESSES_MAX
-from quorate.model.trap import RunStatus
+from quorate.execute.containers.packing import layer_of_programs, oci_archive
+from quorate.execute.containers.task import PINNED_PROCESSOR, ContainerTask, container_entry
+from quorate.execute.engine import Limits
+from quorate.execute.pins.pinning import pins_digest
+from quorate.execute.sandbox.probe import SHELL
+from quorate.model.program import CONTAINER, PINNED_CONTAINER
 from quorate.model.units import MIB
 from quorate.model.workspace import NO_WORKSPACE
 
-SCRIPT = """
-exec > walls
-has() {{ while read -r line; do case $line in $2) return 0;; esac; done < "/proc/self/$1"; return 1; }}
-has status 'Uid:?{user}*' && has status 'CapBnd:?0000000000000000' && echo unprivileged
-has status 'NoNewPrivs:?1' && echo no_new_privs
-has limits 'Max processes* {processes} *' && echo rlimits
-has status 'Seccomp:?2' && echo seccomp
-[ $$ = 2 ] && [ ! -e /etc/passwd ] && echo namespaces
-exec 3< /proc/self/ns/net
-has fdinfo/3 'ino:*' && ! has fdinfo/3 'ino:?{network}' && echo no_network
-(: > /written) || echo read_only_root
-"""
+STARTED_S = 1_700_000_000
+IN_IMAGE_FOLDER = "[ -x sh ] && : > written && [ -e /work/written ]"
+IS_PINNED = f"[ $(date +%s) = {STARTED_S} ] && read -r flags < /proc/self/personality && [ $flags = 00040000 ]"
 
 
-def probe_task() -> ContainerTask:
-    image = image_of_programs("/bin/sh")
-    script = SCRIPT.format(user=GUEST_ID, processes=PROCESSES_MAX, network=os.stat("/proc/self/ns/net").st_ino)
-    return ContainerTask(
-        id=b"self-test container",
-        module=image,
-        digest=blob_digest(image),
-        args=("-c", script),
-        # Without a network of its own, all sockets of the machine count as its memory. It must still name that wall.
-        limits=Limits(fuel=10**11, memory_bytes=2048 * MIB),
-        workspace=msgspec.structs.replace(NO_WORKSPACE, name="/bin/sh"),
-    )
+class ContainerTrial(NamedTuple):
+    """The machine has `capability` if the task succeeds."""
+
+    capability: str
+    task: ContainerTask
 
 
-def probe_fault(execution: Execution) -> str:
-    """What is wrong with the run of the probe, or an empty text."""
-    if execution.status != RunStatus.SUCCESS:
-        return f"the self-test ended as {execution.status}"
-    found = b"".join(file.content for file in execution.files).decode().split()
-    lacking = [layer for layer in LAYERS if layer not in found]
-    return f"the self-test did not find these walls: {', '.join(lacking)}" if lacking else ""
+def probe_image() -> bytes:
+    return oci_archive([layer_of_programs(SHELL, "/bin/date")], {"config": {"WorkingDir": "/bin"}})
+
+
+def trials(image: bytes, processor: str) -> list[ContainerTrial]:
+    """For what a machine may lack although its walls stand: overlays, and fixed addresses."""
+    cases = [(IN_IMAGE_FOLDER, True, b"")]
+    if processor == PINNED_PROCESSOR:
+        cases += [(IS_PINNED, False, pins_digest()), (f"{IS_PINNED} && {IN_IMAGE_FOLDER}", True, pins_digest())]
+    found = []
+    for script, in_workdir, pins in cases:
+        task = ContainerTask(
+            id=b"self-test container",
+            module=image,
+            digest=blob_digest(image),
+            entry=container_entry(processor, in_workdir=in_workdir, pins=pins),
+            args=("-c", script),
+            limits=Limits(fuel=10**11, memory_bytes=64 * MIB),
+            workspace=msgspec.structs.replace(NO_WORKSPACE, name=SHELL),
+            started_ms=1000 * STARTED_S,
+            is_pinned=bool(pins),
+        )
+        found.append(ContainerTrial(f"{PINNED_CONTAINER if pins else CONTAINER}:{task.entry}", task))
+    return found

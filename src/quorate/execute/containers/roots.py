@@ -30,52 +30,54 @@ class ImageRoots:
         self._folder = folder
         self._wardens = wardens
         self._bytes_max = bytes_max
-        self._sizes: OrderedDict[Digest, int] = OrderedDict()
-        self._users: Counter[Digest] = Counter()
+        self._images: OrderedDict[Path, ImageUnpacked] = OrderedDict()
+        self._users: Counter[Path] = Counter()
         self._unpacking = asyncio.Lock()
 
     async def clear(self) -> None:
-        self._sizes.clear()
+        self._images.clear()
         await _remove(self._folder)
 
     @contextlib.asynccontextmanager
-    async def root_of(self, digest: Digest, archive: bytes) -> AsyncIterator[Path]:
-        """The folder of an image. It is not removed while the block lasts."""
-        if digest not in self._sizes:
+    async def root_of(
+        self, digest: Digest, archive: bytes, *, is_pinned: bool = False
+    ) -> AsyncIterator[tuple[Path, str]]:
+        """The folder of an image, and the working folder in it. It is not removed while the block lasts."""
+        root = self._folder / (digest.hex() + ("-pinned" if is_pinned else ""))
+        if root not in self._images:
             async with self._unpacking:
-                self._sizes[digest] = self._sizes.get(digest) or await self._unpack(digest, archive)
-        self._sizes.move_to_end(digest)
-        self._users[digest] += 1
+                self._images[root] = self._images.get(root) or await self._unpack(root, archive, is_pinned=is_pinned)
+        self._images.move_to_end(root)
+        self._users[root] += 1
         try:
-            yield self._folder / digest.hex()
+            yield root, self._images[root].working_folder
         finally:
-            self._users -= Counter([digest])
+            self._users -= Counter([root])
 
-    async def _unpack(self, digest: Digest, archive: bytes) -> int:
+    async def _unpack(self, root: Path, archive: bytes, *, is_pinned: bool) -> ImageUnpacked:
         self._folder.mkdir(mode=0o700, exist_ok=True)
         await self._make_room()
-        root = self._folder / digest.hex()
         try:
             root.mkdir()
             if os.geteuid() == 0:
                 os.chown(root, NOBODY, NOBODY)
             async with asyncio.timeout(UNPACKING_S_MAX):
-                order = UnpackImage(archive, self._room_bytes())
-                return (await self._wardens.ask(root, order, ImageUnpacked)).disk_bytes
+                order = UnpackImage(archive, self._room_bytes(), is_pinned)
+                return await self._wardens.ask(root, order, ImageUnpacked)
         except BaseException:
             await _remove(root)
             raise
 
     async def _make_room(self) -> None:
         """Removes the images that were unused for longest, until the largest possible one would fit."""
-        for digest in tuple(self._sizes):
-            if digest not in self._users and self._room_bytes() < UNPACKED_BYTES_MAX:
-                del self._sizes[digest]
-                await _remove(self._folder / digest.hex())
+        for root in tuple(self._images):
+            if root not in self._users and self._room_bytes() < UNPACKED_BYTES_MAX:
+                del self._images[root]
+                await _remove(root)
 
     def _room_bytes(self) -> int:
         free_bytes = shutil.disk_usage(self._folder).free - SPARE_BYTES
-        return max(0, min(free_bytes, self._bytes_max - sum(self._sizes.values())))
+        return max(0, min(free_bytes, self._bytes_max - sum(image.disk_bytes for image in self._images.values())))
 
 
 async def _remove(folder: Path) -> None:

@@ -6,7 +6,6 @@ Source: `layer.md` of the OCI image specification 1.1.
 
 from __future__ import annotations
 
-import stat
 import tarfile
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple, TypeAlias
@@ -23,7 +22,7 @@ WHITEOUT, OPAQUE = ".wh.", ".wh..wh..opq"
 LINKS_MAX = 40
 DEPTH_MAX = 64
 BLOCK_BYTES = 4096
-NO_SETUID = "end the Dockerfile with: RUN find / -xdev -type f -perm /6000 -exec chmod a-s {} +"
+PRELOAD = "etc/ld.so.preload"
 
 
 class LayerFile(NamedTuple):
@@ -50,12 +49,17 @@ class RootTree:
             archive.require_sound_layers(image)
             for number, layer in enumerate(image.layers):
                 self._lay(number, layer)
-        if self._root.get(WORK):
-            raise _refused(f"/{WORK}", "is not empty, and the job's files would cover it", "move it elsewhere")
+        work = self._root.get(WORK) or {}
         self._root.update({name: {} for name in MOUNTED})
-        for path, entry in self.walk():
-            if isinstance(entry, LayerFile) and entry.mode & (stat.S_ISUID | stat.S_ISGID):
-                raise _refused(f"/{path}", "is a setuid or setgid file", NO_SETUID)
+        _require_short(image.working_dir.split("/"))
+        start = self._resolved(image.working_dir.split("/"))
+        if work and not (start == [WORK] and isinstance(work, dict)):
+            fix = f"move it elsewhere, or end the Dockerfile with WORKDIR /{WORK}"
+            raise _refused(f"/{WORK}", "is not empty, and the job's files would cover it", fix)
+        self._root[WORK] = work
+        is_own = work or (start and start[0] not in MOUNTED and isinstance(self._at(start), dict))
+        self.folder = "/" + "/".join(start) if is_own and "".join(start).isprintable() else ""
+        """The image's WorkingDir without links. Empty if that is the root, or no folder that the image keeps."""
         archive.require_unpacked_bytes(self.disk_bytes())
 
     def walk(self) -> Iterator[tuple[str, ImageEntry]]:
@@ -73,9 +77,20 @@ class RootTree:
         files = {entry for entry in found if isinstance(entry, LayerFile)}
         return BLOCK_BYTES * len(found) + sum(file.size for file in files)
 
-    def can_execute(self, path: str) -> bool:
+    def has(self, path: str) -> bool:
+        return self._at(self._resolved(path.split("/"))) is not None
+
+    def file(self, path: str) -> LayerFile | None:
         found = self._at(self._resolved(path.split("/")))
-        return isinstance(found, LayerFile) and bool(found.mode & 0o111)
+        return found if isinstance(found, LayerFile) else None
+
+    def can_execute(self, path: str) -> bool:
+        found = self.file(path)
+        return found is not None and bool(found.mode & 0o111)
+
+    def takes_preload(self) -> bool:
+        """Whether the file that loads the pins can be added, without following a link."""
+        return isinstance(self._root.get("etc", {}), dict) and self._at(PRELOAD.split("/")) is None
 
     def _lay(self, number: int, layer: archive.ImageLayer) -> None:
         """A whiteout hides only what lower layers have, so all whiteouts come first."""
@@ -160,7 +175,7 @@ class RootTree:
 
 def _names(path: str) -> list[str]:
     names = [name for name in path.split("/") if name not in ("", ".")]
-    if ".." in names or (names and path.startswith("/")):
+    if ".." in names:
         raise _refused(path, "is a path outside the image")
     if names:
         _require_short(names)

@@ -7,19 +7,22 @@ import shutil
 import tarfile
 from pathlib import Path
 
-from quorate.errors import DiskFull
+from quorate.errors import DiskFull, InvalidField
 from quorate.execute.containers.archive import FIELD, PIECE_BYTES, SavedImage, damage_named, entries
-from quorate.execute.containers.tree import LayerFile, RootTree
+from quorate.execute.containers.tree import PRELOAD, LayerFile, RootTree
+from quorate.execute.sandbox.messages import ImageUnpacked
 
 DATE_S_MAX = 2**32
 
 
-def unpack(image: SavedImage, folder: Path, room_bytes: int) -> int:
-    """Returns how much of the disk the image takes. Writes nothing if it is refused or needs more than `room_bytes`."""
+def unpack(image: SavedImage, folder: Path, room_bytes: int, *, is_pinned: bool = False) -> ImageUnpacked:
+    """Writes nothing if the image is refused or needs more than `room_bytes`."""
     tree = RootTree(image)
     size = tree.disk_bytes()
     if size > room_bytes:
         raise DiskFull(f"the image needs {size:,} bytes", field=FIELD, limit=f"{room_bytes:,} bytes are left")
+    if is_pinned and not tree.takes_preload():
+        raise InvalidField(f"the image has its own /{PRELOAD}", field=FIELD, fix="build the image without it")
     files: dict[tuple[int, int], list[Path]] = {}
     for path, entry in tree.walk():
         if isinstance(entry, LayerFile):
@@ -32,7 +35,10 @@ def unpack(image: SavedImage, folder: Path, room_bytes: int) -> int:
         for place, (header, tar) in enumerate(entries(layer)):
             if (number, place) in files:
                 _write(header, tar, *files[number, place])
-    return size
+    if is_pinned:  # a mount in a read-only root needs a file to cover
+        (folder / PRELOAD).parent.mkdir(exist_ok=True)
+        (folder / PRELOAD).touch()
+    return ImageUnpacked(size, tree.folder)
 
 
 @damage_named()
@@ -41,7 +47,7 @@ def _write(header: tarfile.TarInfo, tar: tarfile.TarFile, path: Path, *links: Pa
     assert content is not None
     with path.open("xb") as file:
         shutil.copyfileobj(content, file, PIECE_BYTES)
-    path.chmod(0o755 if header.mode & 0o111 else 0o644)
+    path.chmod(0o755 if header.mode & 0o111 else 0o644)  # never setuid
     date_s = min(max(int(header.mtime), 0), DATE_S_MAX)  # caches in the image, such as Python's, depend on it
     os.utime(path, (date_s, date_s))
     for link in links:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from quorate.errors import InvalidField
 from quorate.execute.kind import ProgramKind
-from quorate.execute.kinds.container import ContainerKind
+from quorate.execute.kinds.container import ContainerKind, PinnedContainerKind
 from quorate.execute.kinds.contract import BytecodeContractKind, BytecodeFunctionKind, WasmContractKind
 from quorate.execute.kinds.function import FunctionKind
 from quorate.execute.kinds.model import ModelKind
@@ -30,6 +30,7 @@ KINDS: tuple[ProgramKind, ...] = (
     ModelKind(),
     FunctionKind(),
     NativeKind(),
+    PinnedContainerKind(),
 )
 _ON_ANY_ENGINE = frozenset(kind.word for kind in KINDS if kind.any_engine)
 

@@ -12,12 +12,17 @@ from quorate.execute.engine import COMMAND, Task
 from quorate.execute.kind import Guest, KnownProgram, ProgramKind
 from quorate.execute.sandbox.command import LAYERS
 from quorate.model.job import JobCore
-from quorate.model.program import CONTAINER, GIVEN, REPEATABLE, Program
+from quorate.model.program import CONTAINER, GIVEN, PINNED_CONTAINER, REPEATABLE, Program
 from quorate.model.workspace import RUN_INPUT
 
 KERNEL = (
     "The program is a container. It runs on the provider's own kernel, and the kernel is the wall: a fault in it could "
     "let one job reach another. Its clock and its random numbers are real."
+)
+PINS = (
+    "The program is a container. It runs on the provider's own kernel, and the kernel is the wall: a fault in it could "
+    "let one job reach another. What it asks of glibc is pinned: the date is the job's, and random numbers follow from "
+    "the input. It sees the real processor."
 )
 TIME = "A container is billed by the processor time that its providers report: the middle report of those that agree."
 
@@ -25,7 +30,7 @@ TIME = "A container is billed by the processor time that its providers report: t
 class ContainerKind(ProgramKind):
     word = CONTAINER
     suffix = ".tar"
-    profiles = (COMMAND, REPEATABLE)
+    profiles: tuple[str, ...] = (COMMAND, REPEATABLE)
     any_engine = True
     runs_in_client = False
     other_engines = "Members may have run different kernels."
@@ -49,7 +54,7 @@ class ContainerKind(ProgramKind):
             ("array", core.is_array, "runs once in a job", "submit one job for each input"),
             ("dependencies", core.program.dependencies, "links no modules", "leave them out"),
             ("tier", core.program.wasm_tier != "none", "has no tier", "leave it out"),
-            ("jail_layers_min", walls, f"runs without {', '.join(walls)}", "leave that demand out"),
+            ("jail_layers_min", walls, f"cannot promise {', '.join(walls)}", "leave that demand out"),
         ):
             if asked:
                 raise ContradictoryOptions(f"a container {why}", field=field, fix=fix)
@@ -63,11 +68,31 @@ class ContainerKind(ProgramKind):
         if not others:
             fix = "restart the providers with quorate node start --containers or quorate localnet up --containers"
             return f"no provider runs containers; fix: {fix}"
+        processor = program.entry.partition(" ")[0]
+        if processor in others:
+            fix = "upgrade the providers, or give the command after -- with whole paths"
+            return f"no provider can start an image in its WORKDIR; fix: {fix}"
         return (
-            f"the image is for the processor {program.entry[:16]}, the providers have {others[0]}; "
+            f"the image is for the processor {processor[:16]}, the providers have {others[0]}; "
             f"fix: docker build --platform linux/{others[0]}"
         )
 
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
         self.require_options(core)  # the requester's node may have left this out
         return ContainerTask(**msgspec.structs.asdict(super().task(key, core, guest)))
+
+
+class PinnedContainerKind(ContainerKind):
+    """A kind of its own, because the sentences of a container say that its clock is real. A ledger of protocol 9
+    demands a common engine for each kind that it does not know."""
+
+    word = PINNED_CONTAINER
+    profiles = (REPEATABLE,)
+    any_engine = False
+    caveats = (PINS, TIME)
+
+    def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
+        return "no provider runs containers with these pins; fix: use the providers' release of Quorate"
+
+    def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
+        return ContainerTask(**msgspec.structs.asdict(super().task(key, core, guest)) | {"is_pinned": True})

@@ -12,6 +12,7 @@ from quorate.execute.sandbox.command import JailCommand
 class UnpackImage(Frame, frozen=True):
     archive: bytes
     room_bytes: int
+    is_pinned: bool = False
 
 
 class RunCommand(Frame, frozen=True):
@@ -24,6 +25,7 @@ class RunCommand(Frame, frozen=True):
 
 class ImageUnpacked(Frame, frozen=True):
     disk_bytes: int
+    working_folder: str
 
 
 class JailNews(Frame, frozen=True):

@@ -8,8 +8,6 @@ import re
 import subprocess
 from pathlib import Path
 
-import msgspec
-
 from quorate.execute.engine import Limits
 from quorate.execute.sandbox.command import GUEST_ID, LAYERS, PROCESSES_MAX, JailCommand, JailMount
 from quorate.execute.sandbox.wardens import Wardens
@@ -35,15 +33,15 @@ exit 0
 """
 
 
-async def probe_walls(wardens: Wardens, base: Path, image: JailCommand | None = None) -> str:
-    """Sets the `layers` of the wardens, and returns what is wrong or an empty text. `image` is a command whose image
-    has the shell. Without it, `base` is mounted as a runtime would be. Raises as `Wardens.ask` does."""
+async def probe_walls(wardens: Wardens, base: Path, *, is_image: bool = False) -> str:
+    """Sets the `layers` of the wardens, and returns what is wrong or an empty text. `base` is an image with the
+    shell, or else it is mounted as a runtime would be. Raises as `Wardens.ask` does."""
     network = os.stat("/proc/self/ns/net").st_ino
-    script = SCRIPT.format(user=GUEST_ID, processes=PROCESSES_MAX, network=network, root="/" if image else RUNTIME)
+    script = SCRIPT.format(user=GUEST_ID, processes=PROCESSES_MAX, network=network, root="/" if is_image else RUNTIME)
     # Without a network of its own, all sockets of the machine count as its memory. It must still name that wall.
     argv, limits = (SHELL, "-c", script), Limits(fuel=10**11, memory_bytes=2048 * MIB)
-    if image:
-        command = msgspec.structs.replace(image, argv=argv, limits=limits)
+    if is_image:
+        command = JailCommand(argv=argv, limits=limits, image=".", folder="/work")
     else:
         files = {SHELL: Path(SHELL).read_bytes(), **await asyncio.to_thread(libraries_of, SHELL)}
         command = JailCommand(argv=argv, limits=limits, mounts=(JailMount(".", RUNTIME),), system_files=files)

@@ -159,7 +159,7 @@ class _Jail:
         """The outcome of a run that failed because the kernel gave it no more. It may have ended between two looks, so
         its log is asked too. Runs that are not pinned keep their logs: older members vote on those."""
         most = self._command.processes_max
-        was_refused = threads_started() >= most and NO_PROCESS.search(self._log.kept)
+        was_refused = threads_started() + WARDEN_THREADS >= most and NO_PROCESS.search(self._log.kept)
         if was_refused or self._crowded_looks >= CROWDED_LOOKS_MAX:
             return _killed(TOO_MANY_PROCESSES % most)
         if scratch.has_all_entries():
