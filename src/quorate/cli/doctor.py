@@ -149,6 +149,7 @@ def examine() -> dict[str, Any]:
         "socket": socket_facts(home),
         "slots": slots_default(),
         "containers": container_facts(home),
+        "native": native_facts(),
         "models": models,
         "gpu": NO_GPU,
         "enclave_hardware": NO_ENCLAVE,
@@ -190,6 +191,30 @@ def container_facts(home: Path) -> dict[str, str]:
     return {"state": "real", "detail": f"turned off; {start_command(home)} --containers turns them on"}
 
 
+def native_facts() -> dict[str, Any]:
+    """Whether the self-test of the native lane has just passed, and the walls that it saw. `cure` is for a shell."""
+    from quorate.cli import foreground
+    from quorate.execute.native import machine
+    from quorate.execute.native.selftest import self_test
+    from quorate.execute.native.store import NativeStore
+    from quorate.execute.sandbox.machine import APPARMOR, apparmor_cure, lack_of_namespaces
+    from quorate.execute.sandbox.wardens import Wardens
+
+    store, add = NativeStore(), "quorate runtime add native"
+    lack = machine.lack() or ("" if store.has_root() else f"not installed; fix: {add}")
+    with Wardens() as wardens:
+        try:
+            lack = lack or foreground.run(lambda: self_test(store, wardens))
+        except (errors.QuorateError, OSError) as fault:
+            lack = str(fault) or type(fault).__name__
+    return {
+        "state": _state(not lack),
+        "detail": lack or ("turned on" if store.is_turned_on() else f"turned off; {add} turns it on"),
+        "layers": wardens.layers,
+        "cure": apparmor_cure() if lack_of_namespaces() == APPARMOR else [],
+    }
+
+
 def model_facts() -> dict[str, str]:
     from quorate.execute.models.probe import lack_of_models
     from quorate.execute.pool.placement import PoolSettings
@@ -219,6 +244,7 @@ def _print_machine(found: dict[str, Any]) -> None:
         ("Python", "real", f"{found['python']}, {'tested' if found['python_tested'] else 'untested'}"),
         ("WebAssembly engine", engine["state"], f"wasmtime {engine['detail']}"),
         ("containers", found["containers"]["state"], found["containers"]["detail"]),
+        ("native scripts", found["native"]["state"], found["native"]["detail"]),
         ("models", found["models"]["state"], found["models"]["detail"]),
         ("enclave", found["enclave_hardware"]["state"], found["enclave_hardware"]["detail"]),
         ("key hardware", found["key_hardware"]["state"], found["key_hardware"]["detail"]),
@@ -240,10 +266,21 @@ def _print_machine(found: dict[str, Any]) -> None:
         [(name, layer["state"], layer["detail"], LAYER_WORDS.get(name, "")) for name, layer in layers],
     )
     render.say(f"at least: {', '.join(item.replace('|', ' or ') for item in found['minimum'])}")
+    _print_native(found["native"])
     for line in found["ended"]:
         render.say_wrapped(line)
     for line in (*found["platform_notes"], *_socket_notes(socket)):
         render.note(f"note: {line}")
+
+
+def _print_native(native: dict[str, Any]) -> None:
+    if native["layers"]:
+        render.say_filled(f"of a native script: {', '.join(native['layers'])}")
+    if native["cure"]:
+        render.title("AppArmor profile for native scripts and containers")
+        render.say_filled("It gives user namespaces to every program of this Python. Restart the node afterwards.")
+    for line in native["cure"]:
+        render.say(line)
 
 
 def _running(found: dict[str, Any]) -> str:

@@ -19,6 +19,18 @@ MORE, MORE_MEMORY = 10, 2
 REMARK, REASON_MAX = "quorate: ", 240
 SUBJECT = "the program "
 IN_A_FOLDER = ", and open it by a relative path; a new file needs os.makedirs for its folder"
+CRASH = "a compiled library or program has a fault; try another version of it, or a smaller input"
+SIGNALS = {
+    4: ("SIGILL", "build it for the level x86-64-v3, without -march=native"),
+    6: ("SIGABRT", ""),
+    7: ("SIGBUS", CRASH),
+    8: ("SIGFPE", "look for a division of whole numbers by zero"),
+    9: ("SIGKILL", ""),
+    11: ("SIGSEGV", CRASH),
+    15: ("SIGTERM", ""),
+    31: ("SIGSYS", "build it for 64 bits"),
+}
+"""By their numbers in Linux. A jail reports 128 and that number, as a shell does. Without a fix, the log may help."""
 AT_THE_CAP = "do the work in parts: this network allows no more"
 
 
@@ -59,17 +71,20 @@ def failed(view: JobView, caps: JobLimits) -> errors.JobError | None:
 
 
 def program_error(
-    view: RunTerms, caps: JobLimits, outcome: str, exit_code: int = 0, log: bytes = b""
+    view: RunTerms, caps: JobLimits, outcome: str, exit_code: int = 0, log: bytes = b"", *, is_native: bool = False
 ) -> errors.JobFailed:
     """The error for a program that failed. `outcome` is a word of `quorate.model.trap`."""
     ended = f"exit code {exit_code}" if exit_code else outcome.replace("_", " ")
-    said, fix = limit_reached(view, caps, outcome) or _from_log(f"ended with {ended}", log)
+    name, usual_fix = SIGNALS.get(exit_code - 128, ("", ""))
+    if name:
+        ended += f", which stands for the signal {name}"
+    said, fix = limit_reached(view, caps, outcome, is_native) or _from_log(f"ended with {ended}", log, is_native)
     return errors.JobFailed(
-        f"the program {said}", field="job", fix=fix or (view.job and f"quorate logs {short(view.job)}")
+        f"the program {said}", field="job", fix=fix or usual_fix or (view.job and f"quorate logs {short(view.job)}")
     )
 
 
-def _from_log(ended: str, log: bytes) -> tuple[str, str]:
+def _from_log(ended: str, log: bytes, is_native: bool) -> tuple[str, str]:
     """Adds the reason and the fix that the log gives: a remark of the engine, or the error of a script."""
     from quorate.client.drafting.python.advice import advice_for
 
@@ -77,7 +92,7 @@ def _from_log(ended: str, log: bytes) -> tuple[str, str]:
     if last.startswith(REMARK):
         reason, _, fix = last.removeprefix(REMARK).partition("; ")
         return reason.removeprefix(SUBJECT) if reason.startswith(SUBJECT) else f"was stopped: {reason}", fix
-    reason, _, fix = advice_for(log).partition(": ")
+    reason, _, fix = advice_for(log, is_native=is_native).partition(": ")
     if not reason and re.match(r"[\w.]*(Error|Exception)\b", last):
         reason = last
         if last.startswith("FileNotFoundError"):
@@ -85,8 +100,10 @@ def _from_log(ended: str, log: bytes) -> tuple[str, str]:
     return f"{ended}: {reason}" if reason else ended, fix
 
 
-def limit_reached(view: RunTerms, caps: JobLimits, outcome: str) -> tuple[str, str] | None:
+def limit_reached(view: RunTerms, caps: JobLimits, outcome: str, is_native: bool = False) -> tuple[str, str] | None:
     """What happened and the option that mends it, if `outcome` means a limit. The advice stays within `caps`."""
+    if is_native and outcome == "out_of_fuel":
+        return "used up its processor time", f"{more_time(view)}, or a higher --budget"
     memory, output = view.memory_bytes_max, view.output_bytes_max
     return {
         "out_of_fuel": (f"used up its instruction limit of {view.fuel_max:,}", _more_fuel(view, caps)),

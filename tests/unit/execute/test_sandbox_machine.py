@@ -1,0 +1,52 @@
+"""The numbers of the allow list, and what is said of a machine that cannot have a jail."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import sys
+from pathlib import Path
+
+import pytest
+import ziglang
+
+from quorate.errors import UnsupportedMachine
+from quorate.execute.sandbox import cgroups
+from quorate.execute.sandbox.calls import allowed_calls
+from quorate.execute.sandbox.machine import apparmor_cure, lack_of_namespaces
+
+RESTRICTED = {"sys/kernel/apparmor_restrict_unprivileged_userns": "1"}
+
+
+@pytest.mark.parametrize(("machine", "folder"), [("x86_64", "x86"), ("aarch64", "aarch64")])
+def test_each_call_has_the_number_of_the_kernel_s_headers(machine: str, folder: str) -> None:
+    header = Path(ziglang.__path__[0], f"lib/libc/include/{folder}-linux-any/asm/unistd_64.h").read_text()
+    numbers = {name: int(number) for name, number in re.findall(r"__NR_(\w+) (\d+)", header)}
+    assert allowed_calls(machine) == {name: numbers[name] for name in allowed_calls("x86_64") if name in numbers}
+
+
+@pytest.mark.parametrize(
+    ("files", "words"),
+    [
+        ({"sys/user/max_user_namespaces": "0"}, "fix: sudo sysctl user.max_user_namespaces="),
+        ({"sys/kernel/unprivileged_userns_clone": "0"}, "fix: sudo sysctl kernel.unprivileged_userns_clone=1"),
+        (RESTRICTED | {"self/attr/apparmor/current": "unconfined"}, "AppArmor .* quorate doctor"),
+        (RESTRICTED | {"self/attr/apparmor/current": "quorate (unconfined)"}, "^(?!AppArmor)"),
+    ],
+)
+def test_refused_user_namespaces_are_named(files: dict[str, str], words: str, tmp_path: Path) -> None:
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(parents=True)
+        (tmp_path / name).write_text(text + "\n")
+    assert re.search(words, lack_of_namespaces(tmp_path))
+
+
+def test_the_profile_names_the_file_that_the_kernel_executes() -> None:
+    assert f'"{os.readlink("/proc/self/exe")}" flags=(unconfined)' in shlex.split(apparmor_cure()[0])[3], sys.executable
+
+
+def test_a_group_without_controllers_is_left_alone(tmp_path: Path) -> None:
+    with pytest.raises(UnsupportedMachine, match="Delegate=memory pids"):
+        cgroups.prepared(tmp_path)
+    assert os.listdir(tmp_path) == []
