@@ -106,10 +106,6 @@ class RunRecord:
             )
         return lines
 
-    def absent_modules(self) -> list[str]:
-        """The top modules that a native run has tried to import in vain, also in libraries."""
-        return self._of("imports")
-
     def as_data(self) -> dict[str, list[str]]:
         return {"notes": lines} if (lines := self.notes()) else {}
 

@@ -12,17 +12,18 @@ from tests.e2e.scripts.test_notebooks import ran
 from tests.e2e.scripts.test_pools import SCRIPTS, printed
 from tests.support.scripts import output_of, run_script, write
 
+from quorate.client.drafting.python.world import world_parts
+from quorate.client.drafting.run import RunRequest
 from quorate.client.run_record import RunRecord
 
 IMPORTS = "import atexit, os, shutil, subprocess, sys, tempfile, threading, time\n"
 
 
 def native(source, **request):
-    """The element, the log, and the notes from before and after the run."""
+    """The element, the log, and the notes of the record."""
     write({"job.py": IMPORTS + source})
-    notes = []
-    element, log = run_script("job.py", "native", note=notes.append, **request)
-    return element, log, "\n".join(notes + RunRecord(None, [element]).notes())
+    element, log = run_script("job.py", "native", **request)
+    return element, log, "\n".join(RunRecord(None, [element]).notes())
 
 
 @pytest.mark.parametrize(
@@ -89,21 +90,34 @@ with tempfile.TemporaryDirectory(dir=".") as folder, tempfile.NamedTemporaryFile
 
 
 @pytest.mark.parametrize(
-    ("source", "code", "said"),
+    ("source", "said"),
     [
-        ("os.system('cd . && git status 2> /dev/null')", 0, "wanted the program git"),
-        (f"subprocess.run('{shutil.which('git')} status', shell=True)", 0, "/git, which a job lacks"),
-        ("try: subprocess.run(['git'])\nexcept OSError: pass", 0, "wanted the program git"),
-        ("shutil.which('git')", 0, "wanted the program git"),
-        ("began = time.time(); print(time.time() - began)", 0, "durations that it measures are not real"),
-        ("import locale; locale.setlocale(locale.LC_ALL, 'de_DE')", 0, "no locale de_DE"),
-        ("import webbrowser; webbrowser.open('a.html')", 0, "open a browser"),
-        ("os.getenv('PYTEST_CURRENT_TEST')", 0, "variable PYTEST_CURRENT_TEST"),
+        ("os.system('cd . && git status 2> /dev/null')", "wanted the program git"),
+        (f"subprocess.run('{shutil.which('git')} status', shell=True)", "/git, which a job lacks"),
+        ("try: subprocess.run(['git'])\nexcept OSError: pass", "wanted the program git"),
+        ("shutil.which('git')", "wanted the program git"),
+        ("import locale; locale.setlocale(locale.LC_ALL, 'de_DE')", "no locale de_DE"),
+        ("import webbrowser; webbrowser.open('a.html')", "open a browser"),
+        ("os.getenv('PYTEST_CURRENT_TEST')", "variable PYTEST_CURRENT_TEST"),
     ],
 )
-def test_what_a_job_lacks_is_said(source, code, said):
+def test_what_a_job_lacks_is_said(source, said):
     element, log, notes = native(source)
-    assert (element.exit_code, said in log + notes) == (code, True), log + notes
+    assert (element.exit_code, said in notes) == (0, True), log + notes
+
+
+@pytest.mark.parametrize(
+    ("code", "measures"),
+    [
+        (b"began = time.time(); print(time.time() - began)", True),
+        (b"from timeit import default_timer", True),
+        (b"print(datetime.now(), datetime.now() - timedelta(1))", False),
+    ],
+)
+def test_a_script_that_measures_durations_is_told_that_they_are_not_real(code, measures):
+    notes = []
+    world_parts(RunRequest(program="job.py", note=notes.append), code, (), is_native=True)
+    assert ["are not real" in note for note in notes] == [True] * measures
 
 
 def test_a_script_that_lacks_nothing_gets_no_note():

@@ -42,7 +42,15 @@ def begin(_: None) -> None:
     for name in ("stat", "lstat", "access"):  # these raise no audit event
         setattr(os, name, watched(name))
     sys.meta_path.append(LastFinder)
-    sys.addaudithook(lambda event, arguments: event in EVENTS and EVENTS[event](*arguments))
+    if IS_NATIVE:  # the shim passes on only the events of files; a hook of Python would slow down each id()
+        vars(sys)["_job_audit"] = audited
+    else:
+        sys.addaudithook(audited)
+
+
+def audited(event: str, arguments: "Any") -> None:
+    if event in EVENTS:
+        EVENTS[event](*arguments)
 
 
 def watched(name: str) -> "Any":
@@ -216,8 +224,6 @@ class LastFinder:
 
     @staticmethod
     def find_spec(name: str, path: "Any" = None, target: "Any" = None) -> None:
-        if IS_NATIVE and path is None:
-            note("imports", name)
         for folder in sys.path if path is None else path:
             if not is_of_system(place := placed(os.path.join(folder, name.rpartition(".")[2]))):
                 noted("modules", place)
