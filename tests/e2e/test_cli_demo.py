@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 from tests.support.long_mode import FRESH, LARGE, full_run_only
+from tests.support.native import native_visible
 from tests.support.network import until
 from tests.support.repository import ROOT
 from tests.support.runtimes import runtimes_visible
@@ -79,10 +80,20 @@ def test_the_demo_shows_the_whole_path_in_a_minute(folder: Path) -> None:
     assert is_clean(folder)
 
 
+@full_run_only
+def test_without_a_jail_the_demo_names_its_other_runtime(folder: Path) -> None:
+    without = environment(folder) | {"QUORATE_NATIVE": "", "PATH": str(folder)}
+    done = subprocess.run(DEMO, capture_output=True, text=True, timeout=120, env=without, check=True)
+    assert "will run in python-small, because native cannot run here" in done.stdout
+    assert NORTH in done.stdout
+
+
 def test_the_demo_for_programs_is_one_document(folder: Path) -> None:
     command = [*DEMO, "--json"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=120, env=environment(folder), check=True)
+    with native_visible():
+        done = subprocess.run(command, capture_output=True, text=True, timeout=120, env=environment(folder), check=True)
     told = json.loads(done.stdout)
+    assert told["runtime"] == "native"
     assert NORTH in told["output"]
     assert told["receipt"]["outcome"] == "valid"
     assert [party["found"] for party in told["parties"]] == [0] * 7

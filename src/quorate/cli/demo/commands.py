@@ -73,10 +73,10 @@ def demo(*, output: OutputOptions = PLAIN) -> int:
     foreground.on_interruption("interrupted; the network is stopped and its folder is removed")
     tell = Telling(quiet=output.json)
     with temporary_home() as home:
-        _add_runtime(tell)
+        runtime = _best_runtime(tell)
         tell.step(f"A local network: {PROVIDERS} providers, a ledger for payments, your node")
         net = localnet.up(home, PROVIDERS, progress=tell.line)
-        draft = _draft(tell)
+        draft = _draft(runtime, tell)
         shown = foreground.run(lambda: _run(home, draft, tell))
         path = _keep_receipt(home, shown)
         stopped = control.down(home)
@@ -85,7 +85,7 @@ def demo(*, output: OutputOptions = PLAIN) -> int:
         parties = _parties(home, draft, shown, tell)
     took_ms = round(1000 * (time.monotonic() - began))
     if output.json:
-        render.say_json(_plain(shown, net, report, parties) | {"took_ms": took_ms})
+        render.say_json(_plain(shown, net, report, parties) | {"runtime": runtime, "took_ms": took_ms})
     tell.step(f"Done in {render.duration(took_ms)}. Nothing is running, and the network's files are removed.")
     tell.line("your own script: quorate localnet up, then quorate run script.py --file data.csv")
     if any(party.found for party in parties):
@@ -161,6 +161,40 @@ def flood(
     return 0
 
 
+def _best_runtime(tell: Telling) -> str:
+    """Installs real CPython where this machine can jail it, and else one in WebAssembly."""
+    from quorate.execute.native import machine
+    from quorate.model.program import NATIVE
+
+    if not machine.is_hidden():
+        lack = machine.lack() or foreground.run(lambda: _try_native(tell))
+        if not lack:
+            return NATIVE
+        tell.step(f"The script will run in {RUNTIME}, because {NATIVE} cannot run here")
+        tell.line(lack)
+    _add_runtime(tell)
+    return RUNTIME
+
+
+async def _try_native(tell: Telling) -> str:
+    """Returns why it does not work, or nothing. The user's real providers do not begin to offer it."""
+    from quorate.execute.native.install import install_root
+    from quorate.execute.native.selftest import self_test
+    from quorate.execute.native.store import NativeStore
+    from quorate.execute.sandbox.wardens import Wardens
+
+    store = NativeStore()
+    try:
+        if not store.has_root():
+            tell.step("Python for the providers")
+            await install_root(store, tell.line)
+            tell.line(f"it stays in {store.folder}")
+        with Wardens() as wardens:
+            return await self_test(store, wardens)
+    except errors.QuorateError as fault:
+        return str(fault)
+
+
 def _add_runtime(tell: Telling) -> None:
     from quorate.execute.runtimes.install import Installer
     from quorate.execute.runtimes.published import runtime_named
@@ -174,12 +208,12 @@ def _add_runtime(tell: Telling) -> None:
         tell.line(f"it stays in {shelf.folder}")
 
 
-def _draft(tell: Telling) -> Draft:
+def _draft(runtime: str, tell: Telling) -> Draft:
     from quorate.client.drafting.run import RunRequest, builder_of
 
-    tell.step(f"$ quorate run {SCRIPT} --file {TABLE}")
+    tell.step(f"$ quorate run {SCRIPT} --file {TABLE}" + ("" if runtime == RUNTIME else f" --runtime {runtime}"))
     with contextlib.chdir(example(FOLDER, SCRIPT).parent):
-        return builder_of(RunRequest(program=SCRIPT, files=[TABLE], runtime=RUNTIME)).build()
+        return builder_of(RunRequest(program=SCRIPT, files=[TABLE], runtime=runtime)).build()
 
 
 async def _run(home: Path, draft: Draft, tell: Telling) -> Shown:
