@@ -1,5 +1,5 @@
-"""Wheels and runtimes reach machines whose index lacks them, also for the step of a clause. Each process has a store and
-an index of its own."""
+"""Wheels and runtimes reach machines whose index lacks them, also for the step of a clause. Each process has a store
+and an index of its own."""
 
 from __future__ import annotations
 
@@ -14,28 +14,40 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 from tests.support.commands import is_refused, quorate
+from tests.support.door_certificates import door_certificate
+from tests.support.long_mode import full_run_only
 from tests.support.loopback_index import LoopbackIndex, built, loopback_index
 from tests.support.native import STORE, native_visible
 from tests.support.network import QUICK_REFUNDS, Network, running, until
 from tests.support.policy_texts import ANYTHING, policy_text, rule
 from tests.support.wheels import needing
 
-from quorate import Draft
+from quorate import Draft, connect
 from quorate.agent.rerun import rerun_export
+from quorate.audit.links.job import check_program
+from quorate.audit.links.story import CaseRecords, Story
 from quorate.audit.verify import ExportPins, check_export
+from quorate.clauses.read import read_clause
 from quorate.clauses.step_files import step_workspace
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import AskedLimits
+from quorate.client.joining import join_tenant
 from quorate.client.packages import from_peers
 from quorate.errors import QuorateError
-from quorate.execute.native.program import native_program
+from quorate.execute.native.program import NO_WHEELS, entry, native_program
 from quorate.execute.native.root import root_packages
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.files import PackageFiles
 from quorate.model.native import Wheel, WheelLock
+from quorate.node.config import TcpDoor
 from quorate.node.ranges import PAUSE_S
+from quorate.node.site.agents import stop_agents
+from quorate.node.site.configs import Switches
+from quorate.receipt.exam import Exam, StepFailed
 
+pytestmark = full_run_only
 INDEXES: dict[str, LoopbackIndex] = {}
 CLAUSE = """\
 clause = "sum"
@@ -66,10 +78,11 @@ def network(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Network]:
         patch = held.enter_context(pytest.MonkeyPatch.context())
         patch.setenv("QUORATE_RUNTIMES", "runtimes")
         patch.chdir(tmp_path_factory.mktemp("user"))
+        switches = Switches(door=TcpDoor("localhost:0", *door_certificate(Path.cwd())))
         with patch.context() as of_nodes:
             of_nodes.delenv("PIP_INDEX_URL")
             of_nodes.setenv("PIP_CONFIG_FILE", "pip.conf")
-            started = held.enter_context(running(3, forks=False, windows=QUICK_REFUNDS))
+            started = held.enter_context(running(3, switches=switches, forks=False, windows=QUICK_REFUNDS))
         for name in ("node", *started.providers):
             index = f"index-url = {INDEXES[name].address}" if name in INDEXES else "no-index = true"
             (started.home / name / "pip.conf").write_text(f"[global]\n{index}\nextra-index-url =\nfind-links =\n")
@@ -80,6 +93,7 @@ def network(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Network]:
         client, draft = started.client(), draft_of(made("any"))
         until(lambda: len(client.quote(draft).offers) == 3, 60, 0.2)
         yield started
+        stop_agents(started.home)
 
 
 def store_of(network: Network, name: str) -> NativeStore:
@@ -144,9 +158,13 @@ def test_the_own_index_and_then_a_peer_cost_the_requester_nothing(network: Netwo
     assert downloaders(wheel) == ["provider-1"]
 
 
-def test_a_wheel_of_the_owner_goes_to_members_and_is_not_lent_on(network: Network) -> None:
+def test_a_wheel_of_the_owner_goes_only_to_members_of_the_owners_jobs(network: Network) -> None:
     wheel, files = made("inhouse"), store_of(network, "node").files
     asyncio.run(files.add(wheel, Path(wheel.file_name)))
+    access, home = network.client().access, Path("tenant").absolute()
+    asyncio.run(join_tenant(access.invite(access.add_tenant("lab").name, "submitter").invitation, home))
+    with connect(home) as tenant, pytest.raises(QuorateError, match="inhouse 1 was not fetched"):
+        tenant.run(draft_of(wheel, 1))
     assert ran(network, wheel, 1) == b"inhouse"
     shutil.rmtree(files.path(wheel.sha256).parent)
     with pytest.raises(QuorateError, match=r"inhouse 1 was not fetched: .*; fix: "):
@@ -207,6 +225,25 @@ def test_a_step_runs_with_the_signed_wheels_which_only_the_offices_index_has(net
     export = clauses.export(case.case)
     assert check_export(export, ExportPins()).outcome != "invalid"
     assert asyncio.run(rerun_export(export)).digest
+    only_the_signed_program_passes(Exam(network.client().receipt(network.client().list()[0].job)), wheel)
+
+
+def only_the_signed_program_passes(exam: Exam, wheel: Wheel) -> None:
+    core = exam.job.core
+    story = Story(CaseRecords({}, lambda name: Path("depth.py.wheels").read_bytes(), core.network), {})
+    story.clause = read_clause(Path("sum.toml").read_bytes())
+    (step,) = story.clause.steps
+    check_program(story, step, core)
+    for change in (
+        {"program": native_program(NO_WHEELS)[0]},
+        {"program": native_program(WheelLock((replace(wheel, sha256=bytes(32)),)))[0]},
+        {"program": replace(core.program, entry=entry("amd"))},
+        {"resources": replace(core.resources, cpu_cores=2)},
+    ):
+        with pytest.raises(StepFailed, match=r"other wheels ran|cores or a processor"):
+            check_program(story, step, replace(core, **change))
+    with pytest.raises(StepFailed, match="the runtime is not that of the clause"):
+        check_program(story, replace(step, runtime=""), core)
 
 
 @pytest.mark.spoils
