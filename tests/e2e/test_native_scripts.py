@@ -124,6 +124,12 @@ def test_an_anonymous_job_shows_its_wheels_only_on_request(client) -> None:
         assert draft.origin.is_native == bool(runtime)
 
 
+def test_an_upload_gets_its_lane_after_its_files_are_gone(client) -> None:
+    draft = builder("import ctypes\nprint(ctypes.sizeof(ctypes.c_long))", is_uploaded=True).build()
+    Path("job.py").unlink()
+    assert client.run(client.fit(draft).draft).decrypt() == b"8\n"
+
+
 def test_a_key_keeps_the_lane_of_its_job(client, monkeypatch) -> None:
     with monkeypatch.context() as before:
         before.setenv(machine.VARIABLE, "off")

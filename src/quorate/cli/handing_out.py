@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from quorate.cli.live_log import LiveLog
     from quorate.client.client import Client
     from quorate.client.elements import Element
-    from quorate.client.origin import OnUnsent
+    from quorate.client.origin import OnUnsent, Origin
     from quorate.client.results import Result
     from quorate.model.job import JobLimits
     from quorate.model.stark import StarkStatement
@@ -94,11 +94,13 @@ async def hand_out(
     if found.earlier:
         view = replace(view, paid_micro=found.paid_micro)
     parts = found.elements()
-    record = RunRecord(client.origin_of(view.job), parts)
+    origin = client.origin_of(view.job)
+    record = RunRecord(origin, parts)
     record.require_complete(where.on_unsent)
     log = await client.logs(view.job) if view.program_failed else b""
-    error = bad_end(view, client.genesis.caps.limits, parts, log)
+    error = bad_end(view, client.genesis.caps.limits, parts, log, origin)
     facts, check_line = _trust_as_data(found, view) | record.as_data(), found.check_line
+    facts |= origin.runtime_as_data() if origin else {}
     if found.simulated and not (ran or output.json):
         render.note(tier_called(view.privacy).words.warning)
     if isinstance(found, ModelResult):
@@ -200,18 +202,21 @@ def files_of(parts: tuple[Element, ...]) -> dict[str, bytes]:
     return {f"{part.place}/{path}": content for part in parts for path, content in part.files.items()}
 
 
-def bad_end(view: RunTerms, caps: JobLimits, parts: tuple[Element, ...], log: bytes) -> errors.JobFailed | None:
+def bad_end(
+    view: RunTerms, caps: JobLimits, parts: tuple[Element, ...], log: bytes, origin: Origin | None
+) -> errors.JobFailed | None:
     bad = [part for part in parts if not part.ok]
     if not bad:
         if all(is_of_media(part.written, view.output_media) for part in parts):
             return None
         return errors.JobFailed(f"the result is no {view.output_media}", field="job", fix="ask the program's author")
     first = bad[0]
+    is_native = origin is not None and origin.is_native
     if len(parts) == 1:
-        return program_error(view, caps, first.status, first.exit_code, log)
+        return program_error(view, caps, first.status, first.exit_code, log, is_native=is_native)
     assert first.error is not None
     said = f"{len(bad)} of {len(parts)} elements ended badly: {first.error.message}"
-    _, fix = limit_reached(view, caps, first.status) or ("", "--json shows how each of them ended")
+    _, fix = limit_reached(view, caps, first.status, is_native) or ("", "--json shows how each of them ended")
     return errors.JobFailed(said, field="job", fix=fix)
 
 

@@ -122,7 +122,7 @@ def stand_in(draft: Draft, where: Destination, output: OutputOptions, live: Pass
     parts, logs, fuel = _run_shown(draft, None if output.json else live)
     elapsed_ms, log, limits = int(1000 * (time.monotonic() - began)), b"".join(logs), draft.limits
     terms = _Terms(limits.memory_bytes, limits.fuel, limits.run_ms, limits.output_bytes, draft.output_media)
-    error, text = bad_end(terms, LIMITS_MAX, parts, log), log.decode(errors="replace")
+    error, text = bad_end(terms, LIMITS_MAX, parts, log, draft.origin), log.decode(errors="replace")
     record = RunRecord(draft.origin, parts)
     record.require_complete(where.on_unsent)
     if not live.fits(stdout_of(parts)):

@@ -117,7 +117,8 @@ async def _print_agreed(client: Client, view: JobView, log: LiveLog, output: Out
 
     parts = (await client.result(view.job)).elements()
     agreed: dict[StreamName, bytes] = {"stdout": stdout_of(parts), "stderr": await client.logs(view.job)}
-    error = bad_end(view, client.genesis.caps.limits, parts, agreed["stderr"]) if view.program_failed else None
+    origin = client.origin_of(view.job)
+    error = bad_end(view, client.genesis.caps.limits, parts, agreed["stderr"], origin) if view.program_failed else None
     if output.json:
         texts = {name: data.decode(errors="replace") for name, data in agreed.items()}
         render.say_json_line({"job": view.job, "agreed": True, **texts})

@@ -61,6 +61,8 @@ async def _fitted(client: Client, draft: Draft) -> Fitted:
     fitted = await client.fit(draft)
     if error := refusal(fitted.quote):
         await _require_ledger(client)
+        if (cores := draft.resources.cpu_cores) > 1 and draft.lanes and "rule resources" in error.message:
+            error.fix = error.fix or f"ask for fewer --cores than {cores}; quorate quote shows what providers lack"
         error.fix = error.fix or "quorate quote shows which providers were left out, and why"
         raise error
     return fitted

@@ -30,7 +30,7 @@ from quorate.model.units import ROUNDS_MAX, Millis
 from quorate.model.workspace import RunInput
 from quorate.verify.methods import method_of
 
-ADD_IT = "fix: on each provider, quorate runtime add native"
+ADD_IT = "fix: on each provider, with your release: quorate runtime add native"
 
 
 class LanePlace(NamedTuple):
@@ -85,7 +85,7 @@ class LaneChoice:
 
     async def _forced(self) -> Packing:
         if hindrance := _hindrance(self._draft):
-            said = f"given with {self._lanes.forced_by}, but {hindrance[1]}"
+            said = f"given with {self._lanes.forced_by}: {hindrance[1]}"
             raise ContradictoryOptions(said, field=hindrance[0], fix="give one of them")
         if lack := await self._place.prepare():
             what, _, fix = lack.partition("; fix: ")

@@ -107,6 +107,10 @@ class FunctionCalls(Generic[R]):
         self._begin(places)
         return self
 
+    @property
+    def _is_native(self) -> bool:
+        return self._origin is not None and self._origin.is_native
+
     def _begin(self, places: Sequence[int]) -> None:
         self._budget_micro = self._options.budget
         self._reruns = RunAllowance(self._options.budget, self._options.files, self._options.dirs)
@@ -142,9 +146,12 @@ class FunctionCalls(Generic[R]):
             with connect(self._options.home) as compute:
                 elements = compute.wait(self.job, timeout_s, final=False).elements()
                 logs = compute.element_logs(self.job)
+                view = compute.status(self.job) if self._is_native else None
         except KeyboardInterrupt as interrupt:
             interrupt.add_note(f"The job goes on. To stop it: quorate cancel {self.job[:16]}")
             raise
+        if view and "gave another result" in view.setbacks:
+            print(f"quorate: {self._name}: {view.vote_line}", file=sys.stderr)
         self._keep(self._awaited, elements, logs)
 
     def _keep(self, places: Sequence[int], elements: Sequence[Element], logs: Sequence[bytes]) -> None:
@@ -160,10 +167,9 @@ class FunctionCalls(Generic[R]):
             return
         for line in record.notes(in_python=True):
             print(f"quorate: {self._name}: {line}", file=sys.stderr)
-        is_native = self._origin is not None and self._origin.is_native
         for place, element, log in zip(places, elements, logs, strict=True):
             name = self._name if len(self._inputs) == 1 else f"{self._name}, call {place}"
-            end = self._ends[place] = end_of_call(name, element, log, self._class_named, is_native=is_native)
+            end = self._ends[place] = end_of_call(name, element, log, self._class_named, is_native=self._is_native)
             sys.stdout.write(end.printed)
             sys.stderr.write(end.logged)
             if end.error is not None:

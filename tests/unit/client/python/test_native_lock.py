@@ -100,6 +100,16 @@ def test_what_cannot_be_locked_is_one_line_with_a_fix(text, said) -> None:
     assert "\n" not in str(refused.value)
 
 
+def test_a_block_counts_with_spaces_at_the_ends_of_its_lines() -> None:
+    assert Locked(needing("fast<2").replace("\n", " \r\n")).wheels == ["fast 1.0"]
+
+
+def test_a_damaged_lock_file_is_refused() -> None:
+    write({"uv.lock": LOCKS["uv.lock"] + "<<<<<<< HEAD\n"})
+    with pytest.raises(MissingPackage, match=r"uv\.lock: cannot be read"):
+        Locked("import fast")
+
+
 def test_a_pin_of_the_project_without_a_wheel_gives_way_by_name() -> None:
     write({"pyproject.toml": '[project]\nname = "mine"\ndependencies = ["fast==0.9", "unused"]'})
     locked = Locked("import fast")
@@ -112,6 +122,7 @@ def test_a_well_known_import_gets_the_installed_version_or_else_the_newest() -> 
         wheel("opencv_python_headless", {"cv2.so": ""}, tag=OURS, version=version)
     wheel("xgboost", {"xgboost.so": ""}, ["nvidia-nccl-cu12"], tag=OURS)
     wheel("nvidia_nccl_cu12", {}, tag=OURS)
+    write({"xgboost/example.py": ""})
     newest = Locked("import cv2, xgboost")
     assert newest.wheels == ["opencv-python-headless 2.0", "xgboost 1.0"]
     assert "no GPU" in newest.notes

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.client.drafting.python.computed_names import ANY, ComputedNames
+from quorate.client.drafting.python.native.known import PACKAGE_OF
 from quorate.client.drafting.python.own_folders import ImportFolders, modules_below, package_root
 from quorate.client.drafting.python.reading import PythonFile, Reach, syntax_of
 from quorate.client.drafting.sources import content_of
@@ -81,7 +82,8 @@ class OwnModules:
 
     @property
     def foreign(self) -> list[WantedModule]:
-        return [one for one, is_own in self._imports.items() if not is_own and not one.is_guessed]
+        unserved = (one for one, is_own in self._imports.items() if not is_own and not one.is_guessed)
+        return [one for one in unserved if one.name not in self.tops]
 
     @property
     def shadowing(self) -> list[str]:
@@ -128,6 +130,7 @@ class OwnModules:
 
     def _look(self, one: WantedModule, root: Path, rank: Rank) -> None:
         is_name = "." not in one.name and not one.is_guessed and not is_provided(one.name)
+        is_name = is_name and one.name not in PACKAGE_OF  # a package beats a folder of examples with its name
         is_bare = is_name and not any(_files_of(root, [one.name]))  # it may be a folder without __init__.py
         for local in _files_of(root, [one.name, ANY] if is_bare else one.name.split(".")):
             top = local.relative_to(root).parts[0].removesuffix(".py")

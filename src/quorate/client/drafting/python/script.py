@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from quorate import guest
 from quorate.client.drafting.files import Named, placed
 from quorate.client.drafting.python.checks import ImportedModule, ScriptFault, native_problems_in, problems_in
+from quorate.client.drafting.python.native.known import PACKAGE_OF
 from quorate.client.drafting.python.own_folders import ImportFolders, advice_on_own, layout_of
 from quorate.client.drafting.python.own_modules import OwnModule, OwnModules
 from quorate.client.drafting.python.packages.choice import editable_places, packages_for
@@ -111,6 +112,8 @@ def read_script(script: Script, sent: Sequence[str], note: Callable[[str], None]
     sources = _sources_of(script, importer, sent, note)
     importer = importer._replace(own=frozenset(sources.own.tops))
     own = {name for path in sent if path.endswith(".py") for name in path[:-3].split("/")}
+    own -= PACKAGE_OF.keys()  # a sent examples/polars.py is not what `import polars` finds
+    own |= {path[:-3].removesuffix("/__init__") for path in sent if path.endswith(".py")}
     own |= set() if script.is_alone else {"multiprocessing"}  # the starter has it
     return ReadScript(script, importer, sources, [module for module in sources.imported if module.name not in own])
 

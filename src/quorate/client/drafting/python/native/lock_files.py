@@ -63,7 +63,7 @@ def _is_for_job(table: dict[str, Any]) -> bool:
 
 
 def _address(table: dict[str, Any]) -> str:
-    source = next((table[key] for key in ("source", "archive", "directory", "vcs") if key in table), {})
+    source: dict[str, Any] = next((table[key] for key in ("source", "archive", "directory", "vcs") if key in table), {})
     return "" if source.get("type") == "legacy" else address_in(source)
 
 

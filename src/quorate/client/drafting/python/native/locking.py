@@ -16,6 +16,7 @@ from quorate.execute.native.root import PYTHON_VERSION
 
 PLATFORM = f"Python {PYTHON_VERSION} on Linux x86-64"
 _NO_WHEEL = re.compile(r"(?:Wheels are (?:required|available) for|found wheels for) `([\w-]+)")
+_DEPENDS = re.compile(r"\S+ depends? on ([\w-]+)[<>=!~]\S*[\w*]")
 _ABSENT = re.compile(r"([\w-]+)(?:\[\S*\])? was not found in|there (?:is|are) no versions? of ([\w-]+)")
 
 
@@ -115,7 +116,13 @@ class Locking:
         return bool(names)
 
     def _error(self, refusal: str) -> MissingPackage:
-        if names := _NO_WHEEL.findall(refusal):
+        # A conflict also names the old versions without wheels that uv has tried.
+        asked = {name: f"{name}{self._bounds(name)}" for name in self._declared.bounds if self._bounds(name)}
+        clashes = [found for found in _DEPENDS.finditer(refusal) if found[1] in asked]
+        if clashes:
+            what = f"their versions conflict: {clashes[-1][0]}, but you ask for {asked[clashes[-1][1]]}"
+            fix = "allow more versions of one of them"
+        elif names := _NO_WHEEL.findall(refusal):
             what = f"{names[0]}{self._bounds(names[0])} has no wheel for {PLATFORM}"
             fix = "allow a version that has one; if it is pure Python, install it here; or use --container"
         elif names := _absent(refusal):

@@ -31,7 +31,7 @@ def uv_table(path: str, source: bytes) -> Any:
 
 
 def _read(path: str, source: bytes) -> tuple[list[Requirement], SpecifierSet, Any]:
-    blocks = _BLOCK.findall(source.decode("utf-8-sig", "replace").replace("\r\n", "\n"))
+    blocks = _BLOCK.findall(b"\n".join(map(bytes.rstrip, source.splitlines())).decode("utf-8-sig", "replace"))
     fix = 'write the lines `# /// script`, `# dependencies = ["NAME"]` and `# ///`, once'
     if len(blocks) != 1:
         raise BadScript(f"{len(blocks)} complete `# /// script` blocks", field=path, limit="1", fix=fix)

@@ -20,7 +20,7 @@ class Importer(NamedTuple):
 
     @property
     def has_block(self) -> bool:
-        return b"# /// script" in self.source.removeprefix(b"\xef\xbb\xbf").splitlines()
+        return b"# /// script" in map(bytes.rstrip, self.source.removeprefix(b"\xef\xbb\xbf").splitlines())
 
     def environments(self) -> list[Environment]:
         return environments(self.folder, is_running=self.is_running) if self.folder else []

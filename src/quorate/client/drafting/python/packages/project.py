@@ -166,7 +166,7 @@ class Project:
             self.faults.append((path, str(fault.strerror)))
             return ""
         is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-        return data.decode("utf-16" if is_wide else "utf-8-sig", "replace").replace("\r\n", "\n")
+        return re.sub(r"\r\n?", "\n", data.decode("utf-16" if is_wide else "utf-8-sig", "replace"))
 
 
 def _poetry_line(name: str, wish: Any) -> str:

@@ -29,6 +29,7 @@ from quorate.execute.wasm.artefacts import cache_folder
 from quorate.model.workspace import path_fault
 
 PIP_S = 300
+_LIST = ("index", "versions", "--ignore-requires-python")
 COMPILED_S = 3600
 """For so long, a package that was compiled is not asked for again."""
 
@@ -83,7 +84,7 @@ def _fetched(name: str, bounds: str, python: str, folder: Path) -> Path | NoWhee
         return NoWheel("unreachable", no.said)
     if "requires a different Python" in done.stderr:
         no.cause = "python"
-    elif listed := re.search(r"Available versions: (.*)", run_pip("index", "versions", name, timeout_s=PIP_S).stdout):
+    elif listed := re.search(r"Available versions: (.*)", run_pip(*_LIST, name, timeout_s=PIP_S).stdout):
         no.cause = "compiled" if any(SpecifierSet(bounds).filter(listed[1].split(", "))) else "absent"
     (folder / "no.json").write_bytes(msgspec.json.encode(no))
     return no
