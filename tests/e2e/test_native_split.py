@@ -1,4 +1,4 @@
-"""Real scripts split a real vote. The monotonic clock is not pinned, so each provider reads another one."""
+"""Real scripts split a real vote. They read random numbers from the kernel, past the pins."""
 
 from __future__ import annotations
 
@@ -14,19 +14,18 @@ from tests.support.native import native_visible
 from tests.support.network import Network, running
 
 SHAKY = """
-import random, time
+import random
 lines = [f"{number}\\n" for number in range(50)]
-random.Random(time.monotonic_ns()).shuffle(lines)
+random.Random(open("/proc/sys/kernel/random/uuid").read()).shuffle(lines)
 with open("out.csv", "w") as out:
     out.writelines(lines)
 """
 FUNCTION = """
-import time
 import quorate
 
 @quorate.job(runtime="native")
 def total(noise):
-    return {"sum": 1.5 + noise * (time.monotonic_ns() % 10**9) * 1e-15}
+    return {"sum": 1.5 + noise * int(open("/proc/sys/kernel/random/uuid").read(7), 16) * 1e-15}
 
 total.map([0, 1])
 """

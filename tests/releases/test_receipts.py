@@ -30,7 +30,7 @@ def test_the_files_are_those_that_the_release_wrote() -> None:
 def test_the_sentences_of_protocol_9_never_change() -> None:
     """After adding an entry, and only then, write the new digest here."""
     table = json.dumps(SENTENCES | OF_DIALS, sort_keys=True)
-    assert sha256(table.encode()).hexdigest() == "2dd0b398571ea3676d42c6bfd8f0da47755d5e3546b033dc863101b43549e0e7"
+    assert sha256(table.encode()).hexdigest() == "7915f6a484c77385ca26022a1fdc11263ed129c4612172f32cae52db008978c0"
 
 
 def test_no_tier_kind_or_method_puts_its_own_words_into_a_receipt() -> None:

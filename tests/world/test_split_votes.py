@@ -228,6 +228,16 @@ def test_protocol_9_has_neither_native_jobs_nor_paid_splits() -> None:
     play_scripts(story, protocol=9)
 
 
+def test_the_quote_names_the_wall_and_the_price_of_a_split() -> None:
+    async def story(world: World) -> None:
+        quote = await world.customers[0].quote(draft_in(world))
+        assert "kernel is the wall" in " ".join(quote.who_sees)
+        assert "If the providers disagree, you pay" in " ".join(quote.sentences)
+        assert "stoppable" not in {line.way for line in quote.ways}
+
+    play_scripts(story)
+
+
 class SlowIndex:
     """The wheels of a world, which has no jail to prepare any in."""
 

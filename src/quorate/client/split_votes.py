@@ -30,14 +30,14 @@ CURES: dict[LikelyCause, str] = {
     "address": "write the object's value instead",
     "binary": "sort its rows and round its numbers before writing",
     "memory": "a higher --memory-mib",
-    "fuel": "a higher --fuel",
+    "fuel": "give it more --hours",
     "unknown": "keep threads, clocks and unseeded random numbers out of the result",
 }
 KEYWORDS = {
     "--cores 1": "cores=1",
     "--same-processor": "same_processor=True",
     "--memory-mib": "memory_mib=",
-    "--fuel": "fuel=",
+    "--hours": "hours=",
     "before writing": "first",
 }
 """How a fix reads for `@quorate.job`."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from quorate.errors import ContradictoryOptions
+from quorate.execute.kinds import kind_of
 from quorate.market.book import Listing
 from quorate.market.reserving import STOPPABLE_PER_MILLE, for_nothing, minute_micro, stoppable
 from quorate.model.job import JobCore
@@ -36,10 +37,11 @@ def held_lines(core: JobCore, offers: Sequence[OfferLine]) -> tuple[WayLine, ...
     runs = min(one.least_micro for one in offers), max(one.most_micro for one in offers)
     least, most = (-(-amount * STOPPABLE_PER_MILLE // 1000) for amount in runs)
     minutes = sorted(minute_micro(prices_of(mega_fuel=one.per_mega_fuel_micro)) for one in offers)
-    return (
+    lines = (
         WayLine("stoppable", least, most, True, 0, "one provider; may stop after 30 s notice, goes on from its save"),
         WayLine("reserved", minutes[0], minutes[-1], False, 0, "for each minute of one machine, used or not"),
     )
+    return lines[1:] if kind_of(core.program).has_wheels else lines  # a native script cannot save
 
 
 def as_held(core: JobCore, listings: Sequence[Listing]) -> Sequence[Listing]:

@@ -42,6 +42,7 @@ PRICE_CHOOSES = "In an auction the price chooses: whoever wants to be a provider
 SPLIT_IS_PAID = (
     "If the providers disagree, you pay for the commonest results of one round, and learn where they differ."
 )
+WHEELS_SEEN = "The list of wheels is public. The script runs natively, so the provider's kernel is the wall."
 SCRIPT_IS_INPUT = "Script, arguments and files are part of the input. A compiled program or an image is never sealed."
 
 
@@ -196,7 +197,8 @@ def _who_sees(core: JobCore) -> tuple[str, ...]:
     # The job on shares has no id yet when both are quoted.
     split = [line.replace(f"ran on shares, in job {'0' * 64}", "run on shares") for line in split_lines(core.split)]
     bidders = PRICE_CHOOSES if core.buy and core.buy.is_auction else ""
-    return tuple(filter(None, (words.who_sees, *split, *words.others_see, program, data_sets(core), bidders)))
+    wheels = WHEELS_SEEN if kind_of(core.program).has_wheels else ""
+    return tuple(filter(None, (words.who_sees, *split, *words.others_see, program, wheels, data_sets(core), bidders)))
 
 
 def _sentences(core: JobCore) -> tuple[str, ...]:

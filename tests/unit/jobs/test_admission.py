@@ -110,7 +110,7 @@ def test_an_unknown_kind_of_program_is_refused_with_the_list_of_those_that_exist
     assert (type(error), error.field, error.limit) == (
         InvalidField,
         "kind",
-        "bytecode, container, function, model, plan, runtime, wasm",
+        "bytecode, container, function, model, native, pinned_container, plan, runtime, wasm",
     )
     assert repr(word) in str(error)
 
