@@ -51,7 +51,7 @@ def main() -> None:
     module = sys.modules["__main__"] = type(sys)("__main__")
     vars(module).update(values, __file__=f"{sys.path[0].rstrip('/')}/{path}", __loader__=_Source(source))
     if sys.platform != "wasi":  # a spawned worker runs the module of this name
-        module.__spec__ = type(__spec__)(__name__, module.__loader__)
+        module.__spec__ = type(__spec__)(__name__, vars(module)["__loader__"])
     try:
         exec(compile(source, path, "exec", dont_inherit=True), vars(module))
         arguments, keywords, _ = unpack(sys.stdin.buffer.read(), _class_named)

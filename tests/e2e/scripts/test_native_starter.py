@@ -10,8 +10,10 @@ from tests.e2e.scripts.test_local_time import STANDARD, plain
 from tests.e2e.scripts.test_lookups import HERE, recorded
 from tests.e2e.scripts.test_notebooks import ran
 from tests.e2e.scripts.test_pools import SCRIPTS, printed
+from tests.support.native import native_visible
 from tests.support.scripts import output_of, run_script, write
 
+import quorate
 from quorate.client.drafting.python.world import world_parts
 from quorate.client.drafting.run import RunRequest
 from quorate.client.run_record import RunRecord
@@ -97,6 +99,7 @@ with tempfile.TemporaryDirectory(dir=".") as folder, tempfile.NamedTemporaryFile
         ("try: subprocess.run(['git'])\nexcept OSError: pass", "wanted the program git"),
         ("shutil.which('git')", "wanted the program git"),
         ("import locale; locale.setlocale(locale.LC_ALL, 'de_DE')", "no locale de_DE"),
+        ("import sqlite3; sqlite3.connect('').execute('select random()')", "drew random numbers"),
         ("import webbrowser; webbrowser.open('a.html')", "open a browser"),
         ("os.getenv('PYTEST_CURRENT_TEST')", "variable PYTEST_CURRENT_TEST"),
     ],
@@ -136,6 +139,25 @@ def test_libraries_in_c_follow_the_zone_too(zone, monkeypatch):
     assert output_of(source, "native").splitlines() == plain(source, zone)
 
 
+def test_a_zone_that_did_not_travel_is_recorded():
+    assert b"zone\0" in native("time.localtime()", anonymous=True)[0].record
+
+
+@quorate.job(runtime="native")
+def squared(number, spawns=True):
+    import multiprocessing
+
+    if not spawns:
+        return number**2
+    with multiprocessing.get_context("spawn").Pool(1) as pool:
+        return pool.apply_async(squared, (number, False)).get(60)
+
+
+def test_a_function_may_spawn_workers():
+    with native_visible():
+        assert squared.here(7) == 49
+
+
 def test_a_file_keeps_its_time_of_change():
     write({"a": ""})
     os.utime("a", ns=(0, 10**18 + 1))
@@ -162,6 +184,17 @@ def test_what_a_library_in_c_misses_is_recorded(call, name, unsent):
     source = f"import importlib; c = importlib.import_module('sepytc'[::-1]).CDLL(None); path = name.encode()\n{call}"
     record, _, log = recorded(source, name, "native")
     assert (log, [each.source for each in record.unsent()]) == ("", unsent)
+
+
+def test_the_figures_of_matplotlib_and_plotly_come_back_also_from_a_worker():
+    source = """import matplotlib.pyplot as plt, multiprocessing, plotly.graph_objects as go
+plt.rcParams["pdf.use14corefonts"] = True
+plt.figure(figsize=(1, 1)).text(0, 0, "needs the whole AFM file", weight="medium")
+plt.savefig("a.pdf")
+multiprocessing.Process(target=plt.show).start()
+go.Figure(layout={"template": {}}).show()"""
+    element, log, _ = native(source)
+    assert (sorted(element.files), log) == (["a.pdf", "figure-1.html", "figure-2.png"], "")
 
 
 def test_the_windows_of_opencv_come_back_and_an_endless_wait_stops():

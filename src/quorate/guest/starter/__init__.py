@@ -10,7 +10,6 @@ are compiled when they are needed:
 
 import os
 import sys
-from io import FileIO
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -117,11 +116,9 @@ def note(name: str, text: str = "") -> None:
 
 def append(name: str, text: str) -> None:
     if IS_NATIVE and "\0" not in text:
-        try:
-            with FileIO(JOURNAL, "a") as journal:  # each time anew: a script may close all descriptors
-                journal.write(os.fsencode(f"{name}\0{text}\0"))
-        except UnicodeError:  # no file has such a name
-            pass
+        journal = os.open(JOURNAL, os.O_WRONLY | os.O_APPEND)  # each time anew: a script may close all descriptors
+        os.write(journal, os.fsencode(f"{name}\0{text}\0"))
+        os.close(journal)
 
 
 def finish() -> None:

@@ -76,14 +76,11 @@ def watched(name: str) -> "Any":
 def placed(path: "Any") -> str:
     """Empty for a descriptor, or whatever else is no path."""
     try:
-        text = os.fsdecode(path)
-    except TypeError:
-        return ""
-    if text.startswith(("/usr/lib/python", "/tmp/.")):  # most calls come from imports
-        return ""
-    try:
-        whole = os.path.abspath(text)
-    except OSError:  # the script has removed its current folder
+        text = path if type(path) is str else os.fsdecode(path)
+        if text.startswith(("/usr/lib/python", "/tmp/.")):  # most calls come from imports
+            return ""
+        whole = os.path.normpath(text if text[:1] == "/" else f"{os.getcwd().rstrip('/')}/{text}")
+    except (TypeError, OSError):  # the script may have removed its current folder
         return ""
     if not text or f"{whole}/".startswith(MACHINE):
         return ""
@@ -162,9 +159,11 @@ def opened(path: "Any", mode: "Any", flags: int) -> None:
         noted("temporary", place)
     elif flags & os.O_TRUNC:
         step("write", place)
-        looked(os.path.dirname(os.fsdecode(path)))
+        if "/" in place:
+            looked(os.path.dirname(os.fsdecode(path)))
     else:
-        looked(path, reads=True)
+        if place not in settled:
+            looked(path, reads=True)
         for folder in list(made_instead):
             if place.startswith(folder + "/"):
                 note("missing", folder)
@@ -224,6 +223,8 @@ class LastFinder:
 
     @staticmethod
     def find_spec(name: str, path: "Any" = None, target: "Any" = None) -> None:
+        if IS_NATIVE and name in sys.stdlib_module_names:  # a worker may be killed before or after it seeks `nt`
+            return
         for folder in sys.path if path is None else path:
             if not is_of_system(place := placed(os.path.join(folder, name.rpartition(".")[2]))):
                 noted("modules", place)

@@ -3,16 +3,11 @@
 import os
 import time
 
-from . import note
-
 FILE = "/tmp/.zone"
 
 
-def begin(zone: "tuple[str, bytes] | None") -> None:
-    """`zone` has a name and a TZif file. None says that it stays with the user, and that the script may miss it."""
-    if zone is None:
-        note("zone")
-        return
+def begin(zone: tuple[str, bytes]) -> None:
+    """`zone` has a name and a TZif file."""
     name, tzif = zone
     # Libraries with their own tables, such as duckdb, need the name.
     is_rule = tzif.endswith(os.fsencode(f"\n{name}\n"))

@@ -29,6 +29,7 @@ _READS_VARIABLES = rb"environ|getenv|expandvars"
 _MEASURES = rb"perf_counter|(process|thread|fit|score)_time|timeit|c?[pP]rofile\.|getrusage|os\.times|time\.monotonic"
 _READS_CLOCK = rb"\b(?:time(?:_ns)?|monotonic|(?:utc)?now)\("
 _SUBTRACTS = rb"[\w)\]] ?- ?(?!(\w+\.)?timedelta)[a-zA-Z_]"
+_DRAWS_IN_C = (rb"polars|duckdb|sqlite3|numba|torch", rb"(?i)\b(rand[\w.]*|sample|shuffle|uuid)\(|using sample")
 _MAY_BE_LOCAL = (
     rb"(?i)now\(\)|today|local_?time|fromtimestamp|astimezone|mktime|ctime|time\.(strftime|tzname|timezone)"
     rb"|\.timestamp\(|current_(date|time)|timestamptz"
@@ -81,7 +82,9 @@ def _is_own_code(path: str) -> bool:
 def _native_parts(request: RunRequest, code: bytes, is_secret: bool) -> dict[str, object]:
     if re.search(_MEASURES, code) or (len(re.findall(_READS_CLOCK, code)) > 1 and re.search(_SUBTRACTS, code)):
         request.note("the job's clock is made up, so that all providers agree: durations that it measures are not real")
-    parts: dict[str, object] = {}
+    draws = all(re.search(words, code) for words in _DRAWS_IN_C) and not re.search(rb"(?i)seed|random_state", code)
+    foreseen = ["random"] if draws else []
+    parts: dict[str, object] = {"foreseen": foreseen}
     if names := root_names(code):
         parts["root_names"] = names
     found = _zone(request, b"", is_secret)  # no word of the code is an obstacle here
@@ -90,7 +93,7 @@ def _native_parts(request: RunRequest, code: bytes, is_secret: bool) -> dict[str
         name = os.path.realpath(name).partition("/zoneinfo/")[2] if name.startswith("/") else name
         parts["native_zone"] = (name, zone[0])
     elif found and re.search(_MAY_BE_LOCAL, code):
-        parts["native_zone"] = None
+        foreseen.append("zone")
     return parts
 
 
