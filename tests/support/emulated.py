@@ -37,13 +37,13 @@ print(name.to_bytes(4, "little") == b"emul")
 
 
 @contextlib.contextmanager
-def emulated() -> Iterator[None]:
+def emulated(processor: str = PROCESSOR) -> Iterator[None]:
     """Holds for the jails of this process, and of the processes that it starts inside the block."""
     qemu = shutil.which("qemu-x86_64-static") or pytest.skip("the package qemu-user-static is not installed")
     # A warden has a /tmp of its own, and may be another user.
     with tempfile.TemporaryDirectory(dir="/var/tmp") as folder, pytest.MonkeyPatch.context() as patch:
         wrapper = Path(folder, "bwrap")
-        wrapper.write_text(WRAPPER.format(python=PYTHON, qemu=qemu, processor=PROCESSOR, bwrap=shutil.which("bwrap")))
+        wrapper.write_text(WRAPPER.format(python=PYTHON, qemu=qemu, processor=processor, bwrap=shutil.which("bwrap")))
         wrapper.chmod(0o755)
         wrapper.parent.chmod(0o755)
         patch.setenv("PATH", folder, prepend=os.pathsep)

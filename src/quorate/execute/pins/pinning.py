@@ -19,6 +19,12 @@ SETTINGS = "/dev/job/pins"
 LOADER = "/usr/lib64/ld-linux-x86-64.so.2"
 ENVIRONMENT = ("PYTHONHASHSEED=0", "TQDM_MAXINTERVAL=inf")
 """Without the second, a thread of tqdm redraws bars by the real time."""
+ONE_CORE_ENVIRONMENT = (
+    "POLARS_ROW_GROUP_PREFETCH_SIZE=1",
+    "POLARS_RECORD_BATCH_PREFETCH_SIZE=1",
+    "POLARS_MAX_CONCURRENT_SCANS=1",
+)
+"""Even with one core, polars reads several parts of a file at once, and adds them up as they arrive."""
 IMAGE_ENVIRONMENT = ("GLIBC_TUNABLES=glibc.cpu.hwcaps=-AVX512F,-AVX512CD,-AVX512BW,-AVX512DQ,-AVX512VL,-FMA4",)
 """An image keeps its own loader and its `cpuid`, so it sees the real processor."""
 PROCESSOR = (
@@ -33,11 +39,14 @@ PROCESSOR = (
 def pinned(command: JailCommand, seed: bytes) -> JailCommand:
     """The same command with the same seed draws the same random numbers."""
     files = {SHIM: _built("shim.bin"), "/etc/ld.so.preload": f"{SHIM}\n".encode(), SETTINGS: _settings(command, seed)}
-    if not command.image:
+    environment: tuple[str, ...] = ENVIRONMENT + (ONE_CORE_ENVIRONMENT if command.limits.cpu_cores == 1 else ())
+    if command.image:
+        environment += IMAGE_ENVIRONMENT
+    else:
         files[LOADER] = _built("loader.bin")
     return msgspec.structs.replace(
         command,
-        environment=ENVIRONMENT + (IMAGE_ENVIRONMENT if command.image else ()) + command.environment,
+        environment=environment + command.environment,
         system_files=command.system_files | files,
         is_pinned=True,
     )
@@ -46,7 +55,8 @@ def pinned(command: JailCommand, seed: bytes) -> JailCommand:
 @cache
 def pins_digest() -> bytes:
     """Providers whose pins differ would not agree, so it is part of the runtime's name."""
-    parts = [_built("shim.bin"), _built("loader.bin"), _built("cpuid.py"), ENVIRONMENT, _proc_files(1, KIB)]
+    environment = ENVIRONMENT + ONE_CORE_ENVIRONMENT + IMAGE_ENVIRONMENT
+    parts = [_built("shim.bin"), _built("loader.bin"), _built("cpuid.py"), environment, _proc_files(1, KIB)]
     return hashlib.sha256(msgspec.msgpack.encode(parts)).digest()
 
 

@@ -92,8 +92,10 @@ static int64_t program_reading(const char *module) {
         thread.is_monitor = true; /* it wakes every ten seconds, and nobody waits for it */
         program_threads--;
     }
-    if (thread.is_polling)
+    if (thread.is_polling) {
+        thread.lead_ns += 2 * MICROSECOND; /* or a child that writes without a pause would never time out */
         return tick(1);
+    }
     bool is_main = is_main_process && !is_side_thread && !starts_with_any(module, EVENT_LOOPS);
     int64_t step_ns = is_main && main_steps++ < MAIN_STEPS_MAX ? MAIN_STEP : MICROSECOND;
     keep_pace(step_ns);

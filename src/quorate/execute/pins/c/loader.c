@@ -38,7 +38,7 @@ __attribute__((naked)) static void map_library(void) {
             : "+m"(next_library));
 }
 
-/* ld.so has no hook for this. Its build is pinned, and its only `mov $9, %eax; syscall` lies near the end. */
+/* ld.so has no hook for this. Its build is pinned, and its `mov $9, %eax; syscall` lies near the end. */
 static void redirect_mmap(uint8_t *code, long size) {
     uint8_t *at = code + size - 8;
     while (*(uint64_t *)at << 8 != 0x050f00000009b800)
@@ -113,6 +113,10 @@ static long sort_environment(char **entries) {
     return count;
 }
 
+__attribute__((naked)) void _start(void) {
+    __asm__("mov %rsp, %rdi; call begin");
+}
+
 __attribute__((used)) static void begin(long *stack) {
     /* The vDSO is not among them: it differs between kernels, and it would tell the real time. */
     static const int KEPT[] = {AT_PHDR, AT_PHENT, AT_PHNUM,  AT_PAGESZ, AT_BASE,   AT_ENTRY,  AT_UID,        AT_EUID,
@@ -126,9 +130,13 @@ __attribute__((used)) static void begin(long *stack) {
 
     Elf64_Ehdr loader, program;
     values[AT_BASE] = load(REAL_LOADER, &loader, true);
-    long entry = load("/proc/self/exe", &program, false) + program.e_entry;
-    values[AT_PHDR] += entry - values[AT_ENTRY];
-    values[AT_ENTRY] = entry;
+    if (values[AT_ENTRY] == (long)_start) { /* ld.so itself is the program, as under ldd */
+        values[AT_ENTRY] = values[AT_BASE] + loader.e_entry;
+    } else {
+        long entry = load("/proc/self/exe", &program, false) + program.e_entry;
+        values[AT_PHDR] += entry - values[AT_ENTRY];
+        values[AT_ENTRY] = entry;
+    }
     answer_cpuid();
 
     long *moved = new_stack(words + 2 * COUNT(KEPT) + 2);
@@ -139,8 +147,4 @@ __attribute__((used)) static void begin(long *stack) {
         moved[words++] = values[KEPT[index]];
     }
     __asm__ volatile("mov %0, %%rsp; jmp *%1" : : "r"(moved), "r"(values[AT_BASE] + loader.e_entry) : "memory");
-}
-
-__attribute__((naked)) void _start(void) {
-    __asm__("mov %rsp, %rdi; call begin");
 }

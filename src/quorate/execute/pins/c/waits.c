@@ -1,4 +1,4 @@
-/* Sleeps and timeouts really wait. Their deadlines are translated from the job's clock, and clock.c hears of their end. */
+/* Sleeps and timeouts really wait. clock.c translates their deadlines, and hears of their end. */
 #include "shim.h"
 
 #include <linux/futex.h>
@@ -84,7 +84,8 @@ EXPORT int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *lo
     return locked(&wait, NEXT(pthread_cond_timedwait)(condition, lock, &wait.real_deadline));
 }
 
-EXPORT int pthread_cond_clockwait(pthread_cond_t *condition, pthread_mutex_t *lock, clockid_t clock, deadline_t deadline) {
+EXPORT int pthread_cond_clockwait(pthread_cond_t *condition, pthread_mutex_t *lock, clockid_t clock,
+                                  deadline_t deadline) {
     struct wait wait = wait_until(CONDITION, clock, deadline, CALLER);
     return locked(&wait, NEXT(pthread_cond_clockwait)(condition, lock, clock, &wait.real_deadline));
 }
