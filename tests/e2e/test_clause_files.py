@@ -187,3 +187,8 @@ def test_pages_and_graphql_show_owed_cases_first_and_only_verified_findings(netw
     assert [one["state"] for one in said["data"]["list_cases"]["cases"]] == ["owed", "failed"]
     assert [one["verified"] for one in said["data"]["show_case"]["lines"]] == [False, True, True, False]
     assert int(said["data"]["search_log"]["total"]) == 2
+
+
+def test_a_step_that_needs_a_wheel_is_told_its_runtime(typed: Typing) -> None:
+    Path("loss.py").write_text("import duckdb")
+    is_refused(typed("clause check flood.toml"), "MissingPackage", "duckdb", 'runtime = "native" in step loss')

@@ -148,8 +148,7 @@ def _say_some(tried: list[TriedEvent]) -> None:
 def _checked_files(file: Path, clause: Clause, unwritten: dict[str, bytes]) -> dict[str, str]:
     """The digests of the public files. Each program is checked as `quorate run` would check it."""
     from quorate.clauses.entries import file_name
-    from quorate.cli.clauses.wheels import read_step
-    from quorate.client.drafting.python.script import packed_for
+    from quorate.cli.clauses.wheels import files_of_script
     from quorate.client.drafting.sources import content_of, module_of
     from quorate.client.text_files import FILE_BYTES_MAX
 
@@ -164,9 +163,8 @@ def _checked_files(file: Path, clause: Clause, unwritten: dict[str, bytes]) -> d
 
             require_provable_step(step, contents[step.program])
         elif step.kind == "script":
-            read = read_step(file, step)
-            packed = read.sources.files if step.wheels else packed_for(read, step.runtime, lambda line: None).files
-            if loose := sorted(set(packed) - {step.program, *inputs}):
+            packed = files_of_script(file, step)
+            if loose := sorted(packed - {step.program, *inputs}):
                 said = f"{step.program} imports {loose[0]}, which no signature would bind"
                 raise errors.BadText(said, field=f"{file}: step {step.name}", fix=f'add "{loose[0]}" = "file" to input')
     return {name: file_name(content) for name, content in contents.items()}
