@@ -94,8 +94,7 @@ async def hand_out(
     if found.earlier:
         view = replace(view, paid_micro=found.paid_micro)
     parts = found.elements()
-    origin = client.origin_of(view.job)
-    record = RunRecord(origin, parts)
+    record = RunRecord(origin := client.origin_of(view.job), parts)
     record.require_complete(where.on_unsent)
     log = await client.logs(view.job) if view.program_failed else b""
     error = bad_end(view, client.genesis.caps.limits, parts, log, origin)

@@ -18,8 +18,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.client.drafting.python.computed_names import ANY, ComputedNames
-from quorate.client.drafting.python.native.known import PACKAGE_OF
 from quorate.client.drafting.python.own_folders import ImportFolders, modules_below, package_root
+from quorate.client.drafting.python.packages.known import PACKAGE_OF
 from quorate.client.drafting.python.reading import PythonFile, Reach, syntax_of
 from quorate.client.drafting.sources import content_of
 from quorate.errors import BadScript, TooLarge

@@ -11,10 +11,10 @@ from urllib.parse import unquote
 from packaging.requirements import InvalidRequirement, Requirement
 from packaging.specifiers import InvalidSpecifier, SpecifierSet
 
-from quorate.client.drafting.python.native.known import HEADLESS
 from quorate.client.drafting.python.native.lock_files import LockEntry, address_in, entries_in, holds
 from quorate.client.drafting.python.packages.block import declared, uv_table
 from quorate.client.drafting.python.packages.importer import Importer
+from quorate.client.drafting.python.packages.known import HEADLESS
 from quorate.client.drafting.python.packages.package import allows, name_of
 from quorate.client.drafting.python.packages.project import LOCK_FILES, Project, nearest_project, normalised
 from quorate.errors import InvalidField, MissingPackage

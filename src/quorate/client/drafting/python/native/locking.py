@@ -7,9 +7,9 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from quorate.client.drafting.python.native.known import HEADLESS, WELL_KNOWN
 from quorate.client.drafting.python.native.uv import FoundWheel, Uv, UvAnswer, UvQuestion
 from quorate.client.drafting.python.native.wanted import WantedPackages, is_wheel
+from quorate.client.drafting.python.packages.known import HEADLESS, WELL_KNOWN
 from quorate.client.drafting.sieve import some
 from quorate.errors import InvalidField, MissingPackage
 from quorate.execute.native.root import PYTHON_VERSION

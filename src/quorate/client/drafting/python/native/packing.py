@@ -13,13 +13,13 @@ import msgspec
 
 from quorate.client.drafting.python.checks import ImportedModule, ScriptFault
 from quorate.client.drafting.python.native.declared import DeclaredPackages
-from quorate.client.drafting.python.native.known import WELL_KNOWN, imported_on_demand
 from quorate.client.drafting.python.native.locking import Locking
 from quorate.client.drafting.python.native.uv import FoundWheel, Uv
 from quorate.client.drafting.python.native.wanted import CARRIED_BYTES_MAX, WantedPackages
 from quorate.client.drafting.python.own_folders import advice_on_own
 from quorate.client.drafting.python.packages.choice import own_metadata
 from quorate.client.drafting.python.packages.gathering import require_room, taken_line
+from quorate.client.drafting.python.packages.known import WELL_KNOWN, imported_on_demand
 from quorate.client.drafting.python.packages.package import Package
 from quorate.client.drafting.python.packages.project import normalised
 from quorate.client.drafting.python.packages.wheels import package_in

@@ -16,11 +16,11 @@ import msgspec
 from packaging.requirements import Requirement
 
 from quorate.client.drafting.python.native.declared import DeclaredPackages
-from quorate.client.drafting.python.native.known import EDITIONS, HEADLESS, PACKAGE_OF, WELL_KNOWN
 from quorate.client.drafting.python.native.lock_files import holds
 from quorate.client.drafting.python.own_folders import advice_on_own
 from quorate.client.drafting.python.packages.environments import Environment, text_of
 from quorate.client.drafting.python.packages.installed import files_below, installed, owners_of, with_files
+from quorate.client.drafting.python.packages.known import EDITIONS, HEADLESS, PACKAGE_OF, WELL_KNOWN
 from quorate.client.drafting.python.packages.package import Package, name_of
 from quorate.client.drafting.python.packages.project import normalised
 from quorate.client.drafting.python.reading import Reach

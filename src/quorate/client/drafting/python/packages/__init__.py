@@ -9,6 +9,7 @@
     installed.py    packages from there
     wheels.py       packages from pip's index, and their cache
     resolution.py   the versions that fit each other and a runtime
+    known.py        well-known packages by their imports, and what they import only when it is used
     package.py      what all of these know of one package
 
 A small script must not wait for `packaging` or `resolvelib`. So `choice`, `project` and `environments` import the

@@ -14,21 +14,10 @@ from typing import NamedTuple
 from quorate.client.drafting.python.checks import ImportedModule, ScriptFault
 from quorate.client.drafting.python.packages.environments import own_places, text_of
 from quorate.client.drafting.python.packages.importer import Importer
+from quorate.client.drafting.python.packages.known import PACKAGE_OF
 from quorate.client.drafting.python.packages.project import COMPILED, Project, nearest_project, normalised
 from quorate.client.drafting.python.reading import Reach
 from quorate.execute.runtimes.published import PublishedRuntime, published
-
-_PACKAGE_OF = {
-    "PIL": "pillow",
-    "attr": "attrs",
-    "bs4": "beautifulsoup4",
-    "dateutil": "python-dateutil",
-    "mpl_toolkits": "matplotlib",
-    "pylab": "matplotlib",
-    "sklearn": "scikit-learn",
-    "yaml": "pyyaml",
-}
-"""The modules of the runtimes whose packages have other names."""
 
 
 class ChosenPackages(NamedTuple):
@@ -100,7 +89,7 @@ def _is_foreign(module: str) -> bool:
 
 def package_of(module: str) -> str:
     """Of a module that a runtime has."""
-    return _PACKAGE_OF.get(module, normalised(module))
+    return PACKAGE_OF.get(module, normalised(module))
 
 
 def _is_in_none(module: str, runtimes: Iterable[PublishedRuntime]) -> bool:
