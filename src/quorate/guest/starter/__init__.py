@@ -30,6 +30,7 @@ RECORD = ".packages/record"
 JOURNAL = "/tmp/.journal"
 """The processes of a native run append to this file, in the record's format. Any of them may be killed."""
 FIGURES = "/tmp/.figures"
+DATA = "/dev/job/data/"
 IS_NATIVE = sys.platform != "wasi"
 ROOT = "/.job" if IS_NATIVE else ""
 """Where the job's files arrive, and from where they come back."""
@@ -52,8 +53,9 @@ def start(settings: "dict[str, Any]") -> None:
         _prepare(settings)
         sys.path[:] = dict.fromkeys([*folders, PACKAGES, *(path for path in sys.path if path.startswith("/usr/"))])
     if IS_NATIVE and sys.stdout:
-        sys.dont_write_bytecode = True
         sys.stdout.reconfigure(line_buffering=True)  # type: ignore[union-attr]
+    if IS_NATIVE and os.path.isdir(DATA):
+        part("data_links").begin()
     for name, value in settings["parts"].items():
         if name not in _ONCE:
             part(name).begin(value)

@@ -13,7 +13,6 @@ from . import FOLDER, JOURNAL, PACKAGES, finish, note, part
 USER_BASE = "/tmp/.python"
 VARIABLES = {
     "PYTHONUSERBASE": USER_BASE,
-    "PYTHONDONTWRITEBYTECODE": "1",
     "NUMBA_CACHE_DIR": "/tmp/.numba",
     "JOBLIB_TEMP_FOLDER": "/tmp/.joblib",
     "POLARS_TEMP_DIR": "/tmp/.polars",

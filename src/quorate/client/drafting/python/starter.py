@@ -22,7 +22,7 @@ _IN_BOTH = (
     "for_plotly_io",
 )
 _NATIVE = (
-    *("native", "native_zone", "foreseen", "journal", "programs", "root_names"),
+    *("native", "native_zone", "data_links", "foreseen", "journal", "programs", "root_names"),
     *("for_cv2", "for_multiprocessing_connection", "for_webbrowser"),
 )
 """All other modules imitate what WebAssembly lacks."""
