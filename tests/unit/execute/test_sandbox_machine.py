@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import re
 import shlex
-import sys
 from pathlib import Path
 
 import pytest
@@ -43,7 +42,7 @@ def test_refused_user_namespaces_are_named(files: dict[str, str], words: str, tm
 
 
 def test_the_profile_names_the_file_that_the_kernel_executes() -> None:
-    assert f'"{os.readlink("/proc/self/exe")}" flags=(unconfined)' in shlex.split(apparmor_cure()[0])[3], sys.executable
+    assert f'"{os.readlink("/proc/self/exe")}" flags=(unconfined)' in shlex.split(apparmor_cure()[0])[3]
 
 
 def test_a_group_without_controllers_is_left_alone(tmp_path: Path) -> None:

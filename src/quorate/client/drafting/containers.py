@@ -108,4 +108,4 @@ def _program_path(tree: RootTree, name: str, search_path: str, start: str) -> st
     if not found and not any(path.startswith((f"/{WORK}/", f"{start or WORK}/")) for path in paths):
         fix = "give its whole path in the image, or ./NAME for a file that you send"
         raise InvalidField(f"the image has no program {name[:80]!r}", field="command", fix=fix)
-    return found
+    return found.replace("/./", "/")

@@ -6,12 +6,9 @@ import msgspec
 
 from quorate.crypto.digests import digest
 from quorate.execute.containers.task import IN_WORKDIR, ContainerTask
-from quorate.execute.containers.tree import PRELOAD, WORK
+from quorate.execute.containers.tree import WORK
 from quorate.execute.pins.pinning import pinned
 from quorate.execute.sandbox.command import JailCommand
-
-COVERABLE = ("/dev/", "/proc/", f"/{PRELOAD}")
-"""Where a file can be added to a read-only image."""
 
 
 def container_command(task: ContainerTask, working_folder: str) -> JailCommand:
@@ -29,6 +26,4 @@ def container_command(task: ContainerTask, working_folder: str) -> JailCommand:
     if not task.is_pinned:
         return command
     given = msgspec.msgpack.encode((command.argv, command.environment, command.stdin, command.files))
-    command = pinned(command, digest("container random", task.digest, given))
-    files = {path: content for path, content in command.system_files.items() if path.startswith(COVERABLE)}
-    return msgspec.structs.replace(command, system_files=files)
+    return pinned(command, digest("container random", task.digest, given))

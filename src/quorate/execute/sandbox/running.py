@@ -32,7 +32,6 @@ NOT_STARTED_CODE = 127
 """As in a shell."""
 LEFT_OUT = b"left out of the result: %d links, pipes, or names that a result cannot have\n"
 KILLED_CODE = 128 + signal.SIGKILL
-CROWDED_LOOKS_MAX = 10
 WARDEN_THREADS = 2
 """They may count towards the kernel's limit, and a look does not see them."""
 NO_PROCESS = re.compile(rb"Resource temporarily unavailable|can't start new thread|Cannot fork")
@@ -86,7 +85,6 @@ class _Jail:
         self._command, self._limits = order.command, order.command.limits
         self.usage = JailUsage(self._limits.memory_bytes)
         self._share = JailShare(self._limits.cpu_cores * order.cpu_per_mille)
-        self._crowded_looks = 0
         status, theirs = os.pipe()
         self._process = bubblewrap.start(order.bubblewrap, order.command, theirs)
         os.close(theirs)
@@ -108,15 +106,13 @@ class _Jail:
         """Returns when the command has ended, or is above a limit."""
         ended = linux_calls.pidfd_open(self._process.pid)
         look_at = news_at = time.monotonic() + LOOK_S
-        while self._process.poll() is None and self._exceeded() is None and self._crowded_looks < CROWDED_LOOKS_MAX:
+        while self._process.poll() is None and self._exceeded() is None and not self._is_crowded(self.usage.threads):
             ready, _, _ = select.select([ended, *self._streams], [], [], max(0, look_at - time.monotonic()))
             for stream in self._streams.keys() & ready:
                 self._read(stream)
             if time.monotonic() >= look_at:
                 self.usage.look()
                 self._share.look(self.usage.cpu_ms)
-                if self._command.is_pinned and self.usage.threads + WARDEN_THREADS >= self._command.processes_max:
-                    self._crowded_looks += 1
                 look_at = time.monotonic() + LOOK_S
             if time.monotonic() >= news_at:
                 seen = Glimpse(self.usage.cpu_ms, self._reported(), self._output.tail(), self._log.tail())
@@ -137,10 +133,10 @@ class _Jail:
     def outcome(self) -> Execution:
         """A run above a limit leaves nothing. Each provider stops it at another moment, and they still have to
         agree."""
+        if refused := self._refused():
+            return refused
         if limit := self._exceeded():
             return Execution(status=limit)
-        if self._command.is_pinned and self._process.returncode and (refused := self._refused()):
-            return refused
         code = self._exit_code()
         left = scratch.collected(self._command, self._limits.output_bytes - self._output.size)
         if left is None:
@@ -158,13 +154,16 @@ class _Jail:
     def _refused(self) -> Execution | None:
         """The outcome of a run that failed because the kernel gave it no more. It may have ended between two looks, so
         its log is asked too. Runs that are not pinned keep their logs: older members vote on those."""
-        most = self._command.processes_max
-        was_refused = threads_started() + WARDEN_THREADS >= most and NO_PROCESS.search(self._log.kept)
-        if was_refused or self._crowded_looks >= CROWDED_LOOKS_MAX:
-            return _killed(TOO_MANY_PROCESSES % most)
+        if not (self._command.is_pinned and self._process.returncode):
+            return None
+        if self._is_crowded(threads_started() if NO_PROCESS.search(self._log.kept) else self.usage.threads):
+            return _killed(TOO_MANY_PROCESSES % self._command.processes_max)
         if scratch.has_all_entries():
             return _killed(TOO_MANY_FILES % scratch.ENTRIES_MAX)
         return Execution(status=_when_full(self._limits)) if NO_SPACE in self._log.kept else None
+
+    def _is_crowded(self, threads: int) -> bool:
+        return self._command.is_pinned and threads + WARDEN_THREADS >= self._command.processes_max
 
     def _reported(self) -> int | None:
         last = b"".join(self._progress.tail().data.split()[-1:])

@@ -12,6 +12,7 @@ from quorate.execute.sandbox.usage import processes
 DEFIANCE_MS = 1_000
 """A program can wake itself with a timer. It is ended once it has computed this long during one rest."""
 HELD_ONE_IN = 10
+PASSES = 4
 
 
 class JailShare:
@@ -20,8 +21,8 @@ class JailShare:
     def __init__(self, per_mille: int) -> None:
         self.is_defied = False
         self._account = CpuAccount(per_mille)
-        self._stopped_at_ms: int | None = None
-        self._looks = self._rests = 0
+        self._stopped_at_ms = 0
+        self._looks = self._rests = self._rests_in_a_row = 0
 
     @property
     def was_held(self) -> bool:
@@ -32,16 +33,21 @@ class JailShare:
         self._looks += 1
         if self._account.rest_s(cpu_ms / 1000):
             self._rests += 1
-            if self._stopped_at_ms is None:
+            self._rests_in_a_row += 1
+            if self._rests_in_a_row <= 2:  # the jail still ran during the first look, which may have been slow
                 self._stopped_at_ms = cpu_ms
             self.is_defied = cpu_ms > self._stopped_at_ms + DEFIANCE_MS
             signal_all(signal.SIGSTOP)
-        elif self._stopped_at_ms is not None:
-            self._stopped_at_ms = None
+        elif self._rests_in_a_row:
+            self._rests_in_a_row = 0
             signal_all(signal.SIGCONT)
 
 
 def signal_all(number: signal.Signals) -> None:
-    for pid in processes():
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(pid, number)
+    """A process may fork before its signal comes. Its child would compute on, and seem to defy the share."""
+    reached: set[int] = set()
+    for _ in range(PASSES):
+        for pid in sorted(set(processes()) - reached):
+            reached.add(pid)
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, number)

@@ -46,7 +46,6 @@ class JailUsage:
         self.memory_bytes = 0
         self.disk_bytes = 0
         self.threads = 0
-        """At the last look."""
         self._memory_bytes_max = memory_bytes_max
         self._ticks: dict[int, int] = {}
         self._ticks_seen = 0
@@ -55,7 +54,7 @@ class JailUsage:
         found = processes()
         self.disk_bytes = max(self.disk_bytes, scratch.used_bytes())
         stats = {pid: _read(PROC / f"{pid}/stat").rpartition(b")")[2].split() for pid in found}
-        self.threads = sum(int(fields[17]) for fields in stats.values() if fields)
+        self.threads = max(self.threads, sum(int(fields[17]) for fields in stats.values() if fields))
         self.cpu_ms = max(self.cpu_ms, self._time_ms(stats))
         self.memory_bytes = max(self.memory_bytes, self._memory([pid for pid in found if pid != BUBBLEWRAP_PID]))
 
