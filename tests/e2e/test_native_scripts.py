@@ -49,6 +49,7 @@ def builder(text: str, **request):
 
 def test_a_script_with_numpy_is_native_and_has_files_and_data(network) -> None:
     script = "import numpy as np\nn = int(open('n.txt').read()) * np.fromfile('set.bin', np.uint8).size\n"
+    script += "import os\nassert os.lstat('set.bin').st_size == 100\n"
     write({"sum.py": script + "open('sum.txt', 'w').write(str(np.arange(n).sum()))", "n.txt": "1000"})
     write({"set.bin": "x" * 100})
     typed(network, "data add set.bin --name set")
@@ -59,7 +60,7 @@ def test_a_script_with_numpy_is_native_and_has_files_and_data(network) -> None:
 
 
 def test_an_array_gets_its_cores_on_processors_of_one_maker(network, client) -> None:
-    script = "import os\nprint(input(), len(os.sched_getaffinity(0)))"
+    script = "import os\nprint(input(), os.sysconf('SC_NPROCESSORS_ONLN'))"
     draft = client.fit(builder(script, inputs=[b"a", b"b"], cores=2, same_processor=True).build()).draft
     assert draft.program.entry.endswith(machine.maker())
     assert [one.written for one in client.run(draft).elements()] == [b"a 2\n", b"b 2\n"]
