@@ -1,3 +1,5 @@
+"""Boosted trees."""
+
 import numpy as np
 import xgboost
 

@@ -1,3 +1,5 @@
+"""A figure of matplotlib."""
+
 import io
 
 import matplotlib.pyplot as plt

@@ -1,3 +1,5 @@
+"""A random forest."""
+
 from sklearn.datasets import make_classification
 from sklearn.ensemble import RandomForestClassifier
 

@@ -1,3 +1,5 @@
+"""Sorting and grouping in pandas."""
+
 import numpy as np
 import pandas as pd
 

@@ -1,3 +1,5 @@
+"""Groups and joins in polars."""
+
 import polars as pl
 
 sales = pl.select(shop=pl.int_range(4_000_000) * 7_919 % 500_000, amount=pl.int_range(4_000_000) % 1_013)

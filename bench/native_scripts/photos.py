@@ -1,3 +1,5 @@
+"""A filter and JPEG in OpenCV."""
+
 import cv2
 import numpy as np
 

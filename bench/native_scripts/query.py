@@ -1,3 +1,5 @@
+"""An aggregate in DuckDB."""
+
 import duckdb
 
 duckdb.sql("set threads = 1; set enable_progress_bar = false")

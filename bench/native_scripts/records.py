@@ -1,3 +1,5 @@
+"""Many small objects, and printed lines."""
+
 import copy
 import json
 

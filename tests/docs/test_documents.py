@@ -29,6 +29,7 @@ from tests.support.documents import (
 )
 from tests.support.images import require_containers
 from tests.support.long_mode import FULL, LARGE, full_run_only
+from tests.support.native import native_visible
 from tests.support.repository import ROOT, name_of, repository_files
 from tests.support.runtimes import runtimes_visible
 from tests.support.sites import homes
@@ -107,8 +108,9 @@ def test_document(path: Path, checkout: Path, environment: dict[str, str], monke
         command.text for block in blocks(path.read_text()) if block.kind == "console" for command in commands(block)
     ]
     added = re.findall(r"^quorate runtime add (\S+)", "\n".join(shown), re.MULTILINE)
-    with runtimes_visible(*added) if added else nullcontext():
-        ran = run_document(path, checkout, environment | os.environ, RUN_BY_CI)
+    visible = native_visible if "native" in added else runtimes_visible
+    with visible(*{*added} - {"native"}) if added else nullcontext():
+        ran = run_document(path, checkout, dict(os.environ), RUN_BY_CI)
     assert [text for text in shown if text not in RUN_BY_CI] == ran
 
 

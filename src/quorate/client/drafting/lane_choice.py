@@ -31,6 +31,7 @@ from quorate.model.workspace import RunInput
 from quorate.verify.methods import method_of
 
 ADD_IT = "fix: on each provider, with your release: quorate runtime add native"
+DATA_ON_DISK = "while it runs, its data sets lie unsealed on the providers' disks; --runtime python keeps them sealed"
 
 
 class LanePlace(NamedTuple):
@@ -79,6 +80,8 @@ class LaneChoice:
         if runtime and self._lanes.prefers_native:
             one_core = " on one core" * (self._draft.resources.cpu_cores > 1)
             self._lanes.note(f"it runs in WebAssembly{one_core}, not natively: {self.why_not}")
+        if not runtime and self._draft.data and not self._draft.is_here:
+            self._lanes.note(DATA_ON_DISK)
         for line in packing.notes:
             self._lanes.note(line)
         return packed_draft(self._draft, packing, is_chosen=True)

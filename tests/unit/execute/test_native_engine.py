@@ -1,0 +1,80 @@
+"""The provider's side of native scripts: the operator's switch, the opened data sets, and what may come back."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+
+import msgspec
+import pytest
+from tests.support.native import STORE, native_task, native_visible, run_native
+
+from quorate.errors import UnsupportedMachine
+from quorate.execute.native.data import OpenedData
+from quorate.execute.native.engine import OfferedScripts
+from quorate.execute.native.program import entry
+from quorate.execute.native.store import NativeStore
+from quorate.model.dataset import BLOCK_BYTES, DataFile, DataSet
+
+FILES = {"a/first": b"1" * (BLOCK_BYTES + 5), "empty": b"", "last": b"23" * BLOCK_BYTES}
+
+
+def task_with_data(asked):
+    async def block(place, number):
+        asked.append(number)
+        return b"".join(FILES.values())[number * BLOCK_BYTES :][:BLOCK_BYTES]
+
+    data = DataSet(bytes(32), tuple(DataFile(path, len(content)) for path, content in FILES.items()), (bytes(32),))
+    task = native_task("")
+    return msgspec.structs.replace(task, workspace=msgspec.structs.replace(task.workspace, data=(data,)), blocks=block)
+
+
+async def until(holds):
+    async with asyncio.timeout(120):
+        while not holds():
+            await asyncio.sleep(0.05)
+
+
+async def test_data_is_opened_once_for_runs_in_a_row_and_then_removed(tmp_path):
+    asked, opened = [], OpenedData(tmp_path)
+    for _ in range(2):
+        async with opened.folder_of(task_with_data(asked)) as folder:
+            assert {path: (folder / path).read_bytes() for path in FILES} == FILES
+            assert folder.stat().st_mode & 0o077 == 0
+    assert asked == [0, 1, 2, 3]
+    await until(lambda: not os.listdir(tmp_path))
+
+
+async def test_a_start_removes_the_data_of_a_crash_and_not_that_of_another_provider(tmp_path):
+    (tmp_path / "left" / "inner").mkdir(parents=True)
+    opened = OpenedData(tmp_path)
+    async with opened.folder_of(task_with_data([])) as folder:
+        OpenedData(tmp_path).sweep()
+        assert list(tmp_path.iterdir()) == [folder]
+    opened.close()
+    assert os.listdir(tmp_path) == []
+
+
+async def test_strangers_scripts_run_only_while_the_operator_has_the_lane_on(tmp_path):
+    class WithOwnSwitch(NativeStore):
+        switch = tmp_path / "on"
+
+    with native_visible():
+        engine = OfferedScripts(WithOwnSwitch(STORE.folder), 1, 1000, is_local=False)
+        await engine.start()
+        try:
+            assert engine.capabilities == ()
+            with pytest.raises(UnsupportedMachine, match="runtime add native"):
+                await engine.run(native_task("print(1)"))
+            WithOwnSwitch.switch.touch()
+            await until(lambda: f"native:{entry()}" in engine.capabilities)
+            assert (await engine.run(native_task("print(1)"))).output == b"1\n"
+            WithOwnSwitch.switch.unlink()
+            await until(lambda: not engine.capabilities)
+        finally:
+            await engine.close()
+
+
+def test_a_link_in_the_place_of_the_working_folder_is_not_followed():
+    done = run_native("import os; open('new', 'w'); os.rename('/.job', '/other'); os.symlink('other', '/.job')")
+    assert (done.status, done.files) == ("success", ())
