@@ -8,7 +8,6 @@ import pytest
 from tests.support.runtimes import runtimes_visible
 from tests.support.scripts import output_of, run_script, write
 
-from quorate.client.drafting.python.time_zone import zone_of
 from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.errors import BadScript, InvalidField
 
@@ -126,15 +125,6 @@ for name in ("Asia/Tokyo", "Mars/Olympus"):
     element, log = run_script("job.py", "python-small")
     assert (element.exit_code, element.written) == (1, b"")
     assert "no time zones for zoneinfo; use --runtime python" in log
-
-
-def test_a_python_with_tzset_gets_the_zone_through_it(tmp_path):
-    begin = f"""from quorate.guest.starter import zone
-zone.PACKAGES = {str(tmp_path)!r}
-zone.begin({tuple(zone_of("America/New_York"))!r})
-assert not zone.built_in
-"""
-    assert plain(begin + STANDARD, "UTC") == plain(STANDARD, "America/New_York")
 
 
 @pytest.mark.parametrize(("zone", "runtime"), [("UTC", "python-small"), ("America/New_York", "python")])

@@ -14,6 +14,7 @@ from tests.support.native import native_visible
 from tests.support.scripts import output_of, run_script, write
 
 import quorate
+from quorate.client.drafting.python.time_zone import zone_of
 from quorate.client.drafting.python.world import world_parts
 from quorate.client.drafting.run import RunRequest
 from quorate.client.run_record import RunRecord
@@ -110,17 +111,20 @@ def test_what_a_job_lacks_is_said(source, said):
 
 
 @pytest.mark.parametrize(
-    ("code", "measures"),
+    ("code", "said"),
     [
-        (b"began = time.time(); print(time.time() - began)", True),
-        (b"from timeit import default_timer", True),
-        (b"print(datetime.now(), datetime.now() - timedelta(1))", False),
+        (b"began = time.time(); print(time.time() - began)", ["are not real"]),
+        (b"from timeit import default_timer", ["are not real"]),
+        (b"print(datetime.now(), datetime.now() - timedelta(1))", []),
+        (b"subprocess.run(['du', '/usr/share'])", ["about the machine"]),
+        (b"print(socket.gethostname())", ["about the machine"]),
+        (b"subprocess.run(['/usr/bin/sort', 'names'])", []),
     ],
 )
-def test_a_script_that_measures_durations_is_told_that_they_are_not_real(code, measures):
+def test_a_script_is_told_that_clock_and_machine_are_made_up(code, said):
     notes = []
     world_parts(RunRequest(program="job.py", note=notes.append), code, (), is_native=True)
-    assert ["are not real" in note for note in notes] == [True] * measures
+    assert all(words in note for words, note in zip(said, notes, strict=True))
 
 
 def test_a_script_that_lacks_nothing_gets_no_note():
@@ -131,8 +135,10 @@ def test_a_script_that_lacks_nothing_gets_no_note():
     assert (element.exit_code, log, RunRecord(None, [element]).notes()) == (0, "", [])
 
 
-@pytest.mark.parametrize("zone", ["Europe/Berlin", "CET-1CEST,M3.5.0,M10.5.0/3"])
+@pytest.mark.parametrize("zone", ["Europe/Berlin", "CET-1CEST,M3.5.0,M10.5.0/3", "{}/own"])
 def test_libraries_in_c_follow_the_zone_too(zone, monkeypatch):
+    write({"own": zone_of("America/New_York").tzif})
+    zone = zone.format(os.getcwd())
     monkeypatch.setenv("TZ", zone)
     query = "select datetime(1700000000, 'unixepoch', 'localtime')"
     source = f"{STANDARD}import sqlite3; print(*sqlite3.connect('').execute({query!r}))"
@@ -190,7 +196,7 @@ def test_the_figures_of_matplotlib_and_plotly_come_back_also_from_a_worker():
     source = """import matplotlib.pyplot as plt, multiprocessing, plotly.graph_objects as go
 plt.rcParams["pdf.use14corefonts"] = True
 plt.figure(figsize=(1, 1)).text(0, 0, "needs the whole AFM file", weight="medium")
-plt.savefig("a.pdf")
+plt.savefig("a.pdf"); plt.clf()
 multiprocessing.Process(target=plt.show).start()
 go.Figure(layout={"template": {}}).show()"""
     element, log, _ = native(source)

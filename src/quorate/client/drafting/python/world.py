@@ -29,6 +29,11 @@ _READS_VARIABLES = rb"environ|getenv|expandvars"
 _MEASURES = rb"perf_counter|(process|thread|fit|score)_time|timeit|c?[pP]rofile\.|getrusage|os\.times|time\.monotonic"
 _READS_CLOCK = rb"\b(?:time(?:_ns)?|monotonic|(?:utc)?now)\("
 _SUBTRACTS = rb"[\w)\]] ?- ?(?!(\w+\.)?timedelta)[a-zA-Z_]"
+_ASKS_THE_MACHINE = (
+    rb"platform\.(node|uname|platform|processor|release)\(|os\.(uname|getlogin)|getuser\(|gethostname|psutil\."
+    rb"|disk_usage|print\(.*cpu_count"
+    rb"""|(system|[pP]open|run|call|output)\([^)]*(["'](df|id|uname|who|whoami)\b|[ ,]["']?/(usr|etc|proc|bin)\b)"""
+)
 _DRAWS_IN_C = (rb"polars|duckdb|sqlite3|numba|torch", rb"(?i)\b(rand[\w.]*|sample|shuffle|uuid)\(|using sample")
 _MAY_BE_LOCAL = (
     rb"(?i)now\(\)|today|local_?time|fromtimestamp|astimezone|mktime|ctime|time\.(strftime|tzname|timezone)"
@@ -82,6 +87,8 @@ def _is_own_code(path: str) -> bool:
 def _native_parts(request: RunRequest, code: bytes, is_secret: bool) -> dict[str, object]:
     if re.search(_MEASURES, code) or (len(re.findall(_READS_CLOCK, code)) > 1 and re.search(_SUBTRACTS, code)):
         request.note("the job's clock is made up, so that all providers agree: durations that it measures are not real")
+    if re.search(_ASKS_THE_MACHINE, code):
+        request.note("it asks about the machine, and gets the job's made-up one: not your user, programs or hardware")
     draws = all(re.search(words, code) for words in _DRAWS_IN_C) and not re.search(rb"(?i)seed|random_state", code)
     foreseen = ["random"] if draws else []
     parts: dict[str, object] = {"foreseen": foreseen}
