@@ -31,7 +31,7 @@ WORKDIR /srv/my,app:1
 COPY --chmod=755 run old ./
 CMD ["./run"]
 """,
-    "run": "pwd; cat old sent > new; rm old; echo > /work/too; [ ! -u /bin/su ]",
+    "run": "pwd; cat old sent > new; rm old; cd /work; echo > too; [ ! -u /bin/su ]",
     "old": "image ",
     "draws.c": """
 #include <stdio.h>

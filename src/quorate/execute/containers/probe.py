@@ -9,6 +9,7 @@ import msgspec
 from quorate.crypto.digests import blob_digest
 from quorate.execute.containers.packing import layer_of_programs, oci_archive
 from quorate.execute.containers.task import PINNED_PROCESSOR, ContainerTask, container_entry
+from quorate.execute.containers.tree import WORK
 from quorate.execute.engine import Limits
 from quorate.execute.pins.pinning import pins_digest
 from quorate.execute.sandbox.probe import SHELL
@@ -17,7 +18,7 @@ from quorate.model.units import MIB
 from quorate.model.workspace import NO_WORKSPACE
 
 STARTED_S = 1_700_000_000
-IN_IMAGE_FOLDER = "[ -x sh ] && : > written && [ -e /work/written ]"
+IN_IMAGE_FOLDER = f"[ -x sh ] && : > written && [ -e /{WORK}/written ]"
 IS_PINNED = f"[ $(date +%s) = {STARTED_S} ] && read -r flags < /proc/self/personality && [ $flags = 00040000 ]"
 
 

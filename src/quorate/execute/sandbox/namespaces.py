@@ -16,7 +16,7 @@ from quorate.errors import UnsupportedMachine
 from quorate.execute import jail, linux_calls
 
 _NEW_MOUNTS, _NEW_USERS, _NEW_PROCESSES = 0x00020000, 0x10000000, 0x20000000
-_NO_SETUID_OR_DEVICES, _NO_EXEC, _BIND = 0x6, 0x8, 0x1000
+_NO_SETUID_OR_DEVICES, _NO_EXEC, _BIND_RECURSIVELY = 0x6, 0x8, 0x5000
 _PR_SET_DUMPABLE = 4
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -57,7 +57,7 @@ def mount_overlay(target: Path, lower: Path, upper: Path, spare: Path) -> None:
 
 def mount_working_folder(target: Path) -> None:
     """Gives the working folder a path that this user can follow. The provider's own folder may be closed to it."""
-    _mount(".", target, "", _BIND)
+    _mount(".", target, "", _BIND_RECURSIVELY)
 
 
 def _outlive(first: int, line: int) -> None:
