@@ -54,7 +54,7 @@ def test_a_script_with_numpy_is_native_and_has_files_and_data(network) -> None:
     write({"set.bin": "x" * 100})
     typed(network, "data add set.bin --name set")
     said = typed(network, "run sum.py --file n.txt --data set").stderr
-    assert re.match(r"python   3\.13 with numpy \d\.\d+; native\n", said)
+    assert re.match(r"note .* data sets lie unsealed .*\npython   3\.13 with numpy \d\.\d+; native\n", said)
     assert "of 4 agree" in said
     assert Path("sum.txt").read_text() == "4999950000"
 
