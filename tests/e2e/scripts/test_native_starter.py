@@ -121,9 +121,10 @@ def test_what_a_job_lacks_is_said(source, said):
         (b"subprocess.run(['/usr/bin/sort', 'names'])", []),
     ],
 )
-def test_a_script_is_told_that_clock_and_machine_are_made_up(code, said):
+@pytest.mark.parametrize("is_native", [True, False])
+def test_a_script_is_told_that_clock_and_machine_are_made_up(code, said, is_native):
     notes = []
-    world_parts(RunRequest(program="job.py", note=notes.append), code, (), is_native=True)
+    world_parts(RunRequest(program="job.py", note=notes.append), code, (), is_native=is_native)
     assert all(words in note for words, note in zip(said, notes, strict=True))
 
 

@@ -117,6 +117,12 @@ def test_a_pin_of_the_project_without_a_wheel_gives_way_by_name() -> None:
     assert "fast 2.0 (not ==0.9)" in locked.notes
 
 
+def test_a_pin_of_the_project_that_the_installed_version_breaks_is_named() -> None:
+    install("fast", {"fast.so": ""})
+    write({"requirements.txt": "fast==2.0"})
+    assert "not what your Python has: fast 2.0 (not 1.0)" in Locked("import fast").notes
+
+
 def test_a_well_known_import_gets_the_installed_version_or_else_the_newest() -> None:
     for version in ("1.0", "2.0"):
         wheel("opencv_python_headless", {"cv2.so": ""}, tag=OURS, version=version)

@@ -31,7 +31,7 @@ _READS_CLOCK = rb"\b(?:time(?:_ns)?|monotonic|(?:utc)?now)\("
 _SUBTRACTS = rb"[\w)\]] ?- ?(?!(\w+\.)?timedelta)[a-zA-Z_]"
 _ASKS_THE_MACHINE = (
     rb"platform\.(node|uname|platform|processor|release)\(|os\.(uname|getlogin)|getuser\(|gethostname|psutil\."
-    rb"|disk_usage|print\(.*cpu_count"
+    rb"|disk_usage|(print\(.*|\{[\w.]*)cpu_count"
     rb"""|(system|[pP]open|run|call|output)\([^)]*(["'](df|id|uname|who|whoami)\b|[ ,]["']?/(usr|etc|proc|bin)\b)"""
 )
 _DRAWS_IN_C = (rb"polars|duckdb|sqlite3|numba|torch", rb"(?i)\b(rand[\w.]*|sample|shuffle|uuid)\(|using sample")
@@ -62,6 +62,7 @@ def world_parts(
     """Raises a UserError."""
     contents = {file.path: file.content for file in files}
     is_secret = request.public or request.anonymous
+    _note_made_up(request, code)
     parts = _native_parts(request, code, is_secret) if is_native else _zone(request, code, is_secret)
     if not is_native and re.search(_MAY_FORMAT_TIMES, code):
         parts["time_patterns"] = None  # after the zone, whose strftime it wraps
@@ -84,11 +85,14 @@ def _is_own_code(path: str) -> bool:
     return path.endswith(".value" if path.startswith(PACKAGES) else (".py", ".ipynb"))
 
 
-def _native_parts(request: RunRequest, code: bytes, is_secret: bool) -> dict[str, object]:
+def _note_made_up(request: RunRequest, code: bytes) -> None:
     if re.search(_MEASURES, code) or (len(re.findall(_READS_CLOCK, code)) > 1 and re.search(_SUBTRACTS, code)):
         request.note("the job's clock is made up, so that all providers agree: durations that it measures are not real")
     if re.search(_ASKS_THE_MACHINE, code):
         request.note("it asks about the machine, and gets the job's made-up one: not your user, programs or hardware")
+
+
+def _native_parts(request: RunRequest, code: bytes, is_secret: bool) -> dict[str, object]:
     draws = all(re.search(words, code) for words in _DRAWS_IN_C) and not re.search(rb"(?i)seed|random_state", code)
     foreseen = ["random"] if draws else []
     parts: dict[str, object] = {"foreseen": foreseen}

@@ -43,6 +43,8 @@ class Locking:
         self._drop_cuda(wheels)
         if others := some(list(self._other_versions(wheels))):
             self.notes.append(f"your versions have no wheels that fit {PLATFORM}, so it uses {others}")
+        if ruled_out := some(list(self._ruled_out(wheels))):
+            self.notes.append(f"it uses what the project asks for, not what your Python has: {ruled_out}")
         self._uv.keep()
         return wheels
 
@@ -169,6 +171,12 @@ class Locking:
                 yield f"{name} {version} (not {self._asked(name)})"
             elif own != version and self._declared.allows(name, own) and name not in self._declared.addresses:
                 yield f"{name} {version} (not {own})"
+
+    def _ruled_out(self, wheels: dict[str, FoundWheel]) -> Iterator[str]:
+        for name in dict.fromkeys(self._wanted.named):
+            own = self._wanted.preferred.get(name)
+            if own and name in wheels and name not in self._loosened and not self._declared.allows(name, own):
+                yield f"{name} {wheels[name].wheel.version} (not {own})"
 
 
 def _absent(refusal: str) -> list[str]:
