@@ -12,8 +12,11 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms
 from tests.support.emulated import IS_EMULATED, emulated
 from tests.support.native import STORE, native_visible, run_native
 
+from quorate.execute.native.root import tool_wheels
 from quorate.execute.native.selftest import self_test
+from quorate.execute.pins.pinning import FOLDER, GLIBC_MIN
 from quorate.execute.sandbox.wardens import Wardens
+from quorate.model.native import WheelLock
 
 ROOT = Path(__file__).parents[2]
 
@@ -23,6 +26,9 @@ libc = ctypes.CDLL("libc.so.6")
 libc.getauxval.restype = ctypes.c_void_p
 drawn = [os.urandom(8), random.random(), uuid.uuid4(), tempfile.mkdtemp(), ctypes.string_at(libc.getauxval(25), 16)]
 drawn += [open(f"/dev/{name}", "rb").read(1 << 20)[-8:] for name in ("urandom", "urandom", "random")]
+for make in (libc.mkstemp64, libc.mkdtemp):
+    make(path := ctypes.create_string_buffer(b"/tmp/XXXXXX"))
+    drawn.append(os.path.exists(path.value) and path.value)
 of_threads = {}
 threads = [threading.Thread(target=lambda i=i: of_threads.update({i: os.urandom(8)})) for i in range(3)]
 [thread.start() for thread in threads], [thread.join() for thread in threads]
@@ -116,6 +122,31 @@ os.waitpid(os.fork() or os._exit(shared.write(b"child")), 0)
 assert shared[:5] == b"child"
 """
 SCRIPTS = {"random": RANDOM, "waits": WAITS, "stop watches": STOP_WATCHES, "files": FILES, "machine": MACHINE}
+ASKS_EARLY = r"""
+#include <cpuid.h>
+#include <stdio.h>
+static unsigned model(void) { unsigned a, b, c, d; __cpuid(1, a, b, c, d); return a; }
+static unsigned in_resolver, in_constructor;
+static void *resolve(void) { in_resolver = model(); return model; }
+unsigned chosen(void) __attribute__((ifunc("resolve"), visibility("hidden")));
+__attribute__((constructor)) static void begin(void) { in_constructor = model(); }
+__attribute__((visibility("hidden"))) extern unsigned by_hand(void), table[];
+__asm__(".text; by_hand: push %rbx; mov $1, %eax; cpuid; pop %rbx; ret; table: .long 0x1234a20f, 0");
+void show(void) { printf("%x %x %x %x %x %x ", in_resolver, in_constructor, chosen(), by_hand(), *table, 0xa20f); }
+"""
+REWRITES = """
+import cpuid, os, pathlib, random
+print(cpuid.rewrite("libasks.so") > 0, cpuid.rewrite("asks") > 0, cpuid.rewrite("asks"), flush=True)
+whole = pathlib.Path("whole").read_bytes()
+os.system("env -i ./asks; /lib64/ld-linux-x86-64.so.2 ./asks")
+for attempt in range(500):
+    broken = bytearray(whole if attempt % 5 else whole[: random.randrange(len(whole))])
+    for _ in range(len(broken) // 200):
+        broken[random.randrange(len(broken))] = random.randrange(256)
+    pathlib.Path("/tmp/broken").write_bytes(broken)
+    cpuid.rewrite("/tmp/broken")
+    assert os.path.getsize("/tmp/broken") == len(broken)
+"""
 
 
 def printed(source: str, **options) -> str:
@@ -140,16 +171,17 @@ threading.Timer(0.3, done.set).start()
 end = time.monotonic() + 5
 while not done.is_set() and time.monotonic() < end: pass
 print(done.is_set())
-try:
-    subprocess.run(["sleep", "60"], timeout=0.2)
-except subprocess.TimeoutExpired:
-    print("expired")
+for command, output in (("exec sleep 60", None), ("exec yes", subprocess.PIPE)):
+    try:
+        subprocess.run(command, shell=True, stdout=output, timeout=0.01)
+    except subprocess.TimeoutExpired:
+        print("expired")
 signal.signal(signal.SIGALRM, lambda *_: None)
 signal.setitimer(signal.ITIMER_REAL, 0.02, 0.02)
 print(time.sleep(0.1), select.select([], [], [], 0.1), threading.Event().wait(0.1))
 signal.alarm(0)
 """
-    assert printed(source, run_ms=30_000) == "True\nexpired\nNone ([], [], []) False\n"
+    assert printed(source, run_ms=30_000) == "True\nexpired\nexpired\nNone ([], [], []) False\n"
 
 
 def test_random_numbers_are_chacha20() -> None:
@@ -167,6 +199,18 @@ def test_an_instruction_that_is_really_invalid_still_ends_the_script() -> None:
     assert (done.exit_code, done.log.splitlines()[0]) == (132, b"Fatal Python error: Illegal instruction")
 
 
+def test_cpuid_is_answered_before_any_constructor_and_constants_stay(tmp_path: Path) -> None:
+    pytest.importorskip("ziglang")
+    (tmp_path / "library.c").write_text(ASKS_EARLY)
+    (tmp_path / "main.c").write_text(ASKS_EARLY.replace("show", "own") + "void show(); int main() { show(); own(); }")
+    compiler = [sys.executable, "-m", "ziglang", "cc", "-target", f"x86_64-linux-gnu.{GLIBC_MIN}", "-O1", "-s"]
+    for words in ("-shared library.c -o libasks.so", "main.c -L. -lasks -Wl,-rpath,/.job -o asks"):
+        subprocess.run([*compiler, "-rtlib=none", *words.split()], cwd=tmp_path, check=True)
+    files = {path.name: path.read_bytes() for path in (tmp_path / "asks", tmp_path / "libasks.so", FOLDER / "cpuid.py")}
+    output = printed(REWRITES, lock=WheelLock(tuple(tool_wheels())), files={"whole": files["asks"], **files})
+    assert output == "True True 0\n" + 4 * "306c3 306c3 306c3 306c3 1234a20f a20f "
+
+
 def self_test_fault() -> str:
     async def story() -> str:
         with Wardens() as wardens:
@@ -180,6 +224,11 @@ def test_the_self_test_passes_on_both_processors() -> None:
     assert self_test_fault() == ""
     with emulated():
         assert self_test_fault() == ""
+
+
+def test_the_self_test_refuses_a_processor_that_is_too_old() -> None:
+    with emulated("Nehalem"):
+        assert self_test_fault().startswith("Python does not run in the jail")
 
 
 def test_the_built_files_match_their_sources() -> None:

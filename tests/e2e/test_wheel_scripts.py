@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 from tests.support.commands import quorate
-from tests.support.emulated import IS_EMULATED, emulated
+from tests.support.emulated import IS_EMULATED, emulated, qemu_version
 from tests.support.long_mode import LARGE, full_run_only
 from tests.support.native import STORE, native_visible
 from tests.support.network import Network, running
@@ -27,6 +27,8 @@ pytestmark = full_run_only
 FOLDER = Path(__file__).parents[1] / "support/wheel_scripts"
 CHEAP = ["numpy_unseeded", "pillow_thumbnails", "polars_groups"]
 NAMES = sorted(path.stem for path in FOLDER.glob("*.py")) if LARGE else CHEAP
+GATHERING = ["numpy_spectrum", "pandas_groups"]
+"""They use numpy's argsort. qemu 7.2 ignores the indices of a gather instruction if they are in ymm4."""
 FRACTION = re.compile(r" *(-?\d+\.\d+(?:e[-+]\d+)?) *")
 
 
@@ -80,6 +82,8 @@ def test_one_provider_is_really_another_processor(network: Network) -> None:
 
 @pytest.mark.parametrize("name", NAMES)
 def test_all_agree_on_what_plain_python_prints(network: Network, name: str, tmp_path: Path) -> None:
+    if name in GATHERING and qemu_version() < (10, 0, 13):
+        pytest.skip("an old qemu sorts wrongly: take qemu-user of Debian 13")
     script = shutil.copy(FOLDER / f"{name}.py", f"{name}.py")
     done = vote(network, script)
     assert done.returncode == 0, done.stderr

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import shutil
+import subprocess
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,6 +14,7 @@ import pytest
 
 from quorate.execute.native.command import PYTHON
 
+QEMU = "qemu-x86_64-static"
 PROCESSOR = "Skylake-Client,model-id=emulated,check=off"
 """With the check, qemu would write the features that it lacks into the log."""
 WRAPPER = """#!/bin/sh
@@ -36,10 +38,14 @@ print(name.to_bytes(4, "little") == b"emul")
 """A script that asks the real processor for its name, with a `cpuid` that nobody has rewritten."""
 
 
+def qemu_version() -> tuple[int, ...]:
+    return tuple(map(int, subprocess.check_output([QEMU, "--version"]).split()[2].split(b".")))
+
+
 @contextlib.contextmanager
 def emulated(processor: str = PROCESSOR) -> Iterator[None]:
     """Holds for the jails of this process, and of the processes that it starts inside the block."""
-    qemu = shutil.which("qemu-x86_64-static") or pytest.skip("the package qemu-user-static is not installed")
+    qemu = shutil.which(QEMU) or pytest.skip("the package qemu-user-static is not installed")
     # A warden has a /tmp of its own, and may be another user.
     with tempfile.TemporaryDirectory(dir="/var/tmp") as folder, pytest.MonkeyPatch.context() as patch:
         wrapper = Path(folder, "bwrap")

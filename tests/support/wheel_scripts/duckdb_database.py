@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["duckdb"]
 # ///
+"""Loads a table into a database file, and samples it."""
+
 import duckdb
 
 with duckdb.connect("shop.duckdb") as shop:

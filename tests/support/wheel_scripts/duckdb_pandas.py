@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["duckdb", "pandas"]
 # ///
+"""Ranks the rows of a data frame in SQL."""
+
 import duckdb
 import pandas as pd
 

@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["lightgbm", "pandas", "scikit-learn"]
 # ///
+"""Trains a classifier on categorical columns."""
+
 import pandas as pd
 from lightgbm import LGBMClassifier
 

@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["lightgbm"]
 # ///
+"""Trains a regression, with times in the log."""
+
 import logging
 
 import lightgbm as lgb

@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["matplotlib"]
 # ///
+"""Saves a histogram in three formats."""
+
 import matplotlib.pyplot as plt
 import numpy as np
 

@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["matplotlib", "pandas"]
 # ///
+"""Plots a data frame."""
+
 import matplotlib.pyplot as plt
 import pandas as pd
 

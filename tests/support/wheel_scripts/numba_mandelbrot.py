@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["numba"]
 # ///
+"""Compiles a loop over complex numbers."""
+
 from numba import njit
 
 

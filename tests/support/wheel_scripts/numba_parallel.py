@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["numba"]
 # ///
+"""Compiles a parallel sum with fast math."""
+
 import numpy as np
 from numba import njit, prange
 

@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["numpy"]
 # ///
+"""Decomposes and inverts a matrix."""
+
 import numpy as np
 
 rng = np.random.default_rng(1)

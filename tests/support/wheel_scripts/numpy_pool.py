@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["numpy"]
 # ///
+"""Simulates random walks in two processes."""
+
 from multiprocessing import Pool
 
 import numpy as np

@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["numpy"]
 # ///
+"""Finds the peaks of a spectrum."""
+
 import numpy as np
 
 t = np.linspace(0, 1, 4096, dtype=np.float32)

@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["numpy", "tqdm"]
 # ///
+"""Estimates pi without a seed, with a progress bar and a stop watch."""
+
 import sys
 import time
 

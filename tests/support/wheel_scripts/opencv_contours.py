@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["opencv-python-headless"]
 # ///
+"""Finds the outlines of shapes."""
+
 import cv2
 import numpy as np
 

@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["opencv-python-headless"]
 # ///
+"""Finds key points and a template."""
+
 import cv2
 import numpy as np
 

@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["opencv-python-headless"]
 # ///
+"""Turns an image, and saves it as JPEG."""
+
 import cv2
 import numpy as np
 

@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["pandas", "openpyxl"]
 # ///
+"""Writes and reads a workbook."""
+
 import pandas as pd
 
 sales = pd.read_csv("sales.csv")

@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["pandas"]
 # ///
+"""Groups and pivots sales."""
+
 import pandas as pd
 
 sales = pd.read_csv("sales.csv")

@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["pandas"]
 # ///
+"""Smooths weekly sums."""
+
 import pandas as pd
 
 sales = pd.read_csv("sales.csv", parse_dates=["day"], index_col="day").sort_index(kind="stable")

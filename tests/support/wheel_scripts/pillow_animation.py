@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["pillow"]
 # ///
+"""Draws text into a GIF and a PDF."""
+
 from PIL import Image, ImageDraw
 
 card = Image.new("RGB", (120, 120))

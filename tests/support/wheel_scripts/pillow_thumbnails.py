@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["pillow"]
 # ///
+"""Saves a thumbnail in three formats."""
+
 from PIL import Image, ImageFilter, ImageOps, ImageStat
 
 image = ImageOps.colorize(Image.effect_mandelbrot((200, 150), (-2, -1, 1, 1), 40), "navy", "gold")

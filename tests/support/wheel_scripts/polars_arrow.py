@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["polars", "pyarrow", "duckdb"]
 # ///
+"""Passes a table from polars to duckdb and back."""
+
 import duckdb
 import polars as pl
 

@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["polars"]
 # ///
+"""Groups sales, and writes the groups unsorted."""
+
 import polars as pl
 
 sales = pl.read_csv("sales.csv")

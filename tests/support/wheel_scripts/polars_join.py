@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["polars"]
 # ///
+"""Joins sales with the means of their days."""
+
 import polars as pl
 
 sales = pl.read_csv("sales.csv", try_parse_dates=True)

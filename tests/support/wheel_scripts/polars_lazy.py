@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["polars"]
 # ///
+"""Streams a Parquet file of many row groups."""
+
 import polars as pl
 
 pl.scan_csv("sales.csv", try_parse_dates=True).sink_parquet("sales.parquet", row_group_size=100)

@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["pyarrow"]
 # ///
+"""Groups an Arrow table."""
+
 from pyarrow import compute, csv, feather
 
 table = csv.read_csv("sales.csv")

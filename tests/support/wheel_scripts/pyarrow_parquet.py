@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["pyarrow"]
 # ///
+"""Writes Parquet with three codecs."""
+
 from pyarrow import csv, parquet
 
 table = csv.read_csv("sales.csv")

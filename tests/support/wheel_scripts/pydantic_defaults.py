@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["pydantic"]
 # ///
+"""Fills a model with an identifier, a time and a set."""
+
 from datetime import datetime
 from pathlib import Path
 from uuid import UUID, uuid4

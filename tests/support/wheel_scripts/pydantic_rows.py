@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["pydantic"]
 # ///
+"""Validates the rows of a CSV file."""
+
 import csv
 from datetime import date
 from pathlib import Path

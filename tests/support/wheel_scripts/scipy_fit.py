@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["scipy"]
 # ///
+"""Fits a curve, and solves a linear program and a pendulum."""
+
 import numpy as np
 from scipy import integrate, optimize
 

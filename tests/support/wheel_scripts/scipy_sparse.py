@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["scipy"]
 # ///
+"""Solves a sparse system, and finds eigenvalues."""
+
 import numpy as np
 from scipy import ndimage, sparse
 from scipy.sparse.linalg import eigsh, spsolve

@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["scipy"]
 # ///
+"""Tests two samples."""
+
 import numpy as np
 from scipy import stats
 

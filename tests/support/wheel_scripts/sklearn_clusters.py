@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["scikit-learn"]
 # ///
+"""Clusters flowers."""
+
 from sklearn.cluster import KMeans
 from sklearn.datasets import load_iris
 from sklearn.decomposition import PCA

@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["scikit-learn"]
 # ///
+"""Cross-validates a forest, and saves it."""
+
 import sys
 
 import joblib

@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["xarray"]
 # ///
+"""Averages temperatures by season."""
+
 import numpy as np
 import pandas as pd
 import xarray as xr

@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["xarray", "netcdf4"]
 # ///
+"""Writes and reads NetCDF."""
+
 import numpy as np
 import xarray as xr
 

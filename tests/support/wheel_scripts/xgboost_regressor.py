@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["xgboost-cpu", "scikit-learn"]
 # ///
+"""Trains a regression through the interface of scikit-learn."""
+
 from sklearn.datasets import load_diabetes
 from xgboost import XGBRegressor
 

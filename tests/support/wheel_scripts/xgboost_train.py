@@ -1,6 +1,8 @@
 # /// script
 # dependencies = ["xgboost-cpu"]
 # ///
+"""Trains a classifier, and saves it."""
+
 import numpy as np
 import xgboost as xgb
 

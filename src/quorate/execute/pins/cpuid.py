@@ -99,6 +99,8 @@ def is_assembly(data: mmap.mmap, start: int, at: int) -> bool:
     after = list(Decoder(64, data[at : at + NEAR_BYTES]))[:3]
     if before[-1].mnemonic != Mnemonic.CPUID:
         return False
+    while any(step.mnemonic == Mnemonic.RET for step in before):
+        del before[0]  # it belongs to another function
     return any(
         sets_leaf(step) and all(other.mnemonic in USUAL for other in before[index:] + after)
         for index, step in enumerate(before)
