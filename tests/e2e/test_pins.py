@@ -234,3 +234,14 @@ def test_the_self_test_refuses_a_processor_that_is_too_old() -> None:
 def test_the_built_files_match_their_sources() -> None:
     pytest.importorskip("ziglang")
     subprocess.run([sys.executable, ROOT / "scripts/shim.py", "--check"], check=True)
+
+
+def test_a_module_whose_name_begins_like_a_polling_one_has_the_usual_clock() -> None:
+    source = "import time; __name__ = 'queue_sim'; began = time.time(); time.sleep(0.01); print(time.time() - began)"
+    assert float(run_native(source).output) >= 0.01
+
+
+def test_many_files_keep_their_order_in_time_and_can_be_open_together() -> None:
+    source = "import os; os.chdir('/tmp'); held = [open(f'h{n}', 'w') for n in range(900)]\n"
+    source += "for n in range(9000): open(str(n), 'w').close()\nprint(max(os.listdir(), key=os.path.getmtime))"
+    assert run_native(source).output == b"8999\n"

@@ -17,6 +17,8 @@ GLIBC_MIN = "2.17"
 SHIM = "/dev/job/shim.so"
 SETTINGS = "/dev/job/pins"
 LOADER = "/usr/lib64/ld-linux-x86-64.so.2"
+STATE_BYTES = 1600 * KIB
+"""`struct job` of `c/shim.h` lies among the files of the job, and must not take their room."""
 ENVIRONMENT = ("PYTHONHASHSEED=0", "TQDM_MAXINTERVAL=inf")
 """Without the second, a thread of tqdm redraws bars by the real time."""
 ONE_CORE_ENVIRONMENT = (
@@ -44,8 +46,10 @@ def pinned(command: JailCommand, seed: bytes) -> JailCommand:
         environment += IMAGE_ENVIRONMENT
     else:
         files[LOADER] = _built("loader.bin")
+    disk_bytes = command.limits.disk_bytes and command.limits.disk_bytes + STATE_BYTES
     return msgspec.structs.replace(
         command,
+        limits=msgspec.structs.replace(command.limits, disk_bytes=disk_bytes),
         environment=environment + command.environment,
         system_files=command.system_files | files,
         is_pinned=True,
@@ -56,7 +60,7 @@ def pinned(command: JailCommand, seed: bytes) -> JailCommand:
 def pins_digest() -> bytes:
     """Providers whose pins differ would not agree, so it is part of the runtime's name."""
     environment = ENVIRONMENT + ONE_CORE_ENVIRONMENT + IMAGE_ENVIRONMENT
-    parts = [_built("shim.bin"), _built("loader.bin"), _built("cpuid.py"), environment, _proc_files(1, KIB)]
+    parts = [_built("shim.bin"), _built("loader.bin"), environment, _proc_files(1, KIB)]
     return hashlib.sha256(msgspec.msgpack.encode(parts)).digest()
 
 

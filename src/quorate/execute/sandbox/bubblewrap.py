@@ -13,7 +13,7 @@ from pathlib import Path
 from quorate.execute import jail, linux_calls
 from quorate.execute.sandbox import scratch
 from quorate.execute.sandbox.calls import jail_filter
-from quorate.execute.sandbox.command import GUEST_ID, OPEN_FILES_MAX, JailCommand
+from quorate.execute.sandbox.command import GUEST_ID, OPEN_FILES_MAX, PINNED_OPEN_FILES_MAX, JailCommand
 from quorate.model.units import MIB
 
 STACK_BYTES = 8 * MIB
@@ -86,7 +86,7 @@ def _limit(command: JailCommand) -> None:
             resource.RLIMIT_DATA: command.limits.memory_bytes + RESERVED_BYTES,
             resource.RLIMIT_STACK: STACK_BYTES,
             resource.RLIMIT_NPROC: command.processes_max,
-            resource.RLIMIT_NOFILE: OPEN_FILES_MAX,
+            resource.RLIMIT_NOFILE: PINNED_OPEN_FILES_MAX if command.is_pinned else OPEN_FILES_MAX,
             resource.RLIMIT_CORE: 1,  # with 0, the kernel would still hand the memory to a crash reporter
             resource.RLIMIT_SIGPENDING: 1024,
             resource.RLIMIT_MEMLOCK: 0,

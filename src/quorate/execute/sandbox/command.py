@@ -14,6 +14,8 @@ PROCESSES_MAX = 128
 """For one core. Threads count too."""
 PROCESSES_PER_FURTHER_CORE = 32
 OPEN_FILES_MAX = 256
+PINNED_OPEN_FILES_MAX = 1024
+"""The usual limit of a shell. Other runs keep the lower one, because older members vote on them."""
 GUEST_ID = 1000
 """The user and the group that a command sees."""
 

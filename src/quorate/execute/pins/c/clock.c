@@ -20,10 +20,10 @@
 #define POLL_MAX (50 * MILLISECOND)
 #define PACE (10 * MILLISECOND)
 
-static const char *const POLLING_MODULES[] = {"threading",   "queue",   "selectors", "subprocess", "multiprocessing.",
-                                              "concurrent.", "joblib.", "importlib.", "tqdm._monitor", NULL};
+static const char *const POLLING_MODULES[] = {"threading",  "queue",  "selectors", "subprocess",    "multiprocessing",
+                                              "concurrent", "joblib", "importlib", "tqdm._monitor", NULL};
 /* How often an event loop turns depends on other threads, but its timers must come due while it spins. */
-static const char *const EVENT_LOOPS[] = {"asyncio.", NULL};
+static const char *const EVENT_LOOPS[] = {"asyncio", NULL};
 
 _Atomic int program_threads;
 PER_THREAD bool is_side_thread;
@@ -85,9 +85,18 @@ static void keep_pace(int64_t step_ns) {
     thread.unpaced_ns = 0;
 }
 
+static bool is_within(const char *module, const char *const *packages) {
+    for (; *packages; packages++) {
+        size_t length = *module == **packages ? strlen(*packages) : 0;
+        if (length && !strncmp(module, *packages, length) && (!module[length] || module[length] == '.'))
+            return true;
+    }
+    return false;
+}
+
 static int64_t program_reading(const char *module) {
     static int64_t main_steps;
-    thread.is_polling = starts_with_any(module, POLLING_MODULES);
+    thread.is_polling = is_within(module, POLLING_MODULES);
     if (thread.is_polling && !thread.is_monitor && !strcmp(module, "tqdm._monitor")) {
         thread.is_monitor = true; /* it wakes every ten seconds, and nobody waits for it */
         program_threads--;
@@ -96,7 +105,7 @@ static int64_t program_reading(const char *module) {
         thread.lead_ns += 2 * MICROSECOND; /* or a child that writes without a pause would never time out */
         return tick(1);
     }
-    bool is_main = is_main_process && !is_side_thread && !starts_with_any(module, EVENT_LOOPS);
+    bool is_main = is_main_process && !is_side_thread && !is_within(module, EVENT_LOOPS);
     int64_t step_ns = is_main && main_steps++ < MAIN_STEPS_MAX ? MAIN_STEP : MICROSECOND;
     keep_pace(step_ns);
     return tick(step_ns);

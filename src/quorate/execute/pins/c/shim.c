@@ -48,7 +48,7 @@ long nameless_file(int flags) {
     char *digit = path + sizeof path - 1;
     for (long thread = KERNEL(gettid, 0); thread; thread /= 10)
         *--digit += thread % 10;
-    long file = KERNEL(openat, AT_FDCWD, path, O_RDWR | O_CREAT | O_EXCL | flags, 0700); /* gVisor lacks O_TMPFILE */
+    long file = KERNEL(openat, AT_FDCWD, path, O_RDWR | O_CREAT | O_EXCL | flags, 0700);
     KERNEL(unlinkat, AT_FDCWD, path);
     return file;
 }

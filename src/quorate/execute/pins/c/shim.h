@@ -54,7 +54,7 @@ struct job {
         _Atomic uint64_t identity;
         _Atomic uint32_t number;
         int64_t written_ns;
-    } inodes[8192];
+    } inodes[65536];
 };
 
 /* pthread_atfork, without the need for libpthread. */
