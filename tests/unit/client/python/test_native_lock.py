@@ -123,6 +123,33 @@ def test_a_pin_of_the_project_that_the_installed_version_breaks_is_named() -> No
     assert "not what your Python has: fast 2.0 (not 1.0)" in Locked("import fast").notes
 
 
+def test_constraints_and_overrides_for_uv_hold() -> None:
+    wheel("upper", {}, ["fast<2"], tag=OURS)
+    block = '# /// script\n# dependencies = ["{}"]\n# [tool.uv]\n# {}-dependencies = ["{}"]\n# ///\n'
+    assert Locked(block.format("fast", "constraint", "fast<2")).wheels == ["fast 1.0"]
+    assert Locked(block.format("upper", "override", "fast>=2")).wheels == ["fast 2.0", "upper 1.0"]
+
+
+def test_an_explicit_index_serves_its_own_packages_and_no_others() -> None:
+    wheel("upper", {}, ["fast", "inner"], tag=OURS)
+    for version in ("1.0", "2.0"):
+        wheel("inner", {}, tag=OURS, version=version)
+    for path in Path("wheels").iterdir():
+        name, version = path.name.split("-")[:2]
+        folder = Path("side" if version == "1.0" and name != "upper" else "main", name)
+        folder.mkdir(parents=True, exist_ok=True)
+        with (folder / "index.html").open("a") as page:
+            page.write(f'<a href="{path.absolute().as_uri()}">{path.name}</a>')
+    project = '[project]\nname = "mine"\ndependencies = ["upper", "inner"]\n[tool.uv.sources]\ninner.index = "side"\n'
+    for name, role in (("side", "explicit"), ("main", "default")):
+        project += f'[[tool.uv.index]]\nname = "{name}"\nurl = "{Path(name).absolute().as_uri()}"\n{role} = true\n'
+    write({"pyproject.toml": project})
+    with pytest.MonkeyPatch.context() as patch:
+        patch.delenv("PIP_NO_INDEX")
+        patch.delenv("PIP_FIND_LINKS")
+        assert Locked("import upper").wheels == ["fast 2.0", "inner 1.0", "upper 1.0"]
+
+
 def test_a_well_known_import_gets_the_installed_version_or_else_the_newest() -> None:
     for version in ("1.0", "2.0"):
         wheel("opencv_python_headless", {"cv2.so": ""}, tag=OURS, version=version)

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import unquote
 
+from packaging.markers import Marker
 from packaging.requirements import InvalidRequirement, Requirement
 from packaging.specifiers import InvalidSpecifier, SpecifierSet
 
@@ -30,6 +31,9 @@ class DeclaredPackages:
         self.bounds: dict[str, list[Requirement]] = {}
         self.addresses: dict[str, str] = {}
         self.options: list[str] = []
+        self.own_indexes: dict[str, str] = {}
+        """For each package that only one index may serve."""
+        self.overrides: list[str] = []
         self.notes: list[str] = []
         self._entries: dict[str, LockEntry] = {}
         self._lock_name = ""
@@ -102,20 +106,28 @@ class DeclaredPackages:
 
     def _read_uv_table(self, table: Any, place: str) -> None:
         try:
-            indexes = {index.get("name", index["url"]): index for index in table.get("index", ())}
-            used = {name for name, index in indexes.items() if not index.get("explicit")}
+            for index in table.get("index", ()):
+                if not index.get("explicit"):
+                    self.options.append(f"{'--default-index' if index.get('default') else '--index'}={index['url']}")
+            indexes = {index.get("name"): index["url"] for index in table.get("index", ())}
             for name, given in table.get("sources", {}).items():
-                for source in given if isinstance(given, list) else [given]:
-                    used.add(source.get("index"))
-                    self._add_address(normalised(name), address_in(source))
-            for index in (index for name, index in indexes.items() if name in used):
-                self.options.append(f"{'--default-index' if index.get('default') else '--index'}={index['url']}")
+                self._add_sources(normalised(name), given if isinstance(given, list) else [given], indexes)
+            for line in table.get("constraint-dependencies", ()):
+                self._add_line(line, place)
+            self.overrides += [str(Requirement(line)) for line in table.get("override-dependencies", ())]
             if "exclude-newer" in table:
                 self.options.append(f"--exclude-newer={table['exclude-newer']}")
-        except (AttributeError, TypeError, LookupError):
+        except (AttributeError, TypeError, LookupError, ValueError):
             raise MissingPackage("[tool.uv] has an entry of a wrong form", field=place, fix="correct it") from None
-        if self.folder is None and any("index=" in option for option in self.options):
-            raise InvalidField("this script may not name an index", field=place, fix="leave out [[tool.uv.index]]")
+        if self.folder is None and table.keys() & {"index", "override-dependencies"}:
+            raise InvalidField("this script may not name an index or overrides", field=place, fix="leave out [tool.uv]")
+
+    def _add_sources(self, name: str, sources: list[Any], indexes: dict[str, str]) -> None:
+        for source in sources:
+            if "marker" not in source or holds(Marker(source["marker"])):
+                self._add_address(name, address_in(source))
+                if "index" in source:
+                    self.own_indexes.setdefault(name, indexes[source["index"]])
 
     def _add_line(self, line: str, place: str) -> None:
         try:

@@ -35,7 +35,7 @@ class Locking:
     def wheels(self) -> dict[str, FoundWheel]:
         """By package. Raises a UserError, or a WorldError if the index fails."""
         answer = self._uv.answer(self._question())
-        while self._gives_way(answer.refusal) if answer.refusal else self._replaces(answer) or self._frees(answer):
+        while self._must_ask_again(answer):
             answer = self._uv.answer(self._question())
         if answer.refusal:
             raise self._error(answer.refusal)
@@ -47,6 +47,13 @@ class Locking:
             self.notes.append(f"it uses what the project asks for, not what your Python has: {ruled_out}")
         self._uv.keep()
         return wheels
+
+    def _must_ask_again(self, answer: UvAnswer) -> bool:
+        needed = {*answer.packages, *_absent(answer.refusal)}
+        if unbound := (needed & self._declared.own_indexes.keys()) - self._wanted.extras.keys():
+            self._wanted.extras |= {name: set() for name in unbound}  # or uv would take them from another index
+            return True
+        return self._gives_way(answer.refusal) if answer.refusal else self._replaces(answer) or self._frees(answer)
 
     def _question(self) -> UvQuestion:
         addresses = {name: f" @ {address}" for name, address in self._declared.addresses.items() if is_wheel(address)}
@@ -60,7 +67,10 @@ class Locking:
         preferred = self._wanted.preferred
         if preferred.get("numpy", "").startswith("1."):
             preferred = {name: version for name, version in preferred.items() if name not in WELL_KNOWN}
-        return UvQuestion(requirements, constraints, excludes, preferred, self._declared.options)
+        declared = self._declared
+        return UvQuestion(
+            requirements, constraints, excludes, preferred, declared.options, declared.overrides, declared.own_indexes
+        )
 
     def _bounds(self, name: str) -> str:
         return "" if name in self._loosened else self._asked(name)

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import configparser
 import hashlib
+import json
 import os
 import re
 import subprocess
@@ -28,7 +29,7 @@ from quorate.model.native import Wheel
 
 UV_S, DOWNLOAD_S = 300, 1800
 _COMPILE = (
-    *("pip", "compile", "--only-binary=:all:", "--no-python-downloads", "--no-sources", "--color=never", "--quiet"),
+    *("pip", "compile", "--only-binary=:all:", "--no-python-downloads", "--color=never", "--quiet"),
     *(f"--python-version={PYTHON_VERSION}", "--python-platform=x86_64-manylinux_2_34", f"--python={sys.executable}"),
 )
 _VARIABLES = {
@@ -55,6 +56,8 @@ class UvQuestion(msgspec.Struct, frozen=True):
     excludes: list[str]
     preferred: dict[str, str]
     options: list[str]
+    overrides: list[str] = []
+    own_indexes: dict[str, str] = {}
     follows_needs: bool = True
 
 
@@ -118,6 +121,7 @@ class Uv:
         settings += [option for option in self._pip_options if re.match(r"[\w-]*(index|links)", option)]
         places = [option.partition("=")[2] for option in (*settings, *question.options)]
         places += [str(self._folder / "uv.toml")] if self._folder else []
+        places.append(os.path.expanduser(f"{os.environ.get('XDG_CONFIG_HOME') or '~/.config'}/uv/uv.toml"))
         changes = sorted(os.stat(place).st_mtime_ns for place in places if os.path.exists(place))
         known = (PYTHON_VERSION, question, settings, changes)
         return hashlib.sha256(msgspec.json.encode(known, order="deterministic")).hexdigest()
@@ -128,8 +132,11 @@ class Uv:
         variables, lines = _settings([*self._pip_options, *question.options])
         (scratch / "requirements").write_text("\n".join([*lines, *question.requirements]))
         command = [find_uv_bin(), *_COMPILE, str(scratch / "requirements"), f"--output-file={scratch}/pylock.toml"]
+        if question.own_indexes:
+            (scratch / "pyproject.toml").write_text(_project_of(question))
+            command.append(str(scratch / "pyproject.toml"))
         command += [] if question.follows_needs else ["--no-deps"]
-        for name in ("constraints", "excludes"):
+        for name in ("constraints", "excludes", "overrides"):
             (scratch / name).write_text("\n".join(getattr(question, name)))
             command.append(f"--{name}={scratch / name}")
         # uv prefers the versions that its output file has already.
@@ -158,7 +165,9 @@ class Uv:
         address = urlsplit(best.get("url", ""))
         if address.scheme in ("", "file"):
             return [_local(scratch / (best.get("path") or unquote(address.path)))]
-        is_of_project = any(str(address.hostname) in option for option in question.options)
+        is_of_project = any(
+            str(address.hostname) in text for text in (*question.options, *question.own_indexes.values())
+        )
         if "archive" in package or is_of_project or "+" in package["version"]:
             return [self._downloaded(best, question)]
         if not _is_described(best):  # an index of plain HTML states no sizes
@@ -177,6 +186,7 @@ class Uv:
         target = (f"--python-version={PYTHON_VERSION}", f"--platform={tag.platform}", f"--dest={path.parent}")
         settings = {**os.environ, **_settings(question.options)[0]}
         indexes = " ".join(settings.get(name, "") for name in _VARIABLES.values() if "INDEX" in name)
+        indexes = " ".join((indexes, *question.own_indexes.values()))
         with tempfile.NamedTemporaryFile("w") as wanted:  # pip takes a host's password from the address of its index
             lines = [f"--extra-index-url {index}" for index in re.findall(r"https?://\S+", indexes)]
             print(*lines, address, sep="\n", file=wanted, flush=True)
@@ -184,6 +194,18 @@ class Uv:
         if done.returncode:
             raise WorldError(f"{path.name} did not arrive, or arrived altered", field="dependencies", fix=_INDEX_FIX)
         return _local(path)
+
+
+def _project_of(question: UvQuestion) -> str:
+    """uv binds a package to an index only for a project that depends on it."""
+    required = {re.split(r"[^\w-]", line)[0] for line in question.requirements}
+    names = sorted(required & question.own_indexes.keys())
+    lines = ["[project]", 'name = "quorate-job"', 'version = "0"', f"dependencies = {json.dumps(names)}"]
+    for name in names:
+        address = json.dumps(question.own_indexes[name])
+        lines += [f"[tool.uv.sources.{name}]", f'index = "{name}"']
+        lines += ["[[tool.uv.index]]", f'name = "{name}"', f"url = {address}", "explicit = true"]
+    return "\n".join(lines)
 
 
 def _pip_options() -> list[str]:

@@ -95,8 +95,8 @@ class Project:
         """A lock file can have megabytes, which tomllib would read for a second. A package with several versions, for
         several Pythons, gets no pin."""
         versions: dict[str, list[str]] = {}
-        for path in [self.folder / name for name in ("uv.lock", "poetry.lock") if (self.folder / name).is_file()][:1]:
-            for name, version in re.findall(r'\[\[package]]\nname = "(.+)"\nversion = "(.+)"', self.text(path)):
+        for path in [self.folder / name for name in LOCK_FILES if (self.folder / name).is_file()][:1]:
+            for name, version in re.findall(r'\[\[packages?]]\nname = "(.+)"\nversion = "(.+)"', self.text(path)):
                 versions.setdefault(normalised(name), []).append(f"{name}=={version}")
         return {name: lines for name, lines in versions.items() if len(lines) == 1}
 
