@@ -41,7 +41,7 @@ PROFILES = (PURE, COMMAND)
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True):
     """What one run may use. An error stream of more than `log_bytes` loses its middle. Files count as memory, and
-    also towards `disk_bytes` unless that is 0. Only a container can use more than one of its `cpu_cores`."""
+    also towards `disk_bytes` unless that is 0. WebAssembly uses only one of its `cpu_cores`."""
 
     memory_bytes: int = 64 * MIB
     fuel: int = 10**9

@@ -3,8 +3,8 @@ are integers in micro-credits.
 
 A run costs `base`, and `per_mega_fuel` for each 10^6 of fuel begun. All elements of an array count as one run, with the
 sum of their fuel. A member that agreed gets the price of its own offer, at most `price_max_micro` of the agreement. A
-valid opening in a round without a quorum earns the attempt fee of the offer, at most `attempt_max_micro` (protocol R6).
-The escrow holds enough for the worst case, so that everybody can be paid.
+valid opening in a round without a quorum earns the attempt fee of the offer, at most `attempt_max_micro` (protocol R6),
+unless the agreement `pays_split_vote`. The escrow holds enough for the worst case, so that everybody can be paid.
 
 A call of a function has the prices of that function. It also costs a sixtieth of `per_minute` for each second begun,
 and `per_mebibyte` for its input and its result, byte by byte. Each of the two amounts is rounded up.

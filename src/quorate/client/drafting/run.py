@@ -76,7 +76,7 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
         request, runnable = _container(request)
     elif request.repeatable:
         raise InvalidField(
-            "only a container needs it", field="repeatable", fix="leave it out: other programs always are"
+            "only a container needs it", field="repeatable", fix="leave it out: other programs are voted on without it"
         )
     if runnable is None and is_model(request.program):
         refuse_script_options(request.needed, request.seed)

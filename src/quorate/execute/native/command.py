@@ -1,4 +1,5 @@
-"""Turns the task of a script into the command of its jail."""
+"""Turns the task of a script into the command of its jail. Results depend on all of this, so a change after a release
+needs the next `RECIPE` in root.py."""
 
 from __future__ import annotations
 

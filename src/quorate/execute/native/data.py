@@ -18,11 +18,9 @@ from pathlib import Path
 from quorate.errors import TooLarge
 from quorate.execute.engine import Task
 from quorate.execute.jail import NOBODY
+from quorate.execute.packages.cache import SPARE_BYTES, locked
 from quorate.model.dataset import DataSet
-from quorate.model.units import MIB
 
-SPARE_BYTES = 512 * MIB
-"""This much of the disk stays free for the rest of the node."""
 LINGER_S = 1.0
 """The next element of an array finds the files still there."""
 DATE_S = 1_000_000_000
@@ -39,8 +37,9 @@ class OpenedData:
     def sweep(self) -> None:
         for left in self._folder.glob("*"):
             with contextlib.suppress(OSError):
-                os.close(_locked(left))
-                shutil.rmtree(left)
+                if (lock := locked(left, fcntl.LOCK_EX)) is not None:
+                    shutil.rmtree(left, ignore_errors=True)
+                    os.close(lock)
 
     @contextlib.asynccontextmanager
     async def folder_of(self, task: Task) -> AsyncIterator[Path]:
@@ -69,8 +68,11 @@ class _PlainCopy:
     def __init__(self, parent: Path) -> None:
         parent.mkdir(exist_ok=True)
         parent.chmod(0o711)
-        self.folder = Path(tempfile.mkdtemp(dir=parent))
-        self._lock = _locked(self.folder)
+        lock = None
+        while lock is None:  # another provider may sweep at this moment
+            self.folder = Path(tempfile.mkdtemp(dir=parent))
+            lock = locked(self.folder, fcntl.LOCK_EX)
+        self._lock = lock
         self._filling = asyncio.Lock()
         self._is_whole = False
 
@@ -111,13 +113,3 @@ class _PlainCopy:
             os.utime(path, (DATE_S, DATE_S))
         if os.geteuid() == 0:
             os.chown(self.folder, NOBODY, NOBODY)
-
-
-def _locked(folder: Path) -> int:
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except OSError:
-        os.close(descriptor)
-        raise
-    return descriptor

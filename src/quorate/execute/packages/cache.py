@@ -49,7 +49,7 @@ class FolderCache:
 
     def hold(self, name: str, held: contextlib.ExitStack) -> bool:
         """Whether the entry is there. If so, it is not evicted until `held` is closed."""
-        lock = _locked(self.folder / name, fcntl.LOCK_SH)
+        lock = locked(self.folder / name, fcntl.LOCK_SH)
         if lock is None:
             return False
         held.callback(os.close, lock)
@@ -93,7 +93,7 @@ class FolderCache:
 
     def evict(self, name: str) -> bool:
         """Returns False if the entry is in use."""
-        lock = _locked(self.folder / name, fcntl.LOCK_EX)
+        lock = locked(self.folder / name, fcntl.LOCK_EX)
         if lock is None:
             return not (self.folder / name).exists()
         try:
@@ -126,7 +126,7 @@ class FolderCache:
         while True:
             with contextlib.suppress(FileExistsError):
                 path.mkdir()
-            lock = _locked(path, fcntl.LOCK_EX)
+            lock = locked(path, fcntl.LOCK_EX)
             if lock is None:
                 await asyncio.sleep(LOOK_S)
             elif os.listdir(lock):
@@ -205,7 +205,8 @@ async def for_each(items: Iterable[Made], work: Callable[[Made], Awaitable[objec
         raise faults.exceptions[0] from None
 
 
-def _locked(path: Path, mode: int) -> int | None:
+def locked(path: Path, mode: int) -> int | None:
+    """A descriptor that holds the lock of the folder. None if another has it, or the folder is gone."""
     try:
         lock = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     except FileNotFoundError:

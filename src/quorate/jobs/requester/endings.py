@@ -1,7 +1,7 @@
 """How a job ends: delivery, rejection, failure, a clock that ran out, or cancellation. One settlement follows each of
 them.
 
-    accepted and delivered ──▶ Settle        split and used up ──▶ Settle (attempt fees)
+    accepted and delivered ──▶ Settle        split and used up ──▶ Settle
     everything else with an open escrow ──▶ Cancel (R6)
 
 A job is reported as ended only after its members have confirmed that no guest runs any more. If this node was away
