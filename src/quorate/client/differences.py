@@ -112,7 +112,8 @@ def _near(data: bytes, place: int, reach: int) -> str:
     """The part of the line around `place`."""
     before = data[max(0, place - reach) : place].rpartition(b"\n")[2]
     after = data[place : place + reach].partition(b"\n")[0]
-    return (before + after).decode(errors="replace").rstrip("\r")
+    text = (before + after).decode(errors="replace").rstrip("\r")
+    return text.rstrip("\ufffd") if len(after) == reach else text  # the last character may be cut
 
 
 def _cause(one: str, other: str) -> tuple[str, LikelyCause]:

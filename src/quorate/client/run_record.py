@@ -42,6 +42,7 @@ class RunRecord:
     def __init__(self, origin: Origin | None, parts: Sequence[Element]) -> None:
         self._origin, self._texts = origin, dict[str, dict[str, None]]()
         self._sent = set(origin.sent) if origin else set()
+        self._made = {path for part in parts for path in part.files}
         self._sieve = Sieve()
         # A folder that is gone has most likely been renamed, and the user works in it.
         self._folder = os.fsdecode(origin.folder) if origin and os.path.isdir(origin.folder) else os.getcwd()
@@ -59,7 +60,7 @@ class RunRecord:
         origin = self._origin
         if origin is None or not origin.folder or origin.skips_missing:
             return []
-        return sorted(set(islice(self._found_here(origin), FILES_MAX + 1)))
+        return sorted(set(islice(self._found_here(origin, self._sought()), FILES_MAX + 1)))
 
     def require_complete(self, on_unsent: OnUnsent | None) -> None:
         """Without `on_unsent`, raises UnsentFiles if the job lacked files."""
@@ -97,6 +98,8 @@ class RunRecord:
         job = self._origin.job if self._origin else JobFolders()
         if removed := [path for path in map(_inner, self._of("removed")) if job.path_of(path) in self._sent]:
             lines.append(f"it removed or renamed {some(removed)}, in the job only; on this machine that is not done")
+        if "scanned" in self._texts and (others := self._unscanned()):
+            lines.append(f"a library listed a folder that lacked {some(others)}; if that matters, add --file or --dir")
         if left := self._of("left"):
             lines.append(f"it left {some(left)} in the job: files under /tmp do not come back")
         told = {os.path.normpath(name) for name in self._origin.left_out} if self._origin else set()
@@ -144,11 +147,20 @@ class RunRecord:
     def _of(self, name: str) -> list[str]:
         return [text for text in self._texts.get(name, ()) if text and "\0" not in text]
 
-    def _found_here(self, origin: Origin) -> Iterator[Unsent]:
+    def _unscanned(self) -> list[str]:
+        if self._origin is None or not self._origin.folder or self._origin.skips_missing:
+            return []
+        found = self._found_here(self._origin, [(pattern, "globbed") for pattern in self._of("scanned")])
+        return sorted({one.source for one in islice(found, FILES_MAX) if one.path not in self._made})
+
+    def _sought(self) -> list[tuple[str, str]]:
         patterns = [(glob.escape(path), "missing") for path in self._of("missing")]
         patterns += [(pattern, name) for name in ("listed", "globbed") for pattern in self._of(name)]
         for stem in map(glob.escape, self._of("modules")):
             patterns += [(f"{stem}.py", "globbed"), (f"{stem}/**/*.py", "globbed")]
+        return patterns
+
+    def _found_here(self, origin: Origin, patterns: list[tuple[str, str]]) -> Iterator[Unsent]:
         has = {*self._sent, *(str(above) for path in self._sent for above in Path(path).parents)}
         searches = ((*root, kind) for recorded, kind in patterns for root in _roots(origin, self._folder, recorded))
         for root, in_job, pattern, kind in searches:

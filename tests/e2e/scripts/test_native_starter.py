@@ -114,6 +114,7 @@ def test_what_a_job_lacks_is_said(source, said):
     ("code", "said"),
     [
         (b"began = time.time(); print(time.time() - began)", ["are not real"]),
+        (b"end = time.time() + 1\nwhile time.time() < end: work()", ["count rounds"]),
         (b"from timeit import default_timer", ["are not real"]),
         (b"print(datetime.now(), datetime.now() - timedelta(1))", []),
         (b"subprocess.run(['du', '/usr/share'])", ["about the machine"]),
@@ -184,6 +185,7 @@ def test_a_notebook_gets_its_outputs():
         ("c.access(path, 0); c.fopen(path, b'w'); open(name)", "in.txt", []),
         ("c.opendir(path)", "sales", ["sales/a.csv", "sales/b.txt"]),
         ("c.opendir(path); pattern = 'sales/*.csv'", "sales", ["sales/a.csv"]),
+        ("c.opendir(path); pattern = 'sales/other-*.csv'", "sales", ["sales/a.csv"]),
     ],
 )
 def test_what_a_library_in_c_misses_is_recorded(call, name, unsent):
@@ -191,6 +193,7 @@ def test_what_a_library_in_c_misses_is_recorded(call, name, unsent):
     source = f"import importlib; c = importlib.import_module('sepytc'[::-1]).CDLL(None); path = name.encode()\n{call}"
     record, _, log = recorded(source, name, "native")
     assert (log, [each.source for each in record.unsent()]) == ("", unsent)
+    assert ("sales/b.txt" in "".join(record.notes())) == ("opendir" in call)
 
 
 def test_the_figures_of_matplotlib_and_plotly_come_back_also_from_a_worker():

@@ -28,7 +28,9 @@ def _replay_shim(kind: str, place: str, patterns: "list[str]") -> None:
     if not place or lookups.is_of_system(place):
         return
     if kind == "L":
-        for pattern in _patterns_in(_whole(place), patterns) or [lookups.escaped(_whole(place)) + "/*"]:
+        everything = lookups.escaped(_whole(place)) + "/*"
+        record.setdefault("scanned", {})[lookups.placed(everything)] = True
+        for pattern in _patterns_in(_whole(place), patterns) or [everything]:
             record.setdefault("listed", {})[lookups.placed(pattern)] = True
     elif kind in "RS" and "*" in place:  # a library tries a pattern as a name first
         record.setdefault("listed", {})[place] = True
@@ -37,21 +39,22 @@ def _replay_shim(kind: str, place: str, patterns: "list[str]") -> None:
 
 
 def _patterns_in(folder: str, patterns: "list[str]") -> "list[str]":
-    """A library lists a whole folder to match a pattern. The script does not need the other files there."""
+    """A library lists a whole folder to match a pattern. The script may have others that no text shows, so all
+    files there with the same suffix count as needed. The client only names the rest."""
     found = []
     for pattern in patterns:
         whole = os.path.normpath(os.path.join(FOLDER, pattern))
         top = os.path.dirname(whole.partition("*")[0])
         is_deep = top != os.path.dirname(whole)
         if folder == top or (is_deep and folder.startswith(top + "/")):
-            found.append(whole)
+            found += [whole, f"{lookups.escaped(folder)}/*{os.path.splitext(whole)[1]}"]
     return found
 
 
 def _tidy() -> None:
     temporary = working_folder.temporary
     temporary.update(map(_whole, record.pop("temporary", ())))
-    for name in ("missing", "listed", "globbed", "modules"):
+    for name in ("missing", "listed", "scanned", "globbed", "modules"):
         record[name] = sorted(place for place in record.get(name, ()) if not working_folder.is_temporary(_whole(place)))
     record["listed"] += {lookups.beside(place) for place in record["missing"][lookups.PATHS_MAX :]}
     record["removed"] = [place for place in record.get("removed", ()) if _whole(place) in working_folder.arrived]

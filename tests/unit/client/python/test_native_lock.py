@@ -150,6 +150,22 @@ def test_an_explicit_index_serves_its_own_packages_and_no_others() -> None:
         assert Locked("import upper").wheels == ["fast 2.0", "inner 1.0", "upper 1.0"]
 
 
+def test_a_pin_gives_way_upwards_only() -> None:
+    for version, needs in (("1.0", []), ("2.0", ["fast==0.9"]), ("2.5", ["fast==2.0"])):
+        wheel("checker", {}, needs, tag=OURS, version=version)
+    write({"requirements.txt": "checker==2.0\nfast==0.9"})
+    assert Locked("import checker").wheels == ["checker 2.5", "fast 2.0"]
+
+
+def test_pandas_gets_pyarrow_only_where_the_user_has_it() -> None:
+    for name in ("pandas", "pyarrow"):
+        wheel(name, {}, tag=OURS)
+    install("pandas", {"pandas.so": ""})
+    assert Locked("import pandas").wheels == ["pandas 1.0"]
+    install("pyarrow", {"pyarrow.so": ""})
+    assert Locked("import pandas").wheels == ["pandas 1.0", "pyarrow 1.0"]
+
+
 def test_a_well_known_import_gets_the_installed_version_or_else_the_newest() -> None:
     for version in ("1.0", "2.0"):
         wheel("opencv_python_headless", {"cv2.so": ""}, tag=OURS, version=version)

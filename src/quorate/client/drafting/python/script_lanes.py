@@ -11,6 +11,7 @@ from functools import cache, partial
 from quorate.client.drafting.python.packages.choice import may_be_found
 from quorate.client.drafting.python.packages.known import PACKAGE_OF
 from quorate.client.drafting.python.script import ReadScript, packed_for
+from quorate.client.drafting.python.world import works_against_time
 from quorate.client.drafting.request import RunRequest
 from quorate.client.job_paths import JobFolders
 from quorate.client.lanes import Choices, Packing, ScriptLane, ScriptLanes
@@ -101,6 +102,8 @@ def _started(pack: Callable[[], Packing], start: Starting | UserError, notes: li
 
 def _prefers_native(read: ReadScript) -> bool:
     """Whether the script needs more than the part of the standard library that works in WebAssembly."""
+    if works_against_time(read.code):
+        return False
     for one in read.foreign:
         if one.name in sys.stdlib_module_names:
             is_lacking = not one.name.startswith("_") and not any(one.name in each.modules for each in published())

@@ -28,6 +28,10 @@ _COUNTS_CORES = rb"cpu_count|sched_getaffinity"
 _READS_VARIABLES = rb"environ|getenv|expandvars"
 _MEASURES = rb"perf_counter|(process|thread|fit|score)_time|timeit|c?[pP]rofile\.|getrusage|os\.times|time\.monotonic"
 _READS_CLOCK = rb"\b(?:time(?:_ns)?|monotonic|(?:utc)?now)\("
+_HAS_DEADLINE = (
+    r"(?m)^\s*(while|if) (?=[^#\n]*[<>])[^#\n]*\b(time|monotonic|perf_counter|process_time)(_ns)?\(\)"
+    r"|^\s*while [^#\n]*\bnow\(|\.autorange\("
+)
 _SUBTRACTS = rb"[\w)\]] ?- ?(?!(\w+\.)?timedelta)[a-zA-Z_]"
 _ASKS_THE_MACHINE = (
     rb"platform\.(node|uname|platform|processor|release)\(|os\.(uname|getlogin)|getuser\(|gethostname|psutil\."
@@ -85,8 +89,15 @@ def _is_own_code(path: str) -> bool:
     return path.endswith(".value" if path.startswith(PACKAGES) else (".py", ".ipynb"))
 
 
+def works_against_time(code: str) -> bool:
+    """Whether it seems to compute until a time is up. Computing moves the clock only in WebAssembly."""
+    return bool(re.search(_HAS_DEADLINE, code)) and "sleep(" not in code
+
+
 def _note_made_up(request: RunRequest, code: bytes) -> None:
-    if re.search(_MEASURES, code) or (len(re.findall(_READS_CLOCK, code)) > 1 and re.search(_SUBTRACTS, code)):
+    if works_against_time(code.decode(errors="replace")):
+        request.note("the job's clock is made up: work until a time is up may take far longer or shorter; count rounds")
+    elif re.search(_MEASURES, code) or (len(re.findall(_READS_CLOCK, code)) > 1 and re.search(_SUBTRACTS, code)):
         request.note("the job's clock is made up, so that all providers agree: durations that it measures are not real")
     if re.search(_ASKS_THE_MACHINE, code):
         request.note("it asks about the machine, and gets the job's made-up one: not your user, programs or hardware")

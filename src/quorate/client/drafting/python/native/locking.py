@@ -73,7 +73,10 @@ class Locking:
         )
 
     def _bounds(self, name: str) -> str:
-        return "" if name in self._loosened else self._asked(name)
+        """What gives way keeps its lower bounds, or uv would go back by years to a version that has a wheel."""
+        if name not in self._loosened:
+            return self._asked(name)
+        return ",".join(f">={least}" for least in re.findall(r"(?:[=~>]=|>)(\d+(?:\.\d+)*)", self._asked(name)))
 
     def _asked(self, name: str) -> str:
         return ",".join(sorted({str(one) for need in self._declared.bounds.get(name, ()) for one in need.specifier}))
@@ -88,7 +91,7 @@ class Locking:
         # A newer version may need newer ones of others.
         blamed = unbuilt or [name for name in sorted(named) if self._loosened & named or "+" in self._bounds(name)]
         for name in (*blamed, *(sorted(named) if unbuilt else ())):
-            if self._bounds(name) and name in declared.names and name not in declared.block:
+            if self._asked(name) and name in declared.names and name not in (*declared.block, *self._loosened):
                 self._loosened |= WELL_KNOWN.difference(declared.block) if name == "numpy" else {name}
                 return True
         for name in sorted(wanted.optional & wanted.extras.keys() & named) if unbuilt or _absent(refusal) else ():

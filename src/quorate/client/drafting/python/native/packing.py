@@ -19,7 +19,7 @@ from quorate.client.drafting.python.native.wanted import CARRIED_BYTES_MAX, Want
 from quorate.client.drafting.python.own_folders import advice_on_own
 from quorate.client.drafting.python.packages.choice import own_metadata
 from quorate.client.drafting.python.packages.gathering import require_room, taken_line
-from quorate.client.drafting.python.packages.known import WELL_KNOWN, imported_on_demand
+from quorate.client.drafting.python.packages.known import WELL_KNOWN, WITH_PANDAS, imported_on_demand
 from quorate.client.drafting.python.packages.package import Package
 from quorate.client.drafting.python.packages.project import normalised
 from quorate.client.drafting.python.packages.wheels import package_in
@@ -84,6 +84,10 @@ def _locked(
         wanted.add(name)
     faults = dict(_add_imports(wanted, read, modules))
     wanted.add_mentioned(read.code)
+    if wanted.extras.keys() & WITH_PANDAS.split():
+        wanted.add_if_used_here(
+            "pyarrow"
+        )  # pandas then keeps its strings in it, with other rules for case and patterns
     uv = Uv(declared.folder, remembers=remembers)
     locking = Locking(wanted, uv)
     try:

@@ -74,6 +74,11 @@ class WantedPackages:
                 with suppress(MissingPackage):
                     self.add(name, is_optional=True)
 
+    def add_if_used_here(self, name: str) -> None:
+        """For a package whose mere presence changes what another one computes."""
+        if self._is_named(name) or name in self.preferred:
+            self.add(name, is_optional=True)
+
     def guess(self, module: str) -> bool:
         """Adds the listed packages that may have a module whose package is not known. Returns whether there is one."""
         project = self.declared.project

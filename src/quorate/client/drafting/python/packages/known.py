@@ -59,7 +59,7 @@ HEADLESS = {name: f"{name}-headless" for name in ("opencv-python", "opencv-contr
 """These need a desktop's libGL, which a job has not."""
 WELL_KNOWN = frozenset(PACKAGE_OF.values()).union(*EDITIONS.values())
 
-_FRAMES = "pandas geopandas seaborn statsmodels xarray dask"
+WITH_PANDAS = "pandas geopandas seaborn statsmodels xarray dask"
 _ON_DEMAND = (
     ("joblib", r"joblib\.load|import .*\bload\b", "sklearn pandas"),
     ("xgboost lightgbm", r"XGB|LGBM|\.cv\(", "sklearn"),
@@ -95,18 +95,18 @@ _ON_DEMAND = (
     ("pydantic", r"EmailStr|NameEmail", "email_validator"),
     ("qrcode openpyxl pypdf", r"(?i)image|\.make\(", "PIL"),
     ("bs4", r"", "lxml charset_normalizer"),
-    (_FRAMES, r"parquet|feather|_orc\(|[aA]rrow", "pyarrow"),
-    (_FRAMES, r"_excel|Excel", "openpyxl xlsxwriter xlrd"),
-    (_FRAMES, r"plot|\.hist\(|_gradient\(", "matplotlib"),
-    (_FRAMES, r"to_markdown", "tabulate"),
-    (_FRAMES, r"(?<!plt)\.style\b|to_latex", "jinja2"),
-    (_FRAMES, r"spearman|kendall|interp|win_type|kde|density|sparse|curvefit", "scipy"),
-    (_FRAMES, r"read_html|_xml\(", "lxml bs4 html5lib"),
-    (_FRAMES, r"_hdf\(|HDFStore", "tables"),
-    (_FRAMES, r"to_xarray", "xarray"),
-    (_FRAMES, r"sqlite://", "sqlalchemy"),
-    (_FRAMES, r"\.zst\b", "zstandard"),
-    (_FRAMES, r"calamine", "python_calamine"),
+    (WITH_PANDAS, r"parquet|feather|_orc\(|[aA]rrow", "pyarrow"),
+    (WITH_PANDAS, r"_excel|Excel", "openpyxl xlsxwriter xlrd"),
+    (WITH_PANDAS, r"plot|\.hist\(|_gradient\(", "matplotlib"),
+    (WITH_PANDAS, r"to_markdown", "tabulate"),
+    (WITH_PANDAS, r"(?<!plt)\.style\b|to_latex", "jinja2"),
+    (WITH_PANDAS, r"spearman|kendall|interp|win_type|kde|density|sparse|curvefit", "scipy"),
+    (WITH_PANDAS, r"read_html|_xml\(", "lxml bs4 html5lib"),
+    (WITH_PANDAS, r"_hdf\(|HDFStore", "tables"),
+    (WITH_PANDAS, r"to_xarray", "xarray"),
+    (WITH_PANDAS, r"sqlite://", "sqlalchemy"),
+    (WITH_PANDAS, r"\.zst\b", "zstandard"),
+    (WITH_PANDAS, r"calamine", "python_calamine"),
 )
 """If a script has one of these modules and such words, the library will import those modules."""
 _ENGINE = re.compile(r"""(?:(?:engine|backend|flavor) ?= ?["']|["'](?=html5lib))(\w+)["']""")
