@@ -96,7 +96,14 @@ def test_a_run_of_hours_shows_its_log_and_progress_and_can_be_cancelled(network,
 
 @pytest.mark.parametrize(
     ("text", "is_native"),
-    [("print(1)", False), ("import os\nos.fork()", True), ("import ctypes", True), (EITHER, True)],
+    [
+        ("print(1)", False),
+        ("import os\nos.fork()", True),
+        ("import ctypes", True),
+        (EITHER, True),
+        (EITHER + "\nimport time\nwhile time.time() < 5: pass", False),
+        (EITHER + "\nimport quorate\nquorate.save(b'')", False),
+    ],
 )
 def test_only_a_plain_script_stays_in_webassembly(client, text, is_native) -> None:
     assert client.fit(builder(text).build()).draft.origin.is_native == is_native
@@ -117,6 +124,32 @@ def test_an_option_of_webassembly_keeps_a_script_there_or_is_refused(client, opt
     assert re.fullmatch(f"it runs in WebAssembly, not natively: .*--{option}", notes[0])
     with pytest.raises(ContradictoryOptions, match=f"{option}: given with --runtime native"):
         client.fit(give(builder(EITHER, runtime="native")).build())
+
+
+@pytest.mark.parametrize(
+    ("text", "options", "why"),
+    [
+        (EITHER, {"public": True}, "jury"),
+        (EITHER, {"inputs": [b""] * 100}, "imports are slow"),
+        ('# /// script\n# requires-python = "<3.13"\n# ///\n' + EITHER, {}, "excludes the runtime native"),
+    ],
+)
+def test_a_script_that_webassembly_serves_better_stays_there_by_name(client, text, options, why) -> None:
+    notes: list[str] = []
+    assert not client.fit(builder(text, note=notes.append, **options).build()).draft.origin.is_native
+    assert why in notes[0]
+
+
+def test_an_array_does_not_spend_its_default_budget_on_imports(client) -> None:
+    job = builder(EITHER, inputs=[b""] * 1000, runtime="native")
+    with pytest.raises(ContradictoryOptions, match="each of 1,000 native runs"):
+        client.fit(job.build())
+    assert client.fit(job.budget(10**8).build()).draft.origin.is_native
+
+
+def test_an_enclave_is_refused_by_name(client) -> None:
+    with pytest.raises(ContradictoryOptions, match="cannot run in an enclave"):
+        client.fit(builder(EITHER, runtime="native").privacy("enclave").build())
 
 
 def test_an_anonymous_job_shows_its_wheels_only_on_request(client) -> None:

@@ -4,17 +4,26 @@ from __future__ import annotations
 
 import asyncio
 import os
+import shutil
+import tempfile
+from pathlib import Path
 
 import msgspec
 import pytest
 from tests.support.native import STORE, native_task, native_visible, run_native
 
-from quorate.errors import UnsupportedMachine
+from quorate.client.drafting.builder import Builder
+from quorate.client.sealing import Parties, quoted_core
+from quorate.errors import ContradictoryOptions, UnsupportedMachine
+from quorate.execute.engine import Module
+from quorate.execute.kind import Guest
+from quorate.execute.kinds import kind_of
 from quorate.execute.native.data import OpenedData
 from quorate.execute.native.engine import OfferedScripts
-from quorate.execute.native.program import entry
+from quorate.execute.native.program import NO_WHEELS, entry, native_program
 from quorate.execute.native.store import NativeStore
 from quorate.model.dataset import BLOCK_BYTES, DataFile, DataSet
+from quorate.model.workspace import NO_WORKSPACE
 
 FILES = {"a/first": b"1" * (BLOCK_BYTES + 5), "empty": b"", "last": b"23" * BLOCK_BYTES}
 
@@ -73,6 +82,32 @@ async def test_strangers_scripts_run_only_while_the_operator_has_the_lane_on(tmp
             await until(lambda: not engine.capabilities)
         finally:
             await engine.close()
+
+
+@pytest.mark.parametrize(
+    ("careless", "fault"),
+    [("--share-net", "no_network"), ("--setenv PYTHON_CPU_COUNT 7", "the test of machine gave 7")],
+)
+async def test_a_jail_that_fails_the_self_test_is_not_offered(careless, fault, monkeypatch):
+    with native_visible(), tempfile.TemporaryDirectory(dir="/var/tmp") as folder:  # a warden does not see /tmp
+        program = Path(folder, "bwrap")
+        program.write_text(f'#!/bin/sh\nfirst="$1 $2"; shift 2; exec {shutil.which("bwrap")} $first {careless} "$@"')
+        for path in (program, program.parent):
+            path.chmod(0o755)
+        monkeypatch.setenv("PATH", folder, prepend=os.pathsep)
+        engine = OfferedScripts(STORE, 1, 1000, is_local=True)
+        await engine.start()
+        await engine.close()
+    assert engine.capabilities == ()
+    assert fault in engine.lack
+
+
+def test_a_member_refuses_an_option_that_the_jail_would_ignore():
+    program, description = native_program(NO_WHEELS)
+    draft = Builder().program(program, description).workspace(NO_WORKSPACE).array([b""]).without("clock").build()
+    core = quoted_core(draft, Parties(bytes(32), bytes(32), bytes(32)), 0)
+    with pytest.raises(ContradictoryOptions, match="cannot be denied clock"):
+        kind_of(program).task(b"job", core, Guest((Module(program.digest, description),), (b"",), {}))
 
 
 def test_a_link_in_the_place_of_the_working_folder_is_not_followed():

@@ -99,6 +99,15 @@ def wheels_ms(program: Program, module: bytes) -> int:
     return sum(wheel.size_bytes for wheel in wheels) // WHEEL_BYTES_PER_MS
 
 
+def processor_ms_of_run(draft: Draft) -> int:
+    """About what limits and budget leave each run, at the prices of a local network."""
+    most = [draft.limits.run_ms, draft.limits.fuel // FUEL_PER_CPU_MS]
+    if not draft.is_here:
+        fuel = draft.budget_micro * MEGA_FUEL // BUDGET_PER_MEGA_FUEL_MICRO * QUORUM.replicas
+        most.append(fuel // (method_of(draft.proof).places * draft.elements * FUEL_PER_CPU_MS))
+    return min(most)
+
+
 def within_caps(draft: Draft, caps: JobLimits) -> Draft:
     draft = _lowered(draft, **PADDED_LIMITS) if draft.tier.step_ms else draft
     return _lowered(draft, **msgspec.structs.asdict(caps))

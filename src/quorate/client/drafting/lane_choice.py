@@ -15,7 +15,7 @@ from typing import NamedTuple
 import msgspec
 
 from quorate.client.draft import Draft
-from quorate.client.drafting.defaults import enough_operators, wheels_ms
+from quorate.client.drafting.defaults import enough_operators, processor_ms_of_run, wheels_ms
 from quorate.client.elements import packed, with_workspace
 from quorate.client.lanes import Choices, Packing, ScriptLane, ScriptLanes
 from quorate.errors import BadScript, ContradictoryOptions, MissingPackage, QuorateError, UserError, WorldError
@@ -32,6 +32,9 @@ from quorate.verify.methods import method_of
 
 ADD_IT = "fix: on each provider, with your release: quorate runtime add native"
 DATA_ON_DISK = "while it runs, its data sets lie unsealed on the providers' disks; --runtime python keeps them sealed"
+NO_JURY = "no jury can judge a native job, even a public one"
+IMPORTS_MS, SLOW_IMPORTS_MS = 1_000, 5_000
+"""What a native run may need to import its libraries. In WebAssembly they are imported already."""
 
 
 class LanePlace(NamedTuple):
@@ -65,8 +68,8 @@ class LaneChoice:
                 "the list of its wheels would be public, and could identify you; fix: accept that with --runtime native"
             )
             return await self._webassembly_only(why)
-        if not lanes.prefers_native or not (self._draft.private or self._draft.resources.cpu_cores > 1):
-            self.why_not = "only there can a jury judge a public job; fix: do without one, with --runtime native"
+        self.why_not = _drawback(self._draft)
+        if self.why_not or not lanes.prefers_native:
             with suppress(UserError, WorldError):
                 if await self._count((packing := await _pack(lanes.webassembly)).choices):
                     return packing
@@ -80,11 +83,24 @@ class LaneChoice:
         if runtime and self._lanes.prefers_native:
             one_core = " on one core" * (self._draft.resources.cpu_cores > 1)
             self._lanes.note(f"it runs in WebAssembly{one_core}, not natively: {self.why_not}")
-        if not runtime and self._draft.data and not self._draft.is_here:
-            self._lanes.note(DATA_ON_DISK)
+        if not runtime:
+            self._warn_of_native()
         for line in packing.notes:
             self._lanes.note(line)
         return packed_draft(self._draft, packing, is_chosen=True)
+
+    def _warn_of_native(self) -> None:
+        """Raises ContradictoryOptions for an array that would spend its default budget on imports."""
+        draft, time_ms = self._draft, processor_ms_of_run(self._draft)
+        if draft.elements > 1 and time_ms < IMPORTS_MS:
+            said = f"each of {draft.elements:,} native runs imports its packages anew, and has only about {time_ms} ms"
+            fix = "give each run a list of items, or name a budget and more hours"
+            if draft.hold != "named" and not draft.is_here:
+                raise ContradictoryOptions(said, field="array", fix=fix)
+            self._lanes.note(f"{said}; fix: {fix}")
+        for line, holds in ((DATA_ON_DISK, draft.data), (NO_JURY, not draft.private)):
+            if holds and not draft.is_here:
+                self._lanes.note(line)
 
     async def _forced(self) -> Packing:
         if hindrance := _hindrance(self._draft):
@@ -102,7 +118,7 @@ class LaneChoice:
         native = await self._count(lanes.native.probes)
         everyone = len(set[str]().union(*self._offers.values()))
         self.why_not = f"{f'only {native} of {everyone} operators offer' if native else 'no provider offers'} native"
-        self.why_not += f"; {ADD_IT}"
+        self.why_not += f"; {ADD_IT}" if native else f", or a policy forbids it; {ADD_IT}"
         if everyone and not native:
             return await self._webassembly_only(self.why_not)
         if native < enough_operators(self._place.places, everyone):
@@ -204,6 +220,17 @@ async def prepare_machine(note: Callable[[str], None]) -> str:
 
 async def _pack(lane: ScriptLane) -> Packing:
     return await asyncio.to_thread(lane.pack)
+
+
+def _drawback(draft: Draft) -> str:
+    """Why WebAssembly would serve the job better, with the fix."""
+    if draft.resources.cpu_cores > 1:
+        return ""
+    if not draft.private:
+        return "only there can a jury judge a public job; fix: do without one, with --runtime native"
+    if (time_ms := processor_ms_of_run(draft)) < SLOW_IMPORTS_MS:
+        return f"a run has only about {time_ms:,} ms, and native imports are slow; fix: insist with --runtime native"
+    return ""
 
 
 def _hindrance(draft: Draft) -> tuple[str, str] | None:

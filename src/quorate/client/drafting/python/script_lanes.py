@@ -28,6 +28,7 @@ Starting = tuple[JobFolders, Callable[[Sequence[RunFile]], RunFile]]
 _OF_THE_JOB = ("quorate", "__main__")
 _NEEDS_SYSTEM = ("ctypes", "mmap", "subprocess")
 """WebAssembly can import these, but they can do little there."""
+_SAVES = re.compile(r"quorate\.saved?\(")
 _PICKLED = re.compile(rb"(numpy|pandas|pyarrow|scipy|sklearn|statsmodels|networkx|sympy|xgboost|lightgbm)\.[a-z_]")
 
 
@@ -102,7 +103,7 @@ def _started(pack: Callable[[], Packing], start: Starting | UserError, notes: li
 
 def _prefers_native(read: ReadScript) -> bool:
     """Whether the script needs more than the part of the standard library that works in WebAssembly."""
-    if works_against_time(read.code):
+    if works_against_time(read.code) or _SAVES.search(read.code):
         return False
     for one in read.foreign:
         if one.name in sys.stdlib_module_names:
