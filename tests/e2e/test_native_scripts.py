@@ -16,6 +16,7 @@ from tests.support.wheels import install, needing, wheel
 
 import quorate
 from quorate.client.drafting.run import RunRequest, builder_of
+from quorate.client.here import run_here
 from quorate.errors import ContradictoryOptions, IdempotencyConflict, JobCancelled, MissingPackage
 from quorate.execute.native import machine
 from quorate.model.units import HOUR_MS
@@ -145,6 +146,14 @@ def test_an_array_does_not_spend_its_default_budget_on_imports(client) -> None:
     with pytest.raises(ContradictoryOptions, match="each of 1,000 native runs"):
         client.fit(job.build())
     assert client.fit(job.budget(10**8).build()).draft.origin.is_native
+
+
+def test_here_falls_back_by_name_if_the_jail_does_not_start(tmp_path, monkeypatch) -> None:
+    Path("bwrap").symlink_to("/bin/false")
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    notes: list[str] = []
+    assert run_here(builder(EITHER, note=notes.append).build()).elements[0].written == b"wasi\n"
+    assert re.search("not natively: bubblewrap .*; fix: install", notes[0])
 
 
 def test_an_enclave_is_refused_by_name(client) -> None:

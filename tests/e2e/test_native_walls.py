@@ -45,3 +45,9 @@ def test_runs_agree_and_the_error_has_the_fix(name: str) -> None:
 def test_many_threads_in_turn_are_no_fault_and_the_script_keeps_its_own_error() -> None:
     done = run_native(IMPORTS + "for _ in range(300): (one := threading.Thread()).start(); one.join()\n1 / 0")
     assert done.log.endswith(b"ZeroDivisionError: division by zero\n")
+
+
+def test_a_script_that_quotes_the_words_of_a_limit_keeps_its_output() -> None:
+    threads = "for _ in range(130): (one := threading.Thread()).start(); one.join()\n"
+    done = run_native(IMPORTS + threads + "print('report'); exit(f'hosts say: {os.strerror(28)}, {os.strerror(11)}')")
+    assert (done.exit_code, done.output) == (1, b"report\n")

@@ -203,10 +203,7 @@ def native_facts() -> dict[str, Any]:
     store, add = NativeStore(), "quorate runtime add native"
     lack = machine.lack() or ("" if store.has_root() else f"not installed; fix: {add}")
     with Wardens() as wardens:
-        try:
-            lack = lack or foreground.run(lambda: self_test(store, wardens))
-        except (errors.QuorateError, OSError) as fault:
-            lack = str(fault) or type(fault).__name__
+        lack = lack or foreground.run(lambda: self_test(store, wardens))
     return {
         "state": _state(not lack),
         "detail": lack or ("turned on" if store.is_turned_on() else f"turned off; {add} turns it on"),

@@ -207,6 +207,7 @@ async def prepare_machine(note: Callable[[str], None]) -> str:
     """Installs the root at its first need. Returns why this machine cannot run the lane, with the fix."""
     from quorate.client.packages import from_peers
     from quorate.execute.native.install import install_root
+    from quorate.execute.native.selftest import self_test_once
     from quorate.execute.native.store import NativeStore
 
     if lack := machine.lack():
@@ -215,7 +216,7 @@ async def prepare_machine(note: Callable[[str], None]) -> str:
         await install_root(NativeStore(), note, from_peers)
     except (UserError, WorldError) as fault:
         return str(fault)
-    return ""
+    return await self_test_once(NativeStore())
 
 
 async def _pack(lane: ScriptLane) -> Packing:

@@ -8,7 +8,6 @@ from contextlib import AsyncExitStack
 
 import msgspec
 
-from quorate.errors import QuorateError
 from quorate.execute.cpu_share import WHOLE_CORE
 from quorate.execute.engine import Batch, Execution, RunEnd, Task
 from quorate.execute.native import machine
@@ -29,7 +28,7 @@ RETRY_S = 60.0
 
 
 class NativeScripts(SandboxEngine):
-    """Runs the user's own scripts. Nobody votes on them, so it needs no self-test."""
+    """Runs the user's own scripts."""
 
     field = "runtime"
 
@@ -103,7 +102,7 @@ class OfferedScripts(NativeScripts):
             self.capabilities = ()
             self.lack = "the native lane is not turned on; fix: quorate runtime add native"
         elif not self.capabilities:
-            lack = machine.lack() or await self._self_test()
+            lack = machine.lack() or await self_test(self.store, self.wardens)
             if lack and lack != self.lack:
                 log.error("the native lane is not offered: %s", lack)
             self.lack = lack
@@ -111,9 +110,3 @@ class OfferedScripts(NativeScripts):
                 return RETRY_S
             self.capabilities = tuple(f"{NATIVE}:{entry(maker)}" for maker in sorted({"", machine.maker()}))
         return LOOK_S
-
-    async def _self_test(self) -> str:
-        try:
-            return await self_test(self.store, self.wardens)
-        except (QuorateError, OSError) as fault:
-            return str(fault) or type(fault).__name__

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import shutil
+from pathlib import Path
+
+from quorate.errors import QuorateError
 from quorate.execute.engine import Limits
 from quorate.execute.native.command import LINKS, PYTHON
-from quorate.execute.native.program import NO_WHEELS
+from quorate.execute.native.program import NO_WHEELS, entry
 from quorate.execute.native.store import NativeStore
+from quorate.execute.passes import circumstances, has_passed, note_pass, pass_note
 from quorate.execute.pins.pinning import pinned
 from quorate.execute.sandbox.command import JailCommand
 from quorate.execute.sandbox.probe import probe_walls
@@ -43,6 +48,26 @@ CHECKS = {
 
 async def self_test(store: NativeStore, wardens: Wardens) -> str:
     """Returns the fault, or an empty text."""
+    try:
+        return await _fault_of(store, wardens)
+    except (QuorateError, OSError) as fault:
+        return str(fault) or type(fault).__name__
+
+
+async def self_test_once(store: NativeStore) -> str:
+    """For a client: a pass holds until the machine restarts, or its bubblewrap changes."""
+    note = pass_note("native")
+    tested = circumstances((), map(Path, filter(None, [shutil.which("bwrap")])), store.root, entry())
+    if has_passed(note, tested):
+        return ""
+    with Wardens() as wardens:
+        fault = await self_test(store, wardens)
+    if not fault:
+        note_pass(note, tested)
+    return fault
+
+
+async def _fault_of(store: NativeStore, wardens: Wardens) -> str:
     if fault := await probe_walls(wardens, store.folder):
         return fault
     script = PREAMBLE + "".join(f"print({expression})\n" for expression, _ in CHECKS.values())

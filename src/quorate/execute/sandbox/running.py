@@ -34,8 +34,9 @@ LEFT_OUT = b"left out of the result: %d links, pipes, or names that a result can
 KILLED_CODE = 128 + signal.SIGKILL
 WARDEN_THREADS = 2
 """They may count towards the kernel's limit, and a look does not see them."""
-NO_PROCESS = re.compile(rb"Resource temporarily unavailable|can't start new thread|Cannot fork")
-NO_SPACE = b"No space left on device"
+NO_PROCESS = re.compile(rb"(?s)fork.{,500}Resource temporarily unavailable|can't start new thread|Cannot fork")
+NO_SPACE = re.compile(rb"(?m)^OSError: \[Errno 28\] .*\n\Z")
+"""The end of a traceback. A script may also quote such words from its input."""
 TOO_MANY_PROCESSES = b"quorate: the program wanted more than %d processes and threads; start fewer at once, in a pool\n"
 TOO_MANY_FILES = b"quorate: the program made more than %d files and folders; remove some, or write larger ones\n"
 
@@ -86,7 +87,11 @@ class _Jail:
         self.usage = JailUsage(self._limits.memory_bytes)
         self._share = JailShare(self._limits.cpu_cores * order.cpu_per_mille)
         status, theirs = os.pipe()
-        self._process = bubblewrap.start(order.bubblewrap, order.command, theirs)
+        try:
+            self._process = bubblewrap.start(order.bubblewrap, order.command, theirs)
+        except (FileNotFoundError, PermissionError) as fault:
+            fix = "install it outside /tmp, where every user can run it"
+            raise UnsupportedMachine(f"bubblewrap does not start: {fault.strerror}", fix=fix) from None
         os.close(theirs)
         assert self._process.stdout is not None
         assert self._process.stderr is not None
@@ -160,7 +165,7 @@ class _Jail:
             return _killed(TOO_MANY_PROCESSES % self._command.processes_max)
         if scratch.has_all_entries():
             return _killed(TOO_MANY_FILES % scratch.ENTRIES_MAX)
-        return Execution(status=_when_full(self._limits)) if NO_SPACE in self._log.kept else None
+        return Execution(status=_when_full(self._limits)) if NO_SPACE.search(self._log.kept) else None
 
     def _is_crowded(self, threads: int) -> bool:
         return self._command.is_pinned and threads + WARDEN_THREADS >= self._command.processes_max
@@ -176,7 +181,8 @@ class _Jail:
             return NOT_STARTED_CODE
         # If bubblewrap was killed, the log may be the guest's.
         said = self._log.kept[:200].decode(errors="replace") if self._process.returncode == 1 else "it was killed"
-        raise UnsupportedMachine(f"bubblewrap failed: {said}")
+        fix = "install bubblewrap 0.8 or newer, and allow user namespaces"
+        raise UnsupportedMachine(f"bubblewrap failed: {said.strip()}", fix=fix)
 
     def _exceeded(self) -> RunStatus | None:
         if self.usage.memory_bytes > self._limits.memory_bytes:
