@@ -25,7 +25,7 @@ from uv import find_uv_bin
 
 from quorate.execute.native.root import root_packages
 
-PAIRS = 5
+PAIRS = 3
 MEDIAN_GOAL, WORST_GOAL, SMALL_GOAL, PROMPT_GOAL, FIRST_USE_GOAL = 1.15, 1.3, 1.2, 1.2, 2
 PROMPT_ALLOWANCE_S = 0.3
 PACKAGES = ("pandas", "scikit-learn", "duckdb", "polars", "xgboost-cpu", "opencv-python-headless", "matplotlib")

@@ -24,6 +24,7 @@ LATE_IMPORTS = (
     "quorate.client.packages",
     "quorate.client.reruns",
     "quorate.execute.native.install",
+    "quorate.execute.native.selftest",
     "quorate.market.shortage",
     "rich.progress",
 )
