@@ -15,10 +15,12 @@ from tests.support.images import busybox_image, processes_with, require_containe
 from tests.support.network import Network, running, until
 
 from quorate.client.drafting.run import RunRequest, builder_of
+from quorate.client.sealing import Parties, quoted_core
 from quorate.errors import NetworkRunning
 from quorate.execute.jail import machine_name
 from quorate.node.site import localnet
 from quorate.node.site.configs import Switches
+from quorate.policy.facts import job_facts
 from quorate.receipt.verify import check
 
 
@@ -59,6 +61,8 @@ def test_providers_agree_on_a_repeatable_one_and_the_receipt_names_the_wall(net:
     command = ["bash", "-c", "sort; echo $EPOCHREALTIME $SRANDOM >&2"]
     request = RunRequest(program=image, container=True, repeatable=True, arguments=command, inputs=[b"b\na\n"])
     draft, quote = client.fit(builder_of(request).build())
+    core = quoted_core(draft, Parties(bytes(32), bytes(32), bytes(32)), 0)
+    assert (core.program.kind, job_facts(core)["kind"]) == ("pinned_container", "container")
     job = client.submit(draft)
     assert client.wait(job).decrypt() == b"a\nb\n"
     client.wait_settled(job)

@@ -17,7 +17,7 @@ from quorate.model.cause import LABELS
 from quorate.model.grant import did_of
 from quorate.model.job import JobCore
 from quorate.model.offer import Offer
-from quorate.model.program import CONTAINER, NATIVE, RUNTIME
+from quorate.model.program import CONTAINER, NATIVE, PINNED_CONTAINER, RUNTIME
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 
@@ -42,6 +42,8 @@ SAMPLE: dict[str, Fields] = {
     "reader": {"name": "", "tenant": "", "account": "", "via": "session", "proven": {"region": ""}},
 }
 """Every field, with a value of its type."""
+SAME_KINDS = {PINNED_CONTAINER: CONTAINER}
+"""Pins change nothing for a rule about containers."""
 OLDER_KINDS = {NATIVE: (RUNTIME, CONTAINER)}
 """A policy that does not name a kind may be older than it. It must then also allow the job as each of these kinds, so
 that "no scripts" and "no containers" keep their sense."""
@@ -75,7 +77,7 @@ def job_facts(core: JobCore) -> Fields:
         "clause": core.cause.clause.partition("@")[0] if core.cause else "",
         "step": core.cause.step if core.cause else "",
         "requester": did_of(core.requester),
-        "kind": core.program.kind,
+        "kind": SAME_KINDS.get(core.program.kind, core.program.kind),
         "program": core.program.digest.hex(),
         "proof": core.proof.method,
         "privacy": tier.name,
