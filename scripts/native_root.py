@@ -18,8 +18,8 @@ GLIBC = "2.34"
 INTERPRETER = ("python 3.13.* *_cp313", f"sysroot_linux-64 {GLIBC}.*", "tzdata")
 PROGRAMS = ("bash", "coreutils", "grep", "sed", "gzip")
 COMPILER_LIBRARIES = ("libstdcxx", "libgomp")
-DESKTOP_LIBRARIES = ("libgl", "libglib", "xorg-libxext", "xorg-libxrender", "xorg-libsm")
-"""PEP 599 lets a manylinux wheel assume them."""
+DESKTOP_LIBRARIES = ("libgl", "libglib", "xorg-libxext", "xorg-libxrender", "xorg-libsm", "fribidi")
+"""PEP 599 lets a manylinux wheel assume all but the last. Without that, Pillow spaces letters in another way."""
 UNUSED = {"pip", "python_abi", "libpython", "ld_impl_linux-64", "kernel-headers_linux-64", "pthread-stubs", "zstd"}
 TOOLS = ("iced-x86", "installer")
 """They prepare wheels inside the jail. Jobs do not see them."""

@@ -22,7 +22,7 @@ from quorate.execute.sandbox.wardens import Wardens
 from quorate.model.native import WheelLock
 from quorate.model.units import MIB
 
-ROOT_TREE = "7e7d8af390f5a23993091d2d8f28d03b702d4097cd9fe98ac524c03ae140bc7d"
+ROOT_TREE = "09a8ba2a1fd0b4ed37299a856d19a904dfd396a273547a7b03c6658b7331fc56"
 """If it changes while `root_digest()` stays, raise RECIPE in execute/native/root.py."""
 LINK = zipfile.ZipInfo("link")
 LINK.external_attr = (stat.S_IFLNK | 0o777) << 16

@@ -129,6 +129,12 @@ def test_a_script_is_told_that_clock_and_machine_are_made_up(code, said, is_nati
     assert all(words in note for words, note in zip(said, notes, strict=True))
 
 
+def test_a_script_that_goes_on_after_a_timeout_is_told_that_speed_matters():
+    notes, code = [], b"try: work.result(5)\nexcept TimeoutError: print(done)"
+    world_parts(RunRequest(program="job.py", note=notes.append), code, (), is_native=True)
+    assert "timeouts run in real time" in notes[0]
+
+
 def test_a_script_that_lacks_nothing_gets_no_note():
     source = (
         "import quorate; quorate.progress(0.5); os.system('echo | cat'); subprocess.run(['python', '-V']); time.time()"

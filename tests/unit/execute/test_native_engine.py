@@ -113,3 +113,7 @@ def test_a_member_refuses_an_option_that_the_jail_would_ignore():
 def test_a_link_in_the_place_of_the_working_folder_is_not_followed():
     done = run_native("import os; open('new', 'w'); os.rename('/.job', '/other'); os.symlink('other', '/.job')")
     assert (done.status, done.files) == ("success", ())
+
+
+def test_the_root_has_the_library_with_which_pillow_lays_out_text():
+    assert run_native("import ctypes; ctypes.CDLL('libfribidi.so.0').fribidi_shape").status == "success"

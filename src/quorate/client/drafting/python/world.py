@@ -32,6 +32,7 @@ _HAS_DEADLINE = (
     r"(?m)^\s*(while|if) (?=[^#\n]*[<>])[^#\n]*\b(time|monotonic|perf_counter|process_time)(_ns)?\(\)"
     r"|^\s*while [^#\n]*\bnow\(|\.autorange\("
 )
+_MEETS_TIMEOUTS = rb"except .*Timeout|signal\.(alarm|setitimer)\(|\.(join|wait)\((timeout ?= ?)?\d"
 _SUBTRACTS = rb"[\w)\]] ?- ?(?!(\w+\.)?timedelta)[a-zA-Z_]"
 _ASKS_THE_MACHINE = (
     rb"platform\.(node|uname|platform|processor|release)\(|os\.(uname|getlogin)|getuser\(|gethostname|psutil\."
@@ -104,6 +105,8 @@ def _note_made_up(request: RunRequest, code: bytes) -> None:
 
 
 def _native_parts(request: RunRequest, code: bytes, is_secret: bool) -> dict[str, object]:
+    if re.search(_MEETS_TIMEOUTS, code):
+        request.note("its timeouts run in real time, so slow or busy providers get less done before them")
     draws = all(re.search(words, code) for words in _DRAWS_IN_C) and not re.search(rb"(?i)seed|random_state", code)
     foreseen = ["random"] if draws else []
     parts: dict[str, object] = {"foreseen": foreseen}
