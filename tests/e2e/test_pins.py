@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -245,3 +246,10 @@ def test_many_files_keep_their_order_in_time_and_can_be_open_together() -> None:
     source = "import os; os.chdir('/tmp'); held = [open(f'h{n}', 'w') for n in range(900)]\n"
     source += "for n in range(9000): open(str(n), 'w').close()\nprint(max(os.listdir(), key=os.path.getmtime))"
     assert run_native(source).output == b"8999\n"
+
+
+def test_the_sleep_of_a_child_does_not_count_twice_towards_its_timeout() -> None:
+    source = "import subprocess; began = subprocess._time(); subprocess.run(['sleep', '2'], timeout=600)\n"
+    source += "__name__ = 'subprocess'; print(subprocess._time() - began)"
+    began = time.monotonic()
+    assert 2 <= float(run_native(source).output) <= time.monotonic() - began

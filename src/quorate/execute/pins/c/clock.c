@@ -33,6 +33,7 @@ static PER_THREAD struct {
     bool is_polling, is_monitor;
     int64_t lead_ns, library_wall_ns, last_reading_ns;
     int64_t unpaced_ns, paced_at_ns;
+    int64_t polled_ns, polled_at_ns; /* the part of the lead that the present polling has added */
     int64_t deadline_ns; /* of `wait`, if no reading has followed */
     struct wait wait;
 } thread;
@@ -94,6 +95,17 @@ static bool is_within(const char *module, const char *const *packages) {
     return false;
 }
 
+/* While a thread polls for a child that sleeps, both count the same seconds. Added up, they would halve a timeout. */
+static int64_t polling_reading(void) {
+    int64_t now_ns = tick(1);
+    int64_t twice_ns = MIN(thread.polled_ns, now_ns - thread.polled_at_ns);
+    thread.polled_at_ns = now_ns;
+    thread.polled_ns -= twice_ns;
+    thread.lead_ns -= twice_ns;
+    thread.lead_ns += 2 * MICROSECOND; /* or a child that writes without a pause would never time out */
+    return now_ns;
+}
+
 static int64_t program_reading(const char *module) {
     static int64_t main_steps;
     thread.is_polling = is_within(module, POLLING_MODULES);
@@ -101,10 +113,8 @@ static int64_t program_reading(const char *module) {
         thread.is_monitor = true; /* it wakes every ten seconds, and nobody waits for it */
         program_threads--;
     }
-    if (thread.is_polling) {
-        thread.lead_ns += 2 * MICROSECOND; /* or a child that writes without a pause would never time out */
-        return tick(1);
-    }
+    if (thread.is_polling)
+        return polling_reading();
     bool is_main = is_main_process && !is_side_thread && !is_within(module, EVENT_LOOPS);
     int64_t step_ns = is_main && main_steps++ < MAIN_STEPS_MAX ? MAIN_STEP : MICROSECOND;
     keep_pace(step_ns);
@@ -150,6 +160,8 @@ struct wait wait_for(enum wait_kind kind, int64_t length_ns, void *caller) {
     } else if (kind == SLEEP && !is_pause && thread.is_polling) {
         wait.moves = THREAD_LEAD;
     }
+    if (wait.moves == JOB_CLOCK)
+        thread.polled_ns = 0;
     wait.real_from_ns = real_ns(CLOCK_MONOTONIC);
     return wait;
 }
@@ -181,6 +193,7 @@ void end_wait(const struct wait *wait, int error) {
         raise_to(&job()->elapsed_ns, roundup(wait->from_ns + 1, MAIN_STEP) + roundup(length_ns, MAIN_STEP));
     } else if (wait->moves == THREAD_LEAD) {
         thread.lead_ns += length_ns;
+        thread.polled_ns += length_ns;
     } else {
         thread.library_wall_ns += thread.library_wall_ns ? length_ns : 0;
         if (!wait->is_wall)
