@@ -165,11 +165,13 @@ def test_with_few_credits_a_call_holds_less_and_says_so_if_that_ends_it(network,
     def count(to):
         return sum(1 for _ in range(to))
 
+    # The refund of an earlier job would buy the long count, which keeps four providers busy for many minutes.
+    client.wait_all([view.job for view in client.list()])
     spare_micro = client.account().balance_micro - 60_000
     client.send(spare_micro, "node")
     try:
         assert count(3) == 3
         with pytest.raises(quorate.errors.JobFailed, match="lowered to fit your free credits; fix: name a budget="):
-            count(10**9)
+            count(10**8)
     finally:
         network.client("node").send(spare_micro, client.parties.requester.hex())
