@@ -28,22 +28,26 @@ class Since:
 class Rules(NamedTuple):
     """With `offers_name_protocol`, the ledger takes only offers of providers that speak the protocol in force.
     Panels and seats are drawn on `engine_at_tie` if exactly half of the operators run it. It is empty for none.
-    No provider offers the `later_kinds` of programs, because other nodes may not know them."""
+    No provider offers the `later_kinds` of programs, because other nodes may not know them. A default is what
+    protocol 9 did."""
 
     offers_name_protocol: bool
     engine_at_tie: str
-    later_kinds: tuple[str, ...] = ()
-    pays_split_votes: bool = True
+    later_kinds: tuple[str, ...] = ("native", "pinned_container")
+    pays_split_votes: bool = False
 
     def allows(self, capability: str) -> bool:
         return capability.partition(":")[0] not in self.later_kinds
 
 
 RULES: Mapping[int, Rules] = {
-    9: Rules(
-        offers_name_protocol=False, engine_at_tie="", later_kinds=("native", "pinned_container"), pays_split_votes=False
+    9: Rules(offers_name_protocol=False, engine_at_tie=""),
+    10: Rules(
+        offers_name_protocol=True,
+        engine_at_tie="wasmtime-50.0.1+c5d5de38c2ca6064",
+        later_kinds=(),
+        pays_split_votes=True,
     ),
-    10: Rules(offers_name_protocol=True, engine_at_tie="wasmtime-50.0.1+c5d5de38c2ca6064"),
 }
 
 
