@@ -205,13 +205,13 @@ def packed_draft(draft: Draft, packing: Packing, *, is_chosen: bool = False) -> 
 
 async def prepare_machine(note: Callable[[str], None]) -> str:
     """Installs the root at its first need. Returns why this machine cannot run the lane, with the fix."""
+    if lack := machine.lack():
+        return lack
     from quorate.client.packages import from_peers
     from quorate.execute.native.install import install_root
     from quorate.execute.native.selftest import self_test_once
     from quorate.execute.native.store import NativeStore
 
-    if lack := machine.lack():
-        return lack
     try:
         await install_root(NativeStore(), note, from_peers)
     except (UserError, WorldError) as fault:

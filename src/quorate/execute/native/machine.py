@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import os
+import platform
 import re
+import sys
 from functools import cache
 from pathlib import Path
 
-from quorate.execute.jail import machine_name
 from quorate.execute.runtimes.shelf import RuntimeShelf
 from quorate.execute.sandbox.machine import lack_of_jail
 
@@ -24,7 +25,7 @@ def lack() -> str:
     """Why this machine cannot run the lane, as far as it shows without a run. Empty if nothing is missing."""
     if is_hidden():
         return f"{VARIABLE} is off; fix: unset it"
-    if machine_name() != "x86_64":
+    if sys.platform != "linux" or platform.machine() != "x86_64":
         return "the native lane needs Linux on x86-64; fix: use the runtime python"
     if missing := [flag for flag in LEVEL_3 if flag not in _of_processor("flags").split()]:
         return f"this processor lacks {missing[0]}; fix: use one of level x86-64-v3, or the runtime python"

@@ -17,11 +17,10 @@ import os
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-from packaging import tags
-
 from quorate.errors import InvalidField, UnsupportedMachine
 from quorate.execute.native.jailed import BLOCK_BYTES
 from quorate.execute.native.root import PYTHON_VERSION, root_digest
+from quorate.execute.native.tags import supported_tags
 from quorate.execute.native.trees import TREE, link_trees, prepare
 from quorate.execute.packages.cache import CacheRecord, FolderCache, for_each, in_thread
 from quorate.execute.packages.files import PackageFiles, PackageSource
@@ -121,14 +120,6 @@ class NativeStore:
 def _entry_name(kind: str, *wheels: Wheel) -> str:
     parts = (wheel.sha256 + wheel.size_bytes.to_bytes(8) for wheel in wheels)
     return f"{kind}-{hashlib.sha256(root_digest() + b''.join(parts)).hexdigest()}"
-
-
-@functools.cache
-def supported_tags() -> tuple[tags.Tag, ...]:
-    """The tags of the wheels that run in the root, the best first."""
-    glibcs = [*(f"_2_{minor}" for minor in range(34, 4, -1)), "2014", "2010", "1"]
-    platforms = [*(f"manylinux{glibc}_x86_64" for glibc in glibcs), "linux_x86_64"]
-    return (*tags.cpython_tags((3, 13), ["cp313"], platforms), *tags.compatible_tags((3, 13), "cp313", platforms))
 
 
 def _require_platform(wheel: Wheel) -> None:

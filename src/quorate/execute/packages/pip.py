@@ -7,7 +7,6 @@ import asyncio
 import contextlib
 import os
 import re
-import resource
 import shlex
 import shutil
 import subprocess
@@ -96,6 +95,8 @@ async def _run(
     )
     try:
         if sys.platform == "linux":  # a job may understate a size, and pip reads a wheel's metadata into memory
+            import resource
+
             with contextlib.suppress(ProcessLookupError, PermissionError):
                 resource.prlimit(process.pid, resource.RLIMIT_FSIZE, (file_bytes + MIB, file_bytes + MIB))
                 resource.prlimit(process.pid, resource.RLIMIT_DATA, (MEMORY_BYTES, MEMORY_BYTES))

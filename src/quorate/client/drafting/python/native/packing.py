@@ -32,7 +32,6 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import BadScript, MissingPackage, UserError
 from quorate.execute.native.program import native_program
 from quorate.execute.native.root import PYTHON_VERSION
-from quorate.execute.native.store import NativeStore
 from quorate.execute.wasm.guard import DEFAULT as GUARD
 from quorate.model.native import WheelLock
 from quorate.model.program import DEPENDENCIES_MAX
@@ -152,6 +151,10 @@ def _if_small(package: Package) -> dict[str, Package]:
 
 def _sent_wheels(local: list[FoundWheel], note: Callable[[str], None]) -> list[bytes]:
     """Each goes into the user's store, for a run here and for a node on this machine to lend. Those that fit travel."""
+    if not local:
+        return []
+    from quorate.execute.native.store import NativeStore  # it needs file locks, which not every client has
+
     files = NativeStore().files
     sent: list[bytes] = []
     for found in sorted(local, key=lambda found: (found.wheel.package in WELL_KNOWN, found.wheel.size_bytes)):
@@ -160,7 +163,6 @@ def _sent_wheels(local: list[FoundWheel], note: Callable[[str], None]) -> list[b
                 thread.submit(asyncio.run, files.add(found.wheel, Path(found.path))).result()
         if len(sent) < DEPENDENCIES_MAX and sum(map(len, sent)) + found.wheel.size_bytes <= GUARD.module_bytes:
             sent.append(content_of(Path(found.path), "dependencies", GUARD.module_bytes))
-    if local:
-        names = some([found.wheel.package for found in local])
-        note(f"taking the wheels of {names} from this machine; wheels are not sealed")
+    names = some([found.wheel.package for found in local])
+    note(f"taking the wheels of {names} from this machine; wheels are not sealed")
     return sent

@@ -22,7 +22,7 @@ from packaging.utils import parse_wheel_filename
 
 from quorate.errors import MissingPackage, WorldError
 from quorate.execute.native.root import PYTHON_VERSION
-from quorate.execute.native.store import supported_tags
+from quorate.execute.native.tags import supported_tags
 from quorate.execute.packages.pip import run_pip
 from quorate.execute.wasm.artefacts import cache_folder
 from quorate.model.native import Wheel
