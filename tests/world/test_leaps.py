@@ -86,6 +86,23 @@ def test_after_a_pause_the_ledger_goes_on_when_most_machines_agree() -> None:
     play(story, providers=3, longest_s=3 * DAY_MS / 1000)
 
 
+@pytest.mark.parametrize("delay_ms", [0, 70, 140, 410, 680])
+def test_a_node_that_starts_under_a_held_ledger_is_never_ready(delay_ms: int) -> None:
+    """The ledger may answer a question before it has noticed the peer."""
+
+    async def story(world: World) -> None:
+        await pause(world, "sequencer")
+        await asyncio.sleep(delay_ms / 1000)
+        await world.nodes[0].start()
+        for _ in range(3_000):
+            assert waits_for(world)
+            await asyncio.sleep(0.001)
+        assert waits_for(world).startswith(HELD)
+        await start(world, "p00", "p01", "p02")
+
+    play(story, providers=3, longest_s=3 * DAY_MS / 1000)
+
+
 def test_machines_that_wake_together_go_on() -> None:
     async def story(world: World) -> None:
         for computer in world.computers.values():

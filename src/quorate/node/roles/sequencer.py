@@ -65,10 +65,6 @@ class Sequencer(LedgerKeeper):
         account = self.state.accounts.get(signer)
         return bool(account and account.key_record.replaced > len(self.node.members.replacements(signer)))
 
-    def met(self, peer: NodeId, turn: Turn) -> None:
-        super().met(peer, turn)
-        self.leaps.met(peer, turn)
-
     def condition(self) -> RoleCondition:
         return RoleCondition(waits_for=self.leaps.trouble and f"the ledger: {self.leaps.trouble}")
 

@@ -14,11 +14,12 @@ Members learn the cause from a `not_now` answer that nobody has asked for. An em
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 import msgspec
 
 from quorate.jobs.refusals import clock_behind, clock_leapt
+from quorate.mail.postbox import Outgoing
 from quorate.model.transaction import NOT_NOW, Answer
 from quorate.model.units import CLOCK_SKEW_MS_MAX, DIGEST_BYTES, Digest, Millis, NodeId
 from quorate.node.rows import pack, unpack
@@ -80,6 +81,8 @@ class LeapWatch:
         if is_news:
             log.warning("the ledger %s", f"takes no work: {trouble}" if trouble else "goes on")
             self._tell_all(turn)
+        elif trouble:  # or a peer that gets an answer would take the ledger for ready
+            self._tell({letter.to for letter in (*turn.now, *turn.later)} & self._node.members.ids, turn)
         if is_news or not self._next_look.is_set:
             self._next_look.set(Millis(self._node.now() + (TELL_MS if trouble else MARK_MS)))
         return None if self.leap_ms else now_ms
@@ -87,10 +90,6 @@ class LeapWatch:
     def confirm(self, turn: Turn) -> None:
         """Takes the operator's word for the present time."""
         self._believe(self._clock.now_ms(), turn)
-
-    def met(self, peer: NodeId, turn: Turn) -> None:
-        if self.trouble:
-            self._tell(peer, turn)
 
     def _believe(self, now_ms: int, turn: Turn) -> None:
         self._believed_ms, self._believed_at_ms = now_ms, self._clock.monotonic_ms()
@@ -119,9 +118,12 @@ class LeapWatch:
             self._tell_all(turn)
 
     def _tell_all(self, turn: Turn) -> None:
-        for peer in sorted(self._node.peers()):
-            self._tell(peer, turn)
+        self._tell(self._node.peers(), turn)
 
-    def _tell(self, peer: NodeId, turn: Turn) -> None:
+    def _tell(self, peers: Iterable[NodeId], turn: Turn) -> None:
+        """Sends the cause ahead of all else that these peers get in this turn."""
         nothing = Digest(bytes(DIGEST_BYTES))
-        turn.send(peer, Answer(self._node.network, nothing, NOT_NOW, self.trouble, peer), after_save=False)
+        for peer in sorted(peers):
+            notice = Outgoing(peer, Answer(self._node.network, nothing, NOT_NOW, self.trouble, peer))
+            if notice not in turn.now:
+                turn.now.insert(0, notice)

@@ -193,7 +193,6 @@ class Validator(LedgerKeeper):
     def met(self, peer: NodeId, turn: Turn) -> None:
         if peer != self.node.ports.chain.address:
             turn.send(peer, self._own_pulse(), after_save=False)
-            self.leaps.met(peer, turn)
 
     def _pulse(self, key: bytes, turn: Turn) -> None:
         pulse = self._own_pulse()
