@@ -16,13 +16,13 @@ from quorate.execute.contracts.machine import MachineEngine
 from quorate.execute.contracts.outcomes import arguments_value, balances_of, world_of
 from quorate.execute.contracts.runner import CallRunner
 from quorate.execute.engine import CONTRACT, Limits, Task
-from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.pool.pool import WorkerPool
 from quorate.language.assembler import assemble
 from quorate.language.host import Call, Context
 from quorate.language.state import ContractState
-from quorate.model.call import CallOutcome, ContractCall
 from quorate.model.codec import decode, encode
+from quorate.model.contract_call import CallOutcome, ContractCall
 from quorate.model.trap import RunStatus
 
 ENGINE_GOAL_US, JAIL_GOAL_US = 30.0, 200.0

@@ -24,7 +24,7 @@ from quorate.crypto.batch import draw_salts, sign_bodies
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import Identity
 from quorate.ledger.blocks import Reply
-from quorate.ledger.call import read_transaction
+from quorate.ledger.rule import read_transaction
 from quorate.model.codec import Value, encode, noun
 from quorate.model.demands import Proof
 from quorate.model.evidence import Signed
@@ -32,10 +32,10 @@ from quorate.model.signature import SALT_BYTES
 from quorate.model.transaction import PostOffer
 from quorate.model.units import Millis, NodeId
 from quorate.node.config import load_genesis
-from quorate.node.roles.ledger.pace import USUAL_PACE, HistoryPace
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.node.roles.ledger.history_settings import USUAL_PACE, HistoryPace
 from quorate.node.roles.sequencer import Sequencer
-from quorate.node.shell import Shell
-from quorate.node.turn import Turn
 
 PROVIDERS = [f"provider-{number}" for number in range(1, 5)]
 TERM_MS = 3_600_000

@@ -21,9 +21,9 @@ from typing import Any, NamedTuple
 import quorate
 from quorate import Job
 from quorate.client.draft import Draft
-from quorate.node.site import control, localnet
-from quorate.node.site.configs import AS_BEFORE, Switches
-from quorate.node.site.processes import Process
+from quorate.node.deployment import control, localnet
+from quorate.node.deployment.configs import AS_BEFORE, Switches
+from quorate.node.deployment.processes import Process
 
 ROOT = Path(__file__).resolve().parent.parent
 ECHO = """(module (memory (export "memory") 1)

@@ -18,7 +18,7 @@ import numpy as np
 
 from quorate.crypto.digests import digest
 from quorate.model.codec import decode
-from quorate.model.plan import Plan
+from quorate.model.mpc_plan import Plan
 from quorate.mpc import field, party
 
 

@@ -33,13 +33,13 @@ from tests.world.world import World, play
 from quorate.client.draft import Draft
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.ledger.blocks import Block
-from quorate.ledger.call import read_transaction
+from quorate.ledger.rule import read_transaction
 from quorate.model.codec import decode
 from quorate.model.job import Job
 from quorate.model.note import AddNote, SpendNote
 from quorate.model.ticket import AMOUNTS_MICRO, BuyTicket, RedeemTicket, SignTicket, TicketTerms
 from quorate.model.transaction import OpenEscrow, Settle
-from quorate.node.access import holders
+from quorate.products.anonymity.node import holder_access
 
 ACCOUNTS, JOBS = 20, 200
 GAP_S = 0.5
@@ -212,7 +212,7 @@ def told_apart(long_s: int, *, is_padded: bool) -> float:
 
 
 def main() -> None:
-    holders.HOLDERS_AN_HOUR = JOBS  # all come to one node within minutes
+    holder_access.HOLDERS_AN_HOUR = JOBS  # all come to one node within minutes
     # Guessing stays at or below these shares in 99 of 100 runs.
     by_luck, kind_by_luck = (float(binom.ppf(0.99, JOBS, chance)) / JOBS for chance in (1 / ACCOUNTS, 1 / 2))
     figures = {

@@ -22,7 +22,7 @@ from pathlib import Path
 
 from _machine import facts
 
-from quorate.audit import archive
+from quorate.products.clauses.audit import long_term_signature
 
 ROOT = Path(__file__).resolve().parent.parent
 RUNS, GOAL_S_MAX = 7, 1.0
@@ -55,9 +55,9 @@ def verify_s(folder: Path, command: str) -> float:
 
 
 def seal_ms() -> dict[str, float]:
-    secret, began = archive.new_secret(), time.process_time()
-    seal, sealed = archive.seal_of(secret, b"manifest"), time.process_time()
-    assert archive.is_sealed(archive.public_of(secret), b"manifest", seal)
+    secret, began = long_term_signature.new_secret(), time.process_time()
+    seal, sealed = long_term_signature.seal_of(secret, b"manifest"), time.process_time()
+    assert long_term_signature.is_sealed(long_term_signature.public_of(secret), b"manifest", seal)
     return {"seal_ms": round(1000 * (sealed - began)), "seal_check_ms": round(1000 * (time.process_time() - sealed), 2)}
 
 

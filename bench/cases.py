@@ -19,16 +19,16 @@ from _machine import facts
 from _network import ECHO, Network, network, processor_s
 
 from quorate import Job
-from quorate.agent.control import start_agent
-from quorate.clauses.entries import file_name
-from quorate.clauses.events import signed_event
-from quorate.client.clauses import Clauses
 from quorate.client.client import Client, aconnect
 from quorate.client.drafting.defaults import AskedLimits
 from quorate.crypto.signing import Identity
 from quorate.errors import NoNetwork
 from quorate.model.grant import did_of
-from quorate.node.site.agents import running_agents
+from quorate.node.deployment.agents import running_agents
+from quorate.products.clauses.agent.control import start_agent
+from quorate.products.clauses.client.clauses import Clauses
+from quorate.products.clauses.rules.events import signed_event
+from quorate.products.clauses.rules.log_entries import file_name
 from quorate.receipt.verify import check
 from quorate.texts.signed import CLAUSE_TYPE, sign
 

@@ -22,7 +22,7 @@ from quorate.adapters.consensus.cometbft.process import VERSIONS, find_engine
 from quorate.errors import MissingEngine
 from quorate.ledger.blocks import Block
 from quorate.model.codec import decode
-from quorate.node.site.processes import recorded
+from quorate.node.deployment.processes import recorded
 
 WARM_UP_JOBS = 30
 

@@ -29,7 +29,7 @@ from quorate.adapters.transport.hubs import ranked_hubs
 from quorate.adapters.transport.key_names import Channel, KeyNames
 from quorate.adapters.transport.mesh_settings import Credentials, MeshSettings
 from quorate.adapters.transport.session_options import hub_options, peer_options, spoke_options
-from quorate.crypto.credentials import Authority, Lifetime, TlsKey
+from quorate.crypto.tls_certificates import Authority, Lifetime, TlsKey
 from quorate.model.units import DAY_MS, Millis, NodeId
 
 SIZES = (5, 10, 20, 50, 100, 200, 500)

@@ -25,7 +25,7 @@ import quorate
 from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.execute.runtimes.published import runtime_named
-from quorate.execute.runtimes.shelf import RuntimeShelf
+from quorate.execute.runtimes.store import RuntimeShelf
 from quorate.model.units import MIB
 
 SCRIPT = ROOT / "examples" / "everyday" / "month.py"

@@ -21,7 +21,7 @@ from _network import Network, network, processor_s
 import quorate
 from quorate.model.units import MIB
 from quorate.node.config import TcpDoor, door_url
-from quorate.node.site.configs import Switches
+from quorate.node.deployment.configs import Switches
 
 UPLOADS, UPLOAD_MIB, GOAL_MIB = 12, 62, 100
 CONNECTIONS, BETWEEN_QUESTIONS = 10_000, 250

@@ -17,7 +17,7 @@ from _network import ROOT, network
 from quorate import Job, aconnect
 from quorate.attestation.simulated import MAGIC
 from quorate.model.codec import encode
-from quorate.node.site.configs import Switches
+from quorate.node.deployment.configs import Switches
 
 GOAL_MAX = 1.02
 JOBS, MEMBERS = 5, 3

@@ -32,14 +32,14 @@ from tests.unit.market.test_matching import found, listing, request, standing
 from quorate.adapters.transport.key_names import KeyNames
 from quorate.adapters.transport.session_options import hub_options, spoke_options
 from quorate.adapters.transport.zenoh_session import Session
-from quorate.market import finding
-from quorate.model.finding import WANTED
+from quorate.market import discovery
+from quorate.model.discovery import WANTED
 from quorate.model.offer import TierPrice
 from quorate.model.units import NodeId
 
 HUBS, SPOKES, RUNS, PATIENCE_S = 3, 30, 15, 70
 USUAL = ("bytecode:contract", "wasm:pure", "wasm:command", "tier:light", "tier:full")
-RARE = finding.function_subject("embed")
+RARE = discovery.function_subject("embed")
 KEYS = KeyNames.of(NETWORK)
 
 
@@ -53,9 +53,9 @@ def declare(spokes: list[zenoh.Session], providers: int) -> list[Any]:
     for number in range(providers):
         node, region = NodeId(dice.randbytes(32)), f"region {number % 5}"
         offer = replace(usual, provider=node, region=region, capabilities=USUAL + (RARE,) * (number % 100 == 0))
-        card = finding.card_of(offer)
-        for subject in sorted(set(map(finding.asked_for, finding.subjects_of(offer)))):
-            key = KEYS.find(finding.topic(subject, f"town {number % 300}", region, node), node)
+        card = discovery.card_of(offer)
+        for subject in sorted(set(map(discovery.asked_for, discovery.subjects_of(offer)))):
+            key = KEYS.find(discovery.topic(subject, f"town {number % 300}", region, node), node)
             asked: Any = zenoh.handlers.Callback(partial(reply, key, card), indirect=False)
             kept.append(spokes[number // 100 % len(spokes)].declare_queryable(key, asked))
     return kept
@@ -73,7 +73,7 @@ async def over_hubs(folder: Path, providers: int) -> dict[str, float]:
     places = list(addresses.values())
     *spokes, own = [opened(spoke_options(one, places[at % HUBS])) for at, one in enumerate(members[HUBS:])]
     asker, began = Session(own, KEYS, members[-1].node, None), time.monotonic()  # type: ignore[arg-type]
-    kept, rare, sellers = declare(spokes, providers), finding.Ring().pattern(RARE), -(-providers // 100)
+    kept, rare, sellers = declare(spokes, providers), discovery.Ring().pattern(RARE), -(-providers // 100)
     while (await timed(asker, rare))[0] < sellers:
         if time.monotonic() > began + PATIENCE_S:
             raise SystemExit("the hubs did not learn of all providers")
@@ -83,7 +83,7 @@ async def over_hubs(folder: Path, providers: int) -> dict[str, float]:
     cpu_s = time.process_time()
     rares = [await timed(asker, rare) for _ in range(RUNS)]
     rare_cpu_ms = 1000 * (time.process_time() - cpu_s) / RUNS
-    slices = [await timed(asker, finding.Ring().pattern("wasm:pure", f"{at:x}")) for at in range(RUNS)]
+    slices = [await timed(asker, discovery.Ring().pattern("wasm:pure", f"{at:x}")) for at in range(RUNS)]
     _LEFT_OPEN.append((hubs, spokes, kept, asker))
     return {
         "providers": providers,

@@ -33,7 +33,7 @@ from quorate.adapters.clock import SystemClock
 from quorate.model.units import DAY_MS, Millis
 from quorate.node import wiring
 from quorate.node.config import load_config
-from quorate.node.retention.calendar import CalendarPage
+from quorate.node.retention.expiry_index import CalendarPage
 from quorate.node.rows import pack, unpack
 
 TIMES = 10

@@ -14,7 +14,7 @@ from _network import ECHO, INPUT_BYTES, Network, drained_s, network
 import quorate
 from quorate import Job
 from quorate.client.draft import Draft
-from quorate.node.site.configs import Switches
+from quorate.node.deployment.configs import Switches
 
 JOBS = 300
 GOAL_MS = 5.0

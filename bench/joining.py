@@ -19,11 +19,11 @@ from typing import Any
 
 from _machine import facts
 
-from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.pool.pool import WorkerPool
 from quorate.node.config import load_config
+from quorate.node.deployment import control
 from quorate.node.roles.provider.selftest import self_test
-from quorate.node.site import control
 
 JOINS = 5
 JOIN_GOAL_S, SELF_TEST_GOAL_S = 5.0, 2.0

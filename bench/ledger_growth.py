@@ -27,10 +27,10 @@ from quorate.adapters.storage.sqlite import SqliteStore
 from quorate.ledger.snapshot import packed, signed_head
 from quorate.model.units import DAY_MS, MIB
 from quorate.node.config import NodeConfig, load_genesis
-from quorate.node.roles.ledger.pace import USUAL_PACE
-from quorate.node.roles.ledger.records import LedgerRecords
-from quorate.node.site.founding import create
-from quorate.node.site.processes import Process, last_line, spawn
+from quorate.node.deployment.new_network import create
+from quorate.node.deployment.processes import Process, last_line, spawn
+from quorate.node.roles.ledger.block_store import LedgerRecords
+from quorate.node.roles.ledger.history_settings import USUAL_PACE
 
 ROOT = Path(__file__).resolve().parent.parent
 LARGE_BLOCK_JOBS = 1_000

@@ -17,12 +17,20 @@ from _machine import facts
 
 from quorate.adapters.disk_folder import DiskFolder
 from quorate.adapters.storage.sqlite import SqliteStore
-from quorate.agent.journal import AgentJournal
-from quorate.agent.logbook import BATCH_ENTRIES as BATCH
-from quorate.audit.index import LogIndex
-from quorate.audit.log import AuditLog
-from quorate.audit.notes import NoteSigner
-from quorate.clauses.entries import Entry, EntryLabels, StepInput, StepSubmitted, StepVoted, entry_bytes, file_name
+from quorate.products.clauses.agent.journal import AgentJournal
+from quorate.products.clauses.agent.log_writer import BATCH_ENTRIES as BATCH
+from quorate.products.clauses.audit.index import LogIndex
+from quorate.products.clauses.audit.log import AuditLog
+from quorate.products.clauses.audit.signed_checkpoints import NoteSigner
+from quorate.products.clauses.rules.log_entries import (
+    Entry,
+    EntryLabels,
+    StepInput,
+    StepSubmitted,
+    StepVoted,
+    entry_bytes,
+    file_name,
+)
 
 ENTRIES = 100_000
 RATE_GOAL_MIN, INDEX_GOAL_S_MAX = 20_000, 30

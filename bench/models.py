@@ -23,8 +23,8 @@ from quorate.execute.models.numpy_arrays import packed_arrays
 from quorate.execute.models.onnxruntime_session import VERSION, ModelSession
 from quorate.execute.models.probe import lack_of_models
 from quorate.execute.models.task import ModelTask
-from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.pool.pool import WorkerPool
 
 ROWS, WIDTH, LAYERS, RUNS = 128, 512, 48, 60
 SETTINGS = PoolSettings(slots=1, warm=0, niceness=0)

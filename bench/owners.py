@@ -20,8 +20,8 @@ from _network import network
 import quorate.shares as qs
 from quorate.client.pseudonyms import new_pseudonym
 from quorate.errors import OwnersMissing
-from quorate.model.plan import PlanInput
-from quorate.mpc import dealing, field, together
+from quorate.model.mpc_plan import PlanInput
+from quorate.mpc import dealer, field, local_parties
 from quorate.mpc.plans.owned import sum_plan
 
 OWNERS, LARGE, REAL = 50, 10**6, 160_000
@@ -51,8 +51,8 @@ def of_the_sum() -> dict[str, float]:
 def of_a_party(models: np.ndarray) -> dict[str, float]:
     plan, seed = sum_plan(OWNERS, PlanInput((1, REAL), -(10**6), 10**6)), DICE.bytes(32)
     given = [array for model in models for array in (np.rint(model * 10**6).astype(np.int64)[None], np.ones(1, int))]
-    parts, pairs = dealing.deal(plan, given, seed), {pair: DICE.bytes(32) for pair in ((1, 2), (1, 3), (2, 3))}
-    took = best_ms(lambda: together.run_three(plan, parts, pairs), 2) / 3
+    parts, pairs = dealer.deal(plan, given, seed), {pair: DICE.bytes(32) for pair in ((1, 2), (1, 3), (2, 3))}
+    took = best_ms(lambda: local_parties.run_three(plan, parts, pairs), 2) / 3
     return {"party_ms": took, "party_by_numpy_float64": took / best_ms(lambda: models.sum(0))}
 
 

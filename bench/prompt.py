@@ -25,7 +25,7 @@ from typing import NamedTuple
 from _machine import facts, use_cores
 from older_commit import CORES, OLDER, ROOT, interpreter, unpacked
 
-from quorate.node.site.processes import warm_processes
+from quorate.node.deployment.processes import warm_processes
 
 SHELLS = 8
 GOALS = {"alone_ratio_goal_max": 0.5, "crowd_ratio_goal_max": 0.3}

@@ -21,7 +21,7 @@ from pathlib import Path
 
 from _machine import facts
 
-from quorate.node.site.processes import warm_processes
+from quorate.node.deployment.processes import warm_processes
 
 ROOT = Path(__file__).resolve().parent.parent
 RUN = ("run", "sales.py", "--file", "sales.csv", "--runtime", "python-small")

@@ -23,7 +23,7 @@ from typing import Any
 from _machine import facts, use_cores
 from _peers import BENCH, ROOT, Missing
 
-from quorate.client.proofs.making import PlannedProof, ProofOptions, plan
+from quorate.client.proofs.prove import PlannedProof, ProofOptions, plan
 from quorate.language import reference
 from quorate.language.host import Context
 from quorate.language.state import ContractState

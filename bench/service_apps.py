@@ -16,17 +16,17 @@ from pathlib import Path
 
 from _machine import facts
 
-from quorate.client.services.packing import PackOptions, packed
-from quorate.execute.apps.cgi import variables_of
-from quorate.execute.apps.pieces import DATA, DATA_BYTES, LIST, HeldPieces, put_listing, span_bytes
-from quorate.execute.apps.preparing import AppShelf
-from quorate.execute.apps.runner import AppCall, AppState
-from quorate.execute.apps.workers import JailedApps
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.runtimes.shelf import RuntimeShelf
-from quorate.model.release import FolderItem, Release
+from quorate.execute.runtimes.store import RuntimeShelf
+from quorate.hosting.merkle_dag import DATA, DATA_BYTES, LIST, HeldPieces, put_listing, span_bytes
+from quorate.model.service_release import FolderItem, Release
 from quorate.model.units import MIB, Digest
 from quorate.model.web import WebHeader, WebRequest
+from quorate.products.services.client.release_builder import PackOptions, packed
+from quorate.products.services.runtime.cgi import variables_of
+from quorate.products.services.runtime.images import AppShelf
+from quorate.products.services.runtime.runner import AppCall, AppState
+from quorate.products.services.runtime.workers import JailedApps
 
 BOOK = Path(__file__).parents[1] / "examples/services/book/app.py"
 ROUNDS, CALLS = 7, 20

@@ -20,12 +20,12 @@ import uvloop
 from _machine import facts
 from _network import Network, network
 
+from quorate.client.api_client import Courier
 from quorate.client.client import Client, aconnect
-from quorate.client.courier import Courier
-from quorate.client.services.packing import packed
-from quorate.client.services.wishes import HostingWish
-from quorate.doors.verbs.gateway import open_gateway
-from quorate.node.site import control
+from quorate.node.deployment import control
+from quorate.products.services.api.gateway_endpoints import open_gateway
+from quorate.products.services.client.hosting_options import HostingWish
+from quorate.products.services.client.release_builder import packed
 
 CLIENTS, MEMBERS = 32, 4
 WARM_S, ROUND_S, ROUNDS, AFTER_KILL_S = 1.0, 3.0, 3, 5.0

@@ -34,11 +34,11 @@ from _machine import facts, use_cores
 from _network import ROOT, network
 
 import quorate
-from quorate.client.shares.jobs import draft_of
 from quorate.execute.parties.workers import ENVIRONMENT
 from quorate.model.codec import encode
-from quorate.model.plan import Plan, PlanInput, PlanStep
-from quorate.mpc.dealing import deal, join
+from quorate.model.mpc_plan import Plan, PlanInput, PlanStep
+from quorate.mpc.dealer import deal, join
+from quorate.products.shares.client.drafts import draft_of
 
 PRODUCTS = 10**6
 RUNS = 3

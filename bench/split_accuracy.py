@@ -15,9 +15,9 @@ from typing import Any
 import numpy as np
 from _machine import facts
 
-from quorate.client import noise
+from quorate.client import gaussian_noise
 from quorate.execute.models.onnxruntime_session import ModelSession
-from quorate.execute.models.split.crossings import Crossings
+from quorate.execute.models.split.cut_points import Crossings
 from quorate.execute.models.split.cutting import Cutter
 from quorate.execute.models.text import TextReader
 
@@ -47,7 +47,7 @@ def curve(name: str, inputs: int = INPUTS) -> dict[float, float]:
     def right(rows: Any) -> float:
         return float(np.mean(rest.run({narrow: np.array(rows, np.float32)})[found.outputs[0]].argmax(1) == kinds))
 
-    noisy = {float(size): right([noise.noised(row, 1000 * size, below) for row in clean]) for size in EPSILONS}
+    noisy = {float(size): right([gaussian_noise.noised(row, 1000 * size, below) for row in clean]) for size in EPSILONS}
     return noisy | {math.inf: right(clean)}
 
 

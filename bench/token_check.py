@@ -22,22 +22,22 @@ from _network import drained_s, network, processor_s, trust_drafts
 
 import quorate
 from quorate.client.connection import Connection
-from quorate.client.joining import join_tenant
+from quorate.client.tenant_join import join_tenant
 from quorate.model.access_views import Quotas
+from quorate.node.deployment import control
 from quorate.node.home import DOOR
-from quorate.node.site import control
 
 ROUNDS, READS = 21, 512
 GOAL_MAX = 1.15
-PROCESS = ["-m", "quorate.doors.process"]
+PROCESS = ["-m", "quorate.api.node_process"]
 
 
 def serve_switching() -> None:
     """A node in which SIGUSR1 takes all checks away, and SIGUSR2 brings them back."""
     from unittest.mock import patch
 
-    from quorate.doors import process
-    from quorate.doors.verbs import Verb
+    from quorate.api import node_process
+    from quorate.api.endpoints import Verb
 
     def call(verb: Verb[Any, Any], desks: Any, caller: Any, ask: Any) -> Any:
         return verb._function(desks[verb.role], caller, ask)
@@ -45,7 +45,7 @@ def serve_switching() -> None:
     bare = patch.multiple(Verb, call=call, permit=lambda *given: None)
     signal.signal(signal.SIGUSR1, lambda *given: bare.start())
     signal.signal(signal.SIGUSR2, lambda *given: bare.stop())
-    process.main()
+    node_process.main()
 
 
 def settled_job(home: Path) -> str:

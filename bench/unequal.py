@@ -25,13 +25,13 @@ from quorate import Job
 from quorate.client.draft import ResourceLimits
 from quorate.crypto.digests import blob_digest
 from quorate.execute.engine import Limits, Task
-from quorate.execute.pool.isolate import WorkerPool
+from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
-from quorate.model.profiles import PROFILES
+from quorate.model.device_profiles import PROFILES
 from quorate.node.config import load_config
-from quorate.node.site import control, localnet
-from quorate.node.site.caps import NodeCaps
-from quorate.node.site.configs import Switches, save_config
+from quorate.node.deployment import control, localnet
+from quorate.node.deployment.configs import Switches, save_config
+from quorate.node.deployment.resource_caps import NodeCaps
 
 MACHINES = (("pi-5", 1), ("pi-4", 2), ("pi-4", 1), ("pi-zero-2w", 2), ("pi-zero-2w", 1))
 COUNTS = """(module (func (export "run") (result i32) (local $left i64) (local.set $left (i64.const {}))

@@ -24,17 +24,17 @@ import quorate
 from quorate.adapters.consensus.cometbft.files import EngineFiles
 from quorate.adapters.consensus.cometbft.process import VERSIONS
 from quorate.adapters.consensus.cometbft.rpc import give_entry
-from quorate.adapters.keys import read_secret
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
-from quorate.ledger.entries import entry_of
-from quorate.mail.postbox import Directory, Postbox
-from quorate.mail.stamps import StampBook
+from quorate.files.keys import read_secret
+from quorate.ledger.consensus_entries import entry_of
+from quorate.messaging.batch_signatures import StampBook
+from quorate.messaging.envelopes import Directory, Postbox
 from quorate.model.transaction import TransferCredits
 from quorate.node.admission.invitation import Invitation
 from quorate.node.config import load_genesis
-from quorate.node.site import control, founding, joining
-from quorate.node.site.processes import recorded
+from quorate.node.deployment import control, join, new_network
+from quorate.node.deployment.processes import recorded
 
 USERS, ENTRIES, TOGETHER = 6, 30, 32
 BATCH_JOBS, SINGLE_JOBS = 300, 9
@@ -57,12 +57,12 @@ def validators(providers: int = 3) -> Iterator[Path]:
         sites = Path(folder)
         for name in ("a", *roles):
             ending.callback(control.down, sites / name)
-        rules = founding.Founding(users=USERS, validators=True)
-        founding.found(sites / "a", f"127.0.0.9:{20_000 + os.getpid() % 9_000}", founding=rules)
+        rules = new_network.Founding(users=USERS, validators=True)
+        new_network.found(sites / "a", f"127.0.0.9:{20_000 + os.getpid() % 9_000}", founding=rules)
         control.start(sites / "a")
         with quorate.connect(sites / "a") as client:
             for name, role in roles.items():
-                joining.join(sites / name, Invitation.parse(client.invite(role=role).line), joining.Wishes(role))
+                join.join(sites / name, Invitation.parse(client.invite(role=role).line), join.Wishes(role))
                 control.start(sites / name)
             seconds_until(lambda: client.ledger_state().faults_tolerated and client.node_state().offers == providers)
         yield sites

@@ -23,8 +23,8 @@ from _machine import facts
 
 from quorate.crypto.digests import blob_digest
 from quorate.execute.engine import Limits, Task
-from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.execute.wasm.settings import wasmtime_version
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine

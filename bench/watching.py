@@ -29,12 +29,12 @@ import quorate
 from quorate.adapters.storage.sqlite import SqliteStore
 from quorate.client.draft import Draft
 from quorate.jobs.requester.state import JobState
-from quorate.node.access.gate import WITHOUT_TENANT
+from quorate.node.access.authentication import WITHOUT_TENANT
+from quorate.node.deployment import control, localnet
 from quorate.node.home import DOOR
-from quorate.node.roles.requester.history import final_listing
-from quorate.node.roles.requester.watching import QUIET_S
+from quorate.node.roles.requester.job_history import final_listing
+from quorate.node.roles.requester.monitoring import QUIET_S
 from quorate.node.rows import pack, unpack
-from quorate.node.site import control, localnet
 from quorate.ports import Row
 
 PROVIDERS, WATCHERS, READS, BATCH = 3, 1_000, 1_000, 100

@@ -23,15 +23,15 @@ from quorate.execute.contract_wasm.declaration import declare
 from quorate.execute.contracts.outcomes import arguments_value
 from quorate.execute.engine import COMMAND, CONTRACT
 from quorate.execute.kinds.contract import empty_world
-from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.wasm.behaviour import EngineVector, EngineVectors, ends_on
 from quorate.execute.wasm.wasi.abi import CALL_SIGNATURES, MODULE
 from quorate.execute.wasm.wasmtime_engine import validate_alone
 from quorate.language.state import ContractState
 from quorate.model.codec import encode
 from quorate.model.contract import FunctionSignature
-from quorate.model.declaration import Declaration
+from quorate.model.contract_declaration import Declaration
 from quorate.model.units import Digest
 
 # Numbers. The opcodes are found by asking the validator, so none is forgotten. Each runs on all pairs of ten operands.

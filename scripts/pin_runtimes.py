@@ -11,7 +11,7 @@ import asyncio
 from quorate.crypto.digests import blob_digest
 from quorate.execute.runtimes.install import Installer
 from quorate.execute.runtimes.published import TABLE, published
-from quorate.execute.runtimes.shelf import RuntimeShelf
+from quorate.execute.runtimes.store import RuntimeShelf
 
 
 def main() -> None:

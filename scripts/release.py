@@ -21,7 +21,7 @@ from pathlib import Path
 
 from quorate.client.proofs.endorsements import issuer_at
 from quorate.errors import QuorateError
-from quorate.node.own_build import LIST_NAME
+from quorate.node.build_manifest import LIST_NAME
 from quorate.texts.file_list import FILE_LIST_TYPE, list_text
 from quorate.texts.signed import sign
 

@@ -37,7 +37,7 @@ PROCESSES = (  # begun in this order, so that no long file is left for the end
     "tests/e2e/test_rounds.py",
     "tests/e2e",
     "tests/docs/test_documents.py",
-    "tests/unit/client/test_here.py",
+    "tests/unit/client/test_local_run.py",
     "tests/unit/client/test_split.py",
     "tests/contract/test_transport.py",
     "tests/contract/test_transport_zenoh.py",
@@ -49,7 +49,7 @@ PROCESSES = (  # begun in this order, so that no long file is left for the end
     "tests/unit/execute/test_functions.py",
     "tests/unit/execute/test_arrays.py",
     "tests/unit/execute/test_caps.py",
-    "tests/unit/execute/test_feeding.py",
+    "tests/unit/execute/test_data_feed.py",
     "tests/unit/execute/test_determinism.py",
     "tests/unit/execute/contracts/test_runner.py",
     "tests/unit/node/test_prover.py",
@@ -68,7 +68,7 @@ PATIENT = (  # no real clock, so no wait can fail them; together about as much w
     "tests/world/test_finding.py",
     "tests/world/test_planted_bugs.py",
     "tests/world/test_adversaries.py",
-    "tests/world/test_witnesses.py",
+    "tests/products/clauses/world/test_witnesses.py",
 )
 CORES = min(4, len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1)
 NICE = ("nice", "-n", "5")

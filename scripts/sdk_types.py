@@ -1,7 +1,7 @@
 """Writes the generated files of the TypeScript and Go SDKs. `make vectors` runs it.
 
 Types come from docs/spec/values.json. The fixed words and numbers that a reader of receipts must reproduce come from
-the Python code. `carried` is the frozen table of `model/sentences.py`; `sentences` are only shown.
+the Python code. `carried` is the frozen table of `model/frozen_sentences.py`; `sentences` are only shown.
 """
 
 from __future__ import annotations
@@ -12,16 +12,16 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from quorate.api.error_codes import TABLE
 from quorate.attestation import simulated, snp
-from quorate.doors.problems import TABLE
 from quorate.errors import QuorateError
 from quorate.execute.kinds import KINDS
 from quorate.execute.runtimes.published import published
 from quorate.execute.wasm.wasi.abi import CALL_NEEDS
 from quorate.model import contract
+from quorate.model.frozen_sentences import SENTENCES
 from quorate.model.program import TIER_LIMITS
 from quorate.model.protocols import NEWEST, OLDEST
-from quorate.model.sentences import SENTENCES
 from quorate.model.trap import VOTABLE
 from quorate.model.wording import CARRIED
 from quorate.mpc.plans import cost, schedule

@@ -21,7 +21,7 @@ from hypothesis import HealthCheck, settings
 from nacl.bindings import crypto_sign_open
 
 from quorate.crypto import signing
-from quorate.execute.runtimes.shelf import RuntimeShelf
+from quorate.execute.runtimes.store import RuntimeShelf
 
 IN_CI = os.environ.get("CI", "").lower() == "true"
 MARKERS = (

@@ -54,12 +54,12 @@ if TYPE_CHECKING:
     from quorate.client.client import Client, aconnect
     from quorate.client.draft import Draft, ResourceLimits
     from quorate.client.drafting.builder import NewJob as Job
-    from quorate.client.first_demands import FirstDemands as Policy
+    from quorate.client.enclave_reports import verify_evidence
     from quorate.client.functions.decorator import job
     from quorate.client.functions.returns import FunctionFailed
-    from quorate.client.hardware import verify_evidence
+    from quorate.client.legacy_policy import FirstDemands as Policy
     from quorate.client.results import Result
-    from quorate.client.split.splitting import Split
+    from quorate.client.split.split_model import Split
     from quorate.errors import JobError, PeerError, QuorateError, UserError, WorldError
     from quorate.guest import progress, save, saved, stopping
     from quorate.model.demands import Demands
@@ -104,14 +104,14 @@ _PLACES = {
     "JobView": "quorate.model.views",
     "Quote": "quorate.model.views",
     "PeerError": "quorate.errors",
-    "Policy": "quorate.client.first_demands",
+    "Policy": "quorate.client.legacy_policy",
     "Demands": "quorate.model.demands",
     "Quorate": "quorate.client.blocking",
     "QuorateError": "quorate.errors",
     "Receipt": "quorate.model.outcome",
     "ResourceLimits": "quorate.client.draft",
     "Result": "quorate.client.results",
-    "Split": "quorate.client.split.splitting",
+    "Split": "quorate.client.split.split_model",
     "UserError": "quorate.errors",
     "WorldError": "quorate.errors",
     "aconnect": "quorate.client.client",
@@ -121,7 +121,7 @@ _PLACES = {
     "save": "quorate.guest",
     "saved": "quorate.guest",
     "stopping": "quorate.guest",
-    "verify_evidence": "quorate.client.hardware",
+    "verify_evidence": "quorate.client.enclave_reports",
 }
 _CLASSES = {"Job": "NewJob", "Policy": "FirstDemands"}
 """Inside the package, `Job` is the signed value and `Policy` a set of rules. So these classes have other names."""

@@ -123,7 +123,7 @@
     │   └── UnsupportedMachine    the operating system lacks a layer that policy demands
     └── MissingExtra          an optional package is absent; names the extra (also an ImportError)
 
-Exit codes and HTTP statuses of every class are in `quorate.doors.problems`, one table.
+Exit codes and HTTP statuses of every class are in `quorate.api.error_codes`, one table.
 Traps of guests and refusals of the ledger are values, not exceptions.
 
 Longer than 500 lines because each error has a class of its own, and callers find all of them in one place.

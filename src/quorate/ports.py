@@ -62,7 +62,7 @@ class Transport(Protocol):
     The frames of one sender keep their order. They are lost if the peer is out of reach, if nobody hears frames there,
     or if this transport is closed.
 
-    `answer` sets what this node replies to each topic (`model/finding.py`), in place of the last call, before or after
+    `answer` sets what this node replies to each topic (`model/discovery.py`), in place of the last call, before or after
     the start. `ask` reaches every other member that answers a topic of `pattern`, and returns when all have replied or
     after `wait_ms`. A reply may be lost or repeated. Behind hubs a member can reply in another's name.
 

@@ -9,10 +9,10 @@ A proof does not say that a hidden input is true. Somebody has to vouch for its 
 docs/proofs.md is the guide. The code is in `client/proofs/`.
 """
 
-from quorate.client.proofs.checking import Expected, ProofCheck, verify
 from quorate.client.proofs.endorsements import ProofEndorsement, endorse
-from quorate.client.proofs.making import MadeProof, ProofOptions, make
 from quorate.client.proofs.openings import ProofOpening, commit, read_opening
+from quorate.client.proofs.prove import MadeProof, ProofOptions, make
+from quorate.client.proofs.verify import Expected, ProofCheck, verify
 
 __all__ = [
     "Expected",

@@ -19,10 +19,8 @@ try:
 except ImportError:
     raise MissingExtra("numpy", "shares") from None
 
-from quorate.client.owners.calls import gather, join, propose, propose_average, read_proposal, withdraw
-from quorate.client.owners.proposing import expect
-from quorate.client.shares import library
-from quorate.client.shares.functions import (
+from quorate.products.shares.client import library
+from quorate.products.shares.client.functions import (
     abs,
     all,
     any,
@@ -62,10 +60,19 @@ from quorate.client.shares.functions import (
     var,
     where,
 )
-from quorate.client.shares.functions import missing as __getattr__  # noqa: F401
-from quorate.client.shares.program import SharesProgram, program
-from quorate.client.shares.tables import DataTable, table
-from quorate.client.shares.tracing.secret import Secret
+from quorate.products.shares.client.functions import missing as __getattr__  # noqa: F401
+from quorate.products.shares.client.owners.blocking import (
+    gather,
+    join,
+    propose,
+    propose_average,
+    read_proposal,
+    withdraw,
+)
+from quorate.products.shares.client.owners.propose import expect
+from quorate.products.shares.client.program import SharesProgram, program
+from quorate.products.shares.client.tables import DataTable, table
+from quorate.products.shares.client.tracing.secret import Secret
 
 __all__ = [
     "DataTable",

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from quorate.access.caller import OF_AGENT
-from quorate.doors.verbs import VERBS
-from quorate.doors.verbs.table import Scope
+from quorate.api.endpoints import VERBS
+from quorate.api.endpoints.registry import Scope
 
 DESK_CHECKS_THE_CALLER = {
     "listing", "changes", "counts", "check_chunk", "put_chunk", "get_block", "release_data", "remove_grant",
@@ -22,5 +22,5 @@ def test_each_question_of_a_tenant_has_a_guard_or_a_reason() -> None:
     for_tenants = [verb for verb in for_tenants if verb.scope not in OF_AGENT]  # no tenant owns a case
     unguarded = {verb.name for verb in for_tenants if verb.takes is not type(None) and verb.guard is None}
     assert unguarded - DESK_CHECKS_THE_CALLER - ABOUT_ANY_ACCOUNT - ABOUT_ANY_SERVICE - ABOUT_THE_NODE == set(), (
-        "write a guard in doors/verbs/owning.py"
+        "write a guard in api/endpoints/authorization.py"
     )

@@ -32,7 +32,7 @@ FAULTS = [  # the module, the import planted in it, and the contract that it bre
     ("adapters/storage/memory.py", "import quorate.adapters.storage.sqlite", "Adapters do not know one another"),
     ("adapters/storage/memory.py", "import quorate.adapters.transport.zenoh", "Adapters do not know one another"),
     ("node/planted.py", "import quorate.adapters.clock", "Concrete adapters are named in node.wiring"),
-    ("client/planted.py", "import quorate.adapters.keys", "Concrete adapters are named in node.wiring"),
+    ("client/planted.py", "import quorate.files.keys", "Concrete adapters are named in node.wiring"),
 ]
 ALLOWED = [
     ("adapters/chain/planted.py", "import quorate.ledger", "Adapters know ports, model and crypto"),

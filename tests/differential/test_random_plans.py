@@ -25,7 +25,7 @@ from tests.support.share_programs import by_three, operations_of
 
 import quorate.shares as qs
 from quorate.errors import CouldOverflow
-from quorate.model.plan import OPERATIONS
+from quorate.model.mpc_plan import OPERATIONS
 from quorate.mpc.plans.checker import check
 
 LIMITS_AND_PLACES = ((3, 0), (100, 0), (10**4, 2), (2**20, 0), (2**31, 0), (2**62, 0), (50, 1))

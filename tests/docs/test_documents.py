@@ -36,7 +36,7 @@ from tests.support.sites import homes
 
 from quorate.errors import NoNetwork
 from quorate.execute.wasm.artefacts import cache_folder
-from quorate.node.site import control
+from quorate.node.deployment import control
 
 RUN_BY_CI = frozenset({"make test", "make check", ".ci/run"})
 SHARED_CACHES = ("proofs", "proofs-tested", "models-tested", "enclave-tested")

@@ -14,8 +14,8 @@ import pytest
 from tests.support.network import WINDOWS, Network, running
 
 from quorate import Quorate
-from quorate.node.site.configs import Switches
-from quorate.node.site.founding import EPOCH_MS
+from quorate.node.deployment.configs import Switches
+from quorate.node.deployment.new_network import EPOCH_MS
 
 HERE = Path(__file__).parent
 LOG_LINES = 30

@@ -20,7 +20,7 @@ from tests.support.network import until
 from tests.support.repository import ROOT
 from tests.support.runtimes import runtimes_visible
 
-from quorate.node.site.processes import recorded
+from quorate.node.deployment.processes import recorded
 
 DEMO = [sys.executable, "-m", "quorate", "demo"]
 NORTH = "north       5   5148.65"

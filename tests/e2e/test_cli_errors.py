@@ -21,7 +21,7 @@ from tests.support.network import Network, running, until
 
 from quorate import Quorate
 from quorate.node.config import load_config
-from quorate.node.site import control, localnet
+from quorate.node.deployment import control, localnet
 
 MODULES = {
     "plain.txt": b"these are words",
@@ -155,7 +155,7 @@ def test_a_port_that_another_program_took_is_told(tmp_path: Path) -> None:
         other.listen()
         config = next(path for path in home.glob("*/config.json") if str(taken) in path.read_text())
         done = subprocess.run(
-            [sys.executable, "-m", "quorate.doors.process", str(config)], capture_output=True, text=True, timeout=60
+            [sys.executable, "-m", "quorate.api.node_process", str(config)], capture_output=True, text=True, timeout=60
         )
     shutil.rmtree(home)
     assert done.returncode != 0

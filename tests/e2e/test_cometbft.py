@@ -27,9 +27,9 @@ from quorate.adapters.consensus.cometbft.files import EngineFiles, ed25519_key_f
 from quorate.errors import LedgerHalted, WorldError
 from quorate.model.money import AccountView
 from quorate.node.config import load_config
-from quorate.node.site import control
-from quorate.node.site.founding import VOTING_STAKE_MICRO
-from quorate.node.site.processes import recorded, start_time
+from quorate.node.deployment import control
+from quorate.node.deployment.new_network import VOTING_STAKE_MICRO
+from quorate.node.deployment.processes import recorded, start_time
 from quorate.receipt.verify import to_json
 
 WAIT_S = 300

@@ -30,7 +30,7 @@ from quorate.execute.engine import Execution, Limits
 from quorate.execute.jail import machine_name
 from quorate.execute.sandbox.command import LAYERS, PROCESSES_MAX
 from quorate.execute.sandbox.probe import probe_walls
-from quorate.execute.sandbox.wardens import Wardens
+from quorate.execute.sandbox.supervisors import Wardens
 from quorate.model.units import MIB
 from quorate.model.workspace import NO_WORKSPACE, RunFile
 

@@ -18,8 +18,8 @@ from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.client.sealing import Parties, quoted_core
 from quorate.errors import NetworkRunning
 from quorate.execute.jail import machine_name
-from quorate.node.site import localnet
-from quorate.node.site.configs import Switches
+from quorate.node.deployment import localnet
+from quorate.node.deployment.configs import Switches
 from quorate.policy.facts import job_facts
 from quorate.receipt.verify import check
 

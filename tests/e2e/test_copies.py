@@ -24,8 +24,8 @@ from quorate.adapters.copies.copied import REMOVAL_KIND, CopiedBlobs
 from quorate.adapters.storage.memory import MemoryStore
 from quorate.client.drafting.defaults import TRUST
 from quorate.errors import InvalidField, MissingExtra
-from quorate.node.site import control
-from quorate.node.site.extras import Extras, extras_of
+from quorate.node.deployment import control
+from quorate.node.deployment.external_services import Extras, extras_of
 
 LARGE = os.urandom(100_000)
 

@@ -23,7 +23,7 @@ from tests.support import guests
 from tests.support.apps import COUNTER
 from tests.support.commands import is_refused, quorate
 from tests.support.dashboards import PATIENCE_S, Dashboard, dashboard, words
-from tests.support.desks import ECHO
+from tests.support.handlers import ECHO
 from tests.support.long_mode import FRESH, LARGE, full_run_only
 from tests.support.network import QUICK_REFUNDS, Network, submitted_without_wraps, until
 from tests.support.repository import ROOT
@@ -32,10 +32,10 @@ from tests.support.sites import answer, homes, invitation, unused_address
 
 from quorate import Job, Quorate, ResourceLimits, aconnect, connect
 from quorate.attestation.simulated_chip import SimulatedChip
-from quorate.dashboard import job_words
+from quorate.dashboard import job_labels
 from quorate.dashboard.app import BUTTONS, PAGES
 from quorate.dashboard.jinja_pages import MENU
-from quorate.dashboard.opening import checked
+from quorate.dashboard.results import checked
 from quorate.errors import BadCommitment, NoNetwork
 from quorate.language.assembler import assemble
 
@@ -166,8 +166,8 @@ def test_a_public_result_is_disputed_with_one_button(board: Dashboard, client: Q
     too_few = board.read(f"/jobs/{jury.job}")
     assert ("Dispute" in too_few, "a jury of 7 needs" in too_few) == (False, True)
     refuted = replace(client.status(job), refuted_by=jury.job)
-    assert (job_words.tone(refuted), job_words.state(refuted)) == ("bad", "refuted")
-    steps = job_words.steps(replace(client.timeline(job), job=replace(refuted, proof="own")))
+    assert (job_labels.tone(refuted), job_labels.state(refuted)) == ("bad", "refuted")
+    steps = job_labels.steps(replace(client.timeline(job), job=replace(refuted, proof="own")))
     assert [step.name for step in steps if step.state != "skipped"] == ["submit", "execute", "return"]
 
 

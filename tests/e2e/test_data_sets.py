@@ -22,11 +22,11 @@ from tests.support.runtimes import SHELF, needs_runtime, runtimes_visible
 from quorate import Quorate
 from quorate.client.draft import Draft
 from quorate.client.drafting.run import RunRequest, builder_of
-from quorate.client.here import run_here
+from quorate.client.local_run import run_here
 from quorate.client.results import Result
 from quorate.crypto.digests import value_digest
 from quorate.model.dataset import CHUNK_BYTES
-from quorate.node.site.configs import Switches
+from quorate.node.deployment.configs import Switches
 from quorate.receipt.verify import check
 
 TELLS_ALL = """

@@ -18,11 +18,11 @@ from tests.support.network import Network, until
 from tests.support.stored_blobs import asked_for, blob_path, spoil, times_asked
 
 from quorate import Draft, Job, Quorate
+from quorate.api import error_codes
 from quorate.client.drafting.builder import Builder
 from quorate.crypto.digests import blob_digest
-from quorate.doors import problems
 from quorate.errors import InvalidField, MissingDependency
-from quorate.node.fetching import RANGE_BYTES
+from quorate.node.blob_fetcher import RANGE_BYTES
 from quorate.receipt.verify import check
 
 pytestmark = full_run_only
@@ -180,7 +180,7 @@ def test_dependencies_are_given_on_the_command_line(network: Network, tmp_path: 
     done = quorate(network.home, "compute", "run", *words, *given, data=b"command line")
     assert (done.returncode, done.stdout) == (0, sum_of_squares(b"command line")), done.stderr
     refused = quorate(network.home, "compute", "run", *words, *given[:-2], data=b"x")
-    assert refused.returncode == problems.TABLE[MissingDependency].exit_code
+    assert refused.returncode == error_codes.TABLE[MissingDependency].exit_code
     last = refused.stderr.decode().splitlines()[-1]
     assert last.startswith("quorate: error: dependencies: blake3:")
     assert "fix: " in last

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.e2e.test_share_sessions import memory_of
+from tests.products.shares.e2e.test_share_sessions import memory_of
 from tests.support.commands import is_refused, quorate
 from tests.support.dashboards import dashboard, words
 from tests.support.long_mode import full_run_only
@@ -22,9 +22,9 @@ from quorate import Job, Quorate, job
 from quorate.errors import WrongKey
 from quorate.execute.models.probe import SQUARE
 from quorate.model.outcome import Receipt
-from quorate.node.site.configs import Switches
+from quorate.node.deployment.configs import Switches
 from quorate.privacy.tiers import tier_called
-from quorate.receipt.exam import Exam
+from quorate.receipt.parsed_receipt import Exam
 from quorate.receipt.verify import check
 
 pytestmark = full_run_only

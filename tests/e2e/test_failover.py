@@ -121,7 +121,7 @@ def completed(network: Network, client: Quorate, job: str) -> None:
 def what_members_of_a_dead_requester_were_paid_for_is_delivered() -> None:
     """A result of a round that was not closed, a private one of a closed round, and a call, whose effect the ledger has
     taken: the next call finds the state it led to."""
-    entry = (patched_process.ENTRY, "quorate.jobs.member.forcing:FORCE_AFTER_MS=2000")
+    entry = (patched_process.ENTRY, "quorate.jobs.member.forced_rounds:FORCE_AFTER_MS=2000")
     with running(3) as network:
         for name in network.providers:
             network.kill(name)

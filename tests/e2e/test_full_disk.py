@@ -10,7 +10,7 @@ from tests.support import guests
 from tests.support.commands import is_refused, quorate
 from tests.support.network import running, until
 
-from quorate.node.site import control
+from quorate.node.deployment import control
 
 MARGIN_BYTES = 4 << 30
 """More than other tests write or remove meanwhile: one with a large data set frees over 1 GiB at once."""

@@ -23,15 +23,15 @@ from tests.support.sites import answer, homes
 from tests.world.test_proofs_demanded import proved_receipt
 from wasmtime import wat2wasm
 
-from quorate.client.joining import join_tenant
 from quorate.client.keyring import Keyring
 from quorate.client.pseudonyms import new_pseudonym
+from quorate.client.tenant_join import join_tenant
 from quorate.execute.contract_wasm.from_bytecode.module import contract_module
 from quorate.language.assembler import assemble
 from quorate.language.verify import load
 from quorate.model.access_views import Quotas
 from quorate.node.config import TcpDoor, door_url
-from quorate.node.site.configs import Switches
+from quorate.node.deployment.configs import Switches
 from quorate.receipt.verify import check_json
 
 SDK = ROOT / "sdk" / "go"

@@ -10,7 +10,7 @@ from tests.support import guests
 from tests.support.network import DRAWS_MAX, Network, until
 
 from quorate import Quorate
-from quorate.jobs.requester.clocks import SILENCE_MS
+from quorate.jobs.requester.timeouts import SILENCE_MS
 from quorate.model.views import JobView
 
 HELD = "provider-2"

@@ -14,7 +14,7 @@ from quorate import connect
 from quorate.errors import ContradictoryOptions
 from quorate.node.admission.invitation import Invitation
 from quorate.node.config import load_config
-from quorate.node.site.joining import Wishes, join
+from quorate.node.deployment.join import Wishes, join
 
 
 @full_run_only

@@ -15,8 +15,8 @@ from tests.support.long_mode import sample
 from tests.support.network import Network
 
 from quorate import Quorate
-from quorate.client.courier import Courier
-from quorate.doors import verbs
+from quorate.api import endpoints
+from quorate.client.api_client import Courier
 from quorate.errors import IdempotencyConflict
 from quorate.model.submission import Accepted, Submission
 
@@ -134,7 +134,7 @@ def test_the_same_bytes_sent_twice_are_one_job(network: Network, client: Quorate
 
         courier = Courier(network.home / "node" / "door.sock")
         try:
-            return await courier.ask(verbs.submit, decode(sent[0], Submission))
+            return await courier.ask(endpoints.submit, decode(sent[0], Submission))
         finally:
             await courier.close()
 

@@ -19,7 +19,7 @@ from tests.support.repository import ROOT
 from tests.support.runtimes import SHELF, needs_runtime
 
 from quorate.errors import NoNetwork
-from quorate.node.site import control
+from quorate.node.deployment import control
 
 OF_THE_CHECKOUT = ["make demo", "make test", ". .venv/bin/activate"]
 """What the README says to those who have one."""

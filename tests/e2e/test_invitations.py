@@ -13,15 +13,15 @@ from tests.support.certificates import lifetime
 from tests.support.commands import is_refused, quorate
 from tests.support.network import Network, running, until
 
-from quorate.crypto.credentials import CERTIFICATE_MS, Authority, TlsKey, expiry_of
 from quorate.crypto.signing import Identity
+from quorate.crypto.tls_certificates import CERTIFICATE_MS, Authority, TlsKey, expiry_of
 from quorate.errors import InvitationRefused, NotAMember
 from quorate.model.identity import DEFAULT_SUITE
 from quorate.model.units import DAY_MS
-from quorate.node.admission.forms import Newcomer
 from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.newcomer import join
-from quorate.node.site import control, localnet
+from quorate.node.admission.requests import Newcomer
+from quorate.node.deployment import control, localnet
 
 
 @pytest.fixture(scope="module")

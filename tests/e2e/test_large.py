@@ -17,7 +17,7 @@ from quorate import Draft, Job, Quorate, ResourceLimits
 from quorate.client.drafting.builder import Builder
 from quorate.crypto.digests import blob_digest
 from quorate.model.units import MIB
-from quorate.node.fetching import RANGE_BYTES
+from quorate.node.blob_fetcher import RANGE_BYTES
 
 WIRE_LOG = True
 SIZE = 5 * MIB + 12_345

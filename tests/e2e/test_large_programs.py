@@ -13,7 +13,7 @@ from tests.support.network import Network, is_gone, until
 
 from quorate import Job, Quorate, ResourceLimits
 from quorate.crypto.digests import blob_digest
-from quorate.jobs.requester.clocks import SILENCE_MS
+from quorate.jobs.requester.timeouts import SILENCE_MS
 from quorate.model.units import MIB
 
 NODES = 3

@@ -21,8 +21,8 @@ from quorate import Job, connect
 from quorate.client.draft import Draft
 from quorate.errors import BadBackup, InvalidField, JobsUnderWay, NetworkRunning, PolicyRefused
 from quorate.node.config import load_genesis
-from quorate.node.site import control
-from quorate.node.site.backup import restore_backup
+from quorate.node.deployment import control
+from quorate.node.deployment.backup import restore_backup
 
 pytestmark = full_run_only
 

@@ -24,9 +24,9 @@ from tests.support.long_mode import LONG, full_run_only
 from tests.support.network import Network, children, until
 
 from quorate import Quorate
+from quorate.api.error_codes import TABLE
+from quorate.cli.broken_pipe import UNREAD
 from quorate.cli.live_log import NOT_AGREED
-from quorate.cli.pipes import UNREAD
-from quorate.doors.problems import TABLE
 from quorate.errors import JobCancelled, MissingKey
 
 WIRE_LOG = True

@@ -14,7 +14,7 @@ from tests.support.network import Network, until
 
 from quorate import Job, Quorate, ResourceLimits
 from quorate.client.drafting.builder import Builder
-from quorate.jobs.requester.clocks import SILENCE_MS
+from quorate.jobs.requester.timeouts import SILENCE_MS
 
 LONG_S = 12
 TRIAL_TURNS, TRIALS = 500_000_000, 3

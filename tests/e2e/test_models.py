@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from tests.e2e.test_share_sessions import memory_of
+from tests.products.shares.e2e.test_share_sessions import memory_of
 from tests.support import onnx_models as made
 from tests.support import rogue_provider
 from tests.support.commands import is_refused, quorate
@@ -24,14 +24,14 @@ from tests.support.onnx_models import CLASSIFIER, ROW, WEIGHTS, np
 
 from quorate import Job, Quorate
 from quorate.client import client as client_module
+from quorate.client.api_client import Courier
 from quorate.client.client import Client
-from quorate.client.courier import Courier
 from quorate.errors import BadCommitment, ContradictoryOptions, JobFailed, UnknownBlob, WrongResult
 from quorate.model.output import Output
 from quorate.model.trap import RunStatus
 from quorate.model.units import Digest
 from quorate.model.views import JobView
-from quorate.node.site.configs import Switches
+from quorate.node.deployment.configs import Switches
 from quorate.receipt.verify import check
 
 PROVIDER = "provider-1"

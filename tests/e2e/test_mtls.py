@@ -20,14 +20,14 @@ from tests.support.network import Network, until
 from tests.support.ports import free_ports
 
 from quorate import Job, Quorate
-from quorate.adapters.keys import write_secret
 from quorate.adapters.transport.mesh_settings import Credentials
-from quorate.crypto.credentials import Authority, Lifetime, TlsKey
 from quorate.crypto.signing import Identity
+from quorate.crypto.tls_certificates import Authority, Lifetime, TlsKey
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import CohortTooLarge
+from quorate.files.keys import write_secret
 from quorate.model.identity import DEFAULT_SUITE
-from quorate.node.site.processes import ENTRY, last_error, recorded
+from quorate.node.deployment.processes import ENTRY, last_error, recorded
 
 PATIENCE_S = 1.0
 NODES = 3

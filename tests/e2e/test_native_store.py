@@ -18,9 +18,9 @@ from quorate.execute.native.command import script_command
 from quorate.execute.native.install import remove_native, tree_digest
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.cache import LIMIT_VARIABLE, counted_bytes
-from quorate.execute.sandbox.wardens import Wardens
-from quorate.model.native import WheelLock
+from quorate.execute.sandbox.supervisors import Wardens
 from quorate.model.units import MIB
+from quorate.model.wheel_lock import WheelLock
 
 ROOT_TREE = "09a8ba2a1fd0b4ed37299a856d19a904dfd396a273547a7b03c6658b7331fc56"
 """If it changes while `root_digest()` stays, raise RECIPE in execute/native/root.py."""

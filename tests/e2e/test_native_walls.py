@@ -8,8 +8,8 @@ import pytest
 from tests.support.long_mode import full_run_only, sample
 from tests.support.native import run_native
 
-from quorate.client.here import LIMITS_MAX
-from quorate.client.wording.ends import program_error
+from quorate.client.formatting.run_endings import program_error
+from quorate.client.local_run import LIMITS_MAX
 from quorate.model.units import MIB
 
 pytestmark = full_run_only

@@ -20,9 +20,9 @@ from tests.support.repository import ROOT
 from tests.support.runtimes import needs_runtime, runtimes_visible
 
 from quorate import Job, Quorate
-from quorate.client.credentials.cabinet import Cabinet
+from quorate.api.error_codes import TABLE
+from quorate.client.credentials.store import Cabinet
 from quorate.client.drafting.run import RunRequest, builder_of
-from quorate.doors.problems import TABLE
 from quorate.errors import WrongResult
 from quorate.model.grant import did_of
 

@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
+from tests.support.api_certificates import door_certificate
 from tests.support.commands import is_refused, quorate
-from tests.support.door_certificates import door_certificate
 from tests.support.long_mode import full_run_only
 from tests.support.loopback_index import LoopbackIndex, built, loopback_index
 from tests.support.native import STORE, native_visible
@@ -25,27 +25,27 @@ from tests.support.policy_texts import ANYTHING, policy_text, rule
 from tests.support.wheels import needing
 
 from quorate import Draft, connect
-from quorate.agent.rerun import rerun_export
-from quorate.audit.links.job import check_program
-from quorate.audit.links.story import CaseRecords, Story
-from quorate.audit.verify import ExportPins, check_export
-from quorate.clauses.read import read_clause
-from quorate.clauses.step_files import step_workspace
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import AskedLimits
-from quorate.client.joining import join_tenant
 from quorate.client.packages import from_peers
+from quorate.client.tenant_join import join_tenant
 from quorate.errors import QuorateError
 from quorate.execute.native.program import NO_WHEELS, entry, native_program
 from quorate.execute.native.root import root_packages
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.files import PackageFiles
-from quorate.model.native import Wheel, WheelLock
+from quorate.model.wheel_lock import Wheel, WheelLock
 from quorate.node.config import TcpDoor
-from quorate.node.ranges import PAUSE_S
-from quorate.node.site.agents import stop_agents
-from quorate.node.site.configs import Switches
-from quorate.receipt.exam import Exam, StepFailed
+from quorate.node.deployment.agents import stop_agents
+from quorate.node.deployment.configs import Switches
+from quorate.node.range_requests import PAUSE_S
+from quorate.products.clauses.agent.rerun import rerun_export
+from quorate.products.clauses.audit.export_check import ExportPins, check_export
+from quorate.products.clauses.audit.links.context import CaseRecords, Story
+from quorate.products.clauses.audit.links.job import check_program
+from quorate.products.clauses.rules.parser import read_clause
+from quorate.products.clauses.rules.step_files import step_workspace
+from quorate.receipt.parsed_receipt import Exam, StepFailed
 
 pytestmark = full_run_only
 INDEXES: dict[str, LoopbackIndex] = {}

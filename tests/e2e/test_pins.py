@@ -16,8 +16,8 @@ from tests.support.native import STORE, native_visible, run_native
 from quorate.execute.native.root import tool_wheels
 from quorate.execute.native.selftest import self_test
 from quorate.execute.pins.pinning import FOLDER, GLIBC_MIN
-from quorate.execute.sandbox.wardens import Wardens
-from quorate.model.native import WheelLock
+from quorate.execute.sandbox.supervisors import Wardens
+from quorate.model.wheel_lock import WheelLock
 
 ROOT = Path(__file__).parents[2]
 

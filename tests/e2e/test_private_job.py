@@ -14,11 +14,11 @@ from tests.support.network import Network
 
 import quorate
 from quorate import Job, Quorate
-from quorate.adapters.keys import write_secret
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.sealing import open_from, public_result_tag
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSeal, InvalidField, MissingKey, WrongKey
+from quorate.files.keys import write_secret
 from quorate.model.codec import decode
 from quorate.model.identity import DEFAULT_SUITE
 from quorate.model.output import Output

@@ -11,7 +11,7 @@ from tests.support import guests
 from tests.support.network import Network, children, is_gone, running, until
 
 from quorate.errors import NetworkRunning
-from quorate.node.site import control, localnet
+from quorate.node.deployment import control, localnet
 
 NODES = 2
 

@@ -14,11 +14,11 @@ from quorate.client.draft import ResourceLimits
 from quorate.errors import AboveCap, ContradictoryOptions, InvalidField, NetworkRunning, RunTimeout
 from quorate.model.units import MIB
 from quorate.node.config import NodeConfig
+from quorate.node.deployment import localnet
+from quorate.node.deployment.configs import Switches, configure, first_config, save_config
+from quorate.node.deployment.external_services import Extras
+from quorate.node.deployment.resource_caps import NodeCaps
 from quorate.node.roles.provider.memory import within_caps
-from quorate.node.site import localnet
-from quorate.node.site.caps import NodeCaps
-from quorate.node.site.configs import Switches, configure, first_config, save_config
-from quorate.node.site.extras import Extras
 
 SPIN = '(module (func (export "run") (loop (br 0))))'
 SMALL = Switches(caps=NodeCaps(("pi-zero-2w",)))

@@ -21,7 +21,7 @@ from tests.support.runtimes import needs_runtime, runtimes_visible
 from tests.support.terminal import Cli, cli_for
 
 from quorate import Quorate
-from quorate.cli.watching import LiveTeller
+from quorate.cli.progress import LiveTeller
 
 ONE = ("--proof", "trust")
 SUMS = (str(guests.AGGREGATION), "--input", str(guests.AGGREGATION_INPUT))

@@ -23,9 +23,9 @@ from quorate.client.drafting.defaults import TRUST
 from quorate.errors import ContradictoryOptions, MissingExtra, WorldError
 from quorate.model.offer import ON_RAY, RAY_WEAKENS
 from quorate.node.config import load_config
-from quorate.node.site import control
-from quorate.node.site.configs import first_config, save_config
-from quorate.node.site.extras import Extras
+from quorate.node.deployment import control
+from quorate.node.deployment.configs import first_config, save_config
+from quorate.node.deployment.external_services import Extras
 from quorate.node.wiring import build
 
 HEAD = """

@@ -15,11 +15,11 @@ from tests.support.network import Network, until
 from tests.support.proved_jobs import proved_draft
 
 from quorate import Draft, Job, Quorate
+from quorate.api import error_codes
 from quorate.crypto.digests import value_digest
-from quorate.doors import problems
 from quorate.errors import BadCommitment, PeerError
-from quorate.model.call import CallOutcome
 from quorate.model.codec import decode, encode
+from quorate.model.contract_call import CallOutcome
 from quorate.model.output import Output
 from quorate.model.units import Digest
 from quorate.receipt.proofs import proof_digest
@@ -128,10 +128,10 @@ def test_the_command_and_its_exit_codes(
     by_id = verified(path, "--network-id", network_id.hex(), "--json", home=nowhere)
     assert by_id.returncode == 0
     assert json.loads(by_id.stdout)["outcome"] == "valid"
-    assert verified(path, home=nowhere).returncode == problems.UNAUTHENTICATED
-    assert verified(path, "--network-id", "00" * 32, home=nowhere).returncode == problems.INVALID
+    assert verified(path, home=nowhere).returncode == error_codes.UNAUTHENTICATED
+    assert verified(path, "--network-id", "00" * 32, home=nowhere).returncode == error_codes.INVALID
     path.write_bytes(receipts["private quorum of 3"].replace(b"a", b"b", 1))
-    assert verified(path, home=network.home).returncode == problems.INVALID
+    assert verified(path, home=network.home).returncode == error_codes.INVALID
 
 
 def test_it_verifies_without_any_process(receipts: dict[str, bytes], tmp_path: Path) -> None:
@@ -211,5 +211,5 @@ def test_a_real_provider_proves_a_job_and_its_receipt_needs_the_proof(
     (tmp_path / "job.json").write_bytes(to_json(receipt))
     (tmp_path / "job.proof").write_bytes(proof.file or b"")
     done = verified(tmp_path / "job.json", "--network-id", network_id.hex(), home=tmp_path)
-    assert done.returncode == problems.OK, done
+    assert done.returncode == error_codes.OK, done
     assert f"quorate verify {tmp_path / 'job.proof'} --program YOUR_COPY --job " in done.stderr

@@ -17,7 +17,7 @@ from tests.support.network import Network, until
 from quorate import Draft, Job, JobView, Quorate, ResourceLimits
 from quorate.client.drafting.builder import Builder
 from quorate.errors import AboveCap, CohortTooLarge, JobFailed, JobRejected, VerifyTimeout
-from quorate.jobs.requester.clocks import OPEN_MS
+from quorate.jobs.requester.timeouts import OPEN_MS
 
 NODES = 7
 ENTRY = (str(Path(rogue_provider.__file__)),)

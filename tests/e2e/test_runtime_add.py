@@ -14,7 +14,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import DiskFull, InvalidField, UnreadableFile, UnsupportedMachine, WorldError
 from quorate.execute.runtimes.install import SELF_TEST_OUTPUT, Installer
 from quorate.execute.runtimes.published import PinnedWheel, PublishedRuntime, runtime_named
-from quorate.execute.runtimes.shelf import RuntimeShelf
+from quorate.execute.runtimes.store import RuntimeShelf
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 
 PLENTY = 1 << 40

@@ -13,7 +13,7 @@ from tests.support.runtimes import copy_runtime, needs_runtime
 from quorate.client.drafting.defaults import AskedLimits, least_demanding
 from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.errors import ContradictoryOptions, InvalidField
-from quorate.execute.runtimes.shelf import VARIABLE, RuntimeShelf
+from quorate.execute.runtimes.store import VARIABLE, RuntimeShelf
 from quorate.receipt.verify import check
 
 SCRIPT = """import pandas, sklearn.linear_model

@@ -27,7 +27,7 @@ from quorate.execute.models.onnxruntime_session import ModelSession
 from quorate.model.codec import decode
 from quorate.model.job import Job as SignedJob
 from quorate.model.split import READABLE
-from quorate.node.site.configs import Switches
+from quorate.node.deployment.configs import Switches
 from quorate.receipt.verify import check
 
 WINDOW = 32

@@ -20,8 +20,8 @@ from tests.support.commands import quorate
 from tests.support.long_mode import full_run_only
 from tests.support.network import Network, is_gone, running, until
 
-from quorate.node.site import control
-from quorate.node.site.processes import recorded
+from quorate.node.deployment import control
+from quorate.node.deployment.processes import recorded
 
 NODES = 2
 LEADER = """

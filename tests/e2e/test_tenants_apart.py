@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from tests.support.door_certificates import door_certificate
+from tests.support.api_certificates import door_certificate
 from tests.support.long_mode import full_run_only
 from tests.support.network import Network, running
 from tests.support.runtimes import runtimes_visible
@@ -18,9 +18,9 @@ import quorate
 from quorate import Job, errors
 from quorate.access.invitations import read_line
 from quorate.client.drafting.run import RunRequest, builder_of
-from quorate.client.joining import join_tenant
+from quorate.client.tenant_join import join_tenant
 from quorate.node.config import TcpDoor
-from quorate.node.site.configs import Switches
+from quorate.node.deployment.configs import Switches
 
 pytestmark = full_run_only
 LOOK = """

@@ -13,7 +13,7 @@ from tests.support.network import QUICK_REFUNDS, Network, running, soonest, subm
 from quorate import Job, Quorate, ResourceLimits
 from quorate.client.drafting.builder import Builder
 from quorate.errors import CohortTooLarge, MatchTimeout, RunTimeout, TransferTimeout, WorldError
-from quorate.jobs.requester.clocks import RUN_GRACE_MS
+from quorate.jobs.requester.timeouts import RUN_GRACE_MS
 
 WINDOWS = QUICK_REFUNDS
 

@@ -11,7 +11,7 @@ from tests.support.network import running, until
 import quorate
 from quorate import Job
 from quorate.node.config import load_config
-from quorate.node.site import control
+from quorate.node.deployment import control
 
 ECHO = """(module (memory (export "memory") 1)
   (func (export "alloc") (param i32) (result i32) (i32.const 0))

@@ -32,13 +32,13 @@ import quorate
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity, verify
 from quorate.crypto.wrapping import SealKey, unwrap
-from quorate.execute.declared import contract_of
+from quorate.execute.contract_declaration import contract_of
 from quorate.execute.kinds.contract import CALLED, CALLED_WASM
 from quorate.language.assembler import assemble
 from quorate.model.codec import decode, encode
 from quorate.model.job import JobCore
 from quorate.node.config import TcpDoor, door_url
-from quorate.node.site.configs import Switches
+from quorate.node.deployment.configs import Switches
 from quorate.receipt.verify import check_json
 
 pytestmark = [pytest.mark.timeout(900), full_run_only]

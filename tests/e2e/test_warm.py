@@ -26,11 +26,11 @@ from tests.support.commands import is_refused
 from tests.support.network import Network, until
 
 import quorate
-from quorate.cli.warm.handover import HandedCommand
 from quorate.cli.warm.launch import PROCESSES_MAX
-from quorate.node.formats import write_format
-from quorate.node.site import control
-from quorate.node.site.processes import is_alive, record_warm, start_time, warm_processes
+from quorate.cli.warm.messages import HandedCommand
+from quorate.node.deployment import control
+from quorate.node.deployment.processes import is_alive, record_warm, start_time, warm_processes
+from quorate.node.home_format import write_format
 
 NODES = 1
 QUORATE = (sys.executable, "-m", "quorate")
@@ -346,7 +346,7 @@ def test_a_fork_loads_nothing(network: Network) -> None:
     assert loaded(network.home, program) == set()
 
 
-OF_NODES = {"zenoh", "starlette", "uvicorn", "sqlite3", "quorate.node.shell", "quorate.execute.pool.isolate"}
+OF_NODES = {"zenoh", "starlette", "uvicorn", "sqlite3", "quorate.node.node", "quorate.execute.pool.pool"}
 OF_CONTRACTS = {"quorate.language.binary", "quorate.language.translate", "quorate.language.compiler"}
 
 

@@ -13,7 +13,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.crypto.signing import Identity
 from quorate.ledger.snapshot import packed, signed_head
 from quorate.ledger.state import credited
-from quorate.node.roles.ledger.records import LedgerRecords
+from quorate.node.roles.ledger.block_store import LedgerRecords
 
 
 async def plant_wrong_snapshot(network: Network) -> None:

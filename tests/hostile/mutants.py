@@ -17,8 +17,8 @@ from tests.world import cheats, liars
 from tests.world.world import World
 
 from quorate.errors import QuorateError
-from quorate.mail.postbox import Directory, Outgoing, Postbox
-from quorate.mail.stamps import StampBook
+from quorate.messaging.batch_signatures import StampBook
+from quorate.messaging.envelopes import Directory, Outgoing, Postbox
 from quorate.model.codec import Value, decode
 from quorate.model.evidence import Envelope, Signed, quoted
 from quorate.model.units import NodeId

@@ -14,21 +14,12 @@ from tests.support.value_types import samples
 
 from quorate.attestation import families
 from quorate.attestation.policy import EvidencePolicy
-from quorate.clauses.events import read_event
-from quorate.clauses.read import read_clause
 from quorate.crypto.signing import Identity
-from quorate.doors.gateway.cleaning import headers_for_visitor, refusal_of, request_of
 from quorate.errors import QuorateError
-from quorate.execute.apps import cgi
-from quorate.execute.apps.pieces import HeldPieces, put_folder
-from quorate.execute.apps.runner import AppCall
 from quorate.execute.wasm.wasi.meter import GuestStopped
-from quorate.hosting.admitting import is_visitors_request
 from quorate.hosting.chain import is_entry_of, is_leaf, message_id
-from quorate.hosting.front import Served
 from quorate.hosting.keys import ServiceKey
-from quorate.hosting.owner import order_in
-from quorate.hosting.sites import page_of
+from quorate.hosting.merkle_dag import HeldPieces, put_folder
 from quorate.language import binary
 from quorate.language.verify import load
 from quorate.model import json_form
@@ -36,13 +27,22 @@ from quorate.model.attestation import Attestation
 from quorate.model.codec import Value, decode, encode, noun, noun_in
 from quorate.model.identity import Suite
 from quorate.model.job import Job
-from quorate.model.keeping import MessageServed
 from quorate.model.outcome import Receipt
-from quorate.model.slot import ServiceMessage, SlotEntry
+from quorate.model.service_replication import MessageServed
+from quorate.model.service_slot import ServiceMessage, SlotEntry
 from quorate.model.units import Digest, Millis
 from quorate.model.web import WebReply, WebRequest, is_own_path
 from quorate.policy.read import read_policy
 from quorate.privacy.tiers import tier_of
+from quorate.products.clauses.rules.events import read_event
+from quorate.products.clauses.rules.parser import read_clause
+from quorate.products.services.api.gateway.http_filter import headers_for_visitor, refusal_of, request_of
+from quorate.products.services.rules.admission import is_visitors_request
+from quorate.products.services.rules.backend import Served
+from quorate.products.services.rules.owner_signatures import order_in
+from quorate.products.services.rules.static_sites import page_of
+from quorate.products.services.runtime import cgi
+from quorate.products.services.runtime.runner import AppCall
 from quorate.receipt.verify import check
 from quorate.texts.file_list import FILE_LIST_TYPE, list_text, listed_files
 from quorate.texts.signed import read_signed, sign, signers_of
@@ -164,7 +164,7 @@ READERS = {
         _app_output, lambda: [b"Status: 303 See\r\nLocation: /\r\nSet-Cookie: a=1; Domain=b\r\n\r\nhi"]
     ),
     "report": Reader(_report, lambda: [one.evidence().report for one in (Snp(), Intel(), Gpu(), Realm())]),
-    "contract": Reader(_contract, _files("src/quorate/clauses/cover.mhb")),
+    "contract": Reader(_contract, _files("src/quorate/products/clauses/rules/cover.mhb")),
     "clause": Reader(read_clause, _files("examples/clauses/*/*.toml")),
     "policy": Reader(read_policy, _files("examples/flood/policy.toml")),
     "event": Reader(read_event, lambda: _files("examples/flood/events.jsonl")()[0].splitlines()[:1]),

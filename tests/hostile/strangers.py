@@ -8,8 +8,8 @@ from random import Random
 import msgspec
 from tests.world.world import World
 
-from quorate.mail.postbox import Directory, Outgoing, Postbox
-from quorate.mail.stamps import StampBook
+from quorate.messaging.batch_signatures import StampBook
+from quorate.messaging.envelopes import Directory, Outgoing, Postbox
 from quorate.model.codec import Value, decode, encode
 from quorate.model.evidence import Envelope
 from quorate.model.identity import Suite

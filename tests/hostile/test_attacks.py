@@ -29,7 +29,8 @@ from quorate.crypto.wrapping import SealKey
 from quorate.errors import InvalidField, JobError
 from quorate.jobs.bodies import job_of
 from quorate.jobs.member.state import LeaseState, brief_of
-from quorate.mail import postbox, stamps
+from quorate.messaging import batch_signatures
+from quorate.messaging import envelopes as postbox
 from quorate.model.agreement import Roster
 from quorate.model.assignment import Ack, Brief, CancelOrder
 from quorate.model.claim import Commit, DeliveryAck, RoundClose
@@ -41,9 +42,9 @@ from quorate.model.signature import Stamp
 from quorate.model.submission import Order
 from quorate.model.transaction import Expire
 from quorate.model.units import MIB, Digest, JobId, Millis
+from quorate.node.loop_turn import Turn
 from quorate.node.roles.provider.briefs import BRIEF_BYTES_MAX, WAITS_MS
-from quorate.node.roles.requester.desk import CHECKED_AT_ONCE, JobDesk
-from quorate.node.turn import Turn
+from quorate.node.roles.requester.job_handler import CHECKED_AT_ONCE, JobDesk
 
 SMALL_ORDER = bytes(32)
 """An X25519 public key with which every agreement gives the same secret: libraries refuse it only when it is used."""
@@ -153,7 +154,7 @@ def test_junk_stamps_do_not_push_out_the_checkpoint_that_the_ledger_quotes() -> 
 def test_a_silent_ledger_ends_no_node(monkeypatch: pytest.MonkeyPatch) -> None:
     """F3: more submissions than a node has its own stamps in memory, while the ledger says nothing. All of them
     complete once it is back. (It has 512; 16 here, so that the test is short.)"""
-    monkeypatch.setattr(stamps, "OWN_MAX", 16)
+    monkeypatch.setattr(batch_signatures, "OWN_MAX", 16)
 
     async def story(world: World) -> None:
         await world.computers["sequencer"].kill()

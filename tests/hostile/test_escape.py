@@ -109,7 +109,7 @@ ENDLESS = """
 import asyncio, sys
 from quorate.crypto.digests import blob_digest
 from quorate.execute.engine import Limits, Task
-from quorate.execute.pool.isolate import WorkerPool
+from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
 
 SPIN = bytes.fromhex("0061736d01000000010401600000030201000707010372756e00000a09010700034 00c000b0b".replace(" ", ""))

@@ -22,8 +22,8 @@ from quorate.errors import MalformedBytes
 from quorate.ledger import invariants
 from quorate.ledger.apply import apply
 from quorate.ledger.blocks import Block, reapply
-from quorate.ledger.call import BlockContext, read_transaction
 from quorate.ledger.genesis import genesis_state
+from quorate.ledger.rule import BlockContext, read_transaction
 from quorate.ledger.state import State
 from quorate.model.codec import Value, decode, encode, noun
 from quorate.model.evidence import Signed

@@ -19,13 +19,13 @@ from tests.world.world import World, play
 
 from quorate.crypto.signing import Identity, node_id
 from quorate.errors import OtherVersion, QuorateError
-from quorate.mail.postbox import Directory, Postbox
-from quorate.mail.stamps import StampBook
+from quorate.messaging.batch_signatures import StampBook
+from quorate.messaging.envelopes import Directory, Postbox
 from quorate.model.codec import Value
 from quorate.model.evidence import quoted
 from quorate.model.outcome import Receipt
 from quorate.model.units import Digest
-from quorate.receipt.exam import StepFailed
+from quorate.receipt.parsed_receipt import StepFailed
 from quorate.receipt.trust import simulated_list, trust_list
 from quorate.receipt.verify import check, check_json, from_json, to_json
 

@@ -14,24 +14,24 @@ pytest.importorskip("numpy", reason="shares need the extra [shares]")
 from msgspec.structs import replace
 from tests.hostile.mutants import unforeseen
 from tests.hostile.mutations import INTEGERS, Mutator
+from tests.products.shares.world.test_sessions import ROGUE, failed, honest_faults, meddle, paid_for, played
+from tests.products.shares.world.test_share_terms import gives_wrong_shares
 from tests.support.long_mode import seeds
 from tests.support.sessions import ATTEMPTS
 from tests.world.share_jobs import ANSWER, THREE, product
 from tests.world.test_admission import mutated
-from tests.world.test_sessions import ROGUE, failed, honest_faults, meddle, paid_for, played
-from tests.world.test_share_terms import gives_wrong_shares
 from tests.world.world import World
 
-from quorate.client.sessions.replaying import replayed
 from quorate.errors import SessionFailed
 from quorate.execute.parties.process import attempt
 from quorate.execute.parties.task import PartyRound
 from quorate.model.codec import decode, encode
-from quorate.model.session import FAULTS, Greeting
+from quorate.model.mpc_session import FAULTS, Greeting
 from quorate.mpc.blame import account, blame, records_of
 from quorate.mpc.frames import GREETING, HEAD, TAG_BYTES, Trio, head_of
-from quorate.node.roles.provider.conversation import WAITING_MAX, Conversation
 from quorate.privacy.tiers.shares.member import SharesMember
+from quorate.products.shares.client.sessions.replay import replayed
+from quorate.products.shares.node.session import WAITING_MAX, Conversation
 
 
 def false_greeting(trio: Trio, peer: int, frame: bytes, dice: Random) -> bytes:

@@ -19,7 +19,7 @@ from quorate.errors import TooLarge, UnsupportedMachine
 from quorate.execute import jail
 from quorate.execute.engine import COMMAND, Limits, Task
 from quorate.execute.wasm import settings, wasmtime_engine
-from quorate.execute.wasm.guard import inspect
+from quorate.execute.wasm.compile_limits import inspect
 from quorate.execute.wasm.settings import MAX_WASM_STACK_BYTES, STACK_BYTES_MIN
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
 from quorate.model.trap import RunStatus

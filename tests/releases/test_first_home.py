@@ -31,8 +31,8 @@ from quorate.legacy.archive import JobArchive
 from quorate.legacy.home import REPORT, carry_over
 from quorate.legacy.job_rows import LEFT_OPEN
 from quorate.node.config import load_genesis
+from quorate.node.deployment import control, localnet
 from quorate.node.home import FIRST_JOBS
-from quorate.node.site import control, localnet
 from quorate.receipt import verify
 
 FIRST = Path(__file__).with_name("0.1.0")

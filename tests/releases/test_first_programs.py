@@ -13,8 +13,8 @@ from tests.support.repository import ROOT
 from tests.support.values import made
 
 from quorate import Job, JobView, Policy, Receipt, UserError
+from quorate.api.body_formats import form_of
 from quorate.client.drafting.builder import Builder
-from quorate.doors.forms import form_of
 from quorate.execute.bytecode.compiler.program import Compiled, compile_contract
 from quorate.execute.bytecode.host import Call, Context
 from quorate.execute.bytecode.reference import run
@@ -23,8 +23,8 @@ from quorate.execute.bytecode.state import State
 from quorate.execute.bytecode.verify import load
 from quorate.model.claim import DeliveryAck
 from quorate.model.codec import decode
+from quorate.node.deployment import localnet
 from quorate.node.roles.requester.views import marked
-from quorate.node.site import localnet
 
 DOUBLE = "from mhr import export\n\n@export\ndef double(n: int) -> int:\n    return 2 * n\n"
 

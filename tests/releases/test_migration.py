@@ -18,15 +18,15 @@ from tests.support.commands import is_refused, quorate
 from tests.support.sites import answer, homes
 
 from quorate import __version__, connect
-from quorate.adapters.keys import write_secret
 from quorate.errors import DiskFull, OtherVersion, QuorateError, WorldError
+from quorate.files.keys import write_secret
 from quorate.node.config import home_folder
-from quorate.node.formats import FIRST, SECOND, TODAY, format_of
-from quorate.node.site import control, migration
-from quorate.node.site.backup_files import kept_files
-from quorate.node.site.configs import AS_BEFORE, first_config, save_config
-from quorate.node.site.founding import FOUNDING, create_whole
-from quorate.node.site.processes import Process, record, start_time
+from quorate.node.deployment import control, migration
+from quorate.node.deployment.backup_files import kept_files
+from quorate.node.deployment.configs import AS_BEFORE, first_config, save_config
+from quorate.node.deployment.new_network import FOUNDING, create_whole
+from quorate.node.deployment.processes import Process, record, start_time
+from quorate.node.home_format import FIRST, SECOND, TODAY, format_of
 
 RELEASES = Path(__file__).parent
 BLOB = f"node/blobs/ab/{'c' * 62}"
@@ -36,7 +36,7 @@ CHANGES = ("open", "os.mkdir", "os.rename", "os.link", "os.remove", "os.rmdir", 
 KILLED = f"""
 import os, signal, sys
 from pathlib import Path
-from quorate.node.site import control
+from quorate.node.deployment import control
 def carry_over(old, new):
     for name, content in {NEW}.items():
         (new / name).parent.mkdir(exist_ok=True)

@@ -13,13 +13,13 @@ import cbor2
 import pytest
 from tests.support.frozen_receipts import RELEASE, verified
 
-from quorate.audit.export import ANCHOR, GENESIS
-from quorate.audit.manifest import MANIFEST, MANIFEST_TYPE, SIGNATURE
-from quorate.audit.notes import NoteSigner
-from quorate.audit.zips import unzipped, zipped
-from quorate.clauses.entries import file_name
 from quorate.model.protocols import NEWEST
-from quorate.texts.strict import json_bytes
+from quorate.products.clauses.audit.export import ANCHOR, GENESIS
+from quorate.products.clauses.audit.manifest import MANIFEST, MANIFEST_TYPE, SIGNATURE
+from quorate.products.clauses.audit.signed_checkpoints import NoteSigner
+from quorate.products.clauses.audit.zips import unzipped, zipped
+from quorate.products.clauses.rules.log_entries import file_name
+from quorate.texts.strict_parsers import json_bytes
 
 OTHER_VERSION, INVALID = 49, 12
 FILES = {"receipts/channel.json": "escrow", "service_receipts/plain.json": "seats", "verified/note.json": "spent"}

@@ -13,7 +13,7 @@ from quorate.errors import OtherVersion
 from quorate.language.assembler import assemble
 from quorate.model.units import Digest
 from quorate.verify.stark import system
-from quorate.verify.stark.named import system_named
+from quorate.verify.stark.network_system import system_named
 
 PINNED = sorted(Path(__file__).parent.glob("*/execution/pinned.json"))
 PROGRAM = assemble(".memory 64\n.func answer() -> 1\nPUSH 42\nRET\n")

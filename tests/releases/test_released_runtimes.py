@@ -14,15 +14,15 @@ from tests.support.runtimes import copy_runtime, needs_runtime, runtime_pool
 
 from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.crypto.digests import blob_digest
-from quorate.execute.apps.machine import HARNESS
 from quorate.execute.runtimes import published
 from quorate.execute.runtimes.install import script_task
-from quorate.execute.runtimes.shelf import PASSED, RuntimeShelf, mark_of, parts_of
+from quorate.execute.runtimes.store import PASSED, RuntimeShelf, mark_of, parts_of
 from quorate.execute.wasm import settings
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.execute.wasm.sections import Outline
 from quorate.model.units import MIB
-from quorate.node.roles.provider.runtime_process import prepare_again
+from quorate.node.roles.provider.runtime_recompiler import prepare_again
+from quorate.products.services.runtime.machine import HARNESS
 
 PINNED = json.loads((Path(__file__).parent / "0.2.0/execution/pinned.json").read_text())
 each_runtime = pytest.mark.parametrize("name", PINNED["runtimes"])

@@ -18,8 +18,8 @@ from tests.support.network import until
 from tests.support.sites import COMMAND_S, answer, homes, unused_address
 
 from quorate import __version__
-from quorate.node.formats import TODAY, format_of
-from quorate.node.site.backup import lacks_of, restore_backup
+from quorate.node.deployment.backup import lacks_of, restore_backup
+from quorate.node.home_format import TODAY, format_of
 
 HERE = Path(__file__).parent
 FROZEN = HERE / "0.2.0" / "home"

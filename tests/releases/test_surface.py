@@ -16,8 +16,8 @@ from tests.releases.surface.compare import RELEASES, contradicted, frozen, lost
 from tests.support.long_mode import full_run_only
 from tests.support.repository import ROOT
 
-from quorate.doors.graphql.schema import schema_text
-from quorate.doors.openapi import document
+from quorate.api.graphql.schema import schema_text
+from quorate.api.openapi import document
 
 FROZEN = ("0.1.0", "0.2.0")
 STEPS = ("run ", "step ")

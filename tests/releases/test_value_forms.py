@@ -9,7 +9,7 @@ from typing import Any
 
 from tests.support.value_types import value_types
 
-from quorate.doors.description import whole_description
+from quorate.api.description import whole_description
 from quorate.execute.kinds import KINDS
 from quorate.model.protocols import RULES
 from quorate.privacy.tiers import TIERS

@@ -26,8 +26,8 @@ from quorate.model.network import Checkpoint, Genesis
 from quorate.model.protocols import NEWEST
 from quorate.model.service import ServiceChanged, ServiceRecord, ServiceSeat
 from quorate.model.service_receipt import MemberWord, RecordProof, ServiceReceipt
+from quorate.model.service_slot import MessageAnswered
 from quorate.model.signature import SALT_BYTES
-from quorate.model.slot import MessageAnswered
 from quorate.model.validators import Endorsement, Handover, SeatKeys, ValidatorSeat, ValidatorSet
 from quorate.model.web import WebHeader, WebReply, WebRequest, sentence
 from quorate.receipt.service import service_receipt_file, service_trust

@@ -8,15 +8,15 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from quorate.execute.apps.machine import AppMachine
-from quorate.execute.apps.orders import release_fault
-from quorate.execute.apps.pieces import EMPTY_FOLDER, HeldPieces, Pieces, put_folder, put_release
-from quorate.execute.apps.runner import AppCall, AppEnd, AppState
-from quorate.execute.apps.workers import FIRST_CALL
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
-from quorate.model.release import Release
+from quorate.hosting.merkle_dag import EMPTY_FOLDER, HeldPieces, Pieces, put_folder, put_release
+from quorate.model.service_release import Release
 from quorate.model.units import MIB, Fuel, Millis
 from quorate.model.web import WebHeader, WebRequest
+from quorate.products.services.runtime.machine import AppMachine
+from quorate.products.services.runtime.messages import release_fault
+from quorate.products.services.runtime.runner import AppCall, AppEnd, AppState
+from quorate.products.services.runtime.workers import FIRST_CALL
 
 NO_STATE = AppState(EMPTY_FOLDER, 0)
 COUNTER = r"""(module

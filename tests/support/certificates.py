@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 
 from quorate.adapters.transport.mesh_settings import Credentials
-from quorate.crypto.credentials import Authority, Lifetime, TlsKey
+from quorate.crypto.tls_certificates import Authority, Lifetime, TlsKey
 from quorate.model.units import DAY_MS, Millis, NodeId
 
 

@@ -7,7 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from quorate.doors import problems
+from quorate.api import error_codes
 
 
 def quorate(home: Path, *arguments: str, timeout_s: float = 60) -> subprocess.CompletedProcess[str]:
@@ -18,8 +18,8 @@ def quorate(home: Path, *arguments: str, timeout_s: float = 60) -> subprocess.Co
 
 def is_refused(done: subprocess.CompletedProcess[str], name: str, *words: str) -> None:
     """One plain line with these words, nothing on standard output, and the exit code of that error."""
-    kind = next(kind for kind in problems.TABLE if kind.__name__ == name)
-    assert done.returncode == problems.TABLE[kind].exit_code, done
+    kind = next(kind for kind in error_codes.TABLE if kind.__name__ == name)
+    assert done.returncode == error_codes.TABLE[kind].exit_code, done
     assert done.stdout == ""
     last = done.stderr.splitlines()[-1]
     assert last.startswith("quorate: error: "), done.stderr

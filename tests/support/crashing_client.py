@@ -19,7 +19,7 @@ from typing import Any
 from tests.support import guests
 
 import quorate
-from quorate.client.courier import Courier
+from quorate.client.api_client import Courier
 from quorate.client.keyring import Keyring
 
 KEY = "one client key"

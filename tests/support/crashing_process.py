@@ -23,9 +23,9 @@ from typing import Any
 from quorate.adapters.blobs import FileBlobs
 from quorate.adapters.storage.sqlite import SqliteStore
 from quorate.adapters.transport.zenoh import ZenohTransport
-from quorate.doors import process
+from quorate.api import node_process
 from quorate.errors import QuorateError
-from quorate.execute.pool.isolate import WorkerPool
+from quorate.execute.pool.pool import WorkerPool
 from quorate.model.codec import decode
 from quorate.model.evidence import Envelope
 
@@ -95,7 +95,7 @@ def main() -> None:
     for kind, names in CALLS.items():
         for name in names:
             setattr(kind, name, switch.watching(name, getattr(kind, name)))
-    process.main()
+    node_process.main()
 
 
 if __name__ == "__main__":

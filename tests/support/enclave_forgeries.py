@@ -15,8 +15,8 @@ from quorate.model.agreement import Agreement
 from quorate.model.claim import Commit, RoundClose
 from quorate.model.enclave import MemberEvidence
 from quorate.model.outcome import Receipt
-from quorate.privacy.vouching import binding_of
-from quorate.receipt.exam import Exam
+from quorate.privacy.enclave_evidence import binding_of
+from quorate.receipt.parsed_receipt import Exam
 from quorate.verify.claims import commit_digest
 
 OTHER = b"\7" * 32

@@ -30,8 +30,8 @@ from tests.support.byte_surgery import (
 )
 from tests.support.value_types import Field, fields_of, least, most, solid
 
+from quorate.model.cbor_layout import later_fields
 from quorate.model.codec import DEPTH_MAX, Value, encode, noun
-from quorate.model.layout import later_fields
 from quorate.model.units import AMOUNT_MAX
 
 ENCODING = "encoding"

@@ -22,7 +22,7 @@ from pathlib import Path
 
 import msgspec
 
-from quorate.node.site.processes import ENTRY, Process, move_in, start_time
+from quorate.node.deployment.processes import ENTRY, Process, move_in, start_time
 
 LAST_PAGE_OF_256_MIB, LAST_PAGE_OF_1_MIB = bytes.fromhex("41ffff03"), bytes.fromhex("41ff8100")
 """The `i32.const` up to which the self-test writes to every page. That takes half a second for 256 MiB."""
@@ -74,7 +74,8 @@ def _prepare() -> None:
 def main() -> None:
     from forked_worker import fork_first_worker  # this file runs as a script
 
-    from quorate.doors import process, uvicorn_server  # noqa: F401  a node imports its server only later
+    from quorate.api import node_process as process  # noqa: F401  a node imports its server only later
+    from quorate.api import uvicorn_server  # noqa: F401  a node imports its server only later
     from quorate.node.roles.provider import selftest
 
     assert selftest.FILLS.count(LAST_PAGE_OF_256_MIB) == 1

@@ -27,18 +27,18 @@ from quorate.crypto.wrapping import SealKey, wrap
 from quorate.errors import BadSignature
 from quorate.jobs.events import Received, Settled
 from quorate.jobs.requester import lifecycle
-from quorate.jobs.requester.conclude import KeptKeys
-from quorate.jobs.requester.conclude import receipt as concluded
+from quorate.jobs.requester.receipt import KeptKeys
+from quorate.jobs.requester.receipt import receipt as concluded
 from quorate.jobs.requester.state import CancelAsked, JobEvent, JobState, Matched, Opened, Stored, Tick, Wrap, Wrapped
 from quorate.jobs.requester.statements import own_statements
 from quorate.ledger.blocks import Reply, next_context, produce
-from quorate.ledger.call import read_transaction
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.journal import Journal
 from quorate.ledger.reputation import score_of
+from quorate.ledger.rule import read_transaction
 from quorate.ledger.state import State
-from quorate.market.book import Book
 from quorate.market.matching import Match, MatchRequest, Scores, match
+from quorate.market.offer_book import Book
 from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack, Assignment, CancelAck, CancelOrder, Started
 from quorate.model.claim import ClaimBody, Commit, Delivery, Opening, RoundClose, Vote

@@ -9,7 +9,7 @@ from tests.support.ledger_world import World
 from tests.support.values import made
 
 from quorate.crypto.digests import value_digest
-from quorate.market.asks.asking import wanted_of
+from quorate.market.asks.buyer import wanted_of
 from quorate.model.ask import Ask
 from quorate.model.buying import FIRM, Buy
 from quorate.model.offer import prices_of

@@ -17,10 +17,10 @@ from quorate.crypto.signing import Identity
 from quorate.ledger.blocks import Reply
 from quorate.ledger.contracts import balance_of, epoch_of
 from quorate.model.agreement import Agreement, EscrowOpened
-from quorate.model.call import Balance, CallOutcome, ContractCall, ContractTransfer
 from quorate.model.claim import ClaimBody, Vote
 from quorate.model.codec import decode, encode
 from quorate.model.contract import ID_BYTES, Contract, Deployment, FunctionSignature
+from quorate.model.contract_call import Balance, CallOutcome, ContractCall, ContractTransfer
 from quorate.model.job import Job
 from quorate.model.output import Output
 from quorate.model.program import Program

@@ -20,7 +20,7 @@ from quorate.model.offer import prices_of
 from quorate.model.stark import CYCLES_MAX
 from quorate.model.transaction import CheckProof, OpenEscrow, ProofFiles
 from quorate.model.units import NodeId
-from quorate.verify.proved import ProvedClaim
+from quorate.verify.proved_claims import ProvedClaim
 from quorate.verify.stark.system import shipped
 
 STARK = Proof(method="stark", replicas=1, threshold=0, one_in=1)

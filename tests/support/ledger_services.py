@@ -16,11 +16,20 @@ from quorate.crypto.wrapping import SealKey
 from quorate.hosting.keys import SlotKey
 from quorate.ledger import invariants
 from quorate.ledger.services import service_id
-from quorate.model.bill import PostBill, ServiceBill
 from quorate.model.codec import Value
 from quorate.model.offer import HostingOffer
 from quorate.model.service import ChangeService, NameLeader, OpenService, ServiceRecord, ServiceTerms
-from quorate.model.slot import AgreedSlot, Milestone, SeatSignature, SignedLead, SignedVow, SlotLead, SlotResult, Vow
+from quorate.model.service_bill import PostBill, ServiceBill
+from quorate.model.service_slot import (
+    AgreedSlot,
+    Milestone,
+    SeatSignature,
+    SignedLead,
+    SignedVow,
+    SlotLead,
+    SlotResult,
+    Vow,
+)
 from quorate.model.units import DAY_MS, Digest, NodeId
 
 MINUTE, GIGA_FUEL, MEBIBYTE_DAY = 10, 7, 24

@@ -12,7 +12,7 @@ from quorate.crypto import blind_rsa
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
 from quorate.ledger.tickets import ticket_message
-from quorate.mail.orders import nameless_account
+from quorate.messaging.signed_transactions import nameless_account
 from quorate.model.ticket import AMOUNTS_MICRO, EPOCH_MS, MODULUS_BYTES, BuyTicket, RedeemTicket, SignTicket, TicketKey
 from quorate.model.units import HOUR_MS
 

@@ -24,13 +24,13 @@ from quorate.errors import BadSignature
 from quorate.ledger.archive import Archive, put_away, rows
 from quorate.ledger.ballots import JudgedTerms, Verify
 from quorate.ledger.blocks import Block, Produced, Reply, encode_block, next_context, produce, replay
-from quorate.ledger.call import AuthenticatedTx, read_transaction
 from quorate.ledger.genesis import genesis_state
+from quorate.ledger.immutable_map import Table
 from quorate.ledger.journal import Journal
 from quorate.ledger.reputation import score_of
+from quorate.ledger.rule import AuthenticatedTx, read_transaction
 from quorate.ledger.snapshot import opened, packed, read_head, signed_head
 from quorate.ledger.state import State
-from quorate.ledger.table import Table
 from quorate.market.pricing import price_at_most, term_ms_least
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
 from quorate.model.assignment import Assignment, CancelAck

@@ -29,22 +29,22 @@ from tests.support.ports import held
 
 import quorate
 from quorate import Draft, Quorate
-from quorate.client.courier import Courier
+from quorate.api import endpoints
+from quorate.client.api_client import Courier
 from quorate.client.job_keys import KeyFinder
 from quorate.client.keyring import Keyring
 from quorate.crypto.signing import Identity
-from quorate.doors import verbs
-from quorate.model.endpoints import parse_endpoint
+from quorate.model.addresses import parse_endpoint
 from quorate.model.network import SCORE_AT_START, Windows
 from quorate.model.outcome import Outcome
 from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.views import JobView
 from quorate.node.config import load_config, load_genesis
-from quorate.node.roles.provider.prover import ProverProcesses
-from quorate.node.site import control, localnet
-from quorate.node.site.configs import AS_BEFORE, Switches
-from quorate.node.site.founding import EPOCH_MS, Founding, create_whole
-from quorate.node.site.processes import ENTRY, Process, is_alive, record, recorded, spawn, start_time
+from quorate.node.deployment import control, localnet
+from quorate.node.deployment.configs import AS_BEFORE, Switches
+from quorate.node.deployment.new_network import EPOCH_MS, Founding, create_whole
+from quorate.node.deployment.processes import ENTRY, Process, is_alive, record, recorded, spawn, start_time
+from quorate.node.roles.provider.prover_processes import ProverProcesses
 from quorate.privacy.tier import JobKeys
 from quorate.verify.stark.system import shipped
 
@@ -100,7 +100,7 @@ class Network:
     # What the door hands to anyone who may open its socket
 
     def result_view(self, job: str) -> Outcome:
-        return self._at_the_door(lambda courier: courier.ask(verbs.result, verbs.JobName(job)))
+        return self._at_the_door(lambda courier: courier.ask(endpoints.result, endpoints.JobName(job)))
 
     def keys(self, job: str) -> JobKeys:
         keyring, named = Keyring(self.home / "client"), JobId(bytes.fromhex(job))

@@ -14,7 +14,7 @@ from quorate.adapters.entropy import SystemEntropy
 from quorate.adapters.storage.memory import MemoryStore
 from quorate.model.network import Genesis
 from quorate.model.units import NodeId
-from quorate.node.own_ports import Ports
+from quorate.node.ports import Ports
 
 
 def node_ports(genesis: Genesis, node: NodeId, store: MemoryStore | None = None, wire: Wire | None = None) -> Ports:

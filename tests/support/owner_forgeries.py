@@ -20,13 +20,13 @@ from quorate.crypto.signing import Identity
 from quorate.model.codec import decode, encode
 from quorate.model.identity import Suite
 from quorate.model.job import Job
+from quorate.model.mpc_owners import CONSENT_DOMAIN, Consent, Gathering, SignedConsent
+from quorate.model.mpc_plan import Plan, PlanStep
 from quorate.model.outcome import Receipt
-from quorate.model.owners import CONSENT_DOMAIN, Consent, Gathering, SignedConsent
-from quorate.model.plan import Plan, PlanStep
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.cost import cost_of
 from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket
-from quorate.receipt.exam import Exam
+from quorate.receipt.parsed_receipt import Exam
 
 Forgery = tuple[str, Receipt, str]
 """Its name, the receipt, and the step that must fail."""

@@ -1,6 +1,6 @@
 """A process of a network with some constants of its own: for tests that have no half minute, or no week.
 
-python patched_process.py quorate.jobs.member.forcing:FORCE_AFTER_MS=2000 FOLDER/config.json
+python patched_process.py quorate.jobs.member.forced_rounds:FORCE_AFTER_MS=2000 FOLDER/config.json
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ import importlib
 import sys
 from pathlib import Path
 
-from quorate.doors import process
+from quorate.api import node_process
 
 ENTRY = str(Path(__file__))
 
@@ -20,7 +20,7 @@ def main() -> None:
         module, name = place.split(":")
         setattr(importlib.import_module(module), name, int(value))
     sys.argv[1:] = sys.argv[-1:]
-    process.main()
+    node_process.main()
 
 
 if __name__ == "__main__":

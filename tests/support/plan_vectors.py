@@ -14,7 +14,7 @@ from tests.support.repository import ROOT
 
 from quorate.errors import BadPlan
 from quorate.model.codec import encode
-from quorate.model.plan import OPERATIONS, Plan, PlanConstant, PlanInput, PlanOperation, PlanStep
+from quorate.model.mpc_plan import OPERATIONS, Plan, PlanConstant, PlanInput, PlanOperation, PlanStep
 from quorate.mpc.plans.checker import _OPERATIONS, check
 from quorate.mpc.plans.cost import cost_of
 

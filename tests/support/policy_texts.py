@@ -10,7 +10,7 @@ from quorate.crypto.signing import Identity
 from quorate.model.grant import did_of
 from quorate.model.identity import Suite
 from quorate.texts.signed import ORDER_TYPE, POLICY_TYPE, SignedText, sign
-from quorate.texts.strict import time_text
+from quorate.texts.strict_parsers import time_text
 
 ANYTHING = '[[rule]]\nname = "anything"\nallow = "true"\n'
 STAYS = 'job.data_class == "restricted" && offer.proven.region != "TG"'

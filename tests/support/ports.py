@@ -6,7 +6,7 @@ import contextlib
 import socket
 from collections.abc import Iterable, Iterator
 
-from quorate.model.endpoints import parse_endpoint
+from quorate.model.addresses import parse_endpoint
 from quorate.node.addresses import LOOPBACK, kept_or_free
 
 

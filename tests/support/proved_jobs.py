@@ -23,7 +23,7 @@ from quorate.model.transaction import ProofFiles
 from quorate.model.trap import RunStatus
 from quorate.model.units import NodeId
 from quorate.privacy.claims import claim, plain_outcome
-from quorate.verify.proved import ProvedClaim, proof_in, proved
+from quorate.verify.proved_claims import ProvedClaim, proof_in, proved
 from quorate.verify.stark.limits import ProverLimits
 from quorate.verify.stark.system import shipped
 

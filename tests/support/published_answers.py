@@ -49,7 +49,7 @@ def unpublished() -> set[tuple[str, str]]:
 
 def of_nodes() -> AnswerSpecimen:
     """What the real nodes and the real client make of a message."""
-    from tests.world.test_service_owners import book, owned
+    from tests.products.services.world.test_service_owners import book, owned
     from tests.world.world import World
 
     found = []

@@ -20,7 +20,7 @@ from quorate.model.codec import Value, decode, encode
 from quorate.model.evidence import Proven, Signed
 from quorate.model.network import Checkpoint
 from quorate.model.outcome import Receipt, RoundRecord
-from quorate.receipt.exam import signed_parts
+from quorate.receipt.parsed_receipt import signed_parts
 
 V = TypeVar("V", bound=Value)
 replace = msgspec.structs.replace

@@ -12,6 +12,7 @@ from typing import Any
 import cbor2
 from msgspec import to_builtins
 from msgspec.structs import replace
+from tests.products.shares.world.test_share_terms import FORGERIES
 from tests.support import enclave_forgeries
 from tests.support.forced import forced, posted
 from tests.support.job_town import LIMITS, Stream, Town
@@ -26,7 +27,6 @@ from tests.world.anonymous import padded
 from tests.world.enclaves import enclave_draft, middle_in_enclave
 from tests.world.owner_jobs import LEFT, RIGHT, Round
 from tests.world.share_jobs import product
-from tests.world.test_share_terms import FORGERIES
 from tests.world.test_validators import private_job, seated
 from tests.world.world import World, play
 
@@ -54,7 +54,7 @@ from quorate.model.resources import asked
 from quorate.model.split import READABLE, SplitTerms, split_lines
 from quorate.model.tensors import TENSORS
 from quorate.model.transaction import Expire
-from quorate.receipt.exam import Exam, signed_parts
+from quorate.receipt.parsed_receipt import Exam, signed_parts
 from quorate.receipt.verify import STEPS, to_json
 from quorate.verify.methods import chosen
 

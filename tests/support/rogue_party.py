@@ -16,7 +16,7 @@ from typing import Any
 
 from quorate.adapters.transport.key_names import Channel
 from quorate.adapters.transport.zenoh import ZenohTransport
-from quorate.doors import process
+from quorate.api import node_process
 from quorate.execute.parties.process import attempt
 from quorate.model.codec import noun
 from quorate.node import wiring
@@ -68,7 +68,7 @@ def main() -> None:
     parties = ThreadParties()
     parties.attempt = lambda order, talk: ATTEMPTS.get(way(), attempt)(order, talk)
     wiring.ZenohTransport, wiring.Provider, wiring.JailedParties = RogueTransport, Mortal, lambda settings: parties
-    process.main()
+    node_process.main()
 
 
 if __name__ == "__main__":

@@ -14,13 +14,13 @@ from typing import Any
 
 import msgspec
 
+from quorate.api import node_process
 from quorate.crypto.digests import digest
 from quorate.crypto.signing import node_id
-from quorate.doors import process
 from quorate.execute.engine import Execution, Task
 from quorate.jobs.member import lease
 from quorate.jobs.member.statements import claim
-from quorate.mail.postbox import Letter
+from quorate.messaging.envelopes import Letter
 from quorate.model.claim import Commit, Opening
 from quorate.model.codec import decode, encode
 from quorate.model.effects import Post, Send
@@ -30,10 +30,10 @@ from quorate.model.trap import RunStatus
 from quorate.model.units import NodeId
 from quorate.node import wiring
 from quorate.node.config import NodeConfig
-from quorate.node.roles.provider.duty import Duty
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.node.roles.provider.resources import Duty
 from quorate.node.roles.provider.role import Provider
-from quorate.node.shell import Shell
-from quorate.node.turn import Turn
 
 WAY = "rogue.way"
 VOTED = "rogue.voted"
@@ -191,8 +191,8 @@ def build(config: NodeConfig) -> Shell:
 
 
 def main() -> None:
-    process.build = build
-    process.main()
+    node_process.build = build
+    node_process.main()
 
 
 if __name__ == "__main__":

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.runtimes.published import PublishedRuntime, runtime_named
-from quorate.execute.runtimes.shelf import VARIABLE, RuntimeShelf
+from quorate.execute.runtimes.store import VARIABLE, RuntimeShelf
 
 SHELF = RuntimeShelf(Path(os.environ.get("QUORATE_TEST_RUNTIMES") or RuntimeShelf().folder))
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from tests.support.native import STORE, native_visible
 from tests.support.runtimes import runtime_pool, runtimes_visible
 
-from quorate.client import here
+from quorate.client import local_run
 from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.client.sealing import quoted_core
 from quorate.execute.engine import Module
@@ -45,11 +45,11 @@ def write(files):
 def run_script(program, runtime="python-small", **request):
     """The element and the log of a run in the current folder."""
     with native_visible() if runtime == "native" else runtimes_visible(runtime):
-        draft = here._runnable_here(builder_of(RunRequest(program=program, runtime=runtime, **request)).build())
+        draft = local_run._runnable_here(builder_of(RunRequest(program=program, runtime=runtime, **request)).build())
         runner, pool = _worker(runtime)
-    core = quoted_core(draft, here._NOBODY, time.time_ns() // 1_000_000)
+    core = quoted_core(draft, local_run._NOBODY, time.time_ns() // 1_000_000)
     guest = guest_of(core, draft.input, tuple(Module(*module) for module in draft.modules.items()), {})
-    ran = here._ran(runner.run(pool.run(kind_of(draft.program).task(b"here", core, guest))), core.run_ms_most)
+    ran = local_run._ran(runner.run(pool.run(kind_of(draft.program).task(b"here", core, guest))), core.run_ms_most)
     return ran.elements[0], ran.logs[0].decode()
 
 

@@ -10,15 +10,15 @@ from msgspec.structs import replace
 from tests.support.share_liars import LIARS, Liar, wrong_result
 
 from quorate.client.draft import Draft
-from quorate.client.shares.jobs import draft_of
 from quorate.execute.parties.process import attempt
 from quorate.execute.parties.task import PartyEnded, PartyRound, RunParty
 from quorate.model.codec import decode
-from quorate.model.plan import Plan, PlanInput, PlanStep
+from quorate.model.mpc_plan import Plan, PlanInput, PlanStep
 from quorate.mpc.faults import Abort
 from quorate.mpc.frames import GREETING, head_of
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.cost import cost_of
+from quorate.products.shares.client.drafts import draft_of
 
 Talk = Callable[[PartyRound], PartyRound]
 X, Y = np.array([3, -4, 5, 0]), np.array([7, 2, -1, 6])

@@ -6,11 +6,11 @@ from typing import Any
 
 from tests.support.share_runs import SEED, ends_of
 
-from quorate.client.sessions.finishing import finished
-from quorate.client.shares.tracing.tracer import Traced
-from quorate.mpc.dealing import join
+from quorate.mpc.dealer import join
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.cost import cost_of
+from quorate.products.shares.client.sessions.postprocessing import finished
+from quorate.products.shares.client.tracing.tracer import Traced
 
 
 def by_three(traced: Traced) -> Any:

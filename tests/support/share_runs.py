@@ -8,8 +8,8 @@ from typing import Any
 import numpy as np
 
 from quorate.crypto.digests import digest
-from quorate.model.plan import Plan, PlanInput, PlanStep
-from quorate.mpc import dealing, together
+from quorate.model.mpc_plan import Plan, PlanInput, PlanStep
+from quorate.mpc import dealer, local_parties
 from quorate.mpc.plans.arrays import constant_of
 from quorate.mpc.rounds import Exchange
 
@@ -44,12 +44,12 @@ def ends_of(
     def wrap(place: int, exchange: Exchange) -> Exchange:
         return wraps[place](plan, place, exchange) if wraps and place in wraps else exchange
 
-    return together.run_three(plan, dealing.deal(plan, inputs, SEED), secrets_of(attempt), wrap)
+    return local_parties.run_three(plan, dealer.deal(plan, inputs, SEED), secrets_of(attempt), wrap)
 
 
 def outputs_of(plan: Plan, ends: Mapping[int, Any]) -> list[Any]:
     """What the client accepts, as lists."""
-    joined = dealing.join(plan, SEED, {place: end.result for place, end in ends.items()})
+    joined = dealer.join(plan, SEED, {place: end.result for place, end in ends.items()})
     return [output.tolist() for output in joined.outputs]
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from quorate.adapters.clock import SystemClock
-from quorate.doors import process
+from quorate.api import node_process
 from quorate.model.units import Millis
 from quorate.node import wiring
 
@@ -23,7 +23,7 @@ class FastClock(SystemClock):
 
 def main() -> None:
     wiring.SystemClock = FastClock  # type: ignore[misc]
-    process.main()
+    node_process.main()
 
 
 if __name__ == "__main__":

@@ -14,7 +14,7 @@ from typing import Any
 from tests.support.commands import quorate
 
 from quorate import connect
-from quorate.node.site import control
+from quorate.node.deployment import control
 
 COMMAND_S = 240
 

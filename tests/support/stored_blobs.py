@@ -10,7 +10,7 @@ from tests.support.network import Network
 
 from quorate.adapters.transport.ranges import HEAD_BYTES, RANGE
 from quorate.crypto.digests import blob_digest
-from quorate.node.fetching import RANGE_BYTES
+from quorate.node.blob_fetcher import RANGE_BYTES
 
 
 def asked_for(network: Network, name: str, digest: bytes, after: int = 0) -> list[int]:

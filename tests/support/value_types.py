@@ -21,25 +21,25 @@ from tests.support.byte_surgery import canonical
 
 import quorate
 from quorate.crypto.signing import Identity
-from quorate.model.call import Balance, CallArgument, CallOutcome, ContractCall
 from quorate.model.cause import Cause
+from quorate.model.cbor_layout import described
 from quorate.model.codec import VERSION, Value, noun
 from quorate.model.contract import Contract, FunctionSignature, Parameter
+from quorate.model.contract_call import Balance, CallArgument, CallOutcome, ContractCall
+from quorate.model.contract_declaration import Declaration
 from quorate.model.dataset import CHUNK_BYTES, ChunkList, DataFile, DataSet
-from quorate.model.declaration import Declaration
 from quorate.model.demands import Proof
 from quorate.model.identity import KeyBundle, Suite
 from quorate.model.job import ARRAY_FUEL_MAX, ARRAY_OUTPUT_BYTES_MAX, ELEMENTS_MAX, InputPart, Job, JobCore
-from quorate.model.layout import described
-from quorate.model.native import Wheel
+from quorate.model.mpc_owners import Consent, DataOwner, OwnersProposal
 from quorate.model.network import Genesis
 from quorate.model.offer import PRICED_ROWS, Prices
-from quorate.model.owners import Consent, DataOwner, OwnersProposal
 from quorate.model.program import Program
 from quorate.model.signature import Signature
 from quorate.model.split import SplitTerms
 from quorate.model.tensors import Tensor
 from quorate.model.units import MicroCredits
+from quorate.model.wheel_lock import Wheel
 from quorate.model.workspace import RunFile, Workspace
 
 Path = tuple[str | int, ...]

@@ -14,7 +14,7 @@ from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.language.host import Argument, Call, CallEnd, Context
 from quorate.language.state import ContractState
 from quorate.model.contract import FunctionSignature, Parameter
-from quorate.model.declaration import Declaration
+from quorate.model.contract_declaration import Declaration
 from quorate.model.units import MIB
 
 SELF, SENDER = b"\xaa" * 16, b"\xbb" * 16

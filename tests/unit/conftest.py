@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
-from tests.support.desks import ECHO, BoxedDesk, make_box, open_door
+from tests.support.handlers import ECHO, BoxedDesk, make_box, open_door
 from tests.support.job_town import Town
 from tests.support.receipt_forge import Forge, usual_receipts
 

@@ -22,9 +22,9 @@ from quorate.errors import AboveCap, CohortTooLarge, NotFinished, UnaffordableJo
 from quorate.execute.engine import Execution
 from quorate.execute.kinds.wasm import EXITS
 from quorate.jobs.walk import Executor, Surroundings, admit, assign, conclude, match, run, settle, tally, walk
-from quorate.mail.postbox import Directory, Postbox, StampBook
-from quorate.market.book import Listing
 from quorate.market.matching import Scores
+from quorate.market.offer_book import Listing
+from quorate.messaging.envelopes import Directory, Postbox, StampBook
 from quorate.model.codec import decode
 from quorate.model.output import Output
 from quorate.model.trap import RunStatus

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 from tests.world.world import World
 
-from quorate.client.anonymous import AnonymousClient, paid_identity
 from quorate.client.client import Client
 from quorate.client.draft import Draft
+from quorate.products.anonymity.client.anonymous import AnonymousClient, paid_identity
 
 
 async def fresh(client: Client, *, buy: bool = False) -> AnonymousClient:

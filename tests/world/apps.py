@@ -12,11 +12,11 @@ import asyncio
 from collections.abc import Sequence
 from random import Random
 
-from quorate.execute.apps.pieces import Pieces, files_under, put_folder, read_file
-from quorate.execute.apps.runner import AppCall, AppEnd, AppState
-from quorate.model.release import Release
+from quorate.hosting.merkle_dag import Pieces, files_under, put_folder, read_file
+from quorate.model.service_release import Release
 from quorate.model.units import Digest
 from quorate.model.web import WebHeader, WebReply, sentence
+from quorate.products.services.runtime.runner import AppCall, AppEnd, AppState
 
 FUEL = 1_000_000
 

@@ -12,17 +12,17 @@ from tests.world.genesis import FOUNDER
 from tests.world.world import World
 
 from quorate.adapters.transport.limits import check_room
-from quorate.crypto.credentials import AUTHORITY_MS, Authority, Lifetime, TlsKey
 from quorate.crypto.signing import Identity
+from quorate.crypto.tls_certificates import AUTHORITY_MS, Authority, Lifetime, TlsKey
 from quorate.errors import NoNetwork
 from quorate.model.admission import MemberRole, Welcome
 from quorate.model.identity import Suite
 from quorate.model.units import Millis
-from quorate.node.admission.forms import Newcomer
 from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.newcomer import join_through
+from quorate.node.admission.requests import Newcomer
 from quorate.node.role import Role
-from quorate.node.roles.authority.desk import answer
+from quorate.node.roles.authority.admission_handler import answer
 from quorate.node.roles.authority.role import AuthorityRole, Office
 
 CERTIFIER = Authority.create("world", Lifetime(Millis(START_MS), AUTHORITY_MS), Random("authority").randbytes)

@@ -13,19 +13,19 @@ from tests.world.checks import needed
 from quorate.crypto.digests import digest
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import JobEvent, JobState, ProofHeld, ProofRefuted, with_round, with_slot
-from quorate.mail.postbox import Letter
+from quorate.messaging.envelopes import Letter
 from quorate.model.claim import Delivery, DeliveryAck, RoundClose
 from quorate.model.codec import Value, decode
 from quorate.model.effects import Effect, Post, Send
 from quorate.model.transaction import Cancel, CloseForced, Settle
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.node.host import MachineKind
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
 from quorate.node.role import LetterReader
 from quorate.node.roles.requester.role import Requester
-from quorate.node.shell import Shell
-from quorate.node.turn import Turn
+from quorate.node.state_machines import MachineKind
 from quorate.privacy.claims import plain_outcome
-from quorate.verify.proved import proof_in, require_tied
+from quorate.verify.proved_claims import proof_in, require_tied
 
 Step = tuple[JobState, tuple[Effect, ...]]
 A_YEAR_S = 365 * 86_400

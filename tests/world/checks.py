@@ -20,7 +20,7 @@ from quorate.ledger.blocks import Block, reapply
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.invariants import faults
 from quorate.ledger.state import RETAIN_MS
-from quorate.mail.nouns import EVENTS, VALUES
+from quorate.messaging.registry import EVENTS, VALUES
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import decode, noun_in
 from quorate.model.demands import Proof

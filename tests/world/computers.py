@@ -14,14 +14,14 @@ from tests.world.wire import Wire
 
 from quorate.adapters.chain.sequencer import SequencerChain
 from quorate.adapters.chain.validators import ValidatorsChain
+from quorate.api.handlers import desks_of
 from quorate.crypto.signing import Identity
-from quorate.doors.desks import desks_of
 from quorate.model.network import Genesis
 from quorate.model.units import NodeId
-from quorate.node.own_ports import Ports
-from quorate.node.roles.requester.desk import JobDesk
-from quorate.node.serving import BACKUP_MARKS
-from quorate.node.shell import Shell
+from quorate.node.drain_state import BACKUP_MARKS
+from quorate.node.node import Shell
+from quorate.node.ports import Ports
+from quorate.node.roles.requester.job_handler import JobDesk
 from quorate.ports import Row
 
 Make = Callable[[Ports], Shell]

@@ -19,17 +19,18 @@ from starlette.types import ASGIApp, Message
 from tests.world.clock import VirtualTime
 from tests.world.computers import Computer
 
-from quorate.client import client, disputes, grants, holding, policies, submitting
+from quorate.api import routes
+from quorate.client import client, disputes, grants, policies, submitter
+from quorate.client.api_client import Courier, DoorKey
 from quorate.client.client import Client
 from quorate.client.connection import Broken, HttpAnswer
-from quorate.client.courier import Courier, DoorKey
-from quorate.client.draws import Notary
+from quorate.client.draw_verifier import Notary
 from quorate.client.keyring import Keyring
 from quorate.client.recovery import steps
 from quorate.client.sealing import Parties
 from quorate.crypto.signing import Identity
-from quorate.doors import routes
 from quorate.model.network import Genesis
+from quorate.products.anonymity.client import one_time_identities
 
 
 class InnerDoor(Courier):
@@ -110,13 +111,13 @@ def customer(
 
 
 def _with_numpy() -> list[ModuleType]:
-    return [import_module("quorate.client.owners.papers")] if find_spec("numpy") else []
+    return [import_module("quorate.products.shares.client.owners.proposal_folder")] if find_spec("numpy") else []
 
 
 @contextmanager
 def virtual_time() -> Iterator[None]:
     """Clients read the time of the loop."""
     with ExitStack() as patches:
-        for module in (client, disputes, grants, policies, steps, submitting, holding, *_with_numpy()):
+        for module in (client, disputes, grants, policies, steps, submitter, one_time_identities, *_with_numpy()):
             patches.enter_context(patch.object(module, "time", VirtualTime))
         yield

@@ -13,15 +13,15 @@ from quorate import Job, ResourceLimits
 from quorate.client.draft import Draft, SplitEnds
 from quorate.client.drafting.models import model_program
 from quorate.crypto.digests import blob_digest
-from quorate.enclave import orders
+from quorate.enclave import messages
 from quorate.enclave.child import ENDED
-from quorate.enclave.code import PACKAGE
 from quorate.enclave.inside import Inside
 from quorate.enclave.launcher import Launcher
+from quorate.enclave.measurement import PACKAGE
 from quorate.errors import WorldError
 from quorate.execute.engine import Execution, Task
 from quorate.execute.models.probe import SQUARE
-from quorate.execute.models.split.orders import TailNeeds
+from quorate.execute.models.split.messages import TailNeeds
 from quorate.execute.models.task import RUNS_MODELS
 from quorate.model.codec import encode
 from quorate.model.demands import ProofMethod
@@ -29,7 +29,7 @@ from quorate.model.offer import Offer, TierPrice
 from quorate.model.split import SplitTerms
 from quorate.model.tensors import TENSORS, Tensor, Tensors
 from quorate.model.trap import RunStatus
-from quorate.node.own_ports import Ports
+from quorate.node.ports import Ports
 
 
 class _TestedGuests(Guests):
@@ -44,7 +44,7 @@ class MortalEnclave(Inside):
 
     has_ended = False
 
-    async def ask(self, order: orders.EnclaveOrder) -> orders.EnclaveAnswer:
+    async def ask(self, order: messages.EnclaveOrder) -> messages.EnclaveAnswer:
         answer = await super().ask(order)
         if self.has_ended:
             raise WorldError(ENDED)

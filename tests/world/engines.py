@@ -13,9 +13,9 @@ from statistics import median_low
 from tests.world.checks import must
 
 from quorate.crypto.digests import digest
-from quorate.ledger.council import vote_address
+from quorate.ledger.validator_set import vote_address
 from quorate.model.consensus import Agreed, Extension, Proposal
-from quorate.node.shell import Shell
+from quorate.node.node import Shell
 from quorate.ports import Application
 
 STEP_S = 0.05

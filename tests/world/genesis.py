@@ -11,10 +11,10 @@ from tests.support.values import made
 from tests.world.clock import START_MS
 from tests.world.guests import ENGINE, LAYERS, SLOTS
 
-from quorate.crypto.coin import public_key
 from quorate.crypto.digests import digest
 from quorate.crypto.secp256k1 import EvmKey
 from quorate.crypto.signing import Identity
+from quorate.crypto.threshold_coin import public_key
 from quorate.model.identity import Suite
 from quorate.model.job import JobLimits
 from quorate.model.network import CHANNEL_WINDOW_MS, Caps, Genesis, GenesisAccount, Joining, Windows

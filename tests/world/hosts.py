@@ -22,24 +22,24 @@ from tests.world.world import World
 
 from quorate.crypto.digests import digest, value_digest
 from quorate.errors import NoNetwork, NotServing
-from quorate.execute.apps.pieces import HeldPieces, put_folder, put_release
-from quorate.hosting.calling import answer_in, sealed_call
 from quorate.hosting.chain import is_agreed, is_leaf, message_id
 from quorate.hosting.keys import ServiceKey
-from quorate.hosting.owner import order_message, permit_for
-from quorate.mail.postbox import Letter
+from quorate.hosting.merkle_dag import HeldPieces, put_folder, put_release
+from quorate.messaging.envelopes import Letter
 from quorate.model.codec import Value, decode
-from quorate.model.keeping import MessageRefused, MessageSent, MessageServed
-from quorate.model.release import Release, ReleaseOrder
 from quorate.model.service import OpenService, ServiceRecord, ServiceTerms
-from quorate.model.service_calls import AskOrdered, MessageDone, PiecesGiven, PiecesLacking
-from quorate.model.slot import MessageAnswered, ServiceMessage
+from quorate.model.service_admin_calls import AskOrdered, MessageDone, PiecesGiven, PiecesLacking
+from quorate.model.service_release import Release, ReleaseOrder
+from quorate.model.service_replication import MessageRefused, MessageSent, MessageServed
+from quorate.model.service_slot import MessageAnswered, ServiceMessage
 from quorate.model.units import HOUR_MS, Digest, Millis, NodeId
 from quorate.model.web import WebReply, WebRequest
-from quorate.node.roles.keeper.kept import KeptService
-from quorate.node.services.calls import MemberCalls
-from quorate.node.shell import Shell
-from quorate.node.turn import Turn
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.products.services.node.host.hosted_service import KeptService
+from quorate.products.services.node.member_calls import MemberCalls
+from quorate.products.services.rules.owner_signatures import order_message, permit_for
+from quorate.products.services.rules.sealed_calls import answer_in, sealed_call
 
 V = TypeVar("V", bound=Value)
 AMOUNT_MICRO = 10**9

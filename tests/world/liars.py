@@ -24,9 +24,9 @@ from quorate.model.evidence import Signed
 from quorate.model.transaction import AskOffer, Equivocation, ForceCommit, ForceReveal, ForceRound
 from quorate.model.trap import RunStatus
 from quorate.model.units import NodeId
+from quorate.node.loop_turn import Turn
 from quorate.node.role import LetterReader
 from quorate.node.roles.provider.role import Provider
-from quorate.node.turn import Turn
 
 
 class Liar(Provider):

@@ -9,14 +9,14 @@ from msgspec.structs import replace
 
 from quorate.crypto.digests import digest, value_digest
 from quorate.model.codec import Value
-from quorate.model.keeping import LeaderDoubted, MessageServed, SlotOpened, SlotRan, VowGiven
-from quorate.model.slot import MessageSlot, SeatSignature, SignedLead, SignedVow, SlotLead
+from quorate.model.service_replication import LeaderDoubted, MessageServed, SlotOpened, SlotRan, VowGiven
+from quorate.model.service_slot import MessageSlot, SeatSignature, SignedLead, SignedVow, SlotLead
 from quorate.model.units import NodeId
 from quorate.model.web import WebRequest, sentence
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
 from quorate.node.role import Role
-from quorate.node.roles.keeper.keeper import ServiceKeeper
-from quorate.node.shell import Shell
-from quorate.node.turn import Turn
+from quorate.products.services.node.host.service_host import ServiceKeeper
 
 
 class LyingHost(Role):

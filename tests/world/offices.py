@@ -17,17 +17,17 @@ from tests.world.guests import PROGRAM
 from tests.world.world import World
 
 from quorate.adapters.disk_folder import DiskFolder
-from quorate.agent.parts import Agent
-from quorate.agent.tools import AgentTools
-from quorate.clauses.clause import SALT
-from quorate.clauses.entries import Entry, entry_of, file_name
-from quorate.clauses.events import signed_event
-from quorate.client.clauses import Clauses
+from quorate.api.endpoints import OWNER, Verb
 from quorate.crypto.signing import Identity
-from quorate.doors.verbs import OWNER, Verb
 from quorate.errors import NoNetwork
 from quorate.model.case_views import CaseView, EventEffect, TextView
 from quorate.model.grant import did_of
+from quorate.products.clauses.agent.context import AgentTools
+from quorate.products.clauses.agent.wiring import Agent
+from quorate.products.clauses.client.clauses import Clauses
+from quorate.products.clauses.rules.clause import SALT
+from quorate.products.clauses.rules.events import signed_event
+from quorate.products.clauses.rules.log_entries import Entry, entry_of, file_name
 from quorate.texts.signed import CLAUSE_TYPE, sign
 
 FILES = {"reverse.wasm": PROGRAM.read_bytes()}

@@ -10,15 +10,15 @@ import numpy as np
 from tests.world.world import World
 
 import quorate.shares as qs
-from quorate.client.draws import Notary
+from quorate.client.draw_verifier import Notary
 from quorate.client.keyring import Keyring
-from quorate.client.owners import proposing
-from quorate.client.owners.gathering import Gathered, Gatherer
-from quorate.client.owners.joining import Joiner
 from quorate.crypto.signing import Identity
 from quorate.errors import OwnersMissing
 from quorate.model.grant import did_of
 from quorate.model.identity import Suite
+from quorate.products.shares.client.owners import propose
+from quorate.products.shares.client.owners.gather import Gathered, Gatherer
+from quorate.products.shares.client.owners.join import Joiner
 
 ROWS = 20
 KEYS = [f"k{at}" for at in range(ROWS)]
@@ -43,18 +43,18 @@ class Round:
     def identity(self, name: str) -> Identity:
         return Identity.generate(Suite.ED25519, self.world.town.dice(f"owner {name}").randbytes)
 
-    async def propose(self, proposed: proposing.Proposed, names: list[str], **terms: Any) -> Round:
+    async def propose(self, proposed: propose.Proposed, names: list[str], **terms: Any) -> Round:
         owners = {name: did_of(self.identity(name).node_id) for name in names}
-        await proposing.propose(self.client, self.folder, proposed, proposing.ProposalTerms(owners, **terms))
+        await propose.propose(self.client, self.folder, proposed, propose.ProposalTerms(owners, **terms))
         return self
 
     async def of_study(self) -> Round:
-        return await self.propose(proposing.study_of(study), ["b"])
+        return await self.propose(propose.study_of(study), ["b"])
 
     async def of_average(self, owners: int, least: int, size: int = 3, **terms: Any) -> Round:
         names = [f"o{at}" for at in range(owners)]
-        average = proposing.AverageTerms(size, **(terms or {"range": (-1000, 1000), "places": 3}))
-        return await self.propose(proposing.average_of(names, average), names, least=least)
+        average = propose.AverageTerms(size, **(terms or {"range": (-1000, 1000), "places": 3}))
+        return await self.propose(propose.average_of(names, average), names, least=least)
 
     def owner(self, name: str) -> Joiner:
         draw = self.world.town.dice(f"{name} in {self.folder.name}").randbytes

@@ -12,7 +12,7 @@ from quorate.model.claim import ClaimBody
 from quorate.model.transaction import ProofFiles
 from quorate.model.trap import RunStatus
 from quorate.model.units import NodeId
-from quorate.verify.proved import ProvedClaim
+from quorate.verify.proved_claims import ProvedClaim
 
 TAKES_S = 8
 """Longer than a member may be silent, and than the run's clock."""

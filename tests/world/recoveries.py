@@ -6,7 +6,7 @@ from tests.world.customers import InnerDoor, customer
 from tests.world.tenants import Person, person
 from tests.world.world import World
 
-from quorate.client.recovery.splitting import code_of
+from quorate.client.recovery.secret_shares import code_of
 from quorate.client.recovery.steps import KeyRecovery
 from quorate.crypto.vault import Vault
 from quorate.model.recovery import GivenShare

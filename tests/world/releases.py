@@ -7,9 +7,9 @@ from typing import Any
 
 from tests.support.values import made
 
-from quorate.client.services.packing import PackedRelease
-from quorate.execute.apps.pieces import HeldPieces, put_folder, put_release
-from quorate.model.release import Release
+from quorate.hosting.merkle_dag import HeldPieces, put_folder, put_release
+from quorate.model.service_release import Release
+from quorate.products.services.client.release_builder import PackedRelease
 
 
 def world_app(files: Mapping[str, bytes] | None = None, **fields: Any) -> PackedRelease:

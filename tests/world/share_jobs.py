@@ -8,10 +8,10 @@ import numpy as np
 from tests.world.world import World
 
 from quorate.client.draft import Draft
-from quorate.client.shares.jobs import draft_of
 from quorate.jobs.requester.state import JobState
-from quorate.model.plan import Plan, PlanInput, PlanStep
+from quorate.model.mpc_plan import Plan, PlanInput, PlanStep
 from quorate.model.units import JobId
+from quorate.products.shares.client.drafts import draft_of
 
 PLAN = Plan((PlanInput((3,), 0, 100),) * 2, (), (PlanStep("dot", (0, 1), ()),), (2,))
 DATA = (np.array([61, 47, 83]), np.array([2, 3, 5]))

@@ -11,12 +11,12 @@ from tests.world.customers import InnerDoor, customer
 from tests.world.world import World
 
 from quorate.access.invitations import read_line
+from quorate.api.endpoints import Verb
+from quorate.client.api_client import DoorKey, request_of
 from quorate.client.client import Client
 from quorate.client.connection import HttpAnswer
-from quorate.client.courier import DoorKey, request_of
-from quorate.client.joining import ask_to_join
+from quorate.client.tenant_join import ask_to_join
 from quorate.crypto.signing import Identity
-from quorate.doors.verbs import Verb
 from quorate.model.access_views import Quotas, RoleName, SessionView
 
 CREDITS_MICRO = 1_000_000

@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from tests.products.contracts.world.test_contract_calls import KEEPER, deposit, names, panel
 from tests.world.genesis import WINDOW_MS
-from tests.world.test_contract_calls import KEEPER, deposit, names, panel
 from tests.world.world import World, play
 
 from quorate.errors import JobRejected
-from quorate.ledger.panels import is_absent
+from quorate.ledger.contract_panels import is_absent
 
 AGAIN_S = 5
 """More than `ROLL_AGAIN_MS` and the time for an answer."""

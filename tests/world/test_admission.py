@@ -23,10 +23,10 @@ from quorate.model.admission import DeskRefusal, DeskRequest, JoinRequest, Renew
 from quorate.model.codec import decode, encode
 from quorate.model.protocols import NEWEST, OLDEST
 from quorate.model.transaction import TransferCredits
-from quorate.node.admission import puzzle
-from quorate.node.admission.forms import Newcomer, read_answer, signed_request
+from quorate.node.admission import proof_of_work
 from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.newcomer import join_through
+from quorate.node.admission.requests import Newcomer, read_answer, signed_request
 from quorate.node.roles.authority.role import AuthorityRole
 
 ANN, BEN, REX = newcomer("ann"), newcomer("ben"), newcomer("rex", "requester")
@@ -341,7 +341,7 @@ def test_a_removed_member_comes_back_neither_with_its_keys_nor_with_its_invitati
 def test_a_puzzle_admits_where_the_genesis_says_so_and_all_solvers_are_one_operator() -> None:
     async def story(world: World) -> None:
         line, network = (await world.customers[0].invite()).line[:-33], world.town.network
-        hers, his = (puzzle.search(network, who.identity.node_id, range(10**6), 12) for who in (ANN, BEN))
+        hers, his = (proof_of_work.search(network, who.identity.node_id, range(10**6), 12) for who in (ANN, BEN))
         for changes in ({"solution": hers}, {"solution": his, "role": "validator"}):
             question = signed_request(replace(request_of(world, line, BEN), **changes), [BEN.identity])
             assert decode(await ask_desk(world, question), DeskRefusal).error == "InvitationRefused"
@@ -349,7 +349,7 @@ def test_a_puzzle_admits_where_the_genesis_says_so_and_all_solvers_are_one_opera
         with pytest.raises(errors.PolicyRefused, match="full"):
             await join(world, line, newcomer("max"))
         await join(world, (await world.customers[0].invite()).line, newcomer("max"))
-        assert 200 < sum(puzzle.solves(bytes(32), bytes(32), number, 4) for number in range(4096)) < 320
+        assert 200 < sum(proof_of_work.solves(bytes(32), bytes(32), number, 4) for number in range(4096)) < 320
 
     told(story, puzzle_bits=12, roles=with_places(14))
 

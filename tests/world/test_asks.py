@@ -16,10 +16,10 @@ from tests.world.weather import Weather
 from tests.world.world import World, play
 
 from quorate.client.draft import Draft
-from quorate.client.drafting.buying import buy_of
+from quorate.client.drafting.buy_terms import buy_of
 from quorate.errors import ContradictoryOptions, InvalidField, NoDeal, OfferRefused, PolicyRefused, TooFast
 from quorate.jobs.requester.state import JobState
-from quorate.market.asks.bidding import Show
+from quorate.market.asks.bidder import Show
 from quorate.market.pricing import price_at_most
 from quorate.model.ask import Ask, Bid
 from quorate.model.codec import decode

@@ -10,7 +10,7 @@ from tests.world.world import World, play
 
 from quorate.jobs.member.lease import LeaseState
 from quorate.model.codec import encode
-from quorate.node.roles.provider.checking import refusal_of
+from quorate.node.roles.provider.assignment_checks import refusal_of
 
 
 async def new_lease(world: World) -> LeaseState:

@@ -17,17 +17,17 @@ from tests.support.long_mode import FULL
 from tests.support.repository import ROOT
 from tests.world.authority import WITH_AUTHORITY
 from tests.world.customers import InnerDoor
+from tests.world.endpoint_rows import ROWS, Row, Scene
 from tests.world.tenants import person
-from tests.world.verb_rows import ROWS, Row, Scene
 from tests.world.world import World, play
 
 from quorate.access.caller import GIVEN
+from quorate.api.body_formats import Parameters
+from quorate.api.description import door_description
+from quorate.api.endpoints import VERBS, Verb
+from quorate.api.graphql.schema import root_of, schema_text
+from quorate.client.api_client import request_of
 from quorate.client.connection import HttpAnswer
-from quorate.client.courier import request_of
-from quorate.doors.description import door_description
-from quorate.doors.forms import Parameters
-from quorate.doors.graphql.schema import root_of, schema_text
-from quorate.doors.verbs import VERBS, Verb
 from quorate.model.json_form import to_plain
 
 READS = "jobs:read results:read"

@@ -19,17 +19,17 @@ from tests.world.weather import Weather
 from tests.world.world import World, play
 
 from quorate import Job, ResourceLimits
-from quorate.cli.quoting import unused_channel
+from quorate.cli.quote import unused_channel
 from quorate.client.draft import Draft
 from quorate.errors import JobError, LedgerHalted, TooFewCredits, UnknownAccount, UnknownChannel
 from quorate.ledger.blocks import Block
-from quorate.market.book import Listing
 from quorate.market.channel import DRAW_AFTER_MS, DRAW_MICRO, ChannelState
+from quorate.market.offer_book import Listing
 from quorate.model.channel import DrawChannel, Voucher
 from quorate.model.codec import decode, encode
 from quorate.model.evidence import Envelope
-from quorate.model.holding import ReservationWish
 from quorate.model.offer import prices_of
+from quorate.model.preemption import ReservationWish
 from quorate.model.units import NodeId
 from quorate.receipt.verify import check
 

@@ -9,9 +9,9 @@ import pytest
 from tests.support.images import entry, layer
 from tests.world.world import World, play
 
-from quorate.cli.drafting import draft_of
-from quorate.cli.explaining import refusal
-from quorate.cli.options import JobOptions
+from quorate.cli.explain_output import refusal
+from quorate.cli.job_draft import draft_of
+from quorate.cli.job_options import JobOptions
 from quorate.client.draft import Draft
 from quorate.client.drafting.containers import container_start
 from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, UnreadableFile, UserError

@@ -12,8 +12,8 @@ from tests.world.world import World, play
 
 from quorate import errors
 from quorate.access.credentials import CHALLENGE_MS, SESSION_MS, signed_in
-from quorate.doors import verbs
-from quorate.doors.verbs import access
+from quorate.api import endpoints
+from quorate.api.endpoints import access
 from quorate.model.submission import Await
 from quorate.model.units import DAY_MS
 from quorate.node.access.log import PAGE_LINES, SAVE_MS, STRANGERS_LINES_MAX
@@ -44,7 +44,7 @@ def test_a_sign_in_counts_once_at_one_node_for_a_key_with_a_role() -> None:
         # That sign-in has made the node forget the used challenge, and now its clock is set back.
         assert (await raw(door, access.sign_in, ann.key.answer(used))).status == 401
         with later(world, SESSION_MS):
-            assert (await raw(ann.door, verbs.network, None)).status == 401
+            assert (await raw(ann.door, endpoints.network, None)).status == 401
         await restart(world)
         assert (await raw(door, access.sign_in, ann.key.answer(used))).status == 401
         assert (await ann.client.access.caller()).tenant == "research"  # the client signs in again by itself
@@ -62,12 +62,12 @@ def test_a_token_outlives_a_restart_and_every_bad_one_gets_the_same_answer() -> 
         door = InnerDoor(world.nodes[0], token=good, tcp=True)
         assert (await door.ask(access.who_calls, None)).scopes == ("jobs:read",)
         with pytest.raises(errors.NotAllowed, match="results:read"):
-            await door.ask(verbs.wait, Await((), 0, final=False, results=True))
+            await door.ask(endpoints.wait, Await((), 0, final=False, results=True))
         with later(world, DAY_MS):
-            expired = await raw(door, verbs.network, None)
+            expired = await raw(door, endpoints.network, None)
         assert expired.status == 401
         for bad in (revoked, foreign, good[:-8] + "0" * 8, good[:20], good.replace("qt1", "qs1"), "é"):
-            assert await raw(InnerDoor(world.nodes[0], token=bad), verbs.network, None) == expired
+            assert await raw(InnerDoor(world.nodes[0], token=bad), endpoints.network, None) == expired
         disk = b"".join(row.key + (row.value or b"") for row in world.nodes[0].backup())
         assert good[4:20].encode() in disk
         assert not any(secret in disk for secret in (good[-64:].encode(), bytes.fromhex(good[-64:])))
@@ -102,7 +102,7 @@ def test_a_manager_gives_no_more_than_she_has_and_it_ends_with_her_role() -> Non
         await restart(world)
         for door in (ann.door, InnerDoor(world.nodes[0], token=token.token)):
             with pytest.raises(errors.NotSignedIn):
-                await door.ask(verbs.network, None)
+                await door.ask(endpoints.network, None)
         with pytest.raises(errors.InvitationRefused):
             await join(world, ann.key, invitation.invitation)
 
@@ -111,23 +111,23 @@ def test_a_manager_gives_no_more_than_she_has_and_it_ends_with_her_role() -> Non
 
 def test_a_stream_ends_with_its_role_its_token_or_its_session() -> None:
     async def story(world: World) -> None:
-        owner, place = world.customers[0].access, verbs.changes.takes()
+        owner, place = world.customers[0].access, endpoints.changes.takes()
         ann, ben = await person(world, "ann", "research", streams=3), await person(world, "ben", "research")
         token = await owner.new_token("ci", ["jobs:read"], tenant="research")
         with later(world, 20_000 - SESSION_MS):
             ending = InnerDoor(world.nodes[0], ben.key)
-            await ending.ask(verbs.network, None)
+            await ending.ask(endpoints.network, None)
         doors = (ann.door, InnerDoor(world.nodes[0], token=token.token), ending)
-        streams = [asyncio.ensure_future(raw(door, verbs.changes, place)) for door in doors]
+        streams = [asyncio.ensure_future(raw(door, endpoints.changes, place)) for door in doors]
         await asyncio.sleep(1)
-        assert (await raw(ben.door, verbs.changes, place)).status == 429
+        assert (await raw(ben.door, endpoints.changes, place)).status == 429
         ends = (owner.remove_person("research", ann.account), owner.revoke_token("ci"), asyncio.sleep(20))
         for number, end in enumerate(ends):
             await end
             await asyncio.sleep(0.1)
             assert [stream.done() for stream in streams] == [at <= number for at in range(3)]
         ben.door.listens_s = 1
-        assert (await raw(ben.door, verbs.changes, place)).status == 200
+        assert (await raw(ben.door, endpoints.changes, place)).status == 200
         assert (await owner.tenant("research")).used.streams == 0
 
     play(story, providers=1)
@@ -138,7 +138,7 @@ def test_a_question_that_waits_gets_no_answer_after_the_role_has_gone() -> None:
         ann = await person(world, "ann", "research")
         await world.computers["sequencer"].kill()
         job = bytes.fromhex(await ann.client.submit(world.draft(b"abc")))
-        waiting = asyncio.ensure_future(raw(ann.door, verbs.wait, Await((job,), 5_000, final=True, results=True)))
+        waiting = asyncio.ensure_future(raw(ann.door, endpoints.wait, Await((job,), 5_000, final=True, results=True)))
         await asyncio.sleep(1)
         await world.customers[0].access.remove_person("research", ann.account)
         await world.computers["sequencer"].start()
@@ -152,9 +152,9 @@ def test_the_access_log_has_each_call_once_and_a_manager_reads_only_her_tenant()
         ann, ben = await person(world, "ann", "research", "manager"), await person(world, "ben", "clinic")
         names = [f"{number:04}" for number in range(PAGE_LINES + 20)]
         for name in names:
-            await raw(ann.door, verbs.status, verbs.JobName(name))
+            await raw(ann.door, endpoints.status, endpoints.JobName(name))
         job = await ben.client.submit(world.draft(b"abc", "trust"))
-        await raw(InnerDoor(world.nodes[0], tcp=True), verbs.drain, None)
+        await raw(InnerDoor(world.nodes[0], tcp=True), endpoints.drain, None)
         await asyncio.sleep(SAVE_MS / 1000 + 1)
         await restart(world)
         newest = [
@@ -167,7 +167,7 @@ def test_the_access_log_has_each_call_once_and_a_manager_reads_only_her_tenant()
         assert [line.about for page in pages for line in page.lines] == names[::-1]
         flooding = InnerDoor(world.nodes[0], token="guessed", tcp=True)
         for _ in range(STRANGERS_LINES_MAX + 1):
-            await raw(flooding, verbs.network, None)
+            await raw(flooding, endpoints.network, None)
         assert (
             0 < sum(not line.verb for line in (await world.customers[0].access.log(999)).lines) <= STRANGERS_LINES_MAX
         )

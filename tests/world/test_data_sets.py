@@ -17,10 +17,10 @@ from tests.world.customers import InnerDoor
 from tests.world.world import LIMITS, World, play
 
 from quorate import Job
+from quorate.api import endpoints
 from quorate.client.draft import Draft
 from quorate.crypto.data_sealing import chunk_list, use_of
 from quorate.crypto.digests import blob_digest, value_digest
-from quorate.doors import verbs
 from quorate.errors import DiskFull, InvalidField, JobError, UnknownData, UnreadableFile
 from quorate.model.dataset import CHUNK_BYTES, DataOrder, DataSet, stored_bytes
 from quorate.model.units import DIGEST_BYTES, Digest, Millis
@@ -155,11 +155,11 @@ def test_members_refuse_a_requester_that_lies_about_its_data(file: Path) -> None
         data, (chunk,) = sealed_set({"a": b"sealed with another key"})
         data = msgspec.structs.replace(data, key=noise(32, "another"))
         use = use_of(chunk_list(data))
-        await door.ask(verbs.hold_data, DataOrder(label=Digest(bytes(DIGEST_BYTES)), chunks=chunk_list(data)))
+        await door.ask(endpoints.hold_data, DataOrder(label=Digest(bytes(DIGEST_BYTES)), chunks=chunk_list(data)))
         for number, body in ((0, chunk[::-1]), (1, chunk)):
             with pytest.raises(InvalidField, match=f"chunk {number}"):
-                await door.ask(verbs.put_chunk, verbs.NamedChunk(use.digest.hex(), number, body))
-        await door.ask(verbs.put_chunk, verbs.NamedChunk(use.digest.hex(), 0, chunk))
+                await door.ask(endpoints.put_chunk, endpoints.NamedChunk(use.digest.hex(), number, body))
+        await door.ask(endpoints.put_chunk, endpoints.NamedChunk(use.digest.hex(), 0, chunk))
         assert "not sealed with its key" in await refusals(world, await client.submit(reading(data)))
         understated = dataclasses.replace(await added(world, file), data=(use,))
         assert "other data sets" in await refusals(world, await client.submit(understated))

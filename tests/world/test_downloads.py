@@ -6,7 +6,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from tests.unit.node.test_fetching import BLOB, Holder, download
+from tests.unit.node.test_blob_fetcher import BLOB, Holder, download
 from tests.world.world import World, play
 
 BAITS = 12

@@ -20,13 +20,13 @@ from tests.world.wire import Meddler
 from tests.world.world import World, play
 
 from quorate import errors
+from quorate.api import endpoints
 from quorate.attestation.simulated_chip import SimulatedChip
 from quorate.client.client import Client
 from quorate.client.keyring import Keyring, pseudonym_folder
 from quorate.crypto.wrapping import SealKey, unwrap
-from quorate.doors import verbs
-from quorate.enclave.code import PACKAGE, own_code
 from quorate.enclave.launcher import Launcher
+from quorate.enclave.measurement import PACKAGE, own_code
 from quorate.jobs.requester.state import JobState
 from quorate.model.codec import decode, encode
 from quorate.model.enclave import EnclaveChallenge, EvidenceOrder, GatheredEvidence, MemberEvidence
@@ -35,8 +35,8 @@ from quorate.model.offer import SIM_ENCLAVE, TierPrice
 from quorate.model.submission import JobWraps, MemberWrap, Wraps
 from quorate.model.units import DAY_MS, Millis, NodeId
 from quorate.node.roles.provider.enclave import WAITING_MAX
+from quorate.privacy.enclave_evidence import binding_of
 from quorate.privacy.tiers.sealed import input_info
-from quorate.privacy.vouching import binding_of
 from quorate.receipt.verify import check
 
 in_enclaves = partial(play, enclaves=True, providers=3)
@@ -329,7 +329,7 @@ def test_a_client_that_dies_or_meets_a_restarted_node_asks_again() -> None:
         state = state_of(world)
         bare = JobWraps(state.job_id, tuple(MemberWrap(entry.provider, b"a key") for entry in state.order), ())
         with pytest.raises(errors.InvalidField, match="evidence"):
-            await world.customers[0]._courier.ask(verbs.wrap, Wraps((bare,)))
+            await world.customers[0]._courier.ask(endpoints.wrap, Wraps((bare,)))
         waiting = asyncio.gather(*(world.result(state.job_id.hex()) for _ in range(2)))
         await asyncio.sleep(2)
         await world.nodes[0].kill()

@@ -10,19 +10,19 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
+from tests.products.contracts.world.test_contract_calls import KEEPER
 from tests.support.local_evm import LocalEvm, local_evm
 from tests.support.values import made
 from tests.world.genesis import identity_of
 from tests.world.guests import PROGRAM
 from tests.world.test_channels import opened
-from tests.world.test_contract_calls import KEEPER
 from tests.world.test_juries import bought_from
 from tests.world.test_validators import seated
 from tests.world.world import World, play
 
 from quorate import Job, errors
-from quorate.cli.everywhere import PLAIN
 from quorate.cli.evm import write_for_evm
+from quorate.cli.global_options import PLAIN
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.secp256k1 import ORDER, EvmKey, is_evm_signature
 from quorate.ledger.evm import Unsigned, statement_of, unfit_for_evm
@@ -32,7 +32,7 @@ from quorate.model.job import JobCore
 from quorate.model.output import Output
 from quorate.model.units import DAY_MS, JobId, Millis
 from quorate.model.validators import ValidatorSeat, ValidatorSet
-from quorate.node.roles.requester.evm_desk import EvmDesk
+from quorate.node.roles.requester.evm_handler import EvmDesk
 from quorate.receipt.evm import CONTRACT_FILE, calldata_of, constructor_of, contract_source, evm_digest
 
 NETWORK, JOB, OTHER = b"n" * 32, b"j" * 32, b"o" * 32

@@ -9,16 +9,16 @@ from functools import partial
 
 import pytest
 from msgspec.structs import replace
+from tests.products.contracts.world.test_contract_calls import KEEPER, deposit
 from tests.support.long_mode import full_run_only, long_mode_only
 from tests.world.crowd import letters_a_node, play_crowd
-from tests.world.test_contract_calls import KEEPER, deposit
 from tests.world.test_functions import bought, call, sold
 from tests.world.world import Habits, World, play
 
-from quorate.client.drafting.buying import buy_of
+from quorate.client.drafting.buy_terms import buy_of
 from quorate.errors import InvalidField
-from quorate.market.finding import Ring
-from quorate.model.finding import WANTED
+from quorate.market.discovery import Ring
+from quorate.model.discovery import WANTED
 from quorate.model.offer import Offer, TierPrice, prices_of
 from quorate.model.units import Millis, NodeId
 from quorate.ports import ReplyHandler

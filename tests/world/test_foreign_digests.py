@@ -7,22 +7,22 @@ from pathlib import Path
 from unittest.mock import patch
 
 from tests.support.data_sets import noise, sealed_set
+from tests.world.endpoint_rows import CONTRACT
 from tests.world.tenants import person, raw, restart
 from tests.world.test_data_sets import reading
 from tests.world.test_goodbyes import state_of, until
-from tests.world.verb_rows import CONTRACT
 from tests.world.weather import Weather
 from tests.world.world import World, play
 
+from quorate.api import endpoints
+from quorate.api.endpoints.blobs import BlobName
+from quorate.api.endpoints.data_sets import DataPiece, NamedChunk
 from quorate.crypto.data_sealing import chunk_list, use_of
 from quorate.crypto.digests import blob_digest, value_digest
-from quorate.doors import verbs
-from quorate.doors.verbs.blobs import BlobName
-from quorate.doors.verbs.data_sets import DataPiece, NamedChunk
 from quorate.model.dataset import DataOrder
 from quorate.model.submission import Await
 from quorate.model.units import Digest, NodeId
-from quorate.node.ranges import PeerRanges
+from quorate.node.range_requests import PeerRanges
 
 
 def test_a_result_is_a_tenants_only_if_a_member_sends_its_bytes() -> None:
@@ -38,19 +38,19 @@ def test_a_result_is_a_tenants_only_if_a_member_sends_its_bytes() -> None:
         hers = await ann.client.wait(await ann.client.submit(draft))
         foreign.append(hers.outcome.delivered[0].result_digest)
         name = BlobName(foreign[0].hex())
-        absent = await raw(eve.door, verbs.get_blob, name)
+        absent = await raw(eve.door, endpoints.get_blob, name)
         assert absent.status == 404
         with patch.object(PeerRanges, "fetch", withheld):
             job = await eve.client.submit(draft)
             await asyncio.sleep(3)
             await restart(world)
-            await eve.door.ask(verbs.wait, Await((bytes.fromhex(job),), 5_000, final=True, results=True))
-            assert (await raw(eve.door, verbs.get_blob, name)).body == absent.body
+            await eve.door.ask(endpoints.wait, Await((bytes.fromhex(job),), 5_000, final=True, results=True))
+            assert (await raw(eve.door, endpoints.get_blob, name)).body == absent.body
         job = await eve.client.submit(draft)
         await asyncio.sleep(3)
         await restart(world)
         assert (await eve.client.wait(job)).decrypt() == given[::-1]
-        assert (await raw(eve.door, verbs.get_blob, name)).status == 200
+        assert (await raw(eve.door, endpoints.get_blob, name)).status == 200
 
     play(story, providers=3)
 
@@ -63,16 +63,19 @@ def test_a_tenant_gets_only_the_chunks_that_it_has_sent() -> None:
         piece = DataPiece(use_of(order.chunks).digest.hex(), 0)
 
         async def seen() -> list[bytes]:
-            await eve.door.ask(verbs.hold_data, order)
-            answers = [await raw(eve.door, verbs.get_block, piece), await raw(eve.door, verbs.check_chunk, piece)]
-            return [answer.body for answer in (*answers, await raw(eve.door, verbs.held_data, None))]
+            await eve.door.ask(endpoints.hold_data, order)
+            answers = [
+                await raw(eve.door, endpoints.get_block, piece),
+                await raw(eve.door, endpoints.check_chunk, piece),
+            ]
+            return [answer.body for answer in (*answers, await raw(eve.door, endpoints.held_data, None))]
 
         absent = await seen()
-        await ann.door.ask(verbs.hold_data, order)
+        await ann.door.ask(endpoints.hold_data, order)
         for sender, is_hidden in ((ann, True), (eve, False)):
-            await sender.door.ask(verbs.put_chunk, NamedChunk(piece.digest, 0, chunk))
+            await sender.door.ask(endpoints.put_chunk, NamedChunk(piece.digest, 0, chunk))
             await restart(world)
-            assert await sender.door.ask(verbs.get_block, piece) == chunk
+            assert await sender.door.ask(endpoints.get_block, piece) == chunk
             assert (await seen() == absent) == is_hidden
 
     play(story, providers=1)

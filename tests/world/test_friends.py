@@ -10,8 +10,8 @@ from tests.world.holding import job_of, operator
 from tests.world.tenants import restart
 from tests.world.world import World, play
 
-from quorate.cli.everywhere import PLAIN
-from quorate.cli.quoting import print_quote_of
+from quorate.cli.global_options import PLAIN
+from quorate.cli.quote import print_quote_of
 from quorate.cli.summary import announce
 from quorate.errors import ContradictoryOptions, InvalidField, JobRejected, NoDeal, UnknownAccount, UnknownFriend
 

@@ -22,13 +22,13 @@ from quorate.errors import ContradictoryOptions, InexactFunction, NoSuchFunction
 from quorate.execute.functions.task import function_program
 from quorate.market.matching import Match, match
 from quorate.market.pricing import price
-from quorate.market.reserving import minute_micro
+from quorate.market.reservations import minute_micro
 from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.offer import FunctionOffer, Prices, build_engine, prices_of
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import MIB
 from quorate.model.views import JobView
-from quorate.node.site.configs import first_config
+from quorate.node.deployment.configs import first_config
 
 BUILD, OTHER_BUILD = b"1" * 32, b"2" * 32
 BY_MINUTE = prices_of(minute=50)

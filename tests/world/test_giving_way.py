@@ -16,7 +16,7 @@ from quorate.errors import InvalidField
 from quorate.model.submission import Order
 from quorate.model.units import JobId
 from quorate.node.pacing import WATCHED_MS, Pacing
-from quorate.node.roles.requester.desk import JobDesk
+from quorate.node.roles.requester.job_handler import JobDesk
 
 
 @pytest.fixture(autouse=True)

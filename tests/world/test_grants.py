@@ -17,12 +17,12 @@ from tests.world.test_restore import restore
 from tests.world.world import World, play
 
 from quorate import Job, errors
+from quorate.api import endpoints
+from quorate.api.endpoints import grants
+from quorate.api.endpoints.registry import ACCESS, GRANTS
 from quorate.client.granted_data import opened_data
 from quorate.client.job_keys import grantee_of
 from quorate.crypto.digests import blob_digest, value_digest
-from quorate.doors import verbs
-from quorate.doors.verbs import grants
-from quorate.doors.verbs.table import ACCESS, GRANTS
 from quorate.language.assembler import assemble
 from quorate.model.grant import GRANT_DOMAIN, AccessGrant, GrantOrder
 from quorate.model.submission import Await, JobIds
@@ -68,7 +68,7 @@ async def restart(world: World) -> None:
 def test_a_granted_result_opens_for_one_key_until_the_grant_is_removed() -> None:
     async def story(world: World) -> None:
         ann, ben, bea, job = await cast(world)
-        named, nothing = bytes.fromhex(job), await raw(ben.door, verbs.result, verbs.JobName("0" * 64))
+        named, nothing = bytes.fromhex(job), await raw(ben.door, endpoints.result, endpoints.JobName("0" * 64))
         with patch.object(ann.client.grants, "_ask", side_effect=ann.door.ask) as heard:
             grant = await ann.client.grants.add(job[:8], f"did:quorate:{ben.account}")
         await restart(world)
@@ -79,7 +79,7 @@ def test_a_granted_result_opens_for_one_key_until_the_grant_is_removed() -> None
         assert not keys.input_secret
         await refused(errors.UnknownBlob, ben.door.get(keys.job.input_digest), bea.door.get(copy))
         await refused(errors.UnknownJob, bea.client.result(job), ben.client.cancel(job))
-        await refused(errors.UnknownJob, ben.door.ask(verbs.draws, JobIds((named,), 0)))
+        await refused(errors.UnknownJob, ben.door.ask(endpoints.draws, JobIds((named,), 0)))
         await refused(errors.UnknownJob, ben.door.ask(grants.add_grant, order(world, ben, bea, job)))
         await refused(errors.NotAllowed, ben.client.grants.add(job, bea.account))
         await refused(errors.UnknownAccess, ben.client.grants.remove(grant.id))
@@ -88,7 +88,7 @@ def test_a_granted_result_opens_for_one_key_until_the_grant_is_removed() -> None
         await restart(world)
         await refused(errors.InvalidField, ann.door.ask(grants.add_grant, heard.call_args.args[1]))
         assert await ben.client.grants.list() == ()
-        assert await raw(ben.door, verbs.result, verbs.JobName(job)) == nothing
+        assert await raw(ben.door, endpoints.result, endpoints.JobName(job)) == nothing
 
     play(story)
 
@@ -98,11 +98,11 @@ def test_a_granted_job_shows_no_result_and_ends_with_its_time_or_its_owner() -> 
         ann, ben, _, job = await cast(world)
         await ann.door.ask(grants.add_grant, order(world, ann, ben, job, kind="job"))
         assert (await ben.client.wait_settled(job)).state == "completed"
-        with_results = ben.door.ask(verbs.wait, Await((bytes.fromhex(job),), 0, final=True, results=True))
+        with_results = ben.door.ask(endpoints.wait, Await((bytes.fromhex(job),), 0, final=True, results=True))
         await refused(errors.UnknownJob, ben.client.result(job), ben.client.receipt(job), with_results)
         desks = world.nodes[0].desks
         caller = desks[ACCESS].identify(ben.door._authorization, None)
-        early, late = [await verbs.events.call(desks, caller, verbs.events.takes(job)) for _ in range(2)]
+        early, late = [await endpoints.events.call(desks, caller, endpoints.events.takes(job)) for _ in range(2)]
         assert [change async for change in early]
         await asyncio.sleep(61)
         assert not [change async for change in late]
@@ -119,7 +119,7 @@ def test_a_blob_and_one_function_are_granted() -> None:
     async def story(world: World) -> None:
         ann, ben, bea, _ = await cast(world)
         blob, contract = blob_digest(b"table"), await ann.client.deploy(CONTRACT)
-        await ann.door.ask(verbs.put_blob, verbs.NamedBlob(blob.hex(), b"table"))
+        await ann.door.ask(endpoints.put_blob, endpoints.NamedBlob(blob.hex(), b"table"))
         await refused(errors.UnknownFunction, ann.client.grants.add(contract, ben.account, kind="function"))
         await ann.client.grants.add(blob.hex(), ben.account, kind="blob")
         await ann.client.grants.add(f"{contract}.one", ben.account, kind="function")
@@ -168,7 +168,7 @@ def test_a_granted_data_set_serves_one_key_until_the_grant_ends(tmp_path: Path) 
     async def story(world: World) -> None:
         ann, ben, bea, _ = await cast(world)
         (tmp_path / "trips.csv").write_bytes(content := noise(1_000))
-        first = verbs.DataPiece((await ann.client.add_data(tmp_path / "trips.csv")).digest, 0)
+        first = endpoints.DataPiece((await ann.client.add_data(tmp_path / "trips.csv")).digest, 0)
         grant = await ann.client.grants.add("trips", await ben.client.grants.address(), kind="data")
         await restart(world)
         await refused(errors.UnknownAccess, bea.client.take_data(grant.id, "x"), ann.client.take_data(grant.id, "x"))
@@ -177,12 +177,12 @@ def test_a_granted_data_set_serves_one_key_until_the_grant_ends(tmp_path: Path) 
         draft = reading(await ben.client.data("hers"))
         assert (await ben.client.wait(await ben.client.submit(draft))).decrypt() == blob_digest(content)
         assert [view.missing_chunks for view in await ben.client.list_data()] == [0]
-        assert await ben.door.ask(verbs.get_block, first)
+        assert await ben.door.ask(endpoints.get_block, first)
         await refused(
             errors.UnknownData,
             bea.client.submit(draft),
-            bea.door.ask(verbs.get_block, first),
-            ben.door.ask(verbs.check_chunk, first),  # it would remove a damaged chunk
+            bea.door.ask(endpoints.get_block, first),
+            ben.door.ask(endpoints.check_chunk, first),  # it would remove a damaged chunk
             ben.client.grants.add("hers", await bea.client.grants.address(), kind="data"),
         )
         order = await ben.door.ask(grants.granted_data, grants.GrantName(grant.id))
@@ -192,7 +192,7 @@ def test_a_granted_data_set_serves_one_key_until_the_grant_ends(tmp_path: Path) 
                 opened_data(false, "", ben.key.identity)
         await refused(errors.InvalidField, ann.door.ask(grants.add_grant, replace(order, data=b"other")))
         await ann.client.grants.remove(grant.id)
-        await refused(errors.UnknownData, ben.client.submit(draft), ben.door.ask(verbs.get_block, first))
+        await refused(errors.UnknownData, ben.client.submit(draft), ben.door.ask(endpoints.get_block, first))
         await refused(errors.UnknownAccess, ben.client.take_data(grant.id, "again"))
         assert [view.missing_chunks for view in await ben.client.list_data()] == [1]
 
@@ -212,10 +212,10 @@ def test_a_restore_revives_no_role_token_invitation_or_grant() -> None:
         assert [(await owner.resume_tenant(name)).paused for name in ("sales", "research")] == [False, False]
         fresh = InnerDoor(node, token=(await owner.new_token("new", ["jobs:read"])).token, tcp=True)
         await restart(world)
-        await fresh.ask(verbs.network, None)
+        await fresh.ask(endpoints.network, None)
         assert (await ann.client.status(job)).ended
         await refused(errors.UnknownJob, ben.client.status(job))
-        await refused(errors.NotSignedIn, bea.client.list(), token.ask(verbs.network, None))
+        await refused(errors.NotSignedIn, bea.client.list(), token.ask(endpoints.network, None))
         await refused(errors.InvitationRefused, join(world, key_of(world, "late"), line))
 
     play(story, providers=3)

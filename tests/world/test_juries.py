@@ -6,21 +6,21 @@ import asyncio
 
 import msgspec
 import pytest
+from tests.products.contracts.world.test_contract_calls import KEEPER
 from tests.world.genesis import BOND_MICRO, STAKE_MICRO
 from tests.world.guests import PROGRAM
-from tests.world.test_contract_calls import KEEPER
 from tests.world.world import LIMITS, World, play
 
 from quorate import Job, ResourceLimits, errors
-from quorate.cli.naming import member_names, named
+from quorate.cli.job_ids import member_names, named
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
 from quorate.model.codec import decode
 from quorate.model.scores import NEWEST
 from quorate.model.settlement import Settlement
 from quorate.model.units import DAY_MS
-from quorate.node.roles.ledger.pace import USUAL_PACE
-from quorate.receipt.exam import Exam, StepFailed
+from quorate.node.roles.ledger.history_settings import USUAL_PACE
 from quorate.receipt.jury import without_refutation
+from quorate.receipt.parsed_receipt import Exam, StepFailed
 from quorate.receipt.verify import check
 
 HOUR_S = 3_600

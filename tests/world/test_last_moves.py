@@ -12,28 +12,28 @@ import pytest
 pytest.importorskip("numpy", reason="shares need the extra [shares]")
 
 from msgspec.structs import replace
+from tests.products.shares.world.test_sessions import ROGUE, meddle, paid_for, played
+from tests.products.shares.world.test_share_terms import delivers_after, gives_wrong_shares
 from tests.support.sessions import ATTEMPTS, lying, number_of
 from tests.support.share_liars import once, to_one, wrong_result
 from tests.world.cheats import NeverAcknowledges
 from tests.world.share_jobs import ANSWER, DATA, PLAN, earned, product, state_of
 from tests.world.tenants import person
-from tests.world.test_sessions import ROGUE, meddle, paid_for, played
-from tests.world.test_share_terms import delivers_after, gives_wrong_shares
 from tests.world.world import World
 
-from quorate.client.shares.jobs import draft_of
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.sealing import seal_to
 from quorate.errors import BadCommitment, SessionFailed, VerifyTimeout
 from quorate.model.codec import encode
+from quorate.model.mpc_plan import PlanStep
 from quorate.model.outcome import Delivered
 from quorate.model.output import Output
-from quorate.model.plan import PlanStep
 from quorate.mpc.frames import Trio
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.cost import cost_of
 from quorate.privacy.tiers.sealed import output_info
 from quorate.privacy.tiers.shares import owner
+from quorate.products.shares.client.drafts import draft_of
 
 COST = cost_of(check(PLAN))
 SUM = replace(PLAN, steps=(PlanStep("sum", (0,), (0,)),))

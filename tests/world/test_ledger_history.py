@@ -12,9 +12,9 @@ from copy import deepcopy
 from dataclasses import replace
 
 import pytest
+from tests.products.contracts.world.test_contract_calls import KEEPER, deposit
 from tests.support.long_mode import seeds
 from tests.world.computers import Computer
-from tests.world.test_contract_calls import KEEPER, deposit
 from tests.world.weather import Weather
 from tests.world.world import Habits, World, play
 
@@ -26,14 +26,14 @@ from quorate.ledger.archive import ROW_KINDS
 from quorate.ledger.blocks import Block
 from quorate.ledger.snapshot import packed, signed_head
 from quorate.ledger.state import credited
-from quorate.mail.postbox import Outgoing
+from quorate.messaging.envelopes import Outgoing
 from quorate.model.codec import decode
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import DAY_MS
-from quorate.node.condition import confirm_clock
-from quorate.node.retention import calendar
-from quorate.node.roles.ledger.pace import HistoryPace
-from quorate.node.roles.ledger.records import BLOCK, HEAD, MARKS, PART, height_key
+from quorate.node.health import confirm_clock
+from quorate.node.retention import expiry_index
+from quorate.node.roles.ledger.block_store import BLOCK, HEAD, MARKS, PART, height_key
+from quorate.node.roles.ledger.history_settings import HistoryPace
 from quorate.node.roles.sequencer import Sequencer
 from quorate.receipt.verify import check
 
@@ -45,7 +45,7 @@ Rows = dict[str, dict[bytes, bytes]]
 @pytest.fixture
 def believed_clock(monkeypatch: pytest.MonkeyPatch) -> None:
     """A story can let days pass by setting the wall clock."""
-    monkeypatch.setattr(calendar, "CATCH_UP", 1 << 40)
+    monkeypatch.setattr(expiry_index, "CATCH_UP", 1 << 40)
 
 
 def stored(ledger: Computer) -> Rows:

@@ -18,7 +18,7 @@ from quorate import Draft, Job
 from quorate.client.draft import ResourceLimits
 from quorate.errors import ContradictoryOptions
 from quorate.execute.engine import Task
-from quorate.market.spreading import FAVOURITE_WEIGHT
+from quorate.market.load_balancing import FAVOURITE_WEIGHT
 from quorate.model.offer import Offer
 from quorate.model.units import MIB
 from quorate.node.bandwidth import Bandwidth

@@ -13,12 +13,12 @@ from tests.world.world import World, play
 
 from quorate import Job, ResourceLimits
 from quorate.client.draft import Draft
-from quorate.client.live import Live
+from quorate.client.live_log import Live
 from quorate.execute.engine import Glimpse, Tail
-from quorate.model.live import TAIL_BYTES, AskLog, LogPart
+from quorate.model.live_log import TAIL_BYTES, AskLog, LogPart
 from quorate.model.units import DAY_MS, HOUR_MS, Digest, Millis, NodeId
-from quorate.node.roles.provider.unpaid import UnpaidWork
-from quorate.node.roles.requester.live import JOB_BYTES_MAX
+from quorate.node.roles.provider.unpaid_work import UnpaidWork
+from quorate.node.roles.requester.live_logs import JOB_BYTES_MAX
 
 RUN_S = 30
 GIVEN = b"long %d aloud" % RUN_S

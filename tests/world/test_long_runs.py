@@ -13,7 +13,7 @@ from tests.world.world import World, play
 
 from quorate import Job
 from quorate.client.draft import Draft, ResourceLimits
-from quorate.jobs.requester.clocks import PATIENCE_MS, SILENCE_MS
+from quorate.jobs.requester.timeouts import PATIENCE_MS, SILENCE_MS
 from quorate.model.evidence import PARCEL_BYTES_MAX
 
 RUN_S = 600

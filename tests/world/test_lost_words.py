@@ -12,13 +12,13 @@ from tests.world.world import World, play
 
 from quorate import Job
 from quorate.client.draft import ResourceLimits
-from quorate.mail.nouns import EVENTS
+from quorate.messaging.registry import EVENTS
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import Value, decode, encode
 from quorate.model.evidence import Envelope, Proven
 from quorate.model.settlement import Settlement
 from quorate.model.units import NodeId
-from quorate.node.roles.provider.quiet_leases import QUIET_MS
+from quorate.node.roles.provider.stale_leases import QUIET_MS
 
 
 def without(event: type[Value], targets: set[NodeId]) -> Meddler:

@@ -8,17 +8,17 @@ from typing import Any
 
 import msgspec
 import pytest
+from tests.products.contracts.world.test_contract_calls import KEEPER, deposit
 from tests.support import wasm_contracts
 from tests.support.values import made
 from tests.world.guests import PROGRAM
-from tests.world.test_contract_calls import KEEPER, deposit
 from tests.world.world import World, play
 
 from quorate import Job
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, PAIR, QUORUM
 from quorate.errors import CohortTooLarge
-from quorate.execute.declared import contract_of
+from quorate.execute.contract_declaration import contract_of
 from quorate.execute.engine import RELEASED_ENGINE
 from quorate.market.amounts import in_credits
 from quorate.model.offer import Prices

@@ -17,16 +17,16 @@ from tests.world.world import World, play
 
 from quorate.access.caller import OWNER
 from quorate.errors import CannotRunHere, NoDeal, PolicyRefused, QuorateError
-from quorate.market.finding import ANY, card_of
+from quorate.market.discovery import ANY, card_of
 from quorate.model.codec import Value
 from quorate.model.dispute import AskCase
 from quorate.model.friends import Tab
 from quorate.model.offer import Offer
 from quorate.model.price_views import PriceOrder
 from quorate.model.units import Digest, JobId, MicroCredits, NodeId
-from quorate.node.roles.provider.selling import answers
-from quorate.node.roles.requester.buying import paying
-from quorate.node.roles.requester.desk import JobDesk
+from quorate.node.roles.provider.selling import bids as answers
+from quorate.node.roles.requester.buying import channels
+from quorate.node.roles.requester.job_handler import JobDesk
 
 
 def offer_of(world: World, name: str) -> Offer:
@@ -65,7 +65,7 @@ def test_a_node_cannot_pass_off_a_payee_as_the_named_operator(monkeypatch: pytes
             draft = replace(draft, demands=msgspec.structs.replace(draft.demands, operators=(name,)))
             assert (await client.wait_settled(await client.submit(draft))).operator == name
         true_listing = side._listing
-        monkeypatch.setattr(paying, "may_use_channel", lambda core: True)
+        monkeypatch.setattr(channels, "may_use_channel", lambda core: True)
         monkeypatch.setattr(side, "_listing", lambda payee: true_listing(payee)._replace(operator="operator-1"))
         with pytest.raises(PolicyRefused, match="a channel does not prove who runs its provider"):
             await client.submit(draft)

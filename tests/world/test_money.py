@@ -15,10 +15,10 @@ from tests.world.weather import Weather
 from tests.world.world import World, play
 
 from quorate import errors
+from quorate.api import endpoints
 from quorate.client.client import Client
 from quorate.client.money import order_of
 from quorate.crypto.signing import Identity
-from quorate.doors import verbs
 from quorate.model.codec import encode
 from quorate.model.transaction import DepositStake, Register, Remove, WithdrawOffer
 from quorate.model.units import DAY_MS, HOUR_MS
@@ -119,7 +119,7 @@ def test_wrong_orders_are_refused_by_name_and_move_nothing() -> None:
             (errors.InvalidField, order_of(user._notary, made(Remove, network=network))),
         ):
             with pytest.raises(kind):
-                await door.ask(verbs.move, order)
+                await door.ask(endpoints.move, order)
         await world.computers["sequencer"].kill()
         with pytest.raises(errors.NoNetwork):
             await user.send(1, "p00")

@@ -9,14 +9,14 @@ import msgspec
 import pytest
 from tests.world.world import World, play
 
-from quorate.mail.postbox import Letter
+from quorate.messaging.envelopes import Letter
 from quorate.model.codec import Value, decode
 from quorate.model.evidence import Hello
 from quorate.model.units import Millis, NodeId
-from quorate.node.host import Ageing, MachineKind, Machines
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
 from quorate.node.role import LetterReader, Role
-from quorate.node.shell import Shell
-from quorate.node.turn import Turn
+from quorate.node.state_machines import Ageing, MachineKind, Machines
 
 WAIT_MS = 60_000
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from tests.world.test_contract_calls import KEEPER, deposit
+from tests.products.contracts.world.test_contract_calls import KEEPER, deposit
 from tests.world.world import World, play
 
 from quorate.model.agreement import EscrowOpened

@@ -11,12 +11,12 @@ from tests.world.tenants import person
 from tests.world.world import World, play
 
 from quorate import Job
-from quorate.cli.everywhere import PLAIN
-from quorate.cli.quoting import print_quote_of
+from quorate.api import endpoints
+from quorate.cli.global_options import PLAIN
+from quorate.cli.quote import print_quote_of
 from quorate.client.client import Client
 from quorate.client.draft import ResourceLimits
 from quorate.client.drafting.builder import Builder
-from quorate.doors import verbs
 from quorate.errors import CannotRunHere, ContradictoryOptions, JobCancelled, RunTimeout
 from quorate.model.offer import DeviceClass
 from quorate.model.units import MIB, JobId
@@ -151,7 +151,7 @@ def test_a_tenant_never_gives_its_key_to_the_node() -> None:
     async def story(world: World) -> None:
         ann = await person(world, "ann", "research")
         ann.client.placer.may_ask = True
-        assert (await ann.door.ask(verbs.own_machine, None)).offer is None
+        assert (await ann.door.ask(endpoints.own_machine, None)).offer is None
         assert not (await ann.client.quote(reverse(b"abc").build())).is_here
         with pytest.raises(CannotRunHere, match="runs no jobs for you"):
             await ann.client.submit(reverse(b"abc").here().build())

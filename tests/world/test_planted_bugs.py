@@ -21,9 +21,9 @@ from quorate.jobs.member import lease
 from quorate.jobs.member.state import LeaseState
 from quorate.jobs.requester import endings, lifecycle, rounds
 from quorate.jobs.requester.state import JobState
-from quorate.ledger import closing, settle
+from quorate.ledger import escrow_close, settle
 from quorate.model.effects import Run
-from quorate.node.disk import Disk
+from quorate.node.disk_space import Disk
 from quorate.verify import verdicts
 from quorate.verify.methods.quorum import Quorum
 
@@ -126,12 +126,12 @@ def paid_twice(patch: pytest.MonkeyPatch) -> None:
 
 
 def bond_kept(patch: pytest.MonkeyPatch) -> None:
-    true = closing.payments
-    patch.setattr(closing, "payments", lambda terms, dues, spend, bond: true(terms, dues, spend, 0))
+    true = escrow_close.payments
+    patch.setattr(escrow_close, "payments", lambda terms, dues, spend, bond: true(terms, dues, spend, 0))
 
 
 def settled_twice(patch: pytest.MonkeyPatch) -> None:
-    true = closing.closed
+    true = escrow_close.closed
 
     def closed(state: Any, escrow: Any, *given: Any) -> Any:
         done = true(state, escrow, *given)
@@ -140,7 +140,7 @@ def settled_twice(patch: pytest.MonkeyPatch) -> None:
         reopened = msgspec.structs.replace(again, settlement=None)
         return done._replace(state=msgspec.structs.replace(done.state, escrows=done.state.escrows.put(key, reopened)))
 
-    patch.setattr(closing, "closed", closed)
+    patch.setattr(escrow_close, "closed", closed)
 
 
 def dissent_is_slashed(patch: pytest.MonkeyPatch) -> None:
@@ -153,7 +153,7 @@ def dissent_is_slashed(patch: pytest.MonkeyPatch) -> None:
         others = tuple(seat.member for ballot in ballots.rounds for seat in ballot.seats if seat.member not in agreed)
         return ruling._replace(unopened=others)
 
-    for module in (settle, closing):
+    for module in (settle, escrow_close):
         patch.setattr(module, "judged", judged)
 
 
@@ -184,7 +184,7 @@ def submission_forgotten(patch: pytest.MonkeyPatch) -> None:
         put(unsaved)
         return await done
 
-    patch.setattr("quorate.node.roles.requester.desk.in_steps", in_steps)
+    patch.setattr("quorate.node.roles.requester.job_handler.in_steps", in_steps)
 
 
 class Planted(NamedTuple):

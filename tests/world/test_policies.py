@@ -9,35 +9,35 @@ from dataclasses import replace
 from functools import partial
 
 import pytest
+from tests.products.contracts.world.test_contract_calls import KEEPER
 from tests.support.policy_texts import ANYTHING, STAYS, authority, policy_text, rule, signed_order, signed_policy
 from tests.world.customers import InnerDoor
 from tests.world.holding import job_of, now_ms, operator
 from tests.world.offices import FILES, Office, step
 from tests.world.tenants import person, raw, restart
-from tests.world.test_contract_calls import KEEPER
 from tests.world.test_placing import owner, reverse
 from tests.world.world import World, play
 
 from quorate import Job
 from quorate.access.caller import OF_AGENT, ROLES, Caller
-from quorate.clauses.entries import StepJudged, StepSubmitted, TextPublished
-from quorate.client.credentials.cabinet import Cabinet
+from quorate.api import endpoints
+from quorate.api.endpoints.policies import adopt_policy, check_policy, try_policy
+from quorate.client.credentials.store import Cabinet
 from quorate.client.draft import Draft
 from quorate.client.keyring import Keyring
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.vault import Vault
-from quorate.doors import verbs
-from quorate.doors.verbs.audits import rerun_step
-from quorate.doors.verbs.credentials import add_credential_file
-from quorate.doors.verbs.policies import adopt_policy, check_policy, try_policy
 from quorate.errors import BadText, JobError, NotAllowed, PolicyRefused, QuorateError, QuotaReached
 from quorate.model.audit_views import RerunOrder
 from quorate.model.cause import labels_of
 from quorate.model.grant import did_of
 from quorate.model.policy_views import PolicyText, PolicyTrial
 from quorate.model.submission import Await
-from quorate.node.trust_folder import TrustFolder
+from quorate.node.trust_store import TrustFolder
 from quorate.policy.rulebook import Rulebook
+from quorate.products.clauses.api.audits import rerun_step
+from quorate.products.clauses.api.credentials import add_credential_file
+from quorate.products.clauses.rules.log_entries import StepJudged, StepSubmitted, TextPublished
 from quorate.texts.signed import read_signed, sign
 
 NOT_P00 = rule("not operator-0", deny='offer.operator == "operator-0"')
@@ -228,17 +228,19 @@ def test_the_doors_ask_who_may_read_which_result() -> None:
         job = await ann.client.submit(labelled(world.draft(b"abc", "trust"), data_class="restricted"))
         assert (await ann.client.wait(job)).decrypt() == b"cba"
         waiting = Await((bytes.fromhex(job),), 0, final=False, results=True)
-        asks = [(verb, verbs.JobName(job[:8])) for verb in (verbs.result, verbs.receipt, verbs.job_secrets)]
+        asks = [
+            (verb, endpoints.JobName(job[:8])) for verb in (endpoints.result, endpoints.receipt, endpoints.job_secrets)
+        ]
         for tenant in ("research", ""):
             token = await world.customers[0].access.new_token(
                 f"ci{tenant}", ["jobs:read", "results:read"], tenant=tenant
             )
             door = InnerDoor(world.nodes[0], token=token.token, tcp=True)
-            for verb, ask in (*asks, (verbs.live, verbs.LogPlace(job)), (verbs.wait, waiting)):
+            for verb, ask in (*asks, (endpoints.live, endpoints.LogPlace(job)), (endpoints.wait, waiting)):
                 with pytest.raises(NotAllowed, match='togo@1, rule "no tokens"'):
                     await door.ask(verb, ask)
-            assert (await door.ask(verbs.status, verbs.JobName(job))).ended
-        assert (await raw(ben.door, verbs.result, verbs.JobName(job))).status == 404
+            assert (await door.ask(endpoints.status, endpoints.JobName(job))).ended
+        assert (await raw(ben.door, endpoints.result, endpoints.JobName(job))).status == 404
 
     play(story, providers=1)
 
@@ -251,12 +253,12 @@ def test_a_person_reads_a_result_only_while_a_trusted_issuer_vouches_for_that_pe
         anns, bens = (did_of(one.key.identity.node_id) for one in (ann, ben))
         ministry, forger, doctor = cabinet(world, "ministry"), cabinet(world, "forger"), {"role": "doctor"}
         world.nodes[0].role.node.policies.of_person = TrustFolder(world._folder).of_person
-        job = verbs.JobName((await ann.client.run(world.draft(b"abc", "trust"))).job)
+        job = endpoints.JobName((await ann.client.run(world.draft(b"abc", "trust"))).job)
         doctors = rule("doctors", deny='!has(reader.proven.role) || reader.proven.role != "doctor"')
         await stand(world, ANYTHING, doctors, head=f'issuers = ["{ministry.issuer().issuer}"]')
 
         async def who_reads() -> list[bool]:
-            return [(await raw(one.door, verbs.result, job)).status == 200 for one in (ann, ben)]
+            return [(await raw(one.door, endpoints.result, job)).status == 200 for one in (ann, ben)]
 
         forger.issue("person", bens, doctor)
         ministry.issue("node", bens, doctor)
@@ -267,7 +269,7 @@ def test_a_person_reads_a_result_only_while_a_trusted_issuer_vouches_for_that_pe
         damaged.unlink()
         ministry.revoke(licence.id)
         with pytest.raises(NotAllowed, match='togo@1, rule "doctors"'):
-            await ann.door.ask(verbs.result, job)
+            await ann.door.ask(endpoints.result, job)
 
     play(story, providers=1)
 

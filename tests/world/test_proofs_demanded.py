@@ -20,16 +20,16 @@ from tests.world.test_policies import labelled
 from tests.world.world import World, play
 
 from quorate import Job
-from quorate.audit.check import CaseRecords, check_case
-from quorate.clauses import entries as log
-from quorate.clauses.read import read_clause
+from quorate.api import endpoints
 from quorate.client.draft import Draft
-from quorate.client.exports import verify_case
-from quorate.doors import verbs
-from quorate.doors.verbs.audits import rerun_step
 from quorate.errors import BadProof, BadText, CohortTooLarge, InvalidField, NotProvable, PolicyRefused, QuorateError
 from quorate.language.assembler import assemble
 from quorate.model.audit_views import RerunOrder
+from quorate.products.clauses.api.audits import rerun_step
+from quorate.products.clauses.audit.case_check import CaseRecords, check_case
+from quorate.products.clauses.client.exports import verify_case
+from quorate.products.clauses.rules import log_entries as log
+from quorate.products.clauses.rules.parser import read_clause
 from quorate.receipt.verify import to_json
 from quorate.texts.signed import CLAUSE_TYPE, read_signed, sign
 
@@ -68,13 +68,13 @@ def test_the_client_believes_no_node_about_a_proved_job(monkeypatch: pytest.Monk
             return lies[verb.name] if verb.name in lies else await honest(verb, *more)
 
         monkeypatch.setattr(courier, "ask", ask)
-        lies[verbs.status.name] = replace(await client.status(result.job), proof="trust")
+        lies[endpoints.status.name] = replace(await client.status(result.job), proof="trust")
         for shown, said in ((None, "without its proof"), (replace(result.proved, results=(8,)), "another output")):
-            lies[verbs.receipt.name] = replace(receipt, proved=shown)
+            lies[endpoints.receipt.name] = replace(receipt, proved=shown)
             with pytest.raises(BadProof, match=said):
                 await client.result(result.job)
-        del lies[verbs.receipt.name]
-        lies[verbs.result.name] = replace(other.outcome, job=result.outcome.job)
+        del lies[endpoints.receipt.name]
+        lies[endpoints.result.name] = replace(other.outcome, job=result.outcome.job)
         with pytest.raises(QuorateError, match="not the accepted result"):
             await client.result(result.job)
         lies.clear()

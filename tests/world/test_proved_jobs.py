@@ -16,12 +16,12 @@ from tests.world.world import World, play
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadProof, JobRejected
 from quorate.jobs.requester.state import JobState
-from quorate.model.call import CallOutcome
 from quorate.model.codec import decode
+from quorate.model.contract_call import CallOutcome
 from quorate.model.units import JobId, NodeId
 from quorate.receipt.proofs import proof_digest
 from quorate.receipt.verify import ProofAtHand, check
-from quorate.verify.proved import ProvedClaim
+from quorate.verify.proved_claims import ProvedClaim
 from quorate.verify.stark.system import ProofSystem, shipped
 
 

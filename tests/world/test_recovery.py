@@ -16,14 +16,14 @@ from tests.world.test_grants import refused
 from tests.world.world import World, play
 
 from quorate import errors
+from quorate.api import endpoints
 from quorate.client.keyring import Keyring
-from quorate.client.recovery import splitting
-from quorate.client.recovery.proving import keys_at
+from quorate.client.recovery import secret_shares
+from quorate.client.recovery.key_check import keys_at
 from quorate.crypto.signing import Identity
 from quorate.crypto.vault import Vault
 from quorate.crypto.wrapping import SealKey
-from quorate.doors import verbs
-from quorate.mail.orders import signed_order
+from quorate.messaging.signed_transactions import signed_order
 from quorate.model.codec import decode, encode
 from quorate.model.recovery import KeysReplaced
 from quorate.model.transaction import TransferCredits
@@ -46,7 +46,7 @@ def test_identity_money_and_vault_stay_and_receipts_prove_the_keys(validators: i
         job = await new.client.submit(world.draft(b"after", private=True))
         await new.client.wait(job)
         assert (await new.client.result(job)).decrypt() == b"retfa"
-        secrets = await new.door.ask(verbs.job_secrets, verbs.JobName(job))
+        secrets = await new.door.ask(endpoints.job_secrets, endpoints.JobName(job))
         assert ann.client._submitter.keys._own(bytes.fromhex(job), secrets) is None, "the stolen vault"
         before, after = await new.client.receipt(old), await new.client.receipt(job)
         assert [check(one, network=network).outcome for one in (before, after)] == ["valid", "valid"]
@@ -75,7 +75,7 @@ def test_stolen_keys_end_at_the_door_at_every_node_and_at_the_ledger() -> None:
         sessions = [InnerDoor(node, token=one, tcp=True) for one in (ann.door._authorization[7:], token.token)]
         new = await recovered(world, "phone", ann, holders)
         for _ in range(2):
-            await refused(errors.NotSignedIn, *(door.ask(verbs.network, None) for door in sessions))
+            await refused(errors.NotSignedIn, *(door.ask(endpoints.network, None) for door in sessions))
             await refused(errors.WrongKey, thief.account())
             await refused(errors.InvitationRefused, join(world, key_of(world, "accomplice"), invitation))
             await refused(errors.UnknownAccess, holders[0].client.grants._key_of(ann.key.identity.node_id))
@@ -87,7 +87,7 @@ def test_stolen_keys_end_at_the_door_at_every_node_and_at_the_ledger() -> None:
             node.node.postbox.directory.hold(ann.key.identity.node_id, ann.key.identity.bundle)
             move = TransferCredits(network, node.node_id, 1, node.clock.now_ms() + 60_000, bytes(32))
             order, money = signed_order(ann.key.identity, network, move, os.urandom), await thief.account()
-            await refused(errors.NoNetwork, ann.door.ask(verbs.move, order))
+            await refused(errors.NoNetwork, ann.door.ask(endpoints.move, order))
             with pytest.raises(errors.PolicyRefused, match=r"bad signature \(job"):
                 await thief.run(world.draft(b"lost"))
             assert (await thief.account()).balance_micro >= money.balance_micro
@@ -115,13 +115,13 @@ def test_wrong_foreign_and_too_few_shares_are_refused() -> None:
         await refused(errors.NameTaken, steps(ann).share(ids, 3))
         request, _ = await steps(new).request(account)
         swapped, _ = await steps(other).request(account)
-        await refused(errors.WrongKey, steps(holders[0]).give(swapped, splitting.code_of(request), account))
-        await refused(errors.NotAllowed, steps(other).give(request, splitting.code_of(request), account))
+        await refused(errors.WrongKey, steps(holders[0]).give(swapped, secret_shares.code_of(request), account))
+        await refused(errors.NotAllowed, steps(other).give(request, secret_shares.code_of(request), account))
         caller = other.key.identity.node_id  # she reads her true code, for a request that names Ann
-        await refused(errors.NotAllowed, steps(holders[0]).give(swapped, splitting.code_of(swapped), caller))
+        await refused(errors.NotAllowed, steps(holders[0]).give(swapped, secret_shares.code_of(swapped), caller))
         first, second = await given(new, ann, holders[:2])
         (elsewhere,) = await given(other, ann, holders[1:2])
-        foreign, wrong = (splitting.given_for(request, who, bytes(66)) for who in (bytes(32), ids[1]))
+        foreign, wrong = (secret_shares.given_for(request, who, bytes(66)) for who in (bytes(32), ids[1]))
         recover = steps(new).recover
         await refused(errors.TooFewSignatures, recover([first]), recover([first, first]))
         await refused(errors.NotAllowed, recover([first, foreign]))
@@ -131,7 +131,7 @@ def test_wrong_foreign_and_too_few_shares_are_refused() -> None:
         drawn, draw = [], new.client._draw
         with patch.object(new.client, "_draw", lambda size: drawn.append(draw(size)) or drawn[-1]):
             done = await steps(new).recover([first, second], ids[1:])
-        (secret,) = [one for one in drawn if splitting._recovery_key(one).node_id == done.plan.key]
+        (secret,) = [one for one in drawn if secret_shares._recovery_key(one).node_id == done.plan.key]
         folder = new.client._keyring.folder
         assert not [path for path in folder.rglob("*") if path.is_file() and secret in path.read_bytes()]
         assert Keyring(folder / "as" / done.aside).identity().node_id == new.key.identity.node_id
@@ -165,7 +165,7 @@ def test_a_lying_node_gets_no_share_and_an_interrupted_recovery_goes_on() -> Non
         for lie in (other_seal_key, other_holder, other_keys):
 
             async def lying(verb: Any, question: Any, lie: Any = lie) -> Any:
-                assert verb is verbs.keys.account_keys
+                assert verb is endpoints.keys.account_keys
                 return lie(await ask(verb, question))
 
             with patch.object(ann.door, "ask", lying):
@@ -192,7 +192,7 @@ def test_a_node_that_makes_up_a_whole_plan_gets_no_vault_that_seals_anything(is_
         had, true = {vault.to_bytes() for vault in keyring.vaults()}, await keys_at(ann.door, account)
         ids = [one.key.identity.node_id for one in holders]
         cards = {one: await steps(ann)._seal_key_of(one) for one in ids}
-        forged = splitting.new_plan(steps(ann)._whose(account), cards, 2, [Vault.generate(os.urandom)], os.urandom)
+        forged = secret_shares.new_plan(steps(ann)._whose(account), cards, 2, [Vault.generate(os.urandom)], os.urandom)
 
         async def lying(door: InnerDoor, asked: Any) -> Any:
             return (
@@ -204,7 +204,7 @@ def test_a_node_that_makes_up_a_whole_plan_gets_no_vault_that_seals_anything(is_
         def sent() -> set[bytes]:
             return {vault.to_bytes() for vault in plans.call_args.args[3]}
 
-        with patch.object(splitting, "new_plan", wraps=splitting.new_plan) as plans:
+        with patch.object(secret_shares, "new_plan", wraps=secret_shares.new_plan) as plans:
             with patch("quorate.client.recovery.steps.keys_at", lying):
                 await refused(errors.PolicyRefused, steps(here).recover(await given(here, ann, holders)))
             leaked = sent()
@@ -276,7 +276,7 @@ def test_a_node_with_a_stolen_vault_gets_no_later_one() -> None:
         ann = await device(world, "ann")
         holders, account, keyring = await shared(world, ann, 2), ann.key.identity.node_id, ann.client._keyring
         cards = {one.key.identity.node_id: await steps(ann)._seal_key_of(one.key.identity.node_id) for one in holders}
-        forged = splitting.new_plan(steps(ann)._whose(account), cards, 2, list(keyring.vaults()), os.urandom)
+        forged = secret_shares.new_plan(steps(ann)._whose(account), cards, 2, list(keyring.vaults()), os.urandom)
 
         async def lying(door: InnerDoor, asked: Any) -> Any:
             found = await keys_at(door, asked)
@@ -285,7 +285,7 @@ def test_a_node_with_a_stolen_vault_gets_no_later_one() -> None:
         def is_sent(vault: bytes) -> bool:
             return vault in [one.to_bytes() for one in plans.call_args.args[3]]
 
-        with patch.object(splitting, "new_plan", wraps=splitting.new_plan) as plans:
+        with patch.object(secret_shares, "new_plan", wraps=secret_shares.new_plan) as plans:
             for _ in range(2):  # with the plan of `share`, and with that of a recovery
                 here, later = reopened(world, ann), keyring.rotate(os.urandom).read_bytes()
                 with patch("quorate.client.recovery.steps.keys_at", lying):

@@ -11,10 +11,10 @@ from tests.world.authority import CERTIFIER, WITH_AUTHORITY, ask_desk
 from tests.world.genesis import FOUNDER
 from tests.world.world import World, play
 
-from quorate.crypto.credentials import CERTIFICATE_MS, Authority, Lifetime, TlsKey, expiry_of
+from quorate.crypto.tls_certificates import CERTIFICATE_MS, Authority, Lifetime, TlsKey, expiry_of
 from quorate.errors import NoNetwork, NotAMember, PolicyRefused, WrongNetwork
 from quorate.model.units import DAY_MS
-from quorate.node.admission.renewal import LOOK_S, Papers, Renewal
+from quorate.node.admission.certificate_renewal import LOOK_S, Papers, Renewal
 
 DRAW = Random("renewal").randbytes
 KEY = TlsKey.generate(DRAW)

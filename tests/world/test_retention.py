@@ -21,7 +21,7 @@ from quorate.language.assembler import assemble
 from quorate.ledger import contracts
 from quorate.model.listing import JobFilter
 from quorate.model.units import JobId, NodeId
-from quorate.node.retention import calendar
+from quorate.node.retention import expiry_index
 from quorate.receipt.verify import check
 
 DAY_S = 86_400
@@ -202,7 +202,7 @@ def test_a_blob_that_was_said_to_be_there_stays(while_it_goes: bool) -> None:
 
 
 def test_kills_during_sweeps_lose_no_receipt_and_leave_no_blob(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(calendar, "PAGE_THINGS_MAX", 3)
+    monkeypatch.setattr(expiry_index, "PAGE_THINGS_MAX", 3)
 
     async def story(world: World) -> None:
         node, dice = world.nodes[0], world.town.dice("kills")

@@ -8,21 +8,21 @@ from unittest.mock import patch
 import pytest
 from msgspec.structs import replace
 from tests.world.customers import InnerDoor
+from tests.world.endpoint_rows import CONTRACT
 from tests.world.tenants import CREDITS_MICRO, join, key_of, later, person, raw, restart
-from tests.world.verb_rows import CONTRACT
 from tests.world.world import World, play
 
 from quorate import Job, errors
 from quorate.access.limits import BURST_S
-from quorate.cli.naming import job_named
-from quorate.client.courier import Courier
+from quorate.api import endpoints
+from quorate.api.endpoints import BlobName, JobName, NamedBlob, access
+from quorate.api.error_codes import error_of
+from quorate.cli.job_ids import job_named
+from quorate.client.api_client import Courier
 from quorate.crypto.digests import blob_digest
-from quorate.doors import verbs
-from quorate.doors.problems import error_of
-from quorate.doors.verbs import BlobName, JobName, NamedBlob, access
 from quorate.model.access_views import TenantInvitationOrder
 from quorate.model.views import Ids
-from quorate.node.roles.requester import data
+from quorate.node.roles.requester import data_sets
 
 SETTLED_S = 5
 
@@ -85,7 +85,9 @@ def test_an_invitation_admits_one_key_and_pays_once_wherever_the_node_is_killed(
             await restart(world)
             await first
             await join(world, key, line)
-            assert (await door.ask(verbs.account, verbs.AccountName(key.identity.node_id.hex()))).balance_micro == 7
+            assert (
+                await door.ask(endpoints.account, endpoints.AccountName(key.identity.node_id.hex()))
+            ).balance_micro == 7
         await owner.remove_person("research", key.identity.node_id.hex()[:8])
         with pytest.raises(errors.InvitationRefused):
             await join(world, key, line)
@@ -97,9 +99,9 @@ def test_a_running_job_of_another_tenant_looks_like_no_job_and_goes_on() -> None
     async def story(world: World) -> None:
         ann, ben = await person(world, "ann", "research"), await person(world, "ben", "clinic")
         ann.door.listens_s = ben.door.listens_s = SETTLED_S
-        streams = asyncio.gather(*(raw(one.door, verbs.changes, verbs.changes.takes()) for one in (ann, ben)))
+        streams = asyncio.gather(*(raw(one.door, endpoints.changes, endpoints.changes.takes()) for one in (ann, ben)))
         job = await ann.client.submit(world.draft(b"abc"))
-        said = {await raw(ben.door, verbs.cancel, JobName(name)) for name in (job, "0" * 64, job[:4], "0000")}
+        said = {await raw(ben.door, endpoints.cancel, JobName(name)) for name in (job, "0" * 64, job[:4], "0000")}
         assert [answer.status for answer in said] == [404]
         assert not (await ann.client.status(job[:4])).ended
         assert (await ann.client.wait(job)).decrypt() == b"cba"
@@ -120,19 +122,19 @@ def test_a_digest_gives_another_tenant_nothing_until_it_sends_the_bytes_itself()
             thieving = replace(heard.call_args.args[2], blobs=())
         await world.customers[0].access.set_tenant("clinic", jobs_open=9)
         probes = {
-            verbs.put_blob: NamedBlob(name, b"a guess"),
-            verbs.missing_blobs: Ids((name,)),
-            verbs.has_blob: BlobName(name),
-            verbs.get_blob: BlobName(name),
-            verbs.submit: thieving,
+            endpoints.put_blob: NamedBlob(name, b"a guess"),
+            endpoints.missing_blobs: Ids((name,)),
+            endpoints.has_blob: BlobName(name),
+            endpoints.get_blob: BlobName(name),
+            endpoints.submit: thieving,
         }
         absent = [await raw(ben.door, *probe) for probe in probes.items()]
         await ann.client.submit(draft)
         assert [await raw(ben.door, *probe) for probe in probes.items()] == absent
-        assert await ann.door.ask(verbs.missing_blobs, Ids((name,))) == Ids(())
-        await ben.door.ask(verbs.put_blob, NamedBlob(name, b"plans"))
+        assert await ann.door.ask(endpoints.missing_blobs, Ids((name,))) == Ids(())
+        await ben.door.ask(endpoints.put_blob, NamedBlob(name, b"plans"))
         await restart(world)
-        assert (await ben.door.ask(verbs.submit, thieving)).jobs
+        assert (await ben.door.ask(endpoints.submit, thieving)).jobs
 
     play(story, providers=3)
 
@@ -148,11 +150,11 @@ def test_contracts_and_data_sets_serve_only_their_tenant() -> None:
         await ann.client.submit(call)
         with patch.object(Courier, "ask", autospec=True, side_effect=Courier.ask) as heard:
             await ann.client.add_data(__file__)
-        order = next(one.args[2] for one in heard.call_args_list if one.args[1] is verbs.hold_data)
-        await ben.door.ask(verbs.release_data, verbs.DataLabel(order.label.hex()))
-        assert len(await ann.door.ask(verbs.held_data, None)) == 1
-        with patch.object(data, "TENANT_SETS_MAX", 1), pytest.raises(errors.AboveCap):
-            await ann.door.ask(verbs.hold_data, replace(order, label=bytes(32)))
+        order = next(one.args[2] for one in heard.call_args_list if one.args[1] is endpoints.hold_data)
+        await ben.door.ask(endpoints.release_data, endpoints.DataLabel(order.label.hex()))
+        assert len(await ann.door.ask(endpoints.held_data, None)) == 1
+        with patch.object(data_sets, "TENANT_SETS_MAX", 1), pytest.raises(errors.AboveCap):
+            await ann.door.ask(endpoints.hold_data, replace(order, label=bytes(32)))
 
     play(story, providers=4)
 
@@ -192,8 +194,8 @@ def test_a_tenant_spends_and_sends_no_more_than_its_day_allows() -> None:
         with pytest.raises(errors.QuotaReached, match="spend_day"):
             await ann.client.submit(draft)
         await owner.set_tenant("research", upload_day_bytes=used.upload_day_bytes + 3)
-        await ann.door.ask(verbs.put_blob, NamedBlob(blob_digest(b"xyz").hex(), b"xyz"))
-        more = ann.door.ask(verbs.put_blob, NamedBlob(blob_digest(b"1").hex(), b"1"))
+        await ann.door.ask(endpoints.put_blob, NamedBlob(blob_digest(b"xyz").hex(), b"xyz"))
+        more = ann.door.ask(endpoints.put_blob, NamedBlob(blob_digest(b"1").hex(), b"1"))
         for sending in (more, ann.client.add_data(__file__), ann.client.deploy(CONTRACT)):
             with pytest.raises(errors.QuotaReached, match="upload_day") as refusal:
                 await sending
@@ -206,11 +208,11 @@ def test_a_tenant_spends_and_sends_no_more_than_its_day_allows() -> None:
 def test_a_fast_caller_is_slowed_down_alone() -> None:
     async def story(world: World) -> None:
         ann, ben = await person(world, "ann", "research", rate=2), await person(world, "ben", "research")
-        answers = [await raw(ann.door, verbs.network, None) for _ in range(30)]
+        answers = [await raw(ann.door, endpoints.network, None) for _ in range(30)]
         assert [answer.status for answer in answers] == [200] * 10 + [429] * 20
         assert error_of(answers[-1].body, 429).retry_after_s == 1
-        assert (await raw(ben.door, verbs.network, None)).status == 200
-        await ann.door.ask(verbs.network, None)  # the client waits, and asks again
+        assert (await raw(ben.door, endpoints.network, None)).status == 200
+        await ann.door.ask(endpoints.network, None)  # the client waits, and asks again
         assert [line.outcome for line in (await world.customers[0].access.log()).lines].count("TooFast") == 1
         await asyncio.sleep(BURST_S)
         heavier = [await raw(ann.door, access.who_calls, None) for _ in range(3)]

@@ -16,7 +16,7 @@ from tests.support.values import NO_DEMANDS
 from tests.world.share_jobs import ANSWER, DATA, PLAN, THREE, product, state_of
 from tests.world.world import World, play
 
-from quorate.client import draws
+from quorate.client import draw_verifier
 from quorate.crypto.digests import value_digest
 from quorate.errors import BadSeal, PolicyRefused, SessionFailed
 from quorate.jobs.requester.state import Matched
@@ -24,11 +24,11 @@ from quorate.ledger import escrow
 from quorate.ledger.status import refuse_if
 from quorate.model.agreement import Agreement, Roster
 from quorate.model.codec import encode
-from quorate.mpc.dealing import read_part
+from quorate.mpc.dealer import read_part
 from quorate.mpc.plans.checker import check as check_plan
 from quorate.mpc.plans.cost import cost_of
 from quorate.mpc.sharing import value_at
-from quorate.node.roles.provider import checking
+from quorate.node.roles.provider import assignment_checks
 from quorate.privacy.tier import Place
 from quorate.privacy.tiers.shares.parts import open_part
 from quorate.receipt.verify import check
@@ -129,8 +129,8 @@ def test_ledger_client_member_and_receipt_each_refuse(name: str, monkeypatch: py
         cheats(world, change)
         for judge, error, said in (
             (escrow, PolicyRefused, "demands unmet"),
-            (draws, PolicyRefused, why),
-            (checking, SessionFailed, why),
+            (draw_verifier, PolicyRefused, why),
+            (assignment_checks, SessionFailed, why),
         ):
             with pytest.raises(error, match=said):
                 await client.wait(await client.submit(draft), final=False)

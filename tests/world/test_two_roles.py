@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from tests.world.test_contract_calls import KEEPER, panel
+from tests.products.contracts.world.test_contract_calls import KEEPER, panel
 from tests.world.world import World, play
 
 from quorate import Job

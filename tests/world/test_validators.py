@@ -9,20 +9,20 @@ from collections.abc import Callable
 
 import pytest
 from msgspec.structs import replace
+from tests.products.contracts.world.test_contract_calls import KEEPER, panel
 from tests.support.long_mode import LONG
 from tests.support.values import made
 from tests.world.genesis import FOUNDER, STAKE_MICRO, seat_keys
 from tests.world.scenario import load, run
-from tests.world.test_contract_calls import KEEPER, panel
 from tests.world.world import World, play
 
 from quorate import Job
 from quorate.client.drafting.defaults import QUORUM
 from quorate.errors import LedgerHalted
 from quorate.ledger import apply
-from quorate.ledger.council import vote_address
-from quorate.ledger.entries import entry_of
-from quorate.mail.postbox import Outgoing
+from quorate.ledger.consensus_entries import entry_of
+from quorate.ledger.validator_set import vote_address
+from quorate.messaging.envelopes import Outgoing
 from quorate.model.codec import Value, decode, encode
 from quorate.model.consensus import Proposal
 from quorate.model.evidence import Envelope, Plain, Proven
@@ -30,8 +30,8 @@ from quorate.model.members import MemberNews, Removed
 from quorate.model.outcome import Receipt
 from quorate.model.transaction import Answer, PostOffer, Remove, Standing, WithdrawOffer
 from quorate.model.units import DAY_MS, NodeId
-from quorate.node.roles.ledger.pace import HistoryPace
-from quorate.node.roles.validator import budget, transfer
+from quorate.node.roles.ledger.history_settings import HistoryPace
+from quorate.node.roles.validator import spam_limit, state_sync
 from quorate.receipt.verify import check
 
 FOUR = {"validators": 4, "providers": 3}
@@ -249,7 +249,7 @@ def test_a_contract_gets_its_panel_and_a_silent_member_its_roll_call() -> None:
 
 
 def test_a_snapshot_counts_only_with_the_agreed_hash(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(transfer, "CHUNK_BYTES", 2_000)
+    monkeypatch.setattr(state_sync, "CHUNK_BYTES", 2_000)
 
     async def story(world: World) -> None:
         behind, engines = world.computers["v3"], world.town.engines
@@ -303,8 +303,8 @@ def test_they_close_an_escrow_that_everybody_has_left() -> None:
 
 
 def test_refused_transactions_fill_no_blocks_beyond_the_budget(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(budget, "WASTE_BYTES_MAX", 30_000)
-    monkeypatch.setattr(budget, "FORGIVEN_BYTES_PER_S", 50)
+    monkeypatch.setattr(spam_limit, "WASTE_BYTES_MAX", 30_000)
+    monkeypatch.setattr(spam_limit, "FORGIVEN_BYTES_PER_S", 50)
 
     async def story(world: World) -> None:
         def ordered_bytes() -> int:

@@ -14,10 +14,10 @@ from tests.world.world import World, play
 from quorate.adapters.consensus.cometbft.abci import AbciServer
 from quorate.adapters.consensus.cometbft.files import EngineFiles
 from quorate.adapters.consensus.cometbft.protobuf import _REQUEST
-from quorate.crypto.coin import Holders, public_key
 from quorate.crypto.digests import digest
+from quorate.crypto.threshold_coin import Holders, public_key
 from quorate.ledger.beacon import VotedBlock
-from quorate.ledger.council import vote_address
+from quorate.ledger.validator_set import vote_address
 from quorate.model.consensus import Extension, Proposal
 
 

@@ -18,7 +18,7 @@ from tests.support.ledger_world import WINDOWS, Claim, Notes, World
 from tests.support.values import TRUST
 
 from quorate.crypto.digests import value_digest
-from quorate.ledger.panels import panel_of
+from quorate.ledger.contract_panels import panel_of
 from quorate.model.agreement import EscrowOpened, Roster, RosterEntry
 from quorate.model.codec import decode
 from quorate.model.demands import Proof

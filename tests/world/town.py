@@ -26,16 +26,16 @@ from quorate.execute.engine import Engine
 from quorate.model.offer import Offer
 from quorate.model.protocols import NEWEST
 from quorate.model.units import NodeId
-from quorate.node.own_ports import Ports
+from quorate.node.node import Shell
+from quorate.node.ports import Ports
 from quorate.node.releases import Releases
 from quorate.node.role import Role
-from quorate.node.roles.ledger.pace import USUAL_PACE, HistoryPace
-from quorate.node.roles.provider.duty import Duty
+from quorate.node.roles.ledger.history_settings import USUAL_PACE, HistoryPace
+from quorate.node.roles.provider.resources import Duty
 from quorate.node.roles.provider.role import Provider
 from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.sequencer import Sequencer
 from quorate.node.roles.validator.role import Validator
-from quorate.node.shell import Shell
 from quorate.verify.stark.system import shipped
 
 

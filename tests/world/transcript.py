@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from tests.world.clock import START_MS
 from tests.world.world import World
 
-from quorate.mail.nouns import EVENTS, VALUES
+from quorate.messaging.registry import EVENTS, VALUES
 from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack
 from quorate.model.claim import Opening, RoundClose

@@ -14,20 +14,21 @@ from tests.world.disks import SyncedStore
 from tests.world.offices import ON_RAIN, Office, step
 from tests.world.world import World
 
-from quorate.audit.log import AuditLog
-from quorate.audit.notes import NoteSigner
-from quorate.clauses.cover import CoverState, CoverTerms
-from quorate.clauses.read import read_clause
-from quorate.client.courier import Courier
-from quorate.client.covers import deploy_cover, fund_cover, read_cover
-from quorate.doors.verbs import Verb, logs
+from quorate.api.endpoints import Verb
+from quorate.client.api_client import Courier
 from quorate.errors import NoNetwork
 from quorate.model.witness_views import Heard
 from quorate.policy.read import read_policy
+from quorate.products.clauses.api import logs
+from quorate.products.clauses.audit.log import AuditLog
+from quorate.products.clauses.audit.signed_checkpoints import NoteSigner
+from quorate.products.clauses.client.covers import deploy_cover, fund_cover, read_cover
+from quorate.products.clauses.rules.cover import CoverState, CoverTerms
+from quorate.products.clauses.rules.parser import read_clause
+from quorate.products.clauses.witness.agent_client import OfficeLine
+from quorate.products.clauses.witness.log_follower import Deed, Witness, WitnessTools
+from quorate.products.clauses.witness.policy import Charter
 from quorate.texts.signed import read_signed
-from quorate.witness.charter import Charter
-from quorate.witness.following import Deed, Witness, WitnessTools
-from quorate.witness.office import OfficeLine
 
 PAY = '[[step]]\nname = "pay"\npay = "cover"\nto = "farmers"\namount = "steps.loss.mm * 1000"\n'
 STEPS = step("mirror") + step("loss", "steps.mirror", "private = true") + PAY

@@ -18,7 +18,8 @@ from typing import Any, NamedTuple, TypeVar
 
 from blake3 import blake3
 
-from quorate.adapters.files import (
+from quorate.errors import WorldError
+from quorate.files.private import (
     FILE_MODE,
     ProcessLock,
     create_private_file,
@@ -28,7 +29,6 @@ from quorate.adapters.files import (
     world_error,
     write_all,
 )
-from quorate.errors import WorldError
 from quorate.model.units import Digest
 
 _APPEND = os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW

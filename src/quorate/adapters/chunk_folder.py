@@ -12,7 +12,7 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
-from quorate.adapters.files import (
+from quorate.files.private import (
     create_private_file,
     make_private_folder,
     sync_descriptor,

@@ -7,7 +7,8 @@ import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from quorate.adapters.files import (
+from quorate.files.keys import read_secret
+from quorate.files.private import (
     create_private_file,
     make_private_folder,
     sync_descriptor,
@@ -15,7 +16,6 @@ from quorate.adapters.files import (
     world_error,
     write_all,
 )
-from quorate.adapters.keys import read_secret
 
 _UNFINISHED = ".new"
 _OPEN_AT_ONCE = 64

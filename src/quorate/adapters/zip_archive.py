@@ -16,9 +16,9 @@ from typing import IO
 
 from blake3 import blake3
 
-from quorate.adapters.files import FILE_MODE, create_private_file, make_private_folder, sync_folder
 from quorate.errors import DiskFull
-from quorate.model.leaving import bad_backup
+from quorate.files.private import FILE_MODE, create_private_file, make_private_folder, sync_folder
+from quorate.model.departure import bad_backup
 
 FORM = b"quorate backup 1 "
 PIECE_BYTES = 1 << 20

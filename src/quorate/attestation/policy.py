@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from quorate.attestation.binding import ReportBinding, check_nonce
-from quorate.attestation.breaks import breaks_of
+from quorate.attestation.known_attacks import breaks_of
 from quorate.errors import BrokenFamily, DebugEnclave, OldFirmware, OtherMeasurement, SimulatedEvidence
 from quorate.model.attestation import HardwareFamily
 

@@ -13,7 +13,7 @@ from typing import get_args
 
 import msgspec
 
-from quorate.attestation.breaks import BREAKS
+from quorate.attestation.known_attacks import BREAKS
 from quorate.attestation.policy import EvidencePolicy
 from quorate.errors import InvalidField
 from quorate.model.attestation import HardwareFamily

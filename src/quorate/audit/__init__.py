@@ -1,1 +1,1 @@
-"""The log of an agent, and what outsiders check with it: tiles, signed notes, the index, exports."""
+"""Import paths of release 0.2.0."""

@@ -1,1 +1,1 @@
-"""Clauses and cases: signed rules, and the machine that carries one out for one event."""
+"""Import paths of release 0.2.0."""

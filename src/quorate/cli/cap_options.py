@@ -9,7 +9,7 @@ from quorate.errors import InvalidField
 from quorate.model.units import KIB, MIB
 
 if TYPE_CHECKING:
-    from quorate.node.site.caps import NodeCaps
+    from quorate.node.deployment.resource_caps import NodeCaps
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -26,7 +26,7 @@ class CapOptions:
     """Download only so many KiB a second. More than is measured is refused; 0 offers all."""
 
     def caps(self) -> NodeCaps:
-        from quorate.node.site.caps import NodeCaps
+        from quorate.node.deployment.resource_caps import NodeCaps
 
         return NodeCaps(
             () if self.profile is None else tuple(self.profile.split(",")),

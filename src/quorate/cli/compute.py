@@ -15,15 +15,13 @@ from cyclopts import App, Parameter
 from msgspec.structs import asdict
 
 from quorate import errors
-from quorate.cli import foreground, pipes, render
-from quorate.cli.answers import operators_line
-from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.api.error_codes import exit_code
+from quorate.cli import broken_pipe, foreground, render
 from quorate.cli.foreground import with_client
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import ASKED, ENDED, FOUND, WORLD, epilogue
-from quorate.cli.job_verbs import JOB_VERBS
-from quorate.cli.live_log import LiveLog, work_line
-from quorate.cli.logs import LOGS_PAGE, logs
-from quorate.cli.naming import (
+from quorate.cli.job_commands import JOB_VERBS
+from quorate.cli.job_ids import (
     JobArgument,
     OfPrivacy,
     is_joint,
@@ -34,17 +32,19 @@ from quorate.cli.naming import (
     newest_jobs,
     with_sender,
 )
-from quorate.cli.prepared import PreparedApp
+from quorate.cli.live_log import LiveLog, work_line
+from quorate.cli.logs import LOGS_PAGE, logs
+from quorate.cli.option_cache import PreparedApp
+from quorate.cli.progress import ending, follow, teller
 from quorate.cli.results import RECEIPT_PAGE, RESULT_PAGE, receipt, result
 from quorate.cli.run import QUOTE_PAGE, RUN_PAGE, SUBMIT_PAGE, quote, run, submit
-from quorate.cli.watching import ending, follow, teller
-from quorate.client.wording.ends import failed
-from quorate.doors.problems import exit_code
+from quorate.client.formatting.run_endings import failed
 from quorate.market.amounts import in_credits
+from quorate.products.shares.cli.output import operators_line
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
-    from quorate.client.live import Live
+    from quorate.client.live_log import Live
     from quorate.model.views import JobView
 
 
@@ -86,7 +86,7 @@ def status(
         if watch:
             shown = teller(sys.stdout, json=output.json)
             showing = follow(client, view.job, shown, log=LiveLog((), shown.note) if sys.stdout.isatty() else None)
-            view = await (showing if view.ended else pipes.while_read(showing))
+            view = await (showing if view.ended else broken_pipe.while_read(showing))
             error = ending(view) or failed(view, client.genesis.caps.limits)
             if error is not None and not output.json:
                 raise error
@@ -227,7 +227,7 @@ def cancel(job: JobArgument = None, *, privacy: OfPrivacy = None, output: Output
 def explain(job: JobArgument = None, *, privacy: OfPrivacy = None, output: OutputOptions = PLAIN) -> int:
     """Show why a job went as it did: which providers were left out, who was asked, what they answered, and what you
     still trust."""
-    from quorate.cli.explaining import print_explanation
+    from quorate.cli.explain_output import print_explanation
 
     async def work(client: Client) -> int:
         view = await job_named(client, job, privacy)
@@ -256,7 +256,7 @@ for _verb, _help in JOB_VERBS.items():
 
 
 def __getattr__(name: str) -> App:
-    """`verb_run` is the command `run`, and so on. `cli/tree.py` puts these very commands at the top too."""
+    """`verb_run` is the command `run`, and so on. `cli/command_tree.py` puts these very commands at the top too."""
     if not name.startswith("verb_"):
         raise AttributeError(name)
     return app[name.removeprefix("verb_")]

@@ -10,7 +10,7 @@ from cyclopts import App
 
 from quorate import errors
 from quorate.cli import foreground, render
-from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 
 if TYPE_CHECKING:
@@ -57,10 +57,10 @@ async def _as_user(port: int, output: OutputOptions) -> int:
 
 
 async def _serve(client: Client, port: int, output: OutputOptions) -> int:
+    from quorate.api.uvicorn_server import answer_on
     from quorate.dashboard.app import dashboard_of
-    from quorate.dashboard.entry import CODE_S, Doorkeeper
-    from quorate.doors.uvicorn_server import answer_on
-    from quorate.node.site.tcp_door import listen_tcp
+    from quorate.dashboard.sign_in import CODE_S, Doorkeeper
+    from quorate.node.deployment.tcp_listener import listen_tcp
 
     keeper = Doorkeeper()
 

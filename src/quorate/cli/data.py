@@ -9,7 +9,7 @@ from cyclopts import App
 
 from quorate import errors
 from quorate.cli import foreground, render
-from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.model.grant import DID
 
@@ -143,7 +143,7 @@ def _in_place(line: str) -> None:
 
 
 def _say_added(added: AddedData) -> None:
-    from quorate.client.drafting.sieve import Sieve
+    from quorate.client.drafting.excluded_files import Sieve
 
     if added.sent_bytes >= added.size_bytes:
         what = "sealed and sent" + ("; it replaces the earlier set of this name" if added.replaced else "")

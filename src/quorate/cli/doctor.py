@@ -14,12 +14,12 @@ from typing import TYPE_CHECKING, Annotated, Any
 from cyclopts import App, Parameter
 
 from quorate import errors
+from quorate.api.error_codes import INVALID, UNAUTHENTICATED, exit_code
 from quorate.cli import render
-from quorate.cli.everywhere import PLAIN, OutputOptions
-from quorate.cli.explaining import print_tiers
+from quorate.cli.explain_output import print_tiers
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.cli.installed_files import NO_FILES, FilesOptions, check_files
-from quorate.doors.problems import INVALID, UNAUTHENTICATED, exit_code
 from quorate.node.home import DOOR, is_of_tenant, start_command
 
 if TYPE_CHECKING:
@@ -102,8 +102,8 @@ def doctor(
 
 
 def _write_bundle(file: Path, output: OutputOptions) -> int:
-    from quorate.cli.bundle import bundle_of
     from quorate.cli.files_out import write_whole
+    from quorate.cli.support_bundle import bundle_of
     from quorate.node.config import home_folder
 
     if os.path.lexists(file) or not os.path.isdir(file.parent):
@@ -123,10 +123,10 @@ def examine() -> dict[str, Any]:
     """What was found, as data for JSON."""
     from quorate.cli.localnet import endings, plain_process
     from quorate.cli.status import load_features
+    from quorate.execute.machine_report import machine_report
     from quorate.execute.pool.slots import slots_default
-    from quorate.execute.report import machine_report
     from quorate.node.config import home_folder
-    from quorate.node.site import control
+    from quorate.node.deployment import control
 
     home = home_folder()
     processes = control.status(home)
@@ -198,7 +198,7 @@ def native_facts() -> dict[str, Any]:
     from quorate.execute.native.selftest import self_test
     from quorate.execute.native.store import NativeStore
     from quorate.execute.sandbox.machine import APPARMOR, apparmor_cure, lack_of_namespaces
-    from quorate.execute.sandbox.wardens import Wardens
+    from quorate.execute.sandbox.supervisors import Wardens
 
     store, add = NativeStore(), "quorate runtime add native"
     lack = machine.lack() or ("" if store.has_root() else f"not installed; fix: {add}")
@@ -324,7 +324,7 @@ def self_tested(home: Path, *, models: bool) -> dict[str, Any]:
     from quorate.cli import foreground
     from quorate.model.offer import SIM_ENCLAVE
     from quorate.node.roles.provider.selftest import tested_words
-    from quorate.privacy.table import COMPARED
+    from quorate.privacy.tier_comparison import COMPARED
     from quorate.verify.methods import METHODS
 
     failed, shown = "", None
@@ -367,15 +367,15 @@ def _state_of(tier: Tier, *, runs: bool, enclave: str, models: bool) -> str:
 
 async def _lack_of_enclave() -> str:
     from quorate.enclave.launcher import launcher_of
-    from quorate.enclave.orders import EnclaveSetup
+    from quorate.enclave.messages import EnclaveSetup
     from quorate.execute.engine import FULL
 
     return await launcher_of(EnclaveSetup(1, FULL.memory_bytes, ""), lambda: time.time_ns() // 10**6).self_test()
 
 
 async def _shown(home: Path) -> Passed:
-    from quorate.execute.pool.isolate import WorkerPool
     from quorate.execute.pool.placement import PoolSettings
+    from quorate.execute.pool.pool import WorkerPool
     from quorate.execute.pool.slots import slots_default
     from quorate.node.config import NodeConfig
     from quorate.node.roles.provider.selftest import self_test

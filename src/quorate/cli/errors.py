@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from cyclopts import App
 
-from quorate.cli import pipes, render
-from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.api import error_codes
+from quorate.cli import broken_pipe, render
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
-from quorate.doors import problems
 
 OTHERS = (
-    (problems.OK, "done"),
-    (problems.USAGE, "wrong usage of the command line"),
-    (problems.VALID_SIMULATED, "verify: valid, with simulated parts"),
-    (problems.UNAUTHENTICATED, "verify: consistent, but nothing pins the network"),
-    (problems.INVALID, "verify: invalid"),
-    (problems.INTERRUPTED, "interrupted by the user"),
-    (pipes.UNREAD, "a follower has lost its reader before it knew the outcome"),
+    (error_codes.OK, "done"),
+    (error_codes.USAGE, "wrong usage of the command line"),
+    (error_codes.VALID_SIMULATED, "verify: valid, with simulated parts"),
+    (error_codes.UNAUTHENTICATED, "verify: consistent, but nothing pins the network"),
+    (error_codes.INVALID, "verify: invalid"),
+    (error_codes.INTERRUPTED, "interrupted by the user"),
+    (broken_pipe.UNREAD, "a follower has lost its reader before it knew the outcome"),
 )
 
 app = App(
@@ -27,7 +27,7 @@ app = App(
 @app.default
 def errors(*, output: OutputOptions = PLAIN) -> int:
     """Every error with its exit code and HTTP status."""
-    listed = problems.listing()
+    listed = error_codes.listing()
     if output.json:
         others = [{"exit_code": code, "meaning": meaning} for code, meaning in OTHERS]
         render.say_json({"errors": listed, "others": others})

@@ -23,7 +23,7 @@ def write_whole(path: Path, data: bytes, *, secret: bool, field: str = "out") ->
         write(path, data, SECRET_MODE if secret else PUBLIC_MODE)
     except OSError as fault:
         if isinstance(fault, BrokenPipeError) and os.path.samestat(path.stat(), os.fstat(1)):
-            return  # /dev/stdout is like all other output: `cli/pipes.py`
+            return  # /dev/stdout is like all other output: `cli/broken_pipe.py`
         if fault.errno in DISK_FULL_CODES:
             raise DiskFull(f"{path}: {fault.strerror}", field=field, fix="free some space and ask again") from None
         raise InvalidField(

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, TypeVar
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
+    from quorate.api.endpoints import Verb
     from quorate.client.client import Client
-    from quorate.doors.verbs import Verb
 
 NOTHING_DONE = "interrupted; nothing was changed"
 _farewell = NOTHING_DONE

@@ -9,7 +9,7 @@ from cyclopts import App
 
 from quorate import errors
 from quorate.cli import foreground, render
-from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.model.grant import DID, GRANT_DAYS, GrantKind, GrantView, did_of
 
@@ -56,9 +56,9 @@ def add(
         What is granted. The kind job shows how the job goes, without result and log.
     """
 
-    from quorate.client.holding import folder_of_job
     from quorate.client.keyring import keyring_of
     from quorate.node.config import home_folder
+    from quorate.products.anonymity.client.one_time_identities import folder_of_job
 
     async def work(client: Client) -> int:
         if kind in ("result", "job") and folder_of_job(keyring_of(home_folder()).folder, what):

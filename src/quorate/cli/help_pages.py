@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from quorate import errors
-from quorate.doors import problems
+from quorate.api import error_codes
 from quorate.errors import QuorateError
 
 Kind = type[QuorateError]
@@ -30,9 +30,9 @@ def epilogue(example: str, *kinds: Kind, done: str = "done", others: str = "") -
     """The last part of a help page. `kinds` are the errors that this command is likely to end with; `others`
     are further lines of a code and its meaning."""
     lines = [f"  {line}" for line in example.strip().splitlines()]
-    codes = [f"  {problems.OK:>3}  {done}", f"  {problems.USAGE:>3}  wrong usage of the command line"]
+    codes = [f"  {error_codes.OK:>3}  {done}", f"  {error_codes.USAGE:>3}  wrong usage of the command line"]
     codes += [f"  {code:>3}  {said.strip()}" for code, _, said in (row.strip().partition(" ") for row in _rows(others))]
-    rows = sorted((problems.TABLE[kind].exit_code, kind) for kind in kinds)
+    rows = sorted((error_codes.TABLE[kind].exit_code, kind) for kind in kinds)
     codes += [f"  {code:>3}  {words(kind.__name__)}" for code, kind in rows]
     codes += ["  130  interrupted by the user", "  quorate errors lists all of them"]
     return "\n".join(["Example:", *lines, "", "Exit codes:", *codes])

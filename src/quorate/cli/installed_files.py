@@ -11,16 +11,16 @@ from typing import TYPE_CHECKING
 from cyclopts import Parameter
 
 from quorate import errors
+from quorate.api import error_codes
 from quorate.cli import render
-from quorate.cli.everywhere import OutputOptions
-from quorate.doors import problems
+from quorate.cli.global_options import OutputOptions
 
 if TYPE_CHECKING:
     from quorate.client.installation import FileDifference
     from quorate.texts.signed import SignedText
 
 SHOWN_MAX = 8
-CODES = {"valid": problems.OK, "unauthenticated": problems.UNAUTHENTICATED, "invalid": problems.INVALID}
+CODES = {"valid": error_codes.OK, "unauthenticated": error_codes.UNAUTHENTICATED, "invalid": error_codes.INVALID}
 CAN_LIE = "this installation has checked itself, and a changed one can lie; check it from another one with --of"
 
 
@@ -42,7 +42,7 @@ NO_FILES = FilesOptions()
 
 def check_files(options: FilesOptions, output: OutputOptions) -> int:
     from quorate.client.installation import differences
-    from quorate.node.own_build import LIST_NAME, file_list_at
+    from quorate.node.build_manifest import LIST_NAME, file_list_at
     from quorate.texts.file_list import listed_files
 
     if not options.files:

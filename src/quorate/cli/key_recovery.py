@@ -11,8 +11,8 @@ from cyclopts import Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
-from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.files_out import require_place, write_whole
+from quorate.cli.global_options import PLAIN, OutputOptions
 
 if TYPE_CHECKING:
     from quorate.client.recovery.steps import KeyRecovery
@@ -133,7 +133,7 @@ def recover(
 
 
 def _ask(account: str, path: Path, output: OutputOptions) -> int:
-    from quorate.client.recovery.splitting import code_of
+    from quorate.client.recovery.secret_shares import code_of
     from quorate.model.codec import encode
 
     named = _id(account, "id")

@@ -10,7 +10,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import foreground, key_recovery, render
-from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 
 if TYPE_CHECKING:

@@ -9,12 +9,12 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING
 
 from quorate.cli import render
-from quorate.client.terminal import CONTROLS
+from quorate.client.terminal_escapes import CONTROLS
 from quorate.model.units import KIB, LOG_BYTES_MAX
 
 if TYPE_CHECKING:
-    from quorate.client.live import Live, LiveText
-    from quorate.model.live import StreamName
+    from quorate.client.live_log import Live, LiveText
+    from quorate.model.live_log import StreamName
 
 LINE_BYTES_MAX = 4 * KIB
 """A line is printed without its end when it is this long."""

@@ -11,22 +11,22 @@ from typing import TYPE_CHECKING, Annotated, Any
 from cyclopts import App, Parameter
 
 from quorate import errors
+from quorate.api.error_codes import exit_code
 from quorate.cli import foreground, render
 from quorate.cli.cap_options import CapOptions
-from quorate.cli.door_options import DoorOptions, door_json, say_door
-from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
-from quorate.doors.problems import exit_code
+from quorate.cli.listener_options import DoorOptions, door_json, say_door
 from quorate.errors import InvalidField, NoNetwork
 from quorate.model.offer import DeviceClass
 from quorate.node.home import DOOR
 
 if TYPE_CHECKING:
     from quorate.model.network import Genesis
-    from quorate.node.site.configs import Switches
-    from quorate.node.site.control import ProcessStatus
-    from quorate.node.site.founding import Founding
-    from quorate.node.site.localnet import LocalNet
+    from quorate.node.deployment.configs import Switches
+    from quorate.node.deployment.control import ProcessStatus
+    from quorate.node.deployment.localnet import LocalNet
+    from quorate.node.deployment.new_network import Founding
 
 app = App(
     name="localnet",
@@ -66,7 +66,7 @@ class KeptOptions(DoorOptions, CapOptions):
     """The class of your node (default: Gateway); later starts remember it. A Minimal node buys every job."""
 
     def switches(self) -> Switches:
-        from quorate.node.site.configs import Switches, promised_per_mille
+        from quorate.node.deployment.configs import Switches, promised_per_mille
 
         return Switches(
             uptime_per_mille=None if self.uptime is None else promised_per_mille(self.uptime),
@@ -125,7 +125,7 @@ def up(
         money, 1 the next one, so that nobody who makes blocks can choose a draw (default: 0).
     """
     from quorate.node.config import home_folder
-    from quorate.node.site import control, localnet
+    from quorate.node.deployment import control, localnet
 
     if nodes is not None and not 1 <= nodes <= PROVIDERS_MAX:
         raise InvalidField(str(nodes), field="nodes", limit=f"1 to {PROVIDERS_MAX}", fix="choose a number in between")
@@ -167,9 +167,9 @@ def require_containers() -> None:
 
 def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, founding: Founding) -> None:
     """Says what runs now, and where that differs from what was asked for."""
-    from quorate.model.profiles import profile_named
+    from quorate.model.device_profiles import profile_named
     from quorate.node.config import load_config, load_genesis
-    from quorate.node.site.configs import process_names
+    from quorate.node.deployment.configs import process_names
 
     providers = sum("provider" in process.role.split("+") for process in net.processes)
     render.say(f"network {net.network.hex()}")
@@ -202,7 +202,7 @@ def rules_of(
 ) -> Founding:
     """The rules of a new network: those given, and the defaults for the others."""
     from quorate.model.network import DRAW_BLOCKS_MAX, FEE_PER_MILLE_MAX, SCORE_AT_START
-    from quorate.node.site.founding import Founding
+    from quorate.node.deployment.new_network import Founding
 
     given: dict[str, Any] = {}
     if threshold is not None:
@@ -250,9 +250,9 @@ def up_to(most: int, number: int, field: str) -> int:
 def status(*, output: OutputOptions = PLAIN) -> int:
     """Show every process of the network: whether it is alive, its port, its memory, and the id that jobs name it by."""
     from quorate.node.config import home_folder
-    from quorate.node.site import control
-    from quorate.node.site.localnet import require_local
-    from quorate.node.site.processes import warm_processes
+    from quorate.node.deployment import control
+    from quorate.node.deployment.localnet import require_local
+    from quorate.node.deployment.processes import warm_processes
 
     home = home_folder()
     require_local(home, "quorate node status")
@@ -308,7 +308,7 @@ def down(*, purge: bool = False, output: OutputOptions = PLAIN) -> int:
         Also remove the network's keys, stores and results under QUORATE_HOME. Other files there stay.
     """
     from quorate.node.config import home_of_any_age
-    from quorate.node.site.localnet import require_local
+    from quorate.node.deployment.localnet import require_local
 
     home = home_of_any_age()
     require_local(home, "quorate node stop")
@@ -319,7 +319,7 @@ def down(*, purge: bool = False, output: OutputOptions = PLAIN) -> int:
 
 def stop_site(home: Path, farewell: str, *, purge: bool, as_json: bool) -> int:
     """Stops the processes under `home` and names them. `farewell` follows if there was a site."""
-    from quorate.node.site import control
+    from quorate.node.deployment import control
 
     was_made = (home / "network.cbor").exists()
     stopped = control.down(home, purge=purge)

@@ -7,18 +7,18 @@ from typing import TYPE_CHECKING, Annotated, Any
 from cyclopts import Parameter
 
 from quorate import errors
-from quorate.cli import foreground, pipes, render
-from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.api.error_codes import exit_code
+from quorate.cli import broken_pipe, foreground, render
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import ENDED, FOUND, WORLD, epilogue
+from quorate.cli.job_ids import JobArgument, OfPrivacy, job_named, with_sender
 from quorate.cli.live_log import LiveLog, harmless
-from quorate.cli.naming import JobArgument, OfPrivacy, job_named, with_sender
-from quorate.cli.watching import ending
-from quorate.doors.problems import exit_code
+from quorate.cli.progress import ending
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
-    from quorate.client.live import Live
-    from quorate.model.live import StreamName
+    from quorate.client.live_log import Live
+    from quorate.model.live_log import StreamName
     from quorate.model.views import JobView
 
 LOGS_PAGE = epilogue(
@@ -91,7 +91,7 @@ async def _follow(client: Client, view: JobView, output: OutputOptions) -> int:
     log = LiveLog(("stdout", "stderr"), render.say)
     if not view.has_result:
         showing = _show_live(client, view, log, output)
-        await (showing if view.ended else pipes.while_read(showing))
+        await (showing if view.ended else broken_pipe.while_read(showing))
         view = await client.status(view.job)
     error = ending(view)
     if view.has_result:
@@ -113,7 +113,7 @@ async def _show_live(client: Client, view: JobView, log: LiveLog, output: Output
 
 async def _print_agreed(client: Client, view: JobView, log: LiveLog, output: OutputOptions) -> errors.JobFailed | None:
     """Returns the error of a program that failed, with the reason that its log gives."""
-    from quorate.cli.handing_out import bad_end, stdout_of
+    from quorate.cli.result_output import bad_end, stdout_of
 
     parts = (await client.result(view.job)).elements()
     agreed: dict[StreamName, bytes] = {"stdout": stdout_of(parts), "stderr": await client.logs(view.job)}

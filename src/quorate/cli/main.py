@@ -1,8 +1,8 @@
 """The command line, `quorate`: runs one command, and turns every error into one line and an exit code.
 
 An error is one line on standard error, `quorate: error: field: what; limit: ...; fix: ...`. Its exit code is in the
-table of `doors/problems.py`. QUORATE_DEBUG=1 shows the traceback of a bug in this program. The commands are in
-`cli/tree.py`, which is loaded inside `main`, so that Ctrl-C gives one line from the start.
+table of `api/error_codes.py`. QUORATE_DEBUG=1 shows the traceback of a bug in this program. The commands are in
+`cli/command_tree.py`, which is loaded inside `main`, so that Ctrl-C gives one line from the start.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from quorate.cli import pipes, render
+from quorate.cli import broken_pipe, render
 from quorate.cli.foreground import farewell
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Runs one command; the answer is the exit code."""
     given = list(sys.argv[1:] if arguments is None else arguments)
     code = 0
-    pipes.outlive_readers()
+    broken_pipe.outlive_readers()
     try:
         code = _run(given)
         sys.stdout.flush()
@@ -47,13 +47,13 @@ def interrupted(given: list[str]) -> int:
 def _run(given: list[str]) -> int:
     from cyclopts import CycloptsError
 
-    from quorate.cli import question
-    from quorate.cli.script_words import divided
-    from quorate.cli.tree import app
-    from quorate.cli.usage import WrongUsage, usage_line
+    from quorate.cli import confirmation
+    from quorate.cli.command_tree import app
+    from quorate.cli.script_arguments import divided
+    from quorate.cli.usage_errors import WrongUsage, usage_line
     from quorate.errors import QuorateError
 
-    question.typed[:] = given
+    confirmation.typed[:] = given
     # `app.meta` only takes --home and --as out, and doubles the time of reading the command line.
     reader = app.meta if any(word.partition("=")[0] in ("--home", "--as") for word in _own(given)) else app
     try:
@@ -66,7 +66,7 @@ def _run(given: list[str]) -> int:
         return _end(USAGE, "Usage", f"error: {error}", given)
     except QuorateError as error:
         return ended_with(error, given)
-    except pipes.ReaderGone as gone:
+    except broken_pipe.ReaderGone as gone:
         return gone.exit_code
     except OSError as error:
         return ended_with(_of_the_world(error), given)
@@ -84,8 +84,8 @@ def _own(given: list[str]) -> list[str]:
 
 def ended_with(error: QuorateError, given: list[str]) -> int:
     """Prints the error; the answer is its exit code."""
+    from quorate.api.error_codes import exit_code, problem_of
     from quorate.cli.plain_errors import for_people
-    from quorate.doors.problems import exit_code, problem_of
 
     _name_options(error)
     problem = problem_of(error)
@@ -97,7 +97,7 @@ def _name_options(error: QuorateError) -> None:
     """Replaces the fields of a job by the options that set them."""
     import re
 
-    from quorate.cli.options import OPTION_OF_FIELD
+    from quorate.cli.job_options import OPTION_OF_FIELD
     from quorate.errors import UnsentFiles
 
     if isinstance(error, UnsentFiles):  # its fix is the user's own command, which may name fuel.csv
@@ -109,7 +109,7 @@ def _name_options(error: QuorateError) -> None:
 
 def _end(code: int, title: str, said: str, given: list[str], **more: str) -> int:
     """Prints one line on standard error and, with --json, the same as JSON on standard output."""
-    pipes.outlive_readers()  # the front of a warm command comes here without `main`
+    broken_pipe.outlive_readers()  # the front of a warm command comes here without `main`
     line = render.printable(" ".join(f"quorate: {said}".split()))  # it may quote a stranger's file
     if "--json" in _own(given):
         told = more or {"detail": line.removeprefix("quorate: ").removeprefix("error: ")}

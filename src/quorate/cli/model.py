@@ -10,11 +10,11 @@ from cyclopts import App
 
 from quorate import errors
 from quorate.cli import render
-from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 
 if TYPE_CHECKING:
-    from quorate.client.split.splitting import Split
+    from quorate.client.split.split_model import Split
 
 EXAMPLES = "quorate model test encoder.onnx --cut 1,5 --samples docs.txt\nquorate model test topics.onnx --epsilon 64"
 PAGE = epilogue(
@@ -51,7 +51,7 @@ def invert(
         Test a bottleneck, with the noise of this epsilon.
     """
     from quorate.cli.split import places_of
-    from quorate.client.split.splitting import Split
+    from quorate.client.split.split_model import Split
 
     split = Split(model, places_of(cut), epsilon, samples)
     found, recovery, kept = split.found, split.recovery, split.kept_percent()

@@ -1,6 +1,6 @@
 """The options of a job that ask something of a network, so that `--here` refuses them."""
 
-from quorate.cli.options import FOR_BUYING
+from quorate.cli.job_options import FOR_BUYING
 
 FOR_NETWORKS = (
     *("public", "replication", "proof", "threshold", "one_in", "allow", "budget", "region", "operators"),

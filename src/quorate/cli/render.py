@@ -14,15 +14,15 @@ import sys
 from collections.abc import Iterable, Sequence
 from typing import IO, TYPE_CHECKING, Any
 
-from quorate.client.terminal import CONTROLS
-from quorate.client.wording.units import age as age
-from quorate.client.wording.units import duration as duration
-from quorate.client.wording.units import file_size as file_size
-from quorate.client.wording.units import money as money
-from quorate.client.wording.units import plural as plural
-from quorate.client.wording.units import printable as printable
-from quorate.client.wording.units import short as short
-from quorate.client.wording.units import size as size
+from quorate.client.formatting.units import age as age
+from quorate.client.formatting.units import duration as duration
+from quorate.client.formatting.units import file_size as file_size
+from quorate.client.formatting.units import money as money
+from quorate.client.formatting.units import plural as plural
+from quorate.client.formatting.units import printable as printable
+from quorate.client.formatting.units import short as short
+from quorate.client.formatting.units import size as size
+from quorate.client.terminal_escapes import CONTROLS
 
 if TYPE_CHECKING:
     from rich.console import Console

@@ -10,9 +10,9 @@ from cyclopts import Parameter
 
 from quorate import errors
 from quorate.cli import render
-from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import ENDED, FOUND, WORLD, epilogue
-from quorate.cli.naming import JobArgument, OfPrivacy, job_named, with_sender
+from quorate.cli.job_ids import JobArgument, OfPrivacy, job_named, with_sender
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -85,7 +85,7 @@ def result(
     decrypt
         An older spelling. With it, --out names a file for the program's standard output.
     """
-    from quorate.cli.handing_out import destination, hand_out
+    from quorate.cli.result_output import destination, hand_out
 
     if sealed and (decrypt or handing != LATER_AS_USUAL):
         said = "given with --out, --exit-code, --skip-missing or --decrypt"

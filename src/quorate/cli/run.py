@@ -12,21 +12,21 @@ from cyclopts import Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
-from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.foreground import with_client
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import ASKED, ENDED, FILES, PAID, WORLD, epilogue
+from quorate.cli.job_ids import crowd_as_data
+from quorate.cli.job_options import CLOCKS, WHAT, JobOptions, per_mille
 from quorate.cli.live_log import LiveLog
-from quorate.cli.naming import crowd_as_data
-from quorate.cli.options import CLOCKS, WHAT, JobOptions, per_mille
-from quorate.cli.quoting import fitted_soon, print_quote_of, unused_channel
+from quorate.cli.progress import Teller, ending, follow, passing_teller
+from quorate.cli.quote import fitted_soon, print_quote_of, unused_channel
 from quorate.cli.results import AS_USUAL, Handing
-from quorate.cli.watching import Teller, ending, follow, passing_teller
-from quorate.client.wording.ends import blame_hold
+from quorate.client.formatting.run_endings import blame_hold
 from quorate.market.amounts import in_credits
 from quorate.node.home import has_no_user, home_path
 
 if TYPE_CHECKING:
-    from quorate.cli.handing_out import Destination
+    from quorate.cli.result_output import Destination
     from quorate.client.client import Client
     from quorate.client.draft import Draft
     from quorate.client.reruns import RunAllowance
@@ -102,14 +102,14 @@ def run(
     output: OutputOptions = PLAIN,
 ) -> int:
     """Run a program here or on other machines, print its output, and save the files that it made."""
-    from quorate.cli.drafting import tier_asked, with_options
-    from quorate.cli.handing_out import destination, require_no_files
+    from quorate.cli.job_draft import tier_asked, with_options
+    from quorate.cli.result_output import destination, require_no_files
     from quorate.client.drafting.run import builder_of
-    from quorate.client.drafting.unsent import RunAgain
+    from quorate.client.drafting.unsent_files import RunAgain
     from quorate.client.reruns import RunAllowance
 
     if tier_asked(options).is_joint:
-        from quorate.cli.shares import verbs
+        from quorate.products.shares.cli import run as verbs
 
         require_no_files(handing.out)
         if handing.exit_code:
@@ -121,12 +121,12 @@ def run(
         )
     where = destination(handing.out, older=options.wasm is not None)._replace(exit_code=handing.exit_code)
     if not here and has_no_user(home_path()):
-        from quorate.cli.here import is_on_own_server
+        from quorate.cli.run_here import is_on_own_server
 
         here = is_on_own_server(options, key)
     if here:
-        from quorate.cli.here import forced_here, is_for_node, passing_on, stand_in
-        from quorate.client.here import in_lane_here
+        from quorate.cli.run_here import forced_here, is_for_node, passing_on, stand_in
+        from quorate.client.local_run import in_lane_here
 
         options = forced_here(options, key)
     draft = _draft(options, words, key, output)
@@ -166,8 +166,8 @@ def _telling_cost(reruns: RunAllowance, *, is_free: bool) -> Iterator[None]:
 def _run_as_job(
     draft: Draft, options: JobOptions, where: Destination, key: str, output: OutputOptions, reruns: RunAllowance
 ) -> int:
-    from quorate.cli.handing_out import hand_out
-    from quorate.client.drafting.unsent import RunAgain
+    from quorate.cli.result_output import hand_out
+    from quorate.client.drafting.unsent_files import RunAgain
     from quorate.client.reruns import PRICE_WAIT_S
 
     async def handed(client: Client, view: JobView, log: LiveLog | None = None) -> int:
@@ -183,7 +183,7 @@ def _run_as_job(
     async def work(client: Client) -> int:
         job, sent = await submitted(client, draft, key, output)
         if sent.buy and sent.buy.way == "stoppable":
-            from quorate.cli.market.legs import followed_legs
+            from quorate.cli.market.preemptible import followed_legs
 
             return await handed(client, await followed_legs(client, job, sent, key, output, finished))
         shown = passing_teller(sys.stderr)
@@ -204,20 +204,20 @@ def _asking(
 ) -> int:
     if not options.anonymous:
         return with_client(work)
-    from quorate.cli.tickets import with_fresh_identity
+    from quorate.products.anonymity.cli.tickets import with_fresh_identity
 
     return with_fresh_identity(work, draft, options, output, key)
 
 
 def _draft(options: JobOptions, words: tuple[str, ...], key: str, output: OutputOptions) -> Draft:
-    from quorate.cli.drafting import draft_of, tier_asked
+    from quorate.cli.job_draft import draft_of, tier_asked
 
     if tier_asked(options).is_split:
         from quorate.cli.split import SplitCall
 
         return SplitCall(options, words).draft(key, output)
     if options.resume:
-        from quorate.cli.market.legs import resumed_draft
+        from quorate.cli.market.preemptible import resumed_draft
 
         return resumed_draft(draft_of(options, words), options.resume)
     return draft_of(options, words)
@@ -244,14 +244,14 @@ def submit(
     output: OutputOptions = PLAIN,
 ) -> int:
     """Start a job like `run`, but do not wait for it. Its id is the last word printed."""
-    from quorate.cli.drafting import tier_asked
+    from quorate.cli.job_draft import tier_asked
 
     if here:
-        from quorate.cli.here import forced_here
+        from quorate.cli.run_here import forced_here
 
         options = forced_here(options, "")
     if tier_asked(options).is_joint:
-        from quorate.cli.shares import verbs
+        from quorate.products.shares.cli import run as verbs
 
         return verbs.submit(verbs.call_of(options, words), key, output)
     draft = _draft(options, words, key, output)
@@ -273,7 +273,7 @@ async def submitted(client: Client, draft: Draft, key: str, output: OutputOption
     from quorate.cli.summary import announce
 
     if draft.buy and draft.buy.way == "reserved":
-        from quorate.cli.market.legs import on_reserved
+        from quorate.cli.market.preemptible import on_reserved
 
         draft = await on_reserved(client, (await fitted_soon(client, draft)).draft, key, output)
     known = bool(key) and await client.knows(key, draft)  # then it does not matter who could run it now
@@ -325,10 +325,10 @@ def quote(
     details
         Also show the escrow, the providers, other choices, and what you still trust. --json always has them.
     """
-    from quorate.cli.drafting import tier_asked
+    from quorate.cli.job_draft import tier_asked
 
     if tier_asked(options).is_joint:
-        from quorate.cli.shares import verbs
+        from quorate.products.shares.cli import run as verbs
 
         return verbs.quote(verbs.call_of(options, words), per_mille(colluders), details, output)
     if tier_asked(options).follows_shares:

@@ -11,13 +11,13 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import render
-from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 from quorate.model.program import NATIVE, Program
 
 if TYPE_CHECKING:
     from quorate.execute.runtimes.published import PublishedRuntime
-    from quorate.execute.runtimes.shelf import RuntimeShelf
+    from quorate.execute.runtimes.store import RuntimeShelf
     from quorate.model.views import Quote
 
 OFFERED_WITHIN_S = 5.0
@@ -64,7 +64,7 @@ def add(
     from quorate.execute.native.store import NativeStore
     from quorate.execute.runtimes.install import Installer
     from quorate.execute.runtimes.published import runtime_named
-    from quorate.execute.runtimes.shelf import RuntimeShelf
+    from quorate.execute.runtimes.store import RuntimeShelf
     from quorate.node.roles.provider.memory import memory_available
 
     if name == NATIVE:
@@ -89,7 +89,7 @@ def add(
 def list_runtimes(*, output: OutputOptions = PLAIN) -> int:
     """Show the runtimes, and which of them are installed here. With --json, also the versions of their packages."""
     from quorate.execute.runtimes.published import published
-    from quorate.execute.runtimes.shelf import RuntimeShelf
+    from quorate.execute.runtimes.store import RuntimeShelf
 
     shelf = RuntimeShelf()
     found = [*(_plain(known, shelf) for known in published()), _plain_native()]
@@ -119,7 +119,7 @@ def remove(name: str, /, *, output: OutputOptions = PLAIN) -> int:
     from quorate.execute.native.store import NativeStore
     from quorate.execute.runtimes.install import Installer
     from quorate.execute.runtimes.published import runtime_named
-    from quorate.execute.runtimes.shelf import RuntimeShelf
+    from quorate.execute.runtimes.store import RuntimeShelf
 
     if name == NATIVE:
         removed = remove_native(NativeStore())
@@ -173,7 +173,7 @@ def _wait_for_offers(program: Program, description: bytes) -> None:
     from quorate import connect
     from quorate.client.drafting.builder import Builder
     from quorate.client.drafting.defaults import AskedLimits, least_demanding
-    from quorate.model.finding import WANTED
+    from quorate.model.discovery import WANTED
     from quorate.model.workspace import NO_WORKSPACE
 
     builder = Builder().program(program, description).workspace(NO_WORKSPACE).array([b""])

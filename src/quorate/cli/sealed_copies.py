@@ -5,12 +5,12 @@ from __future__ import annotations
 import contextlib
 from typing import Any
 
+from quorate.api import endpoints
 from quorate.client.address import courier_for
-from quorate.client.anonymous import client_of_job
-from quorate.doors import verbs
 from quorate.model.outcome import Delivered
 from quorate.node.config import home_folder
 from quorate.node.home import FIRST_JOBS
+from quorate.products.anonymity.client.anonymous import client_of_job
 
 
 async def sealed_copies(job: str) -> list[dict[str, Any]]:
@@ -26,7 +26,7 @@ async def sealed_copies(job: str) -> list[dict[str, Any]]:
     anonymous = client_of_job(job)
     courier = anonymous.courier if anonymous else courier_for(home_folder())
     try:
-        view = await courier.ask(verbs.result, verbs.JobName(job))
+        view = await courier.ask(endpoints.result, endpoints.JobName(job))
         return [_described(copy, await courier.get(copy.result_digest)) for copy in view.delivered]
     finally:
         await courier.close()

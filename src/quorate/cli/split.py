@@ -6,16 +6,16 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from quorate.cli import drafting, foreground, render
-from quorate.cli.answers import operators_line
-from quorate.cli.everywhere import OutputOptions
-from quorate.cli.options import JobOptions
-from quorate.cli.quoting import fitted_soon, print_quote_of
+from quorate.cli import foreground, job_draft, render
+from quorate.cli.global_options import OutputOptions
+from quorate.cli.job_options import JobOptions
+from quorate.cli.quote import fitted_soon, print_quote_of
 from quorate.cli.summary import price_line
 from quorate.client.drafting.run import companions_of, is_model
 from quorate.errors import ContradictoryOptions
-from quorate.execute.models.split.orders import CutPlaces
+from quorate.execute.models.split.messages import CutPlaces
 from quorate.execute.models.workers import require_packages
+from quorate.products.shares.cli.output import operators_line
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -38,11 +38,11 @@ class SplitCall:
     """The model and the input of one command."""
 
     def __init__(self, options: JobOptions, words: Sequence[str]) -> None:
-        self._options, self._request = options, drafting.request_of(options, words)
+        self._options, self._request = options, job_draft.request_of(options, words)
         request, places = self._request, places_of(options.cut)
         if request.container or not is_model(request.program):
             raise ContradictoryOptions("only a model can be split", field="privacy", fix="name an .onnx file")
-        from quorate.client.split.splitting import Split
+        from quorate.client.split.split_model import Split
 
         self._split = Split(
             request.program,
@@ -56,10 +56,10 @@ class SplitCall:
             companions=companions_of(request),
             note=request.note,
         )
-        self._follows_shares = drafting.tier_asked(options).follows_shares
+        self._follows_shares = job_draft.tier_asked(options).follows_shares
 
     def _with_options(self, builder: Builder) -> Draft:
-        return drafting.with_options(builder.everyday(self._request.limits), self._options, self._request)
+        return job_draft.with_options(builder.everyday(self._request.limits), self._options, self._request)
 
     def draft(self, key: str, output: OutputOptions) -> Draft:
         """The middle. With shares, the first job runs to its end before this returns."""
@@ -71,7 +71,7 @@ class SplitCall:
             raise ContradictoryOptions(
                 "a note or a ticket pays one job, and this is two", field="anonymous", fix="leave it out"
             )
-        first = self._split.on_shares(self._request.inputs[0], **drafting.terms_on_shares(self._options))
+        first = self._split.on_shares(self._request.inputs[0], **job_draft.terms_on_shares(self._options))
         second = self._with_options(self._split.second_job())
         return replace(first, name=second.name), second
 

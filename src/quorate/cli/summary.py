@@ -18,8 +18,8 @@ from quorate.client.split.wording import cut_line
 from quorate.execute.kinds import kind_of
 from quorate.execute.native.root import PYTHON_VERSION
 from quorate.market.amounts import in_credits
-from quorate.model.call import CALL_OUTCOME
 from quorate.model.codec import decode
+from quorate.model.contract_call import CALL_OUTCOME
 from quorate.model.workspace import PACKAGES, RUN_INPUT, RunInput
 from quorate.verify.methods import method_named, method_of
 

@@ -15,26 +15,26 @@ import msgspec
 from cyclopts import App, Parameter
 
 from quorate import errors
+from quorate.api import error_codes
 from quorate.cli import render
-from quorate.cli.everywhere import PLAIN, OutputOptions
-from quorate.cli.hardware import NO_EVIDENCE, EvidenceOptions, is_report, print_check
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
-from quorate.cli.proofs.checking import NO_DEMANDS, ProofDemands, check_proof, print_proof_check
+from quorate.cli.proofs.verify import NO_DEMANDS, ProofDemands, check_proof, print_proof_check
+from quorate.cli.verify_enclave import NO_EVIDENCE, EvidenceOptions, is_report, print_check
 from quorate.client.proofs.files import PROOF_FILE_BYTES_MAX, PROOF_SUFFIX, is_proof, proof_beside
-from quorate.doors import problems
 from quorate.model.units import Millis, digest_named
 
 if TYPE_CHECKING:
-    from quorate.audit.check import CaseCheck
     from quorate.model.units import Digest
+    from quorate.products.clauses.audit.case_check import CaseCheck
     from quorate.receipt.service import AnswerCheck
     from quorate.receipt.verify import ReceiptCheck
 
 CODES = {
-    "valid": problems.OK,
-    "valid_simulated": problems.VALID_SIMULATED,
-    "unauthenticated": problems.UNAUTHENTICATED,
-    "invalid": problems.INVALID,
+    "valid": error_codes.OK,
+    "valid_simulated": error_codes.VALID_SIMULATED,
+    "unauthenticated": error_codes.UNAUTHENTICATED,
+    "invalid": error_codes.INVALID,
 }
 COLOURS = {"valid": "green", "valid_simulated": "yellow", "unauthenticated": "yellow", "invalid": "red"}
 
@@ -53,10 +53,10 @@ app = App(
         errors.BadExport,
         done="valid",
         others=(
-            f"{problems.VALID_SIMULATED} valid, with simulated parts\n"
-            f"{problems.UNAUTHENTICATED} consistent, but nothing pins network, log or program; "
+            f"{error_codes.VALID_SIMULATED} valid, with simulated parts\n"
+            f"{error_codes.UNAUTHENTICATED} consistent, but nothing pins network, log or program; "
             "or the job ran on its own node\n"
-            f"{problems.INVALID} invalid; of a report, the first line names the error"
+            f"{error_codes.INVALID} invalid; of a report, the first line names the error"
         ),
     ),
 )
@@ -244,7 +244,7 @@ def _is_zip(path: Path) -> bool:
 
 
 def _verify_case(asked: VerifyQuestion) -> int:
-    from quorate.client.exports import verify_case
+    from quorate.products.clauses.client.exports import verify_case
 
     _refuse(asked.demands.given(), "is for a proof, not for a case")
     if asked.evidence != NO_EVIDENCE:

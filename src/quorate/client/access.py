@@ -11,10 +11,10 @@ from msgspec.structs import replace
 
 from quorate.access.credentials import bearer_in
 from quorate.access.tenants import is_paid
-from quorate.client.courier import Courier
-from quorate.doors import verbs
-from quorate.doors.verbs import access
-from quorate.doors.verbs.table import HEX
+from quorate.api import endpoints
+from quorate.api.endpoints import access
+from quorate.api.endpoints.registry import HEX
+from quorate.client.api_client import Courier
 from quorate.errors import InvalidField, TooFewCredits, UnknownAccess
 from quorate.model.access_views import (
     INVITATION_DAYS,
@@ -83,7 +83,7 @@ class Access:
             try:
                 return await self._ask(access.invite_person, order)
             except TooFewCredits:
-                pool = await self._ask(verbs.account, verbs.AccountName(view.pool))
+                pool = await self._ask(endpoints.account, endpoints.AccountName(view.pool))
             if (lacks_micro := view.promised_micro + view.credits_micro - pool.balance_micro) > 0:
                 await self._fill(view, lacks_micro)
         return await self._ask(access.invite_person, order)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import msgspec
 
-from quorate.client.courier import Courier, DoorKey
+from quorate.client.api_client import Courier, DoorKey
 from quorate.client.keyring import USER, keyring_of
 from quorate.crypto.digests import value_digest
 from quorate.errors import InvalidField, NoNetwork

@@ -6,10 +6,10 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
 
-from quorate.client.courier import Courier
+from quorate.api import endpoints
+from quorate.client.api_client import Courier
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted, within_balance
-from quorate.doors import verbs
 from quorate.errors import QuorateError
 from quorate.model.units import NodeId
 from quorate.model.views import Quote
@@ -45,7 +45,7 @@ async def affordable(
 async def _free_micro(courier: Courier, user: NodeId) -> int | None:
     with contextlib.suppress(QuorateError, TimeoutError):
         async with asyncio.timeout(PATIENCE_S):
-            return (await courier.ask(verbs.account, verbs.AccountName(user.hex()))).balance_micro
+            return (await courier.ask(endpoints.account, endpoints.AccountName(user.hex()))).balance_micro
     return None
 
 
@@ -54,6 +54,6 @@ async def _has_channel(courier: Courier, user: NodeId, fitted: Fitted) -> bool:
     needs = {one.provider: one.most_micro + one.attempt_micro for one in fitted.quote.offers}
     with contextlib.suppress(QuorateError):
         if fitted.draft.proof.replicas == 1:
-            own = (one for one in (await courier.ask(verbs.channels, None)).channels if one.payer == user.hex())
+            own = (one for one in (await courier.ask(endpoints.channels, None)).channels if one.payer == user.hex())
             return any(one.stage == "open" and one.left_micro >= needs[one.payee] for one in own if one.payee in needs)
     return False

@@ -10,24 +10,19 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from quorate.client.access import BlockingAccess
-from quorate.client.anonymous import aconnect_anonymously, client_of_job
-from quorate.client.audits import BlockingAudits
 from quorate.client.channels import BlockingChannels
-from quorate.client.clauses import BlockingClauses
 from quorate.client.client import COLLUDERS_PER_MILLE, Client, Home, aconnect
 from quorate.client.datasets import AddedData, DataProgress, DataView
 from quorate.client.draft import Draft
+from quorate.client.draft_origin import Origin
 from quorate.client.drafting.defaults import Fitted
 from quorate.client.drafting.files import Named
 from quorate.client.grants import BlockingGranting
 from quorate.client.keyring import USER
-from quorate.client.live import Live
-from quorate.client.origin import Origin
+from quorate.client.live_log import Live
 from quorate.client.reservations import BlockingReservations
 from quorate.client.results import Result
 from quorate.client.sealing import Parties
-from quorate.client.sessions.attempts import ATTEMPTS, OnSubmitted
-from quorate.client.tickets.trading import BlockingTickets
 from quorate.errors import UnknownJob
 from quorate.language.state import EMPTY_STATE
 from quorate.model.admission_views import (
@@ -40,24 +35,29 @@ from quorate.model.admission_views import (
 from quorate.model.contract import Contract
 from quorate.model.dataset import DataSet
 from quorate.model.demands import Proof
+from quorate.model.departure import DepartureView, ServiceView
 from quorate.model.dispute import Case
 from quorate.model.evm import EvmReceipt
 from quorate.model.friends import FriendView
-from quorate.model.leaving import DepartureView, ServiceView
 from quorate.model.market_views import MarketOrder, MarketView
 from quorate.model.money import AccountView
+from quorate.model.monitoring_views import BackupView, Counts, JobChange, Period, ProviderList, Timeline
 from quorate.model.network import Genesis
 from quorate.model.outcome import Receipt
 from quorate.model.price_views import PriceView
 from quorate.model.scores import ScoreFeed
 from quorate.model.transaction import ContractHead
 from quorate.model.views import DeploymentQuote, Explanation, JobList, JobView, LedgerView, NetworkView, NodeView, Quote
-from quorate.model.watch_views import BackupView, Counts, JobChange, Period, ProviderList, Timeline
 from quorate.mpc.blame import Blame
+from quorate.products.anonymity.client.anonymous import aconnect_anonymously, client_of_job
+from quorate.products.anonymity.client.tickets.client import BlockingTickets
+from quorate.products.clauses.client.audits import BlockingAudits
+from quorate.products.clauses.client.clauses import BlockingClauses
+from quorate.products.shares.client.sessions.retries import ATTEMPTS, OnSubmitted
 
 if TYPE_CHECKING:
-    from quorate.client.notes.spending import BlockingNotes
-    from quorate.client.services.owning import BlockingServices
+    from quorate.products.anonymity.client.notes.client import BlockingNotes
+    from quorate.products.services.client.services import BlockingServices
 
 T = TypeVar("T")
 
@@ -141,13 +141,13 @@ class Quorate:
 
     @property
     def services(self) -> BlockingServices:
-        from quorate.client.services.owning import BlockingServices
+        from quorate.products.services.client.services import BlockingServices
 
         return BlockingServices(self._client.services, self._run, self._each)
 
     @property
     def notes(self) -> BlockingNotes:
-        from quorate.client.notes.spending import BlockingNotes
+        from quorate.products.anonymity.client.notes.client import BlockingNotes
 
         return BlockingNotes(self._client.notes, self._run)
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine
 from typing import Any
 
+from quorate.api import endpoints
 from quorate.client.access import Blocking
-from quorate.client.courier import Courier
-from quorate.client.draws import Notary
+from quorate.client.api_client import Courier
+from quorate.client.draw_verifier import Notary
 from quorate.client.money import VALID_MS, checked_amount, order_of
 from quorate.client.sealing import Parties
-from quorate.doors import verbs
 from quorate.errors import UnknownAccount
 from quorate.model.channel import ChannelView, OpenChannel
 from quorate.model.members import ID_DIGITS_MIN
@@ -46,22 +46,22 @@ class Channels:
             expires_ms=Millis(self._now_ms() + VALID_MS),
             nonce=self._draw(DIGEST_BYTES),
         )
-        return await self._courier.ask(verbs.open_channel, order_of(self._notary, wish))
+        return await self._courier.ask(endpoints.open_channel, order_of(self._notary, wish))
 
     async def list(self) -> tuple[ChannelView, ...]:
         """The channels that have not ended, the oldest first."""
-        return (await self._courier.ask(verbs.channels, None)).channels
+        return (await self._courier.ask(endpoints.channels, None)).channels
 
     async def close(self, channel: str) -> ChannelView:
         """Closes the channel whose id begins so. If its `stage` is not ended yet, the node goes on by itself."""
-        verbs.require_channel_id(channel)
-        return await self._courier.ask(verbs.close_channel, verbs.ChannelName(channel))
+        endpoints.require_channel_id(channel)
+        return await self._courier.ask(endpoints.close_channel, endpoints.ChannelName(channel))
 
     async def _provider_named(self, text: str) -> NodeId:
         """Only for a name or a short id does the client believe its node."""
         if len(text) == 2 * DIGEST_BYTES:
-            return NodeId(verbs.digest_named(text.lower(), "provider"))
-        known = (await self._courier.ask(verbs.providers, None)).providers
+            return NodeId(endpoints.digest_named(text.lower(), "provider"))
+        known = (await self._courier.ask(endpoints.providers, None)).providers
         found = [one for one in known if one.name == text or (len(text) >= ID_DIGITS_MIN and one.node.startswith(text))]
         if len(found) != 1:
             said = f"{text[:64]!a} fits {len(found) or 'none'} of the providers"

@@ -22,53 +22,46 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
+from quorate.api import endpoints
+from quorate.api.endpoints import JobName, digest_named, require_job_id
 from quorate.client.access import Access
 from quorate.client.address import courier_for
-from quorate.client.answers import error_without_result, head_of, node_behind, require_job, status_of
-from quorate.client.audits import Audits
+from quorate.client.api_client import Courier
 from quorate.client.balances import affordable, may_shrink
 from quorate.client.channels import Channels
-from quorate.client.clauses import Clauses
-from quorate.client.courier import Courier
-from quorate.client.data_verbs import DataVerbs
+from quorate.client.data_methods import DataVerbs
 from quorate.client.datasets import DataSets
-from quorate.client.deploying import call_before_deployment, deployment_of, usual_proof
 from quorate.client.disputes import Disputing
 from quorate.client.draft import Draft
-from quorate.client.drafting.calls import check_born_with
+from quorate.client.draft_origin import Origin
 from quorate.client.drafting.defaults import TRUST, Fitted, best_offered, least_demanding, within_caps, within_offers
 from quorate.client.drafting.functions import as_sold
 from quorate.client.drafting.lane_choice import in_webassembly
 from quorate.client.drafting.programs import outline_of
-from quorate.client.draws import Notary
+from quorate.client.draw_verifier import Notary
 from quorate.client.friends import FriendVerbs
 from quorate.client.grants import Granting
 from quorate.client.keyring import USER, Keyring, keyring_of
-from quorate.client.live import Live, LiveReader
+from quorate.client.live_log import Live, LiveReader
 from quorate.client.membership import MemberVerbs
 from quorate.client.models.results import model_result
 from quorate.client.models.split_results import split_result
 from quorate.client.money import VALID_MS, account_named, checked_amount, order_of
+from quorate.client.monitoring import Watching
 from quorate.client.network_lanes import NetworkLanes
-from quorate.client.origin import Origin
+from quorate.client.preemption import is_stoppable, resumed, run_legs
 from quorate.client.receipts import ReceiptVerbs
 from quorate.client.reservations import Reservations
+from quorate.client.response_checks import error_without_result, head_of, node_behind, require_job, status_of
 from quorate.client.results import Result, read_array, read_array_log, read_log, read_output
-from quorate.client.resuming import is_stoppable, resumed, run_legs
 from quorate.client.sealing import Parties
-from quorate.client.sessions.attempts import ATTEMPTS, OnSubmitted, attempted
-from quorate.client.sessions.reading import OwnSessions
-from quorate.client.spot import SpotChecks
-from quorate.client.submitting import ProposerTools, Submitter
-from quorate.client.tickets.trading import Tickets
-from quorate.client.watching import Watching
+from quorate.client.spot_checks import SpotChecks
+from quorate.client.submitter import ProposerTools, Submitter
 from quorate.crypto.digests import blob_digest, body_digest
-from quorate.doors import verbs
-from quorate.doors.verbs import JobName, digest_named, require_job_id
 from quorate.errors import BadCommitment, MissingKey, NoNetwork, ProofTooLong, QuorateError, WorldError
-from quorate.execute.declared import contract_of
+from quorate.execute.contract_declaration import contract_of
 from quorate.execute.kinds import kind_of
-from quorate.execute.wasm.guard import CONTRACTS
+from quorate.execute.wasm.compile_limits import CONTRACTS
 from quorate.language.state import EMPTY_STATE, ContractState
 from quorate.market.pricing import storage_price
 from quorate.model.codec import decode, encode
@@ -96,11 +89,18 @@ from quorate.mpc.blame import Blame
 from quorate.node.config import home_folder, load_genesis
 from quorate.node.home import FIRST_JOBS, spans_machines
 from quorate.privacy.tier import JobKeys
+from quorate.products.anonymity.client.tickets.client import Tickets
+from quorate.products.clauses.client.audits import Audits
+from quorate.products.clauses.client.clauses import Clauses
+from quorate.products.contracts.client.call_drafts import check_born_with
+from quorate.products.contracts.client.deployment import call_before_deployment, deployment_of, usual_proof
+from quorate.products.shares.client.sessions.results import OwnSessions
+from quorate.products.shares.client.sessions.retries import ATTEMPTS, OnSubmitted, attempted
 from quorate.verify.methods import method_of
 
 if TYPE_CHECKING:
-    from quorate.client.notes.spending import Notes
-    from quorate.client.services.owning import Services
+    from quorate.products.anonymity.client.notes.client import Notes
+    from quorate.products.services.client.services import Services
 
 WAIT_MS = 10_000
 COLLUDERS_PER_MILLE = 200
@@ -169,14 +169,14 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
     @cached_property
     def notes(self) -> Notes:
         """Money and results that you can spend without your name (docs/notes.md)."""
-        from quorate.client.notes.spending import Notes
+        from quorate.products.anonymity.client.notes.client import Notes
 
         return Notes(self._notary, self._keyring, self._courier, self._draw)
 
     @cached_property
     def services(self) -> Services:
         """Loaded at its first use, so that a command for jobs does not wait for it."""
-        from quorate.client.services.owning import Services
+        from quorate.products.services.client.services import Services
 
         tools = self._notary, self._keyring, self._courier, self._draw
         return Services(self.parties.node, *tools, lambda: time.time_ns() // 1_000_000)
@@ -199,8 +199,8 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
         return (await self._submitter.submit(await self.reservations.for_job(draft, key), key)).hex()
 
     async def run(self, draft: Draft, attempts: int = ATTEMPTS, submitted: OnSubmitted | None = None) -> Result:
-        """Submits and waits. After a failed session it tries again with fresh shares: see `sessions/attempts.py`. A
-        stoppable job goes on after each stop: see `resuming.py`."""
+        """Submits and waits. After a failed session it tries again with fresh shares: see `products/shares/client/sessions/retries.py`. A
+        stoppable job goes on after each stop: see `preemption.py`."""
         if is_stoppable(draft):
             return await run_legs(self, await self.lanes.chosen(draft), submitted)
         return await attempted(self, draft, attempts, submitted)
@@ -216,7 +216,7 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
     async def blame(self, job: str) -> Blame:
         """Who lied in a job on shares that has ended. It replays all three parties on this machine."""
         evidence = await self.shares.evidence(job)
-        from quorate.client.sessions.replaying import blame_of
+        from quorate.products.shares.client.sessions.replay import blame_of
 
         return await blame_of(evidence)
 
@@ -246,7 +246,7 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
         view = None
         while view is None or not view.settled:
             try:
-                changes = self._courier.changes(verbs.events, verbs.JobEventPlace(_named(job).job))
+                changes = self._courier.changes(endpoints.events, endpoints.JobEventPlace(_named(job).job))
                 async for view in (change.job async for change in changes if change.job):
                     yield await self._explained(view)
             except NoNetwork:
@@ -324,7 +324,7 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
         """Waits for the jobs, also while the node restarts."""
         while True:
             try:
-                return await self._courier.ask(verbs.wait, ask, ask.wait_ms)
+                return await self._courier.ask(endpoints.wait, ask, ask.wait_ms)
             except NoNetwork:
                 await self._courier.wait_for_return()
 
@@ -345,7 +345,7 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
         if ready:
             found = decode(ready[0].result, Outcome)
         else:
-            found = await self._courier.ask(verbs.result, JobName(view.job))
+            found = await self._courier.ask(endpoints.result, JobName(view.job))
         require_job(found.job.hex(), view.job)
         copies = {copy.result_digest: entry.copy for entry in ready if entry.copy for copy in found.delivered[:1]}
 
@@ -386,7 +386,7 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
     async def element_logs(self, job: str) -> tuple[bytes, ...]:
         """What each run of an array wrote to standard error. An ordinary job has one run."""
         view = await self.status(job)
-        found = await self._courier.ask(verbs.result, JobName(view.job))
+        found = await self._courier.ask(endpoints.result, JobName(view.job))
         keys, fetch = await self._keys(view), self._courier.get
         if keys and keys.job.parts:
             return (b"",)  # a plan prints nothing
@@ -396,7 +396,7 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
 
     async def cancel(self, job: str) -> JobView:
         """Cancels the job, and returns once its program no longer runs anywhere."""
-        return await self._courier.ask(verbs.cancel, _named(job))
+        return await self._courier.ask(endpoints.cancel, _named(job))
 
     async def contract(self, contract: str, *accounts: bytes) -> ContractHead:
         """The head of a contract, which a call needs. `accounts` are ids of 16 bytes whose balances the call may read.
@@ -443,7 +443,7 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
         order = DeployOrder(
             deployment=signed, stamps=(stamp,), bundles=(self._notary.identity.bundle,), program=program, state=state
         )
-        await self._courier.ask(verbs.deploy, order)
+        await self._courier.ask(endpoints.deploy, order)
         self._keyring.note_contract(key)
         return key.hex()
 
@@ -454,7 +454,7 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
     async def account(self, name: str = "") -> AccountView:
         """Your credits and stake, or those of the member or id `name`. Raises UnknownAccount."""
         key = await account_named(self._courier, name) if name else self.parties.requester
-        return await self._courier.ask(verbs.account, verbs.AccountName(key.hex()))
+        return await self._courier.ask(endpoints.account, endpoints.AccountName(key.hex()))
 
     async def send(self, amount_micro: int, to: str) -> AccountView:
         """Sends credits to the name of a member or to an id. Returns your account. Raises TooFewCredits."""
@@ -470,12 +470,12 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
     async def _move(self, kind: Callable[..., Move], amount_micro: int) -> AccountView:
         amount, until = checked_amount(amount_micro), time.time_ns() // 1_000_000 + VALID_MS
         move = kind(network=self.parties.network, amount_micro=amount, expires_ms=until, nonce=self._draw(DIGEST_BYTES))
-        return await self._courier.ask(verbs.move, order_of(self._notary, move))
+        return await self._courier.ask(endpoints.move, order_of(self._notary, move))
 
     async def explain(self, job: str) -> Explanation:
         """Why the job is in its present state: which rule left which provider out, which clock is running, and its
         history."""
-        return await self._courier.ask(verbs.explain, _named(job))
+        return await self._courier.ask(endpoints.explain, _named(job))
 
     async def quote(self, draft: Draft, colluders_per_mille: int = COLLUDERS_PER_MILLE) -> Quote:
         """The price, who can read what, and the odds of a wrong result if that share of the operators colludes. The
@@ -502,14 +502,14 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
 
     async def ledger_state(self) -> LedgerView:
         """Who orders the ledger, and whether it goes on."""
-        return await self._courier.ask(verbs.ledger_state, None)
+        return await self._courier.ask(endpoints.ledger_state, None)
 
     async def node_state(self) -> NodeView:
         """Who your node is, and whether it does its work."""
-        return await self._courier.ask(verbs.node_state, None)
+        return await self._courier.ask(endpoints.node_state, None)
 
     async def network(self) -> NetworkView:
-        return await self._courier.ask(verbs.network, None)
+        return await self._courier.ask(endpoints.network, None)
 
 
 def _left_ms(until: float | None) -> int:

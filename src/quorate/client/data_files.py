@@ -10,8 +10,8 @@ from __future__ import annotations
 from bisect import bisect_right
 from itertools import accumulate
 
+from quorate.client.drafting.excluded_files import Sieve
 from quorate.client.drafting.files import LocalFile, Named, listed, placed
-from quorate.client.drafting.sieve import Sieve
 from quorate.crypto.data_sealing import DataCipher
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import InvalidField, TooLarge, UnreadableFile

@@ -16,7 +16,9 @@ from typing import TypeAlias
 
 import msgspec
 
-from quorate.client.courier import Courier
+from quorate.api import endpoints
+from quorate.api.endpoints import DataLabel, DataPiece, NamedChunk, grants
+from quorate.client.api_client import Courier
 from quorate.client.data_files import DataSource
 from quorate.client.drafting.files import Named
 from quorate.client.granted_data import opened_data
@@ -25,8 +27,6 @@ from quorate.client.keyring import DataKeys, Keyring, require_data_name
 from quorate.crypto.data_sealing import DataCipher, chunk_list, use_of
 from quorate.crypto.digests import KEY_BYTES, blob_digest, digest
 from quorate.crypto.signing import Identity, RandomBytes
-from quorate.doors import verbs
-from quorate.doors.verbs import DataLabel, DataPiece, NamedChunk, grants
 from quorate.errors import BadSeal, NameTaken, UnknownData, WorldError, WrongKey
 from quorate.execute.engine import BlockSource
 from quorate.model.dataset import CHUNK_BYTES, DataOrder, DataSet
@@ -77,7 +77,9 @@ class DataSets:
                 before = self._keyring.data(name)
             keys = await self._sealed(source, None if fresh else before, progress)
             # The node comes first: if it has no room, the earlier set of this name stays as it is.
-            await self._courier.ask(verbs.hold_data, DataOrder(label=self._label(name), chunks=chunk_list(keys.data)))
+            await self._courier.ask(
+                endpoints.hold_data, DataOrder(label=self._label(name), chunks=chunk_list(keys.data))
+            )
             if keys != before:
                 self._keyring.save_data(name, keys)
             sent = await self._send(source, keys.data, progress)
@@ -102,9 +104,9 @@ class DataSets:
     async def _send(self, source: DataSource, data: DataSet, progress: DataProgress | None) -> int:
         cipher, public, sent = DataCipher(data.key, source.size_bytes), _public(data), 0
         for number in _chunks(source, "sending", progress):
-            if not (await self._courier.ask(verbs.check_chunk, DataPiece(public, number))).is_sound:
+            if not (await self._courier.ask(endpoints.check_chunk, DataPiece(public, number))).is_sound:
                 chunk = await asyncio.to_thread(source.sealed, cipher, number)
-                await self._courier.ask(verbs.put_chunk, NamedChunk(public, number, chunk))
+                await self._courier.ask(endpoints.put_chunk, NamedChunk(public, number, chunk))
                 sent += len(chunk)
         return sent
 
@@ -122,13 +124,13 @@ class DataSets:
         return _view(name, keys, 0)
 
     async def listing(self) -> tuple[DataView, ...]:
-        missing = {held.digest: held.missing_chunks for held in await self._courier.ask(verbs.held_data, None)}
+        missing = {held.digest: held.missing_chunks for held in await self._courier.ask(endpoints.held_data, None)}
         known = ((name, self._keyring.data(name)) for name in self._keyring.data_names())
         return tuple(_view(name, keys, missing.get(_public(keys.data), len(keys.data.chunks))) for name, keys in known)
 
     async def remove(self, name: str) -> None:
         with self._alone(name):
-            await self._courier.ask(verbs.release_data, DataLabel(self._label(name).hex()))
+            await self._courier.ask(endpoints.release_data, DataLabel(self._label(name).hex()))
             self._keyring.drop_data(name)
 
     def _label(self, name: str) -> Digest:
@@ -154,7 +156,7 @@ def blocks_at_node(courier: Courier, data: tuple[DataSet, ...]) -> BlockSource:
 
     async def block(place: int, number: int) -> bytes:
         public, cipher = sets[place]
-        sealed = await courier.ask(verbs.get_block, DataPiece(public, number))
+        sealed = await courier.ask(endpoints.get_block, DataPiece(public, number))
         try:
             return cipher.open_block(number, sealed)
         except BadSeal as fault:

@@ -7,12 +7,12 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from quorate.client.courier import Courier
+from quorate.api import endpoints
+from quorate.client.api_client import Courier
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, MATCH_MS, TRANSFER_MS, VERIFY_MS
-from quorate.client.draws import Notary
+from quorate.client.draw_verifier import Notary
 from quorate.client.sealing import Parties
 from quorate.crypto.digests import KEY_BYTES, body_digest
-from quorate.doors import verbs
 from quorate.errors import BadCommitment, ResultGone, UnaffordableJob
 from quorate.ledger.reputation import moved
 from quorate.market.juries import pledge_micro, without_wishes
@@ -60,14 +60,14 @@ class Disputing:
         order = Order(job=signed, key="", name=f"jury of {case.dispute.job.hex()[:8]}", kept=b"", wrap=b"")
         bundles = (self._notary.identity.bundle,)
         await self._courier.ask(
-            verbs.submit, Submission(orders=(order,), stamps=(stamp,), bundles=bundles, blobs=(), wait_ms=0)
+            endpoints.submit, Submission(orders=(order,), stamps=(stamp,), bundles=bundles, blobs=(), wait_ms=0)
         )
         return jury.hex()
 
     async def jury_terms(self, job: str) -> Case:
         """The terms on which the ledger would let a jury judge this job now. It is free. Raises like `dispute`."""
-        verbs.require_job_id(named := job.strip().lower())
-        case = (await self._courier.ask(verbs.disputes.case, verbs.JobName(named))).case
+        endpoints.require_job_id(named := job.strip().lower())
+        case = (await self._courier.ask(endpoints.disputes.case, endpoints.JobName(named))).case
         if case is None or not body_digest("job", case.job).hex().startswith(named):
             raise BadCommitment("the node has shown another job", field="job")
         return case
@@ -78,7 +78,7 @@ class Disputing:
 
     async def score_feed(self, start: int = 0) -> ScoreFeed:
         """The next changes of scores, from this place of the ledger's log on. Ask again with its `next`."""
-        return await self._courier.ask(verbs.disputes.score_feed, verbs.disputes.FeedPlace(start))
+        return await self._courier.ask(endpoints.disputes.score_feed, endpoints.disputes.FeedPlace(start))
 
     async def recomputed_scores(
         self, start: int = 0, before: dict[str, int] | None = None

@@ -8,21 +8,21 @@ from typing import Literal
 
 import msgspec
 
-from quorate.client.first_demands import FirstDemands
+from quorate.client.draft_origin import OnUnsent, Origin
 from quorate.client.lanes import ScriptLanes
-from quorate.client.origin import OnUnsent, Origin
+from quorate.client.legacy_policy import FirstDemands
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import (
     ContradictoryOptions,
     InvalidField,
 )
 from quorate.execute.kinds import kind_of
-from quorate.execute.models.split.orders import TailNeeds
+from quorate.execute.models.split.messages import TailNeeds
 from quorate.model import job as model
 from quorate.model.buying import Buy
-from quorate.model.call import ContractCall
 from quorate.model.cause import UNLABELLED, Cause, JobLabels, require_labels
 from quorate.model.codec import decode, encode
+from quorate.model.contract_call import ContractCall
 from quorate.model.dataset import DataUse
 from quorate.model.demands import Demands, Proof, Timeouts
 from quorate.model.listing import checked_name
@@ -138,7 +138,7 @@ class Draft:
     usual_proof: Proof | None = None
     """The proof that the builder chose, if the user asked for none. While `proof` is this one, the job may run here."""
     is_placed: bool = False
-    """Whether `client/placing.py` has decided between here and away."""
+    """Whether `client/placement.py` has decided between here and away."""
     started_ms: Millis | None = None
     """Where the guest's clock begins, if not at the sealing."""
     hold: Literal["named", "usual", "shrunk"] = "named"

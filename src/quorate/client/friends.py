@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
-from quorate.client.courier import Courier
-from quorate.doors.verbs import friends as verbs
+from quorate.api.endpoints import friends as verbs
+from quorate.client.api_client import Courier
 from quorate.errors import InvalidField
 from quorate.model.friends import FriendOrder, FriendView, Repayment
 

@@ -7,20 +7,19 @@ from collections.abc import Callable, Coroutine
 from typing import Any, get_args
 
 from quorate.access.grants import check_grantee
+from quorate.api import endpoints
+from quorate.api.endpoints import grants
+from quorate.api.endpoints.registry import HEX
 from quorate.client.access import Blocking
-from quorate.client.answers import status_of
-from quorate.client.courier import Courier
-from quorate.client.drafting.calls import function_named
+from quorate.client.api_client import Courier
 from quorate.client.granted_data import wrapped_data
 from quorate.client.job_keys import KeyFinder, grantee_of, wrapped_for
-from quorate.client.recovery.proving import require_keys_of
+from quorate.client.recovery.key_check import require_keys_of
+from quorate.client.response_checks import status_of
 from quorate.client.sealing import Parties
 from quorate.crypto.data_sealing import chunk_list, use_of
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.crypto.signing import Identity, RandomBytes
-from quorate.doors import verbs
-from quorate.doors.verbs import grants
-from quorate.doors.verbs.table import HEX
 from quorate.errors import InvalidField, NotAllowed, PolicyRefused, UnknownBlob
 from quorate.model.grant import (
     GRANT_DAYS,
@@ -36,6 +35,7 @@ from quorate.model.grant import (
 from quorate.model.transaction import AskContract
 from quorate.model.units import DAY_MS, DIGEST_BYTES, Digest, JobId, Millis, NodeId
 from quorate.model.views import Ids
+from quorate.products.contracts.client.call_drafts import function_named
 
 
 class Granting:
@@ -73,12 +73,12 @@ class Granting:
             data = wrapped_data(granted, self._parties, recipient, public, self._draw)
             sealed = blob_digest(data)
         elif kind == "blob":
-            thing = verbs.digest_named(what)
-            if (await self._ask(verbs.missing_blobs, Ids((what,)))).digests:
+            thing = endpoints.digest_named(what)
+            if (await self._ask(endpoints.missing_blobs, Ids((what,)))).digests:
                 raise UnknownBlob("no such bytes here", field="digest", fix="send them first")
         else:
             view = await status_of(self._courier, what)
-            thing = verbs.digest_named(view.job)
+            thing = endpoints.digest_named(view.job)
             if kind == "result" and not view.is_public:
                 sealed = await self._wrapped(JobId(thing), recipient, public)
         (network, owner, node), until = self._parties, Millis(time.time_ns() // 1_000_000 + days * DAY_MS)
@@ -96,8 +96,8 @@ class Granting:
 
     async def _function(self, what: str) -> tuple[Digest, str]:
         text, _, function = what.partition(".")
-        contract = verbs.digest_named(text, "contract")
-        head = (await self._ask(verbs.contract, AskContract(self._parties.network, contract, ()))).head
+        contract = endpoints.digest_named(text, "contract")
+        head = (await self._ask(endpoints.contract, AskContract(self._parties.network, contract, ()))).head
         assert head is not None
         return contract, function_named(head.deployment.contract.functions, function).name
 

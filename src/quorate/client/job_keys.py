@@ -6,19 +6,19 @@ import contextlib
 from collections import OrderedDict
 from collections.abc import Iterable
 
-from quorate.client.courier import Courier
+from quorate.api import endpoints
+from quorate.client.api_client import Courier
 from quorate.client.keyring import Keyring
 from quorate.crypto.digests import KEY_BYTES, body_digest, remembered_digest
 from quorate.crypto.sealing import check_out_key
 from quorate.crypto.signing import Identity
 from quorate.crypto.vault import grant_key
 from quorate.crypto.wrapping import SealKey, WrapInfo, seal_key_digest, unwrap, wrap, wrap_info
-from quorate.doors import verbs
 from quorate.errors import BadCommitment, BadSeal, MissingKey, UnknownJob
 from quorate.model.codec import decode
 from quorate.model.grant import GRANTEE_DOMAIN, Grantee
 from quorate.model.job import Job
-from quorate.model.owners import has_owners
+from quorate.model.mpc_owners import has_owners
 from quorate.model.submission import JobSecrets
 from quorate.model.units import Digest, JobId, NodeId
 from quorate.privacy.tier import JobKeys
@@ -56,7 +56,7 @@ class KeyFinder:
             return self._recent[job]
         if known := self.keyring.old_keys(job):
             return known
-        secrets = await self._courier.ask(verbs.job_secrets, verbs.JobName(job.hex()))
+        secrets = await self._courier.ask(endpoints.job_secrets, endpoints.JobName(job.hex()))
         if JobId(body_digest("job", secrets.body)) != job:
             raise BadCommitment("the node answered with another job", field="job", fix="check your node")
         if not (value := decode(secrets.body, Job)).private:

@@ -31,10 +31,8 @@ from typing import Annotated, TypeVar
 
 import msgspec
 
-from quorate.adapters.files import ProcessLock, make_private_folder, replace_file, sync_folder
-from quorate.adapters.keys import read_secret, write_secret, write_secrets
 from quorate.client.draft import ModelTerms
-from quorate.client.origin import ORIGIN_BYTES_MAX, Origin
+from quorate.client.draft_origin import ORIGIN_BYTES_MAX, Origin
 from quorate.crypto.digests import digest
 from quorate.crypto.signing import Identity, RandomBytes
 from quorate.crypto.vault import Vault
@@ -50,6 +48,8 @@ from quorate.errors import (
     WorldError,
     WrongKey,
 )
+from quorate.files.keys import read_secret, write_secret, write_secrets
+from quorate.files.private import ProcessLock, make_private_folder, replace_file, sync_folder
 from quorate.model.codec import Value, decode, encode
 from quorate.model.dataset import DataSet
 from quorate.model.job import JobLimits

@@ -11,7 +11,7 @@ from typing import TypeVar
 
 from quorate.execute.models.workers import ModelWorker, require_packages
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.residents.workers import WarmWorkers, WorkerKey
+from quorate.execute.warm_workers.workers import WarmWorkers, WorkerKey
 from quorate.model.units import MIB
 
 MEMORY_BYTES = 1024 * MIB

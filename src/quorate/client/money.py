@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from quorate.client.courier import Courier
-from quorate.client.draws import Notary
+from quorate.api import endpoints
+from quorate.client.api_client import Courier
+from quorate.client.draw_verifier import Notary
 from quorate.crypto.digests import value_digest
-from quorate.doors import verbs
 from quorate.errors import InvalidField
 from quorate.model.channel import OpenChannel
 from quorate.model.codec import encode, noun
@@ -29,8 +29,8 @@ def checked_amount(amount_micro: int) -> MicroCredits:
 async def account_named(courier: Courier, text: str) -> NodeId:
     """The id of an account. Only for a name does the client believe its node."""
     if is_name(text):
-        text = (await courier.ask(verbs.account, verbs.AccountName(text))).account
-    return NodeId(verbs.digest_named(text.removeprefix(DID).lower(), "account"))
+        text = (await courier.ask(endpoints.account, endpoints.AccountName(text))).account
+    return NodeId(endpoints.digest_named(text.removeprefix(DID).lower(), "account"))
 
 
 def order_of(notary: Notary, move: Move | OpenChannel | OpenService | ChangeService) -> MoneyOrder:

@@ -13,7 +13,7 @@ from quorate.client.drafting.defaults import least_demanding, within_caps
 from quorate.client.drafting.lane_choice import LaneChoice, LanePlace, open_lanes, packed_draft, prepare_machine
 from quorate.client.keyring import Keyring
 from quorate.client.lanes import ScriptLanes
-from quorate.client.submitting import Submitter
+from quorate.client.submitter import Submitter
 from quorate.errors import CannotRunHere, IdempotencyConflict, PeerError, UserError, WorldError
 from quorate.model.job import JobLimits
 from quorate.model.resources import PLAIN

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from quorate.client.courier import Courier
-from quorate.doors.verbs.operating import PackageHash, runtime_package
+from quorate.api.endpoints.operations import PackageHash, runtime_package
+from quorate.client.api_client import Courier
 from quorate.errors import QuorateError
 from quorate.model.units import HOUR_MS
 from quorate.node.home import DOOR, home_path

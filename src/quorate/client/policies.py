@@ -14,17 +14,17 @@ from functools import lru_cache, partial
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.adapters.files import await_lock, replace_file, world_error
-from quorate.client.courier import Courier
-from quorate.client.draws import Drawn, offer_of
-from quorate.credentials.checking import IssuersClaims, ProvedClaims, TrustFiles, claims_of, holding
-from quorate.doors.verbs import policies as verbs
+from quorate.api.endpoints import policies as verbs
+from quorate.client.api_client import Courier
+from quorate.client.draw_verifier import Drawn, offer_of
+from quorate.credentials.verify import IssuersClaims, ProvedClaims, TrustFiles, claims_of, holding
+from quorate.files.private import await_lock, replace_file, world_error
 from quorate.model.grant import did_of
 from quorate.model.job import Job
 from quorate.model.offer import Offer
 from quorate.model.policy_views import FactsWanted, PolicyView, ShownOffer
 from quorate.model.submission import Draws
-from quorate.node.trust_folder import TrustFolder
+from quorate.node.trust_store import TrustFolder
 from quorate.policy.facts import Fields, JobQuestion, job_facts, offer_facts
 from quorate.policy.rulebook import Rulebook, view_of
 from quorate.policy.rules import decide_each

@@ -7,15 +7,15 @@ from pathlib import Path
 
 import msgspec
 
+from quorate.api import endpoints
 from quorate.client.address import address_in
+from quorate.client.api_client import Courier
 from quorate.client.client import aconnect
-from quorate.client.courier import Courier
 from quorate.client.keyring import PSEUDONYMS, USER, Keyring, pseudonym_folder, pseudonym_keyring
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
-from quorate.doors import verbs
 from quorate.errors import NameTaken, PolicyRefused, TooFewCredits
-from quorate.mail.orders import own_registration
+from quorate.messaging.signed_transactions import own_registration
 from quorate.model.grant import did_of
 from quorate.node.config import home_folder, load_genesis
 from quorate.node.home import DOOR
@@ -70,7 +70,7 @@ async def open_pseudonym(purpose: str, home: str | Path = "") -> Identity:
     async with await aconnect(site, pseudonym_folder(purpose)) as pseudonym:
         try:
             network = pseudonym.parties.network
-            await courier.ask(verbs.open_account, own_registration(identity, network, secrets.token_bytes))
+            await courier.ask(endpoints.open_account, own_registration(identity, network, secrets.token_bytes))
         finally:
             await courier.close()
         await pseudonym.grants.address()

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from quorate.client.answers import require_job
-from quorate.client.courier import Courier
+from quorate.api import endpoints
+from quorate.client.api_client import Courier
+from quorate.client.response_checks import require_job
 from quorate.client.results import Result
 from quorate.client.sealing import Parties
-from quorate.client.submitting import Submitter
+from quorate.client.submitter import Submitter
 from quorate.crypto.checkpoints import Lineage
 from quorate.crypto.digests import body_digest
-from quorate.doors import verbs
 from quorate.errors import BadCommitment, QuorateError
 from quorate.model.evm import EvmReceipt
 from quorate.model.network import Genesis
@@ -29,15 +29,15 @@ class ReceiptVerbs:
     _submitter: Submitter
 
     async def receipt(self, job: str) -> Receipt:
-        verbs.require_job_id(named := job.strip().lower())
-        receipt = await self._courier.ask(verbs.receipt, verbs.JobName(named))
+        endpoints.require_job_id(named := job.strip().lower())
+        receipt = await self._courier.ask(endpoints.receipt, endpoints.JobName(named))
         require_job(body_digest("job", receipt.job.body).hex(), named)
         return receipt
 
     async def proof(self, job: str) -> bytes:
         """The proof of a job with proof `stark`, as a file. A check of its receipt needs it. Raises InvalidField if the
         job has none."""
-        from quorate.client.proved import proof_of
+        from quorate.client.proof_check import proof_of
 
         return await proof_of(self._courier, await self.receipt(job))
 
@@ -54,9 +54,9 @@ class ReceiptVerbs:
         """A contract believes its constructor for ever. So that is made here, from the genesis of this client."""
         from quorate.receipt.evm import evm_receipt_of
 
-        verbs.require_job_id(named := job.strip().lower())
-        verb = verbs.evm.evm_refutation if refuted else verbs.evm.evm_receipt
-        told = await self._courier.ask(verb, verbs.JobName(named))
+        endpoints.require_job_id(named := job.strip().lower())
+        verb = endpoints.evm.evm_refutation if refuted else endpoints.evm.evm_receipt
+        told = await self._courier.ask(verb, endpoints.JobName(named))
         require_job(told.job.hex(), named)
         if refuted != (told.statement is None):
             raise BadCommitment("the node answered another question", field="statement", fix="check your node")
@@ -78,6 +78,6 @@ class ReceiptVerbs:
         return replace(view, detail=f"{DISAGREE}: {cause.replace('; fix:', ', fix:')}; fix: {fix}")
 
     async def _proved(self, found: Result) -> Result:
-        from quorate.client.proved import proved_result
+        from quorate.client.proof_check import proved_result
 
         return await proved_result(found, await self.receipt(found.job), self._courier, self.parties.network)

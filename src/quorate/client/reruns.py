@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from quorate.client.drafting.sieve import is_secret
+from quorate.client.drafting.excluded_files import is_secret
 from quorate.errors import UnsentFiles
 from quorate.market.amounts import in_credits
 

@@ -10,12 +10,12 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from quorate.api.endpoints import reservations as verbs
+from quorate.api.endpoints.registry import HEX
 from quorate.client.access import Blocking
+from quorate.client.api_client import Courier
 from quorate.client.channels import Channels
-from quorate.client.courier import Courier
 from quorate.client.draft import Draft
-from quorate.doors.verbs import reservations as verbs
-from quorate.doors.verbs.table import HEX
 from quorate.errors import (
     ContradictoryOptions,
     InvalidField,
@@ -24,9 +24,9 @@ from quorate.errors import (
     UnknownReservation,
     UserError,
 )
-from quorate.market.reserving import require_bookable
+from quorate.market.reservations import require_bookable
 from quorate.model.buying import Buy, Hold
-from quorate.model.holding import NOTICE_MS, ReservationOrder, ReservationView, ReservationWish
+from quorate.model.preemption import NOTICE_MS, ReservationOrder, ReservationView, ReservationWish
 from quorate.model.units import Millis
 
 

@@ -11,8 +11,8 @@ from collections.abc import Awaitable, Callable
 from hmac import compare_digest
 from typing import Any
 
-from quorate.client.attesting import require_final_evidence
-from quorate.client.elements import Element, by_path, elements_of, joined_legs
+from quorate.client.array_elements import Element, by_path, elements_of, joined_legs
+from quorate.client.enclave_checks import require_final_evidence
 from quorate.crypto.digests import EMPTY_BLOB
 from quorate.errors import (
     BadCommitment,
@@ -28,8 +28,8 @@ from quorate.errors import (
     WrongKey,
     WrongResult,
 )
-from quorate.model.call import CallOutcome
 from quorate.model.codec import decode, encode
+from quorate.model.contract_call import CallOutcome
 from quorate.model.demands import SIMULATED
 from quorate.model.outcome import Delivered, Outcome
 from quorate.model.output import ArrayLog, ArrayOutcome, Log, Output

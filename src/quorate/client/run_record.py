@@ -14,13 +14,13 @@ from fnmatch import fnmatchcase
 from itertools import islice
 from pathlib import Path
 
-from quorate.client.drafting.needed import OPTIONS_MAX
-from quorate.client.drafting.sieve import Sieve, some
-from quorate.client.elements import Element
+from quorate.client.array_elements import Element
+from quorate.client.draft_origin import OnUnsent, Origin, Unsent
+from quorate.client.drafting.excluded_files import Sieve, some
+from quorate.client.drafting.needed_files import OPTIONS_MAX
+from quorate.client.formatting.units import printable
 from quorate.client.job_paths import JobFolders, name_of
-from quorate.client.origin import OnUnsent, Origin, Unsent
 from quorate.client.result_files import MayReplace
-from quorate.client.wording.units import printable
 from quorate.errors import UnsentFiles
 from quorate.model.workspace import FILES_MAX
 

@@ -11,11 +11,11 @@ from typing import NamedTuple
 import msgspec
 
 from quorate.client.draft import Draft
-from quorate.client.draws import Drawn
+from quorate.client.draw_verifier import Drawn
 from quorate.crypto.digests import KEY_BYTES
 from quorate.crypto.signing import RandomBytes
 from quorate.crypto.vault import Vault
-from quorate.enclave.code import own_code
+from quorate.enclave.measurement import own_code
 from quorate.model.demands import Demands
 from quorate.model.job import NO_PRIORITY, Job, JobCore
 from quorate.model.submission import JobWraps, MemberWrap

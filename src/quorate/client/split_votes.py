@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from itertools import chain
 from typing import NamedTuple
 
-from quorate.client.differences import LikelyCause, RunDifference, byte_differences, run_differences
-from quorate.client.elements import Element, elements_of
+from quorate.client.array_elements import Element, elements_of
+from quorate.client.result_diff import LikelyCause, RunDifference, byte_differences, run_differences
 from quorate.client.results import FetchBlob, read_array, read_array_log, read_log, read_output
 from quorate.errors import NoNetwork, QuorateError
 from quorate.execute.kinds import kind_of

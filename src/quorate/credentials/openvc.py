@@ -1,6 +1,6 @@
 """SD-JWT VC (RFC 9901) and token status lists, through `openvc-core`. It is loaded at the first use.
 
-The library would judge dates by today's clock. So it checks signatures and disclosures only, and `checking.py` judges
+The library would judge dates by today's clock. So it checks signatures and disclosures only, and `verify.py` judges
 the dates as of the time that it is asked about.
 """
 

@@ -1,4 +1,4 @@
-"""Reads the text of a credential or a status list. Nothing here is checked against a key: `checking.py` does that."""
+"""Reads the text of a credential or a status list. Nothing here is checked against a key: `verify.py` does that."""
 
 from __future__ import annotations
 

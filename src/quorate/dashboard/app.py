@@ -18,28 +18,19 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import ASGIApp
 
+from quorate.api.error_codes import problem_of
+from quorate.api.same_origin import SameSite
 from quorate.client.client import Client
 from quorate.crypto.digests import blob_digest
-from quorate.dashboard.entry import Doorkeeper
 from quorate.dashboard.jinja_pages import html_of
 from quorate.dashboard.page import Asking, Download, Elsewhere, Headline, Page, PageAnswer
-from quorate.dashboard.pages import (
-    access,
-    clauses,
-    contracts,
-    job,
-    jobs,
-    ledger,
-    market,
-    network,
-    services,
-    submit,
-    verify,
-)
-from quorate.doors.problems import problem_of
-from quorate.doors.sites import SameSite
+from quorate.dashboard.pages import access, job, jobs, ledger, market, network, submit, verify
+from quorate.dashboard.sign_in import Doorkeeper
 from quorate.errors import InvalidField, NoNetwork, NotSignedIn, QuorateError, TooLarge, UnknownCase, UnknownJob
 from quorate.model.job import INPUT_BYTES_MAX
+from quorate.products.clauses import dashboard
+from quorate.products.contracts import dashboard as contracts
+from quorate.products.services import dashboard as services
 
 PageMaker = Callable[[Asking], Awaitable[PageAnswer]]
 
@@ -59,9 +50,9 @@ PAGES: Mapping[str, PageMaker] = {
     "/prices": market.prices,
     "/ledger": ledger.show,
     "/contracts": contracts.show,
-    "/clauses": clauses.listing,
-    "/clauses/cases/{case}": clauses.show_case,
-    "/clauses/cases/{case}/export": clauses.save_export,
+    "/clauses": dashboard.listing,
+    "/clauses/cases/{case}": dashboard.show_case,
+    "/clauses/cases/{case}/export": dashboard.save_export,
     "/verify": verify.show,
     "/access": access.show,
 }
@@ -90,10 +81,10 @@ BUTTONS: Mapping[str, PageMaker] = {
     "/access/tokens/revoke": access.revoke_token,
     "/access/grants/end": access.end_grant,
 }
-DOWNLOADS = (job.save_result, job.save_log, job.save_receipt, job.save_proof, clauses.save_export)
+DOWNLOADS = (job.save_result, job.save_log, job.save_receipt, job.save_proof, dashboard.save_export)
 OPENING: Mapping[PageMaker, str] = {
     job.show: "Opening the job",
-    clauses.show_case: "Opening the case",
+    dashboard.show_case: "Opening the case",
     services.show: "Opening the service",
 }
 """What the cookie alone gets for a page with private results. The script then asks again with the form key."""

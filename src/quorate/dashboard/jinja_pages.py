@@ -7,9 +7,9 @@ from datetime import datetime
 
 import jinja2
 
-from quorate.client.terminal import CONTROLS
-from quorate.client.wording import units
-from quorate.dashboard import charts, job_words
+from quorate.client.formatting import units
+from quorate.client.terminal_escapes import CONTROLS
+from quorate.dashboard import charts, job_labels
 from quorate.dashboard.page import Page, sentence
 
 MENU = (
@@ -46,7 +46,7 @@ _templates = jinja2.Environment(
 )
 _WORDS = (units.age, units.duration, units.file_size, units.odds, units.plural, units.readable, units.short, sentence)
 _templates.filters.update({word.__name__: word for word in _WORDS}, n="{:,}".format, moment=_moment)
-_templates.globals.update(charts=charts, job_words=job_words, menu=MENU)
+_templates.globals.update(charts=charts, job_words=job_labels, menu=MENU)
 
 
 def html_of(page: Page, section: str = "") -> bytes:

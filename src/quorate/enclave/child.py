@@ -14,7 +14,7 @@ from typing import Any
 
 import msgspec
 
-from quorate.enclave import orders
+from quorate.enclave import messages
 from quorate.errors import WorldError
 from quorate.execute.pool.child import ENVIRONMENT_DEFAULT
 
@@ -24,7 +24,7 @@ CLOSE_S = 5.0
 ENDED = "its enclave has ended"
 
 
-async def launch(package: Path, setup: orders.EnclaveSetup) -> EnclaveChild:
+async def launch(package: Path, setup: messages.EnclaveSetup) -> EnclaveChild:
     """Raises OSError."""
     ours, theirs = socket.socketpair()
     with theirs:
@@ -40,7 +40,7 @@ async def launch(package: Path, setup: orders.EnclaveSetup) -> EnclaveChild:
         except OSError:
             writer.close()
             raise
-    orders.write(writer, setup)
+    messages.write(writer, setup)
     return EnclaveChild(process, reader, writer)
 
 
@@ -53,15 +53,15 @@ class EnclaveChild:
         self.process = process
         self._writer = writer
         self._numbers = count()
-        self._asked: dict[int, asyncio.Future[orders.EnclaveAnswer]] = {}
+        self._asked: dict[int, asyncio.Future[messages.EnclaveAnswer]] = {}
         self._listening = asyncio.create_task(self._listen(reader))
 
-    async def ask(self, order: orders.EnclaveOrder) -> orders.EnclaveAnswer:
+    async def ask(self, order: messages.EnclaveOrder) -> messages.EnclaveAnswer:
         number = next(self._numbers)
-        answer = self._asked[number] = asyncio.Future[orders.EnclaveAnswer]()
+        answer = self._asked[number] = asyncio.Future[messages.EnclaveAnswer]()
         try:
             if not self._listening.done():
-                orders.write(self._writer, (number, order))
+                messages.write(self._writer, (number, order))
             either: list[asyncio.Future[Any]] = [answer, self._listening]
             await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
         finally:
@@ -73,7 +73,7 @@ class EnclaveChild:
     async def _listen(self, reader: asyncio.StreamReader) -> None:
         with contextlib.suppress(EOFError, OSError, msgspec.MsgspecError):
             while True:
-                number, answer = await orders.read(reader, tuple[int, orders.EnclaveAnswer])
+                number, answer = await messages.read(reader, tuple[int, messages.EnclaveAnswer])
                 if number in self._asked:
                     self._asked[number].set_result(answer)
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from quorate.crypto.digests import KEY_BYTES, blob_digest, digest
 from quorate.crypto.signing import RandomBytes
 from quorate.crypto.wrapping import SealKey, unwrap
-from quorate.enclave import orders
+from quorate.enclave import messages
 from quorate.errors import BadCommitment, BadSeal, QuorateError
 from quorate.execute.arrays import Arrays
 from quorate.execute.engine import Engine, Module
@@ -32,39 +32,39 @@ class Inside:
         self._draw = draw
         self._secret = draw(KEY_BYTES)
 
-    async def ask(self, order: orders.EnclaveOrder) -> orders.EnclaveAnswer:
+    async def ask(self, order: messages.EnclaveOrder) -> messages.EnclaveAnswer:
         try:
             return await self._answer(order)
         except (BadSeal, BadCommitment):
-            return orders.NoRun("its enclave cannot open the input; it may have restarted")
+            return messages.NoRun("its enclave cannot open the input; it may have restarted")
         except Exception as fault:  # the text of a fault could quote the input
-            return orders.NoRun(f"{type(fault).__name__} in its enclave")
+            return messages.NoRun(f"{type(fault).__name__} in its enclave")
 
     async def close(self) -> None:
         await self._engine.close()
 
-    async def _answer(self, order: orders.EnclaveOrder) -> orders.EnclaveAnswer:
-        if isinstance(order, orders.ShowKey):
-            return orders.ShownKey(self._key(order.agreement, order.program).public)
-        if isinstance(order, orders.RunSealed):
+    async def _answer(self, order: messages.EnclaveOrder) -> messages.EnclaveAnswer:
+        if isinstance(order, messages.ShowKey):
+            return messages.ShownKey(self._key(order.agreement, order.program).public)
+        if isinstance(order, messages.RunSealed):
             return await self._run(order)
-        if isinstance(order, orders.TryOut):
+        if isinstance(order, messages.TryOut):
             return await self._try_out(order)
-        if isinstance(order, orders.StopRun):
+        if isinstance(order, messages.StopRun):
             await self._arrays.cancel(order.agreement)
-        return orders.RunSeen(self._arrays.is_running(order.agreement))
+        return messages.RunSeen(self._arrays.is_running(order.agreement))
 
     def _key(self, agreement: Digest, program: Digest) -> SealKey:
         """The evidence names the program, so the key must open nothing for another one."""
         return SealKey(digest("enclave seal key", self._secret, agreement, program))
 
-    async def _try_out(self, order: orders.TryOut) -> orders.TriedOut:
-        secret = unwrap(self._key(orders.TRIAL.agreement, orders.TRIAL.program), order.wrapped, orders.TRIAL_INFO)
+    async def _try_out(self, order: messages.TryOut) -> messages.TriedOut:
+        secret = unwrap(self._key(messages.TRIAL.agreement, messages.TRIAL.program), order.wrapped, messages.TRIAL_INFO)
         known = KINDS[0].self_tests()[0]
         ended = await self._engine.run(known.task)
-        return orders.TriedOut(secret if ended.status == RunStatus.SUCCESS and known.is_right(ended.output) else b"")
+        return messages.TriedOut(secret if ended.status == RunStatus.SUCCESS and known.is_right(ended.output) else b"")
 
-    async def _run(self, order: orders.RunSealed) -> orders.SealedRun | orders.NoRun:
+    async def _run(self, order: messages.RunSealed) -> messages.SealedRun | messages.NoRun:
         job = decode(order.job, Job)
         core = job.core
         kind, tier = kind_of(core.program), tier_of(core)
@@ -80,5 +80,5 @@ class Inside:
             raise QuorateError("the input has data sets")
         execution = await self._arrays.run(kind.task(order.agreement, core, guest), core.run_ms_most)
         if execution.status == RunStatus.CANCELLED:
-            return orders.NoRun("")
-        return orders.SealedRun(*tier.member.seal(job, place, opened, execution, self._draw), place.seal_key.public)
+            return messages.NoRun("")
+        return messages.SealedRun(*tier.member.seal(job, place, opened, execution, self._draw), place.seal_key.public)

@@ -17,16 +17,16 @@ from quorate.attestation.families import verify
 from quorate.attestation.policy import EvidencePolicy
 from quorate.attestation.simulated_chip import SimulatedChip
 from quorate.crypto.wrapping import wrap
-from quorate.enclave import child, orders
-from quorate.enclave.code import PACKAGE, measure
+from quorate.enclave import child, messages
+from quorate.enclave.measurement import PACKAGE, measure
 from quorate.errors import QuorateError, WorldError
-from quorate.execute import passes
+from quorate.execute import selftest_cache
 from quorate.model.attestation import Attestation
 from quorate.model.claim import ClaimBody
 from quorate.model.enclave import EnclaveChallenge, MemberEvidence
 from quorate.model.offer import SIM_ENCLAVE, EnclaveOffer
 from quorate.model.units import DAY_MS, Digest, NodeId
-from quorate.privacy.vouching import binding_of
+from quorate.privacy.enclave_evidence import binding_of
 
 CHANGED = "the code of its enclave has changed"
 ANSWER_S = 60.0
@@ -39,7 +39,7 @@ BACKDATED_DAYS = 30
 
 
 def launcher_of(
-    setup: orders.EnclaveSetup, now_ms: Callable[[], int], package: Path = PACKAGE, note: Path | None = None
+    setup: messages.EnclaveSetup, now_ms: Callable[[], int], package: Path = PACKAGE, note: Path | None = None
 ) -> Launcher:
     """Only setups of about the same size share a trial. The memory of providers differs a little with their start."""
     if note is not None:
@@ -53,13 +53,13 @@ class Launcher:
 
     def __init__(
         self,
-        launch: Callable[[], Awaitable[orders.Enclave]],
+        launch: Callable[[], Awaitable[messages.Enclave]],
         package: Path,
         now_ms: Callable[[], int],
         note: Path | None = None,
     ) -> None:
         self.offer: EnclaveOffer | None = None
-        self.enclave: orders.Enclave | None = None
+        self.enclave: messages.Enclave | None = None
         self.changed: Callable[[], None] = lambda: None
         self._launch, self._package, self._now_ms, self._note = launch, package, now_ms, note
         self._code, self._measured_s = b"", 0.0
@@ -72,7 +72,7 @@ class Launcher:
         try:
             self._code = await asyncio.to_thread(measure, self._package)
             key = await (self._try_out_once(self._note) if self._note else self._try_out())
-            binding = ReportBinding(os.urandom(32), key, orders.TRIAL.program)
+            binding = ReportBinding(os.urandom(32), key, messages.TRIAL.program)
             policy = EvidencePolicy(allow=frozenset({SIM_ENCLAVE}), binding=binding)
             found = verify(self._report(binding), policy, self._now_ms())
         except (QuorateError, OSError) as fault:
@@ -82,24 +82,24 @@ class Launcher:
 
     async def _try_out_once(self, note: Path) -> bytes:
         """Without a trial there is no key, and a report binds none."""
-        tested = passes.circumstances(PACKAGES, (), self._code)
-        async with passes.turn_at(note):
-            if passes.has_passed(note, tested):
+        tested = selftest_cache.circumstances(PACKAGES, (), self._code)
+        async with selftest_cache.turn_at(note):
+            if selftest_cache.has_passed(note, tested):
                 return b""
             key = await self._try_out()
-            passes.note_pass(note, tested)
+            selftest_cache.note_pass(note, tested)
             return key
 
     async def _try_out(self) -> bytes:
         """Starts the enclave, and has it open a secret and run a program. Returns the key that it has shown."""
         secret = os.urandom(32)
         try:
-            key = await self._key(orders.TRIAL)
+            key = await self._key(messages.TRIAL)
             async with asyncio.timeout(ANSWER_S):
-                answer = await self.ask(orders.TryOut(wrap(key, secret, orders.TRIAL_INFO)))
+                answer = await self.ask(messages.TryOut(wrap(key, secret, messages.TRIAL_INFO)))
         finally:
             await self.close()
-        if answer != orders.TriedOut(secret):
+        if answer != messages.TriedOut(secret):
             raise WorldError("it did not open a secret and run a program")
         return key
 
@@ -108,17 +108,17 @@ class Launcher:
         self._needed_until_ms = max(self._needed_until_ms, asked.until_ms)
         if self.enclave is None or asyncio.get_running_loop().time() >= self._measured_s + MEASURED_S:
             await self._require_same_code()
-        key = await self._key(orders.ShowKey(asked.agreement, asked.program))
+        key = await self._key(messages.ShowKey(asked.agreement, asked.program))
         report = self._report(binding_of(asked.agreement, member, asked.nonce, key, asked.program))
         return MemberEvidence(asked.agreement, member, asked.nonce, None, key, report)
 
-    async def vouch(self, order: orders.RunSealed, program: Digest, body: ClaimBody, key: bytes) -> MemberEvidence:
+    async def vouch(self, order: messages.RunSealed, program: Digest, body: ClaimBody, key: bytes) -> MemberEvidence:
         """The final evidence of a run. Raises WorldError."""
         await self._require_same_code()
         report = self._report(binding_of(order.agreement, order.member, body, key, program))
         return MemberEvidence(order.agreement, order.member, b"", body, key, report)
 
-    async def ask(self, order: orders.EnclaveOrder) -> orders.EnclaveAnswer:
+    async def ask(self, order: messages.EnclaveOrder) -> messages.EnclaveAnswer:
         """Raises WorldError if the enclave does not run. Its keys are gone then."""
         enclave = self.enclave
         try:
@@ -139,7 +139,7 @@ class Launcher:
         if enclave is not None:
             await enclave.close()
 
-    async def _key(self, order: orders.ShowKey) -> bytes:
+    async def _key(self, order: messages.ShowKey) -> bytes:
         self.enclave = self.enclave or await self._launch()
         try:
             async with asyncio.timeout(ANSWER_S):
@@ -147,7 +147,7 @@ class Launcher:
         except TimeoutError:
             await self.close()
             raise
-        if not isinstance(shown, orders.ShownKey):
+        if not isinstance(shown, messages.ShownKey):
             raise WorldError("its enclave shows no key")
         return shown.public
 

@@ -8,13 +8,13 @@ import resource
 import socket
 from pathlib import Path
 
-from quorate.enclave import orders
+from quorate.enclave import messages
 from quorate.enclave.inside import Inside
 from quorate.execute import jail
 from quorate.execute.models.engine import WithModels
-from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.runtimes.shelf import RuntimeShelf
+from quorate.execute.pool.pool import WorkerPool
+from quorate.execute.runtimes.store import RuntimeShelf
 from quorate.execute.wasm.artefacts import ArtefactStore
 
 
@@ -25,19 +25,19 @@ def main(parent: int) -> None:
 
 async def _serve() -> None:
     reader, writer = await asyncio.open_unix_connection(sock=socket.socket(fileno=0))
-    setup: orders.EnclaveSetup = await orders.read(reader, orders.EnclaveSetup)
+    setup: messages.EnclaveSetup = await messages.read(reader, messages.EnclaveSetup)
     artefacts = ArtefactStore(Path(setup.artefacts), setup.artefact_key) if setup.artefacts else None
     settings = PoolSettings(slots=setup.slots, memory_bytes_max=setup.memory_bytes_max)
     engine = WithModels(WorkerPool(settings, artefacts, RuntimeShelf(Path(setup.runtimes)).files), settings)
     await engine.start()
     inside = Inside(engine, setup.slots, os.urandom)
 
-    async def answer(number: int, order: orders.EnclaveOrder) -> None:
-        orders.write(writer, (number, await inside.ask(order)))
+    async def answer(number: int, order: messages.EnclaveOrder) -> None:
+        messages.write(writer, (number, await inside.ask(order)))
 
     try:
         async with asyncio.TaskGroup() as answering:
             while True:
-                answering.create_task(answer(*await orders.read(reader, tuple[int, orders.EnclaveOrder])))
+                answering.create_task(answer(*await messages.read(reader, tuple[int, messages.EnclaveOrder])))
     finally:
         await inside.close()

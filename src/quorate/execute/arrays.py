@@ -16,7 +16,7 @@ import msgspec
 from quorate.errors import InvalidField, QuorateError
 from quorate.execute.engine import Batch, Engine, Execution, Glimpse, RunEnd, Saves, Task
 from quorate.model.job import ELEMENT_FUEL_MIN
-from quorate.model.live import PROGRESS_MAX
+from quorate.model.live_log import PROGRESS_MAX
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from quorate.execute import frames
 from quorate.execute.engine import RunEnd
-from quorate.execute.porthole import Porthole
+from quorate.execute.shared_buffer import Porthole
 
 SAVE_EVERY_S = 1.0
 """A guest that saves in a tight loop must not keep the provider's process busy."""

@@ -31,8 +31,8 @@ from quorate.errors import BadContract, InvalidField, QuorateError, UserError
 from quorate.execute import frames, jail
 from quorate.execute.contracts.runner import CallRunner, LoadedContract, is_contract
 from quorate.execute.engine import CONTRACT, TURN_BYTES, TURN_MS, Limits, RunEnd, Task
-from quorate.execute.porthole import Porthole
 from quorate.execute.saves import SaveSender
+from quorate.execute.shared_buffer import Porthole
 from quorate.execute.wasm.linking import import_name
 from quorate.execute.wasm.machine_code import CODE
 from quorate.execute.wasm.settings import ensure_stack

@@ -8,11 +8,12 @@ from functools import lru_cache
 from quorate.crypto import merkle
 from quorate.crypto.digests import digest, value_digest
 from quorate.errors import BadSignature
-from quorate.execute.apps.pieces import EMPTY_FOLDER, FOLDER, RELEASE, Branch
 from quorate.hosting.keys import ServiceKey, has_signed
+from quorate.hosting.merkle_dag import EMPTY_FOLDER, FOLDER, RELEASE, Branch
 from quorate.model.codec import Value
 from quorate.model.service import ServiceRecord
-from quorate.model.slot import (
+from quorate.model.service_reads import AskRead, ReadMoment, ReadStatement
+from quorate.model.service_slot import (
     AgreedSlot,
     LeafProof,
     MessageOutcome,
@@ -25,7 +26,6 @@ from quorate.model.slot import (
     SlotEntry,
 )
 from quorate.model.units import Digest, Fuel, Millis
-from quorate.model.visiting import AskRead, ReadMoment, ReadStatement
 from quorate.model.web import WebReply
 
 

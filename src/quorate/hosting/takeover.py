@@ -15,7 +15,7 @@ from typing import NamedTuple
 from quorate.hosting.chain import is_agreed, is_led
 from quorate.hosting.keys import has_signed
 from quorate.model.service import ServiceRecord
-from quorate.model.slot import Milestone, SignedVow, Vow
+from quorate.model.service_slot import Milestone, SignedVow, Vow
 from quorate.model.units import Digest, NodeId
 
 

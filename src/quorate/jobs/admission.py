@@ -19,9 +19,9 @@ from quorate.errors import (
     PolicyRefused,
 )
 from quorate.execute.kinds import kind_of
-from quorate.jobs.holding import require_holdable
-from quorate.market.fitting import require_showable
+from quorate.jobs.preemption import require_holdable
 from quorate.market.matching import term_ms
+from quorate.market.offer_fit import require_showable
 from quorate.model.demands import OWN_SEQUENCER, operators_named
 from quorate.model.identity import POST_QUANTUM
 from quorate.model.job import NO_PRIORITY, Job, JobCore

@@ -5,8 +5,8 @@ from __future__ import annotations
 
 import re
 
-from quorate.jobs.requester.clocks import phase_deadline, running_clock
 from quorate.jobs.requester.state import GOODBYE, JobState, Note, Round, Slot
+from quorate.jobs.requester.timeouts import phase_deadline, running_clock
 from quorate.market.matching import Removal
 from quorate.model.units import Millis
 from quorate.model.verdict import Tally

@@ -8,15 +8,15 @@ from msgspec.structs import replace
 
 from quorate.errors import UserError
 from quorate.jobs.admission import require_honoured
-from quorate.market.fitting import misfit
+from quorate.market.offer_fit import misfit
 from quorate.market.pricing import NO_METER, Meter, price, price_at_most, prices_for
 from quorate.model.demands import Proof
 from quorate.model.job import JobCore
 from quorate.model.offer import Offer, Prices
 from quorate.model.split import SplitTerms
 from quorate.model.views import TierLine
-from quorate.privacy.table import COMPARED
 from quorate.privacy.tier import Tier
+from quorate.privacy.tier_comparison import COMPARED
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 

@@ -6,7 +6,7 @@
 This is the path to read first. It runs in one process without messages. Nobody crashes, and providers may lie only
 about their results. Time and randomness are arguments. Nodes run the same seven steps over messages, as the table in
 `requester/lifecycle.py`. A property test checks that both lead to the same verdict, payments and outcome if nothing
-fails. Nothing is signed here, so there is no receipt; a node makes it in `requester/conclude.py`.
+fails. Nothing is signed here, so there is no receipt; a node makes it in `requester/receipt.py`.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ from quorate.execute.engine import Execution
 from quorate.jobs import admission
 from quorate.jobs.requester.state import audit_seed, cohort_salt
 from quorate.ledger.ballots import Ballot, Ballots, JudgedTerms, Seat, terms_of
-from quorate.ledger.call import BlockContext
+from quorate.ledger.rule import BlockContext
 from quorate.ledger.settle import judged, payments, settlement_value, tallied
 from quorate.market import matching
-from quorate.market.book import Listing
+from quorate.market.offer_book import Listing
 from quorate.market.pricing import meter_of, prices_for, spend_at_most
 from quorate.model.agreement import Agreement
 from quorate.model.assignment import Assignment

@@ -8,11 +8,11 @@ from quorate.crypto.digests import body_digest
 from quorate.crypto.wrapping import check_seal_public
 from quorate.errors import PeerError
 from quorate.ledger.ballots import check_signatures
-from quorate.ledger.call import Done, Incoming
 from quorate.ledger.expiry import freed
 from quorate.ledger.movements import movement, noted
 from quorate.ledger.quotas import MOVES, OFFERS, used
 from quorate.ledger.reputation import score_of
+from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.stakes import seats_of, sent_back
 from quorate.ledger.state import (
     RETAIN_MS,

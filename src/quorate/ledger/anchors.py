@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from quorate.crypto.merkle import SHA256, has_grown
-from quorate.ledger.call import Done, Incoming
 from quorate.ledger.quotas import ANCHORS, FREE_ANCHORS, used
+from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import AnchorRecord, State, with_account
 from quorate.ledger.status import Status, refuse_if
 from quorate.model.anchor import LOGS_MAX, Anchor, Anchored

@@ -21,42 +21,42 @@ from quorate.crypto.digests import digest
 from quorate.ledger import (
     accounts,
     anchors,
-    bills,
     channels,
-    closing,
+    cohort_draw,
+    contract_panels,
     contracts,
-    drawing,
     escrow,
-    force,
+    escrow_close,
+    forced_rounds,
     keys,
+    liveness_challenges,
     notes,
-    panels,
     proofs,
     registry,
-    roll,
-    seats,
+    service_bills,
     services,
     slashing,
     tickets,
     upgrades,
     uptime,
+    validator_changes,
 )
 from quorate.ledger.ballots import Verify
-from quorate.ledger.call import AuthenticatedTx, BlockContext, Done, Incoming, Rule
 from quorate.ledger.expiry import advanced
 from quorate.ledger.quotas import FALSE_NOTES, REFUSALS, UNRUN_JOBS, given_back, used, used_up
 from quorate.ledger.rewards import shared
+from quorate.ledger.rule import AuthenticatedTx, BlockContext, Done, Incoming, Rule
 from quorate.ledger.state import RETAIN_MS, Answered, State, Told, replace, with_escrow
 from quorate.ledger.status import NOT_YET, Refusal, Status
 from quorate.model.agreement import EscrowOpened
 from quorate.model.anchor import Anchor
-from quorate.model.bill import PostBill
 from quorate.model.channel import DrawChannel, OpenChannel
 from quorate.model.codec import Value, encode, reading_as
-from quorate.model.later import protocol_of
+from quorate.model.minimum_protocol import protocol_of
 from quorate.model.note import AddNote, SpendNote
 from quorate.model.recovery import HoldShares, NameRecovery, ReplaceKeys
 from quorate.model.service import ChangeService, NameLeader, OpenService
+from quorate.model.service_bill import PostBill
 from quorate.model.settlement import Settlement
 from quorate.model.ticket import BuyTicket, RedeemTicket, SignTicket, TicketKey
 from quorate.model.transaction import (
@@ -98,20 +98,20 @@ RULES: dict[type[Value], Rule[Any]] = {
     PostOffer: accounts.post_offer,
     WithdrawOffer: accounts.withdraw_offer,
     OpenEscrow: escrow.open_escrow,
-    Settle: closing.settle,
-    Cancel: closing.cancel,
-    Expire: closing.expire,
-    ForceRound: force.force_round,
-    ForceCommit: force.force_commit,
-    ForceReveal: force.force_reveal,
-    CloseForced: closing.close_forced,
+    Settle: escrow_close.settle,
+    Cancel: escrow_close.cancel,
+    Expire: escrow_close.expire,
+    ForceRound: forced_rounds.force_round,
+    ForceCommit: forced_rounds.force_commit,
+    ForceReveal: forced_rounds.force_reveal,
+    CloseForced: escrow_close.close_forced,
     CheckProof: proofs.check_proof,
     Equivocation: slashing.punish_equivocation,
-    DrawPanel: panels.draw_panel,
-    CallRoll: roll.call_roll,
-    Present: roll.present,
-    TakeSeat: seats.take_seat,
-    Endorse: seats.endorse,
+    DrawPanel: contract_panels.draw_panel,
+    CallRoll: liveness_challenges.call_roll,
+    Present: liveness_challenges.present,
+    TakeSeat: validator_changes.take_seat,
+    Endorse: validator_changes.endorse,
     TicketKey: tickets.post_key,
     BuyTicket: tickets.buy,
     SignTicket: tickets.sign,
@@ -124,7 +124,7 @@ RULES: dict[type[Value], Rule[Any]] = {
     OpenService: services.open_service,
     ChangeService: services.change_service,
     NameLeader: services.name_leader,
-    PostBill: bills.post_bill,
+    PostBill: service_bills.post_bill,
     Upgrade: upgrades.upgrade,
 }
 CLOSED_TO_REMOVED = (
@@ -164,7 +164,7 @@ class Begun(NamedTuple):
     transactions of the last block that they answer."""
 
     applied: Applied
-    late: tuple[drawing.Late, ...]
+    late: tuple[cohort_draw.Late, ...]
 
 
 def begin(state: State, block: BlockContext) -> Begun | None:
@@ -172,9 +172,9 @@ def begin(state: State, block: BlockContext) -> Begun | None:
     if not state.awaits_block and not block.offenders:
         return None
     now = shared(advanced(state, block.height, block.time_ms))
-    after, late = drawing.draw_all(now, block)
-    after, slashed = seats.slash_offenders(after, block)
-    late += tuple(drawing.Late(event, ()) for event in slashed)
+    after, late = cohort_draw.draw_all(now, block)
+    after, slashed = validator_changes.slash_offenders(after, block)
+    late += tuple(cohort_draw.Late(event, ()) for event in slashed)
     said, place = tuple(item.event for item in late), now.events
     events = tuple(encode(event) for event in said)
     for number, (event, askers) in enumerate(late):
@@ -228,7 +228,7 @@ def _unrecorded(state: State, key: bytes, refusal: Refusal) -> Applied:
     quote the event that did."""
     event: Value | None = None
     told: Told | None = None
-    if isinstance(refusal, closing.AlreadySettled):
+    if isinstance(refusal, escrow_close.AlreadySettled):
         event, told = refusal.escrow.settlement, refusal.escrow.told_settled
     elif isinstance(refusal, escrow.AlreadyOpen):
         event, told = refusal.escrow.opened, refusal.escrow.told_opened
@@ -240,7 +240,7 @@ def _unrecorded(state: State, key: bytes, refusal: Refusal) -> Applied:
 
 def _refuted_after(state: State, told: Told, refusal: Refusal) -> tuple[bytes, ...]:
     """The second event of a jury's settlement, if it has one."""
-    dispute = refusal.escrow.dispute if isinstance(refusal, closing.AlreadySettled) else None
+    dispute = refusal.escrow.dispute if isinstance(refusal, escrow_close.AlreadySettled) else None
     case = state.cases.get(dispute.job) if dispute else None
     return (case.refuted.event,) if case and case.refuted and case.refuted.place == told.place + 1 else ()
 

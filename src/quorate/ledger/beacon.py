@@ -11,11 +11,11 @@ from collections.abc import Iterable
 from functools import lru_cache
 from typing import NamedTuple
 
-from quorate.crypto.coin import Coin, Complaint, Holders, public_key
 from quorate.crypto.digests import digest, value_digest
+from quorate.crypto.threshold_coin import Coin, Complaint, Holders, public_key
 from quorate.errors import BadSignature, PeerError
-from quorate.ledger.council import Council
-from quorate.ledger.lots import lots_for
+from quorate.ledger.validator_set import Council
+from quorate.ledger.weighted_key_shares import lots_for
 from quorate.model.codec import decode, encode
 from quorate.model.consensus import Extension
 from quorate.model.units import Digest, NodeId

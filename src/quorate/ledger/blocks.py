@@ -23,12 +23,12 @@ from quorate.errors import MalformedBytes
 from quorate.ledger.apply import Applied, Begun, apply, begin
 from quorate.ledger.archive import Archive, Final, final, put_away
 from quorate.ledger.ballots import Verify
-from quorate.ledger.call import AuthenticatedTx, BlockContext, read_transaction
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.journal import Journal
-from quorate.ledger.seats import reviewed
+from quorate.ledger.rule import AuthenticatedTx, BlockContext, read_transaction
 from quorate.ledger.signers import Signers
 from quorate.ledger.state import State
+from quorate.ledger.validator_changes import reviewed
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import Part, Value, decode, encode
 from quorate.model.evidence import Proven, Signed

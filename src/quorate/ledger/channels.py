@@ -15,11 +15,11 @@ from quorate.crypto.digests import digest
 from quorate.errors import PeerError
 from quorate.ledger.accounts import refuse_out_of_term
 from quorate.ledger.ballots import check_signatures
-from quorate.ledger.call import Done, Incoming
 from quorate.ledger.money_rows import ChannelRecord
 from quorate.ledger.movements import movement, noted
 from quorate.ledger.quotas import MOVES, used
 from quorate.ledger.rewards import with_fee
+from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import State, credited, replace, with_account
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.model.channel import CHANNELS_MAX, ChannelDrawn, ChannelOpened, DrawChannel, OpenChannel, Voucher

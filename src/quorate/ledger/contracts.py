@@ -19,16 +19,16 @@ from quorate.crypto.digests import body_digest
 from quorate.crypto.sealing import public_result_tag
 from quorate.errors import PeerError
 from quorate.ledger.ballots import check_signatures
-from quorate.ledger.call import Done, Incoming, checked_method
+from quorate.ledger.contract_panels import panel_of
 from quorate.ledger.movements import movement, noted
-from quorate.ledger.panels import panel_of
+from quorate.ledger.rule import Done, Incoming, checked_method
 from quorate.ledger.settle import Judgement
 from quorate.ledger.state import ContractRecord, Escrow, State, credited, replace, with_contract
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.market.pricing import storage_price
-from quorate.model.call import Balance, CallOutcome, ContractCall
 from quorate.model.codec import decode
 from quorate.model.contract import ID_BYTES, Deployment
+from quorate.model.contract_call import Balance, CallOutcome, ContractCall
 from quorate.model.demands import Proof
 from quorate.model.job import JobCore, demand_on_members
 from quorate.model.ledger_events import Deployed

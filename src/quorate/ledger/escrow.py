@@ -21,20 +21,20 @@ from quorate.crypto.digests import body_digest, remembered_digest, value_digest
 from quorate.errors import PeerError, PolicyRefused
 from quorate.execute.kinds import agreed_engine
 from quorate.ledger import jury
-from quorate.ledger.answers import answering
+from quorate.ledger.ask_offers import answering
 from quorate.ledger.ballots import check_signatures
-from quorate.ledger.call import Done, Incoming, checked_method
+from quorate.ledger.cohort_draw import NEXT_BLOCK_DRAWS, drawn
+from quorate.ledger.contract_panels import least_of, members_of, shown
 from quorate.ledger.contracts import check_call
-from quorate.ledger.drawing import NEXT_BLOCK_DRAWS, drawn
-from quorate.ledger.panels import least_of, members_of, shown
 from quorate.ledger.quotas import UNRUN_JOBS, used
+from quorate.ledger.rule import Done, Incoming, checked_method
 from quorate.ledger.state import Escrow, RosterRecord, State, Taken, Undrawn, credited, replace
 from quorate.ledger.status import Refusal, Status, refuse_if
-from quorate.market.fitting import broken_terms, lacks_function
+from quorate.market.offer_fit import broken_terms, lacks_function
 from quorate.market.pricing import escrow_micro, job_price_at_most, meter_of, priced, spend_at_most, term_ms_least
 from quorate.model.agreement import Agreement, Roster, RosterEntry
-from quorate.model.call import ContractCall
 from quorate.model.codec import V, decode
+from quorate.model.contract_call import ContractCall
 from quorate.model.demands import OWN_SEQUENCER
 from quorate.model.evidence import Signed
 from quorate.model.job import Job, JobCore

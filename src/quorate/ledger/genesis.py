@@ -7,11 +7,11 @@ import msgspec
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import check_bundle, node_id
 from quorate.errors import InvalidField
-from quorate.ledger.council import first_council
+from quorate.ledger.immutable_map import Table
 from quorate.ledger.state import Account, ContractRecord, Past, State, key_parts
-from quorate.ledger.table import Table
+from quorate.ledger.validator_set import first_council
 from quorate.model.contract import ID_BYTES
-from quorate.model.later import protocol_of
+from quorate.model.minimum_protocol import protocol_of
 from quorate.model.network import Genesis
 from quorate.model.protocols import require_spoken
 from quorate.model.units import AMOUNT_MAX, HOUR_MS, Digest, NodeId

@@ -7,7 +7,7 @@ bytes of the events.
 Each level is cut into tiles. A full tile never changes. Once it is on disk, it can be removed from memory, and is
 loaded again when an old path is needed.
 
-The log of an agent is the same tree with other hashes (`audit/log.py`).
+The log of an agent is the same tree with other hashes (`products/clauses/audit/log.py`).
 """
 
 from __future__ import annotations

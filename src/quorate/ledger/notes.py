@@ -11,11 +11,11 @@ from msgspec.structs import replace as changed
 
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.ledger.accounts import refuse_out_of_term
-from quorate.ledger.call import Done, Incoming
 from quorate.ledger.evm import is_refuted
 from quorate.ledger.money_rows import NoteRow, NoteTree
 from quorate.ledger.movements import movement, noted
 from quorate.ledger.quotas import FALSE_NOTES, MOVES, refuse_if_used_up, used
+from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import KeptEvent, State, credited, replace, with_account
 from quorate.ledger.status import Status, refuse_if
 from quorate.model.codec import decode, encode

@@ -12,9 +12,9 @@ from __future__ import annotations
 import msgspec
 
 from quorate.ledger.ballots import gathered, short
-from quorate.ledger.call import Done, Incoming
 from quorate.ledger.quotas import ACCUSATIONS, OWN_PROOFS, used
 from quorate.ledger.reputation import with_reputation
+from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.slashing import noted_bonds, slash_stake
 from quorate.ledger.state import Escrow, State, with_escrow
 from quorate.ledger.status import Refusal, Status, refuse_if
@@ -27,8 +27,8 @@ from quorate.verify.claims import commit_digest, needs_check
 
 def check_proof(state: State, call: Incoming[CheckProof]) -> Done:
     """Notes that a claim holds, or takes the bond of its member. An accusation may come after the settlement."""
-    from quorate.verify.proved import are_files_of, checked  # most ledgers never need the verifier
-    from quorate.verify.stark.named import system_named
+    from quorate.verify.proved_claims import are_files_of, checked  # most ledgers never need the verifier
+    from quorate.verify.stark.network_system import system_named
 
     value, opening = call.value, call.value.opening
     escrow = state.escrows.get(value.agreement)

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from quorate.crypto.signing import check_bundle, node_id
 from quorate.errors import PeerError
-from quorate.ledger.call import Done, Incoming
 from quorate.ledger.quotas import REGISTRATIONS, used
-from quorate.ledger.seats import is_indispensable
+from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.stakes import seats_of, sent_back, stake_due_ms
 from quorate.ledger.state import Account, KeptEvent, State, credited, key_parts, replace, with_account, withdrawn
 from quorate.ledger.status import Refusal, Status, refuse_if
+from quorate.ledger.validator_changes import is_indispensable
 from quorate.model.codec import encode
 from quorate.model.contract import ID_BYTES
 from quorate.model.identity import KeyBundle

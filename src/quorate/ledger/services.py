@@ -18,11 +18,11 @@ from quorate.hosting.chain import first_head, milestone_of
 from quorate.hosting.money import can_work, with_idleness
 from quorate.hosting.takeover import is_sound_vow, next_start
 from quorate.ledger.accounts import refuse_out_of_term
-from quorate.ledger.call import BlockContext, Done, Incoming
-from quorate.ledger.hosts import RESERVE_MAX, drawn_seats, newcomers
 from quorate.ledger.movements import movement, noted
 from quorate.ledger.quotas import MOVES, TERMS, used
 from quorate.ledger.reputation import with_reputation, withdraw_unbacked
+from quorate.ledger.rule import BlockContext, Done, Incoming
+from quorate.ledger.service_hosts import RESERVE_MAX, drawn_seats, newcomers
 from quorate.ledger.service_row import ServiceRow
 from quorate.ledger.stakes import forfeited
 from quorate.ledger.state import State, credited, replace, with_service
@@ -42,8 +42,8 @@ from quorate.model.service import (
     ServiceTerms,
     is_service_name,
 )
+from quorate.model.service_slot import SEATS_MAX
 from quorate.model.settlement import Payment, ReputationEvent
-from quorate.model.slot import SEATS_MAX
 from quorate.model.units import DIGEST_BYTES, Digest, MicroCredits, Millis, NodeId
 
 

@@ -26,7 +26,7 @@ import msgspec
 
 from quorate.crypto.digests import value_digest
 from quorate.ledger.ballots import Ballot, Ballots, JudgedTerms, Seat, Verify, gathered
-from quorate.ledger.call import BlockContext
+from quorate.ledger.rule import BlockContext
 from quorate.ledger.status import Status, refuse_if
 from quorate.market.pricing import Usage, attempt_pay, billed, billed_split, member_pay
 from quorate.model.claim import Opening, Vote

@@ -23,9 +23,9 @@ import msgspec
 
 from quorate.errors import PeerError
 from quorate.ledger.ballots import check_signatures
-from quorate.ledger.call import Done, Incoming
 from quorate.ledger.movements import movement, noted
 from quorate.ledger.reputation import with_reputation, withdraw_unbacked
+from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.stakes import forfeited
 from quorate.ledger.state import Escrow, State, credited, with_escrow
 from quorate.ledger.status import Refusal, Status, refuse_if

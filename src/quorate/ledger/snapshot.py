@@ -22,9 +22,9 @@ from quorate.crypto.signing import Identity, node_id, verify
 from quorate.errors import BadSignature, MalformedBytes
 from quorate.ledger.archive import Archive
 from quorate.ledger.genesis import genesis_state
+from quorate.ledger.immutable_map import Table
 from quorate.ledger.journal import Journal
 from quorate.ledger.state import Escrow, RosterRecord, State, Undrawn, replace
-from quorate.ledger.table import Table
 from quorate.model.identity import KeyBundle
 from quorate.model.network import Genesis
 from quorate.model.protocols import require_spoken

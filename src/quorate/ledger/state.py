@@ -22,17 +22,17 @@ from typing import Any, Literal, Protocol
 import msgspec
 
 from quorate.ledger.ballots import Ballots, JudgedTerms
-from quorate.ledger.council import Council
+from quorate.ledger.immutable_map import Table
 from quorate.ledger.money_rows import ChannelRecord, NoteRow, NoteTree, Purchase, TicketFund
 from quorate.ledger.service_row import ServiceRow
 from quorate.ledger.status import Status
-from quorate.ledger.table import Table
+from quorate.ledger.validator_set import Council
 from quorate.market.pricing import NO_METER, Meter
 from quorate.model.agreement import Agreement, EscrowOpened, PanelMembers, Roster
 from quorate.model.anchor import Anchored
-from quorate.model.call import ContractCall
 from quorate.model.claim import Vote
 from quorate.model.contract import Deployment
+from quorate.model.contract_call import ContractCall
 from quorate.model.dispute import Dispute
 from quorate.model.identity import KeyBundle
 from quorate.model.money import LeavingStake, Movement

@@ -13,10 +13,10 @@ import msgspec
 from quorate.crypto import blind_rsa
 from quorate.crypto.digests import digest
 from quorate.ledger.accounts import refuse_out_of_term
-from quorate.ledger.call import Done, Incoming
 from quorate.ledger.money_rows import Purchase, TicketFund
 from quorate.ledger.movements import movement, noted
 from quorate.ledger.quotas import MOVES, used
+from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import State, credited, replace, with_account
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.model.ticket import (

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from quorate.errors import PeerError
 from quorate.ledger.ballots import check_signatures
-from quorate.ledger.call import Done, Incoming
 from quorate.ledger.registry import changed
+from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import State, replace, withdrawn
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.model.codec import decode, noun

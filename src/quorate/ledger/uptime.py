@@ -12,9 +12,9 @@ from __future__ import annotations
 
 import msgspec
 
-from quorate.ledger.call import Done, Transaction
 from quorate.ledger.movements import movement, noted
 from quorate.ledger.reputation import with_reputation, withdraw_unbacked
+from quorate.ledger.rule import Done, Transaction
 from quorate.ledger.stakes import forfeited
 from quorate.ledger.state import NO_UPTIME, State, UptimeRecord, replace, with_account
 from quorate.model.ledger_events import Absent

@@ -20,9 +20,9 @@ from quorate.crypto.digests import body_digest, digest, value_digest
 from quorate.crypto.sealing import public_result_tag
 from quorate.errors import NotFinished
 from quorate.legacy.balances import Books
-from quorate.legacy.exam import Case, signed_parts
 from quorate.legacy.job_rows import JobOutline, JobRow, Round, paid_by
 from quorate.legacy.keys import identity_in
+from quorate.legacy.parsed_receipt import Case, signed_parts
 from quorate.legacy.rules import drawn_members, verdict_of
 from quorate.legacy.stores import STORE, OldStore, damaged, reading
 from quorate.legacy.trust import simulated_list, trust_list

@@ -7,22 +7,22 @@ from collections.abc import AsyncIterator, Sequence
 from functools import cached_property
 from typing import cast
 
+from quorate.api.endpoints import require_job_id
 from quorate.client.client import Client
 from quorate.client.draft import Draft
 from quorate.client.results import Result
 from quorate.crypto.commitments import salted
 from quorate.crypto.digests import blob_digest
-from quorate.doors.verbs import require_job_id
 from quorate.errors import InvalidField, UnknownJob
 from quorate.legacy.archive import JobArchive, place_of
 from quorate.legacy.job_rows import JobRow, explanation_of, view_of
 from quorate.legacy.results import logs_of, result_of
 from quorate.model.evm import EvmReceipt
 from quorate.model.listing import JobFilter
+from quorate.model.monitoring_views import Timeline
 from quorate.model.outcome import Receipt
 from quorate.model.units import DIGEST_BYTES
 from quorate.model.views import Explanation, JobList, JobView, Ready
-from quorate.model.watch_views import Timeline
 from quorate.node.home import FIRST_JOBS
 
 

@@ -15,13 +15,13 @@ from pathlib import Path
 
 from msgspec.structs import asdict, replace
 
-from quorate.adapters.files import make_private_folder, replace_file
-from quorate.adapters.keys import read_secret, write_secret
 from quorate.client.drafting.defaults import PAIR, QUORUM, SMALL_QUORUM, TRUST
 from quorate.client.keyring import Keyring
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import node_id
 from quorate.errors import WrongKey
+from quorate.files.keys import read_secret, write_secret
+from quorate.files.private import make_private_folder, replace_file
 from quorate.legacy import values
 from quorate.legacy.archive import make_list
 from quorate.legacy.balances import Books
@@ -33,8 +33,8 @@ from quorate.model.demands import Proof
 from quorate.model.network import Genesis, GenesisAccount, Windows
 from quorate.model.units import Digest, MicroCredits
 from quorate.node.config import load_genesis
+from quorate.node.deployment.new_network import Founding, create
 from quorate.node.home import FIRST_JOBS
-from quorate.node.site.founding import Founding, create
 from quorate.verify.methods import method_of
 
 REPORT = f"{FIRST_JOBS}/carried.txt"

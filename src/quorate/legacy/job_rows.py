@@ -6,8 +6,8 @@ from typing import cast
 
 import msgspec
 
+from quorate.api.error_codes import error_named
 from quorate.crypto.digests import body_digest
-from quorate.doors.problems import error_named
 from quorate.jobs.explain import REMOVED
 from quorate.legacy.job_values import Job
 from quorate.legacy.values import (

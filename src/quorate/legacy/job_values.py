@@ -8,7 +8,7 @@ import msgspec
 
 from quorate.errors import InvalidField
 from quorate.model.codec import Part, Value
-from quorate.model.media import Media, require_media
+from quorate.model.media_types import Media, require_media
 from quorate.model.units import (
     AMOUNT_MAX,
     COHORT_MAX,

@@ -6,10 +6,10 @@ import contextlib
 from hmac import compare_digest
 from pathlib import Path
 
-from quorate.adapters.keys import read_secret
 from quorate.crypto.digests import digest
 from quorate.crypto.signing import Identity
 from quorate.errors import MalformedBytes, WrongKey
+from quorate.files.keys import read_secret
 from quorate.model.codec import Value, decode
 from quorate.model.identity import Suite
 from quorate.model.units import Hash, KeyBytes

@@ -12,7 +12,7 @@ import msgspec
 from quorate.crypto.digests import value_digest
 from quorate.crypto.sealing import check_out_key, public_result_tag, result_tag
 from quorate.errors import BadCommitment, MalformedBytes, QuorateError
-from quorate.legacy.exam import Case
+from quorate.legacy.parsed_receipt import Case
 from quorate.legacy.rounds import check_ballots, check_delivery, check_members, check_verdict
 from quorate.legacy.rules import (
     Fault,

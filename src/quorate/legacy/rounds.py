@@ -8,7 +8,7 @@ from quorate.crypto.digests import body_digest, digest
 from quorate.legacy.ballots import (
     short,
 )
-from quorate.legacy.exam import Case, body_of
+from quorate.legacy.parsed_receipt import Case, body_of
 from quorate.legacy.rules import (
     require,
     threshold,

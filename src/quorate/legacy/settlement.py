@@ -19,12 +19,12 @@ from quorate.legacy.ballots import (
     Seat,
     short,
 )
-from quorate.legacy.exam import Case
 from quorate.legacy.job_values import (
     ID_BYTES,
     ContractCall,
     Output,
 )
+from quorate.legacy.parsed_receipt import Case
 from quorate.legacy.rules import (
     attempt_pay,
     require,
@@ -41,8 +41,8 @@ from quorate.legacy.values import (
     Payment,
     Settlement,
 )
-from quorate.model.call import CallOutcome, ContractTransfer
 from quorate.model.codec import decode
+from quorate.model.contract_call import CallOutcome, ContractTransfer
 from quorate.model.units import (
     NodeId,
 )

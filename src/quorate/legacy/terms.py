@@ -12,10 +12,10 @@ from quorate.crypto.signing import check_bundle
 from quorate.legacy.ballots import (
     short,
 )
-from quorate.legacy.exam import Case, body_of
 from quorate.legacy.job_values import (
     Job,
 )
+from quorate.legacy.parsed_receipt import Case, body_of
 from quorate.legacy.rules import (
     OWN_SEQUENCER,
     Fault,

@@ -5,11 +5,11 @@ from __future__ import annotations
 from quorate.legacy.ballots import (
     short,
 )
-from quorate.legacy.exam import Case
 from quorate.legacy.job_values import (
     PLAIN,
     JobCore,
 )
+from quorate.legacy.parsed_receipt import Case
 from quorate.legacy.rules import (
     OWN_SEQUENCER,
     places,

@@ -26,11 +26,11 @@ from quorate.crypto.signing import node_id
 from quorate.execute.engine import RELEASED_ENGINE, UNRELEASED
 from quorate.execute.kinds import agreed_engine
 from quorate.market.amounts import above_budget, in_credits
-from quorate.market.book import Listing
+from quorate.market.discovery import Seats, distance
 from quorate.market.experience import GATE, STRANGER, left_out
-from quorate.market.finding import Seats, distance
-from quorate.market.fitting import misfit, unwanted
 from quorate.market.majority import TOO_DEAR, common_engine, dear_above, no_common_engine
+from quorate.market.offer_book import Listing
+from quorate.market.offer_fit import misfit, unwanted
 from quorate.market.pricing import job_price_at_most, meter_of, pays_split_vote, price_at_most, priced, term_ms_least
 from quorate.market.shortage import absent_operator, too_few
 from quorate.model.agreement import Agreement, Roster, RosterEntry
@@ -39,8 +39,8 @@ from quorate.model.identity import POST_QUANTUM, Suite
 from quorate.model.job import Job, JobCore
 from quorate.model.network import Genesis, Windows
 from quorate.model.offer import Prices
-from quorate.model.reach import NO_PROVIDERS, UNREACHABLE
 from quorate.model.units import ROUNDS_MAX, Digest, JobId, MicroCredits, Millis, NodeId
+from quorate.model.unreachable import NO_PROVIDERS, UNREACHABLE
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 

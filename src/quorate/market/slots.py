@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from quorate.market.reserving import most_kept
+from quorate.market.reservations import most_kept
 from quorate.model.buying import Hold
-from quorate.model.holding import NOTICE_MS, STOPPED_UNSAVED, StopCause
+from quorate.model.preemption import NOTICE_MS, STOPPED_UNSAVED, StopCause
 
 
 class SlotUser(NamedTuple):

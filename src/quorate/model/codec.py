@@ -25,7 +25,7 @@ import msgspec
 from quorate.errors import InvalidField, MalformedBytes
 from quorate.model.decoding import OTHERWISE, map_reader
 from quorate.model.encoding import Write, map_encoder
-from quorate.model.later import protocol_of
+from quorate.model.minimum_protocol import protocol_of
 from quorate.model.protocols import NEWEST, OLDEST
 from quorate.model.units import KIB, MIB
 

@@ -37,7 +37,7 @@ import msgspec
 from msgspec import inspect
 
 from quorate.errors import InvalidField
-from quorate.model.layout import (
+from quorate.model.cbor_layout import (
     ARRAY,
     BYTES,
     FALSE,

@@ -30,7 +30,7 @@ from typing import Any, TypeAlias
 import msgspec
 from msgspec import inspect
 
-from quorate.model.layout import (
+from quorate.model.cbor_layout import (
     ARRAY,
     BYTES,
     FALSE,

@@ -15,8 +15,8 @@ import msgspec
 from msgspec import inspect
 
 from quorate.errors import InvalidField, MalformedBytes
+from quorate.model.cbor_layout import bounds_of, optional_part
 from quorate.model.codec import DEPTH_MAX, ITEMS_MAX, Value, encode, misfit
-from quorate.model.layout import bounds_of, optional_part
 from quorate.model.units import AMOUNT_MAX
 
 EXACT_MAX = 2**53 - 1

@@ -6,7 +6,7 @@ import msgspec
 
 from quorate.errors import InvalidField
 from quorate.model.codec import Value
-from quorate.model.plan import PLAN_BYTES_MAX
+from quorate.model.mpc_plan import PLAN_BYTES_MAX
 from quorate.model.units import MIB, Count, Hash, Word
 
 PROFILES = ("pure", "command", "contract")

@@ -7,8 +7,8 @@ import msgspec
 from quorate.model.codec import Part, Value
 from quorate.model.identity import KeyBundle
 from quorate.model.job import INPUT_BYTES_MAX, PARTS, Job
-from quorate.model.owners import OwnersProposal, SignedConsent
-from quorate.model.plan import INPUTS_MAX
+from quorate.model.mpc_owners import OwnersProposal, SignedConsent
+from quorate.model.mpc_plan import INPUTS_MAX
 from quorate.model.program import ShownProgram
 from quorate.model.signature import SignatureBytes
 from quorate.model.submission import Draws

@@ -8,9 +8,9 @@ from typing import Any
 import msgspec
 from msgspec import inspect
 
+from quorate.model.cbor_layout import bounds_of, later_fields, optional_part, words_of
 from quorate.model.codec import ITEMS_MAX, VERSION, Part, Value, noun
 from quorate.model.json_form import to_plain
-from quorate.model.layout import bounds_of, later_fields, optional_part, words_of
 from quorate.model.protocols import OLDEST
 
 

@@ -10,7 +10,7 @@ import msgspec
 from quorate.model.codec import Part, Value
 from quorate.model.identity import KeyBundle
 from quorate.model.offer import HostingOffer, Words
-from quorate.model.slot import SEATS_MAX, Milestone, SignedVow
+from quorate.model.service_slot import SEATS_MAX, Milestone, SignedVow
 from quorate.model.units import (
     MIB,
     Bytes32,

@@ -5,8 +5,8 @@ from typing import Annotated, Final, Literal, TypeAlias
 import msgspec
 
 from quorate.errors import InvalidField
-from quorate.model.call import Cell
 from quorate.model.codec import Part, Value
+from quorate.model.contract_call import Cell
 from quorate.model.units import KIB, Bytes32, Count, Hash, Word
 
 PROOF_BYTES_MAX = 1536 * KIB

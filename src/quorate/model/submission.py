@@ -12,7 +12,7 @@ from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.job import JobCore
 from quorate.model.listing import NAME_CHARACTERS_MAX
-from quorate.model.owners import WrapBytes
+from quorate.model.mpc_owners import WrapBytes
 from quorate.model.program import ShownProgram
 from quorate.model.signature import Stamp
 from quorate.model.units import MIB, Count, Job32, KeyBytes, Node

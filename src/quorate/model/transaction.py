@@ -6,13 +6,13 @@ import msgspec
 
 from quorate.model.agreement import Agreement, Roster
 from quorate.model.ask import BIDS_MAX, Ask
-from quorate.model.call import BALANCES_MAX, Balance, Id
 from quorate.model.claim import Opening
 from quorate.model.codec import Part, Value
 from quorate.model.contract import BYTECODE_BYTES_MAX, Deployment
+from quorate.model.contract_call import BALANCES_MAX, Balance, Id
+from quorate.model.discovery import KNOWN_MAX
 from quorate.model.dispute import JOB_BYTES_MAX
 from quorate.model.evidence import Signed
-from quorate.model.finding import KNOWN_MAX
 from quorate.model.identity import KeyBundle
 from quorate.model.offer import Prices
 from quorate.model.units import COHORT_MAX, KIB, ROUNDS_MAX, Bytes32, Count, Hash, Members, Micro, Ms, Node, Word

@@ -8,7 +8,7 @@ from typing import Literal
 
 import msgspec
 
-from quorate.model.live import StreamName
+from quorate.model.live_log import StreamName
 from quorate.model.outcome import ENDINGS
 from quorate.model.split import SplitTerms
 from quorate.model.units import Small

@@ -1,6 +1,6 @@
 """The two wordings of a sentence: the frozen one that is stored and compared, and the one that people are shown."""
 
-from quorate.model.sentences import OF_DIALS, SENTENCES
+from quorate.model.frozen_sentences import OF_DIALS, SENTENCES
 
 REWORDED: dict[str, str] = {}
 """Better words for entries of `SENTENCES`, with the same places. No verdict depends on them."""

@@ -16,7 +16,7 @@ import msgspec
 
 from quorate.errors import QuorateError
 from quorate.model.codec import decode
-from quorate.model.session import FAULTS, MARK_BYTES, MARKED_ROUNDS_MAX, PLACES, SessionRecord
+from quorate.model.mpc_session import FAULTS, MARK_BYTES, MARKED_ROUNDS_MAX, PLACES, SessionRecord
 
 NEVER = MARKED_ROUNDS_MAX + 1
 _ACCUSING = ("garbled", "other_plan")

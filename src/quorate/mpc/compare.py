@@ -10,11 +10,11 @@ from collections.abc import Generator, Sequence
 
 import numpy as np
 
-from quorate.model.session import PLACES
+from quorate.model.mpc_session import PLACES
 from quorate.mpc import field
 from quorate.mpc.check import check
 from quorate.mpc.field import Residues
-from quorate.mpc.fixed import shifted
+from quorate.mpc.fixed_point import shifted
 from quorate.mpc.plans.circuit import PRIMES
 from quorate.mpc.rounds import Factors, MaskedValue, Peers, PendingShare
 

@@ -7,14 +7,14 @@ from typing import NamedTuple
 
 import numpy as np
 
-from quorate.model.plan import Plan
+from quorate.model.mpc_plan import Plan
 from quorate.model.units import Digest
 from quorate.mpc import field
 from quorate.mpc.check import check, check_part
 from quorate.mpc.compare import negative
-from quorate.mpc.dealing import read_part
+from quorate.mpc.dealer import read_part
 from quorate.mpc.field import Residues
-from quorate.mpc.fixed import shifted
+from quorate.mpc.fixed_point import shifted
 from quorate.mpc.plans import checker
 from quorate.mpc.plans.arrays import constant_array, moved
 from quorate.mpc.plans.circuit import MOVES, PRODUCTS, Circuit, Gate

@@ -9,7 +9,7 @@ from typing import NamedTuple, final
 import numpy as np
 
 from quorate.crypto.digests import digest
-from quorate.model.session import PLACES
+from quorate.model.mpc_session import PLACES
 from quorate.mpc import field
 from quorate.mpc.faults import Abort, AbortReason
 from quorate.mpc.field import Residues

@@ -4,20 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Container
 
-from quorate.mail.nouns import EVENTS
-from quorate.mail.postbox import Letter
 from quorate.market import channel
 from quorate.market.channel import ChannelEffect, ChannelEvent, ChannelState, DrawNow, Proved, Side
+from quorate.messaging.envelopes import Letter
+from quorate.messaging.registry import EVENTS
 from quorate.model.channel import AskChannel, ChannelDrawn, ChannelNews, ChannelOpened, DrawChannel, Voucher
 from quorate.model.codec import Value, decode
+from quorate.model.departure import Obligations
 from quorate.model.effects import Post, Send
 from quorate.model.evidence import Proven, Signed
-from quorate.model.leaving import Obligations
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest, NodeId
-from quorate.node.host import Ageing, MachineKind, Machines, Needs
-from quorate.node.shell import Shell
-from quorate.node.turn import Turn
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.node.state_machines import Ageing, MachineKind, Machines, Needs
 
 ENDED_DAYS = 30
 LIVE_MAX = 4_096

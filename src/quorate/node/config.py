@@ -20,12 +20,12 @@ from typing import Annotated, Literal
 import msgspec
 
 from quorate.errors import InvalidField, NoNetwork, PathTooLong
-from quorate.model.endpoints import LinkKind
+from quorate.model.addresses import LinkKind
 from quorate.model.network import Genesis, read_genesis
 from quorate.model.offer import DeviceClass
 from quorate.model.units import MIB, Count
-from quorate.node.formats import format_of, require_usable
 from quorate.node.home import home_path, spans_machines
+from quorate.node.home_format import format_of, require_usable
 
 SOCKET_PATH_BYTES_MAX = 107
 """`sun_path` holds 108 bytes on Linux, the last one zero."""
@@ -78,7 +78,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     region: str = "local"
     device_class: DeviceClass = "Gateway"
     device_profile: str = ""
-    """A name from `model/profiles.py`, or empty."""
+    """A name from `model/device_profiles.py`, or empty."""
     slots: int = 2
     warm_workers: Annotated[int, msgspec.Meta(ge=1)] = 1
     providers_here: int = 1

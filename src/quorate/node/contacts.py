@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from quorate.crypto.checkpoints import Lineage
-from quorate.model.finding import WANTED
+from quorate.model.discovery import WANTED
 from quorate.model.units import Millis, NodeId
 from quorate.node.membership import Membership
 from quorate.ports import Transport

@@ -8,17 +8,17 @@ from functools import partial
 from msgspec.structs import replace
 
 from quorate.errors import ContradictoryOptions, InvalidField, UnknownAccount, UnknownFriend
-from quorate.mail.postbox import Letter
 from quorate.market import friends
 from quorate.market.friends import VOUCHED_ONE_IN, Circle, Debt, FriendRule
+from quorate.messaging.envelopes import Letter
 from quorate.model.codec import decode
 from quorate.model.friends import FRIENDS_MAX, FriendList, FriendOrder, FriendView, Repayment, Tab, Vouched
 from quorate.model.members import ID_DIGITS_MIN
 from quorate.model.units import AMOUNT_MAX, MicroCredits, Millis, NodeId
-from quorate.node.allowances import Allowances
+from quorate.node.loop_turn import Turn, in_turn
+from quorate.node.node import Shell
+from quorate.node.rate_limits import Allowances
 from quorate.node.rows import pack, unpack
-from quorate.node.shell import Shell
-from quorate.node.turn import Turn, in_turn
 
 ROW = ("friends", b"circle")
 TELL_EVERY_MS = 60_000

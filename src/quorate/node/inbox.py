@@ -13,7 +13,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from quorate.model.units import MIB, NodeId
-from quorate.node.turn import Work
+from quorate.node.loop_turn import Work
 
 MAIL_BYTES_MAX = 256 * MIB
 """The most bytes of mail from all peers together. One peer alone can use half of it, two peers a third each."""

@@ -1,7 +1,7 @@
 """The members of a network as one node knows them: those of the genesis, and every change since (docs/adr/0069).
 
 Changes are events of the ledger. A node takes them in the order of their numbers, each with its proof, and saves them.
-So it knows members and keys after a restart, also while the ledger is away. `roles/ledger/herald.py` tells them.
+So it knows members and keys after a restart, also while the ledger is away. `roles/ledger/queries.py` tells them.
 An upgrade of the protocol is such a change too.
 """
 
@@ -14,7 +14,7 @@ from typing import NamedTuple
 from quorate.crypto.checkpoints import Lineage
 from quorate.crypto.signing import node_id
 from quorate.errors import NotAMember
-from quorate.mail.postbox import Letter, Postbox
+from quorate.messaging.envelopes import Letter, Postbox
 from quorate.model.codec import decode, noun, noun_in
 from quorate.model.members import AskMembers, Joined, MemberNews, Removed
 from quorate.model.network import Genesis
@@ -22,8 +22,8 @@ from quorate.model.protocols import require_spoken
 from quorate.model.recovery import KeysReplaced
 from quorate.model.units import NodeId
 from quorate.model.upgrade import Upgraded
+from quorate.node.loop_turn import Turn
 from quorate.node.rows import own_row
-from quorate.node.turn import Turn
 from quorate.ports import Store
 
 log = logging.getLogger("quorate.node")

@@ -8,11 +8,11 @@ from typing import NamedTuple
 
 from quorate.crypto.checkpoints import Lineage
 from quorate.errors import QuorateError
-from quorate.mail.postbox import Outgoing, Postbox, body_of, evidence_among
+from quorate.messaging.envelopes import Outgoing, Postbox, body_of, evidence_among
 from quorate.model.codec import Value
 from quorate.model.evidence import Signed
 from quorate.model.units import NodeId
-from quorate.node.complaints import Complaints, ends_node
+from quorate.node.fault_log import Complaints, ends_node
 from quorate.node.pacing import Pacing
 from quorate.ports import Chain, Handler, Transport
 

@@ -18,9 +18,9 @@ from quorate.execute.native.root import root_packages, tool_wheels
 from quorate.execute.packages.files import PackageFiles, PinnedPackage
 from quorate.execute.runtimes.published import published
 from quorate.model.units import Digest, NodeId
-from quorate.node.fetching import Fetcher
-from quorate.node.ranges import PAUSE_S
-from quorate.node.shell import Shell
+from quorate.node.blob_fetcher import Fetcher
+from quorate.node.node import Shell
+from quorate.node.range_requests import PAUSE_S
 
 BEGIN_S = 60
 BYTES_PER_S_MIN = 100_000

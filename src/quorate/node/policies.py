@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 
 from quorate.access.caller import OWNER, Caller
-from quorate.credentials.checking import IssuersClaims
+from quorate.credentials.verify import IssuersClaims
 from quorate.model.grant import did_of
 from quorate.policy.facts import AskedAt, Fields, Question
 from quorate.policy.rulebook import Rulebook

@@ -21,9 +21,9 @@ from quorate.language.host import Call
 from quorate.model.claim import ClaimBody
 from quorate.model.transaction import ProofFiles
 from quorate.model.units import Digest, NodeId
-from quorate.verify.proved import ProvedClaim, proved
+from quorate.verify.proved_claims import ProvedClaim, proved
 from quorate.verify.stark.limits import ProverLimits
-from quorate.verify.stark.named import system_named
+from quorate.verify.stark.network_system import system_named
 from quorate.verify.stark.system import ProofSystem, ProofTerms
 
 LENGTH_BYTES = 4

@@ -10,7 +10,7 @@ from quorate import __version__
 from quorate.crypto.digests import value_digest
 from quorate.errors import InvalidField, NoNetwork, OtherVersion, PolicyRefused
 from quorate.ledger.status import Status
-from quorate.mail.postbox import Letter, Outgoing
+from quorate.messaging.envelopes import Letter, Outgoing
 from quorate.model.codec import decode
 from quorate.model.evidence import Signed
 from quorate.model.protocols import NEWEST, require_spoken
@@ -18,11 +18,11 @@ from quorate.model.transaction import Answer
 from quorate.model.units import NodeId
 from quorate.model.upgrade import AskRelease, ReleaseReport, Upgrade
 from quorate.model.upgrade_views import MemberRelease, ReleasesView, UpgradeOrder, UpgradeView
-from quorate.node.asking import OpenQuestions
+from quorate.node.ledger_client import ANSWER_S, Purse
+from quorate.node.loop_turn import Turn
 from quorate.node.membership import KnownMember
-from quorate.node.purse import ANSWER_S, Purse
-from quorate.node.shell import Shell
-from quorate.node.turn import Turn
+from quorate.node.node import Shell
+from quorate.node.peer_requests import OpenQuestions
 
 ASK_AGAIN_S = 1.0
 REPORT_S = 4.0

@@ -10,13 +10,13 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import ClassVar, NamedTuple, TypeAlias
 
-from quorate.mail.postbox import Letter
+from quorate.messaging.envelopes import Letter
 from quorate.model.codec import Value
+from quorate.model.departure import Obligations
 from quorate.model.evidence import Proven, Signed
-from quorate.model.leaving import Obligations
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest, NodeId
-from quorate.node.turn import Turn
+from quorate.node.loop_turn import Turn
 
 LetterReader: TypeAlias = Callable[[Letter, Turn], None]
 
@@ -76,7 +76,7 @@ class Role:
         return ()
 
     def service_changed(self, turn: Turn) -> None:
-        """Called when the node stops serving, and when it starts again (`node/serving.py`)."""
+        """Called when the node stops serving, and when it starts again (`node/drain_state.py`)."""
 
     def wind_up(self, found: Obligations, turn: Turn) -> None:
         """Called with what the ledger still binds this node to, again and again, while the node does not serve."""

@@ -6,16 +6,16 @@ from collections.abc import Iterator
 
 from quorate.errors import NoNetwork
 from quorate.ledger.reputation import SCORING, scorer
-from quorate.mail.postbox import Letter, Outgoing
+from quorate.messaging.envelopes import Letter, Outgoing
 from quorate.model.codec import decode, noun_in
 from quorate.model.dispute import Refuted
 from quorate.model.evidence import Proven
 from quorate.model.scores import PAGE_EVENTS, AskScores, ScoreChange, ScoreFeed, ScoreNews
 from quorate.model.settlement import Settlement
 from quorate.model.units import DIGEST_BYTES, NodeId
-from quorate.node.purse import Purse
-from quorate.node.shell import Shell
-from quorate.node.turn import Turn
+from quorate.node.ledger_client import Purse
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
 
 TRIES = 3
 HELD_MAX = 16 * PAGE_EVENTS

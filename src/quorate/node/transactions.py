@@ -11,18 +11,18 @@ import msgspec
 from quorate.crypto.checkpoints import Lineage
 from quorate.crypto.digests import body_digest
 from quorate.errors import QuorateError
-from quorate.jobs.refusals import not_now
-from quorate.mail.postbox import Letter, Outgoing, Postbox
+from quorate.jobs.ledger_refusals import not_now
+from quorate.messaging.envelopes import Letter, Outgoing, Postbox
 from quorate.model.codec import Value, decode, encode
 from quorate.model.effects import Post
 from quorate.model.evidence import Proven, Signed, quoted
 from quorate.model.transaction import NOT_NOW, Answer, Cancel, Equivocation, Settle
 from quorate.model.units import Digest, Millis
-from quorate.node.kept import KeptEvidence
+from quorate.node.evidence_store import KeptEvidence
+from quorate.node.loop_turn import Asker, Turn, Wish
 from quorate.node.outbox import Outbox
-from quorate.node.retention.calendar import Thing
+from quorate.node.retention.expiry_index import Thing
 from quorate.node.timers import Alarm
-from quorate.node.turn import Asker, Turn, Wish
 from quorate.ports import Chain
 
 log = logging.getLogger("quorate.node")

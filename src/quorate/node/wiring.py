@@ -19,18 +19,15 @@ from quorate.adapters.clock import SystemClock, kernel_time
 from quorate.adapters.copies.copied import CopiedBlobs
 from quorate.adapters.copies.s3 import Bucket
 from quorate.adapters.entropy import SystemEntropy
-from quorate.adapters.files import lack_of_room, replace_file
-from quorate.adapters.keys import read_secret
 from quorate.adapters.storage.sqlite import SqliteStore, copy_store
 from quorate.adapters.transport.limits import check_room
 from quorate.adapters.transport.mesh_settings import Credentials, MeshSettings
 from quorate.adapters.transport.zenoh import ZenohTransport
-from quorate.crypto.credentials import Authority, TlsKey
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity, node_id
+from quorate.crypto.tls_certificates import Authority, TlsKey
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import ContradictoryOptions, InvalidField, UnreadableFile
-from quorate.execute.apps.workers import app_runners
 from quorate.execute.containers.engine import Containers
 from quorate.execute.cpu_share import WHOLE_CORE, Governor
 from quorate.execute.engine import FULL, Engine
@@ -42,42 +39,45 @@ from quorate.execute.native.engine import OfferedScripts
 from quorate.execute.native.store import NativeStore
 from quorate.execute.parties.task import RUNS_PLANS
 from quorate.execute.parties.workers import JailedParties
-from quorate.execute.passes import pass_note
-from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.residents.engine import WithResidents
-from quorate.execute.runtimes.shelf import RuntimeShelf
+from quorate.execute.pool.pool import WorkerPool
+from quorate.execute.runtimes.store import RuntimeShelf
 from quorate.execute.sandbox.engine import WithSandbox
+from quorate.execute.selftest_cache import pass_note
+from quorate.execute.warm_workers.engine import WithResidents
 from quorate.execute.wasm.artefacts import ArtefactStore
+from quorate.files.keys import read_secret
+from quorate.files.private import lack_of_room, replace_file
+from quorate.model.addresses import parse_endpoint
 from quorate.model.consensus import Voter
-from quorate.model.endpoints import parse_endpoint
+from quorate.model.device_profiles import no_profile_on_ray, profile_named
 from quorate.model.network import Genesis
 from quorate.model.offer import RAY_WEAKENS, SIM_ENCLAVE, Offer, enclave_classes, prices_of, tiers_of
-from quorate.model.profiles import no_profile_on_ray, profile_named
 from quorate.node.addresses import host_towards
-from quorate.node.admission.renewal import Papers
+from quorate.node.admission.certificate_renewal import Papers
 from quorate.node.bandwidth import bandwidth_of
 from quorate.node.config import BUCKET_KEY, NodeConfig, load_genesis
 from quorate.node.home import is_local
-from quorate.node.own_ports import Ports
+from quorate.node.node import Shell
 from quorate.node.packages import lend_runtime_package
+from quorate.node.ports import Ports
 from quorate.node.releases import Releases
 from quorate.node.role import Role
 from quorate.node.roles.authority.role import AuthorityRole, Office
-from quorate.node.roles.ledger.pace import USUAL_PACE
-from quorate.node.roles.provider.duty import Duty
+from quorate.node.roles.ledger.history_settings import USUAL_PACE
 from quorate.node.roles.provider.functions import FunctionShelf, SoldFunctions
 from quorate.node.roles.provider.memory import within_caps
-from quorate.node.roles.provider.prover import ProverProcesses
+from quorate.node.roles.provider.prover_processes import ProverProcesses
+from quorate.node.roles.provider.resources import Duty
 from quorate.node.roles.provider.role import Provider
 from quorate.node.roles.provider.selftest import measured_offer
 from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.requester.wheels import WheelRelay
 from quorate.node.roles.sequencer import Sequencer
-from quorate.node.shell import Shell
-from quorate.node.trust_folder import TrustFolder
+from quorate.node.trust_store import TrustFolder
 from quorate.ports import Store
 from quorate.privacy.tiers import tier_prices
+from quorate.products.services.runtime.workers import app_runners
 
 if TYPE_CHECKING:
     from quorate.enclave.launcher import Launcher
@@ -198,7 +198,7 @@ def _prover(config: NodeConfig, node: Shell) -> ProverProcesses | None:
 
 def _enclave(config: NodeConfig, node: Shell, settings: PoolSettings, runtimes: RuntimeShelf) -> Launcher | None:
     from quorate.enclave.launcher import launcher_of
-    from quorate.enclave.orders import EnclaveSetup
+    from quorate.enclave.messages import EnclaveSetup
 
     if config.device_profile:
         logging.getLogger("quorate.node").info("%s is not offered under a profile", SIM_ENCLAVE)

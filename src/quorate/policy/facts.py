@@ -11,7 +11,7 @@ from typing import Any, Literal, TypeAlias
 
 import msgspec
 
-from quorate.credentials.checking import IssuersClaims
+from quorate.credentials.verify import IssuersClaims
 from quorate.execute.sandbox.command import LAYERS
 from quorate.model.cause import LABELS
 from quorate.model.grant import did_of

@@ -14,7 +14,7 @@ from quorate.errors import BadText, StaleText
 from quorate.policy.facts import BESIDE_JOB, SAMPLE, AskedAt
 from quorate.texts.authorities import Authorities, authorities_of, did_named
 from quorate.texts.cel import Condition, ConditionList, FirstYes, tokens_of
-from quorate.texts.strict import read_toml, time_ms, time_text, typed
+from quorate.texts.strict_parsers import read_toml, time_ms, time_text, typed
 
 RULES_MAX = 64
 ANY_REGION = "*"

@@ -13,10 +13,10 @@ import msgspec
 
 from quorate.errors import BadText, InvalidField
 from quorate.policy.facts import BESIDE_JOB, SAMPLE, AskedAt, Fields, JobQuestion, Question
+from quorate.policy.job_start import JobRuling, judged
 from quorate.policy.read import Policy, PolicyRule
 from quorate.policy.rulebook import Rulebook
 from quorate.policy.rules import Decision, decide
-from quorate.policy.starting import JobRuling, judged
 from quorate.texts.cel import Fault, tokens_of
 
 SAMPLES_MAX = 2_000

@@ -224,7 +224,7 @@ class TierCells(NamedTuple):
 
 
 class TierWords(NamedTuple):
-    """What people are told. A receipt carries frozen copies of some (`model/sentences.py`), so all may be reworded."""
+    """What people are told. A receipt carries frozen copies of some (`model/frozen_sentences.py`), so all may be reworded."""
 
     summary: str
     """For lists of all tiers."""
@@ -262,7 +262,7 @@ class Tier(NamedTuple):
     capability: str = ""
     enclave: str = ""
     """The family of the enclave in which the member's side runs, or empty. The client then wraps only for keys that
-    evidence vouches for, and each claim needs final evidence (`privacy/vouching.py`)."""
+    evidence vouches for, and each claim needs final evidence (`privacy/enclave_evidence.py`)."""
     consumer_class: str = "Minimal"
     """The least device class of a node that takes such a job from its user."""
     is_split: bool = False

@@ -5,10 +5,10 @@ The ledger has seen only the opening of the channel. The payer's node and the pa
 
 from __future__ import annotations
 
-from quorate.market.dues import check_channel, due_micro
+from quorate.market.channel_dues import check_channel, due_micro
 from quorate.model.channel import ChannelOpened
 from quorate.model.network import Checkpoint
-from quorate.receipt.exam import Exam, require, short
+from quorate.receipt.parsed_receipt import Exam, require, short
 
 FINAL = "final when the channel ends"
 CHOSE = f"the requester's node chose the provider; {FINAL}"

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from quorate.errors import EvidenceRefused
 from quorate.model.wording import Wording
-from quorate.privacy.vouching import vouched_body
-from quorate.receipt.exam import Exam, StepFailed, require
+from quorate.privacy.enclave_evidence import vouched_body
+from quorate.receipt.parsed_receipt import Exam, StepFailed, require
 
 
 def check_evidence(exam: Exam) -> str:

@@ -10,7 +10,7 @@ import msgspec
 
 from quorate.market.juries import repayments, with_first_requester_harmed
 from quorate.model.settlement import ReputationEvent, Settlement
-from quorate.receipt.exam import Exam, require, short
+from quorate.receipt.parsed_receipt import Exam, require, short
 
 
 def without_refutation(exam: Exam, settlement: Settlement) -> Settlement:

@@ -13,7 +13,7 @@ from quorate.model.note import NOTE_FORMAT, NoteReceipt, NoteSpent
 from quorate.model.protocols import require_spoken
 from quorate.model.units import Digest
 from quorate.receipt.events import recorded
-from quorate.receipt.newer import refuse_newer_file
+from quorate.receipt.newer_releases import refuse_newer_file
 from quorate.receipt.verify import UNPINNED, Finding
 
 LEDGER = "The ledger has checked the proof of this note. The receipt has the ledger's word for it, and not the proof."

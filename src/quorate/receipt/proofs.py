@@ -12,7 +12,7 @@ from quorate.errors import OtherVersion
 from quorate.model.claim import Opening
 from quorate.model.outcome import Receipt
 from quorate.model.units import Digest
-from quorate.receipt.exam import Exam, require
+from quorate.receipt.parsed_receipt import Exam, require
 from quorate.verify.claims import needs_proof
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ def proof_digest(receipt: Receipt) -> Digest | None:
 def check_proof(exam: Exam, file: bytes | None, verifier: bytes | None) -> str:
     """Checks the same bytes with the same file as requester and ledger. The sentence begins with NOT_AT_HAND if the
     proof or its verifier is missing."""
-    from quorate.verify.proved import CHECK_FUEL, proof_in, require_tied  # other receipts do not pay for these
+    from quorate.verify.proved_claims import CHECK_FUEL, proof_in, require_tied  # other receipts do not pay for these
     from quorate.verify.stark.statements import line_of
 
     receipt, statement, opening = exam.receipt, exam.receipt.proved, _accepted(exam.receipt)
@@ -63,7 +63,7 @@ def check_proof(exam: Exam, file: bytes | None, verifier: bytes | None) -> str:
 def _without_proof(exam: Exam, accepted: Opening | None, file: bytes | None) -> str:
     """Then no result may count: neither one inside the claim that the run is too long, nor one that only the ledger has
     seen."""
-    from quorate.verify.proved import require_no_result
+    from quorate.verify.proved_claims import require_no_result
 
     is_bare = exam.receipt.proved is None and not exam.receipt.program
     require(is_bare, "it shows a statement or a program, but no claim has a proof")
@@ -77,7 +77,7 @@ def _without_proof(exam: Exam, accepted: Opening | None, file: bytes | None) -> 
 
 def _system(named: Digest, given: bytes | None) -> ProofSystem | None:
     """A file is used only if it is the one that the genesis names."""
-    from quorate.verify.stark.named import system_named
+    from quorate.verify.stark.network_system import system_named
     from quorate.verify.stark.system import ProofSystem
 
     try:

@@ -17,7 +17,7 @@ from quorate.model.outcome import RoundRecord
 from quorate.model.units import NodeId
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.enclaves import check_evidence
-from quorate.receipt.exam import Exam, body_of, require, short
+from quorate.receipt.parsed_receipt import Exam, body_of, require, short
 from quorate.verify.methods import method_of
 
 

@@ -27,12 +27,12 @@ from quorate.model.network import Genesis
 from quorate.model.protocols import require_spoken
 from quorate.model.service import ServiceChanged, ServiceRecord
 from quorate.model.service_receipt import SERVICE_FORMAT, MemberWord, RecordProof, ServiceReceipt
-from quorate.model.slot import MessageAnswered
+from quorate.model.service_slot import MessageAnswered
 from quorate.model.units import Digest
 from quorate.model.wording import CARRIED, SHOWN, Wording
 from quorate.receipt.events import recorded
-from quorate.receipt.exam import StepFailed, require, short
-from quorate.receipt.newer import refuse_newer_file
+from quorate.receipt.newer_releases import refuse_newer_file
+from quorate.receipt.parsed_receipt import StepFailed, require, short
 from quorate.receipt.verify import UNPINNED, Finding, StepResult
 
 ALONE = "the word of one member proves nothing"

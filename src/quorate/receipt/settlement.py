@@ -12,17 +12,17 @@ from collections.abc import Iterator
 import msgspec
 
 from quorate.ledger.ballots import NOTHING, Ballot, Ballots, Seat
-from quorate.ledger.call import BlockContext
+from quorate.ledger.rule import BlockContext
 from quorate.ledger.settle import judged, payments, settlement_value
 from quorate.market.pricing import attempt_pay, spend_at_most
 from quorate.model.channel import ChannelOpened
 from quorate.model.network import Checkpoint
 from quorate.model.settlement import Payment, Settlement
 from quorate.model.units import NodeId
-from quorate.receipt.call import CallEffect, check_outcome, effect_of
 from quorate.receipt.channel import check_voucher
-from quorate.receipt.exam import Exam, require, short
+from quorate.receipt.contract_call import CallEffect, check_outcome, effect_of
 from quorate.receipt.jury import without_refutation
+from quorate.receipt.parsed_receipt import Exam, require, short
 from quorate.receipt.terms import checkpoint_of
 from quorate.verify.verdicts import vote_of
 

@@ -13,24 +13,24 @@ from quorate.crypto.checkpoints import last_era, trust_of
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import check_bundle, node_id
 from quorate.execute.kinds import agreed_engine, kind_of
-from quorate.market.fitting import broken_terms, misfit
+from quorate.market.offer_fit import broken_terms, misfit
 from quorate.market.pricing import escrow_micro, job_price_at_most, prices_for, spend_at_most
 from quorate.model.agreement import EscrowOpened, RosterEntry
 from quorate.model.channel import ChannelOpened
 from quorate.model.codec import decode, encode
 from quorate.model.demands import OWN_SEQUENCER
 from quorate.model.evidence import Proven, Signed
-from quorate.model.later import protocol_of
+from quorate.model.minimum_protocol import protocol_of
 from quorate.model.network import Checkpoint, check_caps
 from quorate.model.offer import Offer
 from quorate.model.outcome import Receipt
 from quorate.model.recovery import KeysReplaced
 from quorate.model.units import ROUNDS_MAX, Digest
 from quorate.privacy.tiers import tier_of
-from quorate.receipt.call import check_panel
 from quorate.receipt.channel import check_opening
+from quorate.receipt.contract_call import check_panel
 from quorate.receipt.events import proving_checkpoint
-from quorate.receipt.exam import Exam, StepFailed, body_of, require, short
+from quorate.receipt.parsed_receipt import Exam, StepFailed, body_of, require, short
 from quorate.verify.methods import method_of
 
 

@@ -19,8 +19,8 @@ from quorate.model.split import split_lines
 from quorate.model.wording import CARRIED, SHOWN, Wording
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.enclaves import root_lines
-from quorate.receipt.exam import Exam, short
-from quorate.receipt.session import session_lines
+from quorate.receipt.mpc_session import session_lines
+from quorate.receipt.parsed_receipt import Exam, short
 from quorate.verify.methods import method_of
 
 OPERATORS, AUCTION, TLS, RESOURCES = (SHOWN[name] for name in ("operators", "auction", "tls", "resources"))

@@ -23,7 +23,7 @@ The first step that fails ends the check, and the receipt is `invalid`. Without 
 the settlement, a receipt is at best `unauthenticated`: it is consistent, but nothing outside of it confirms its ledger.
 So is one whose proof is not at hand.
 The receipt of a job that ran on the requester's own node is `unauthenticated` too. No step is tried on it.
-A receipt of a newer release is never `invalid` (`newer.py`). One of release 0.1.0 goes to `quorate.legacy`.
+A receipt of a newer release is never `invalid` (`newer_releases.py`). One of release 0.1.0 goes to `quorate.legacy`.
 Registrations and revocations are those at the checkpoint that the report names.
 """
 
@@ -45,12 +45,12 @@ from quorate.model.wording import CARRIED, SHOWN
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.channel import CHOSE, UNPAID, is_paid
 from quorate.receipt.enclaves import advisories
-from quorate.receipt.exam import Exam, StepFailed, require
 from quorate.receipt.jury import finding
-from quorate.receipt.newer import refuse_newer_file, refuse_newer_value
+from quorate.receipt.mpc_session import session_lines
+from quorate.receipt.newer_releases import refuse_newer_file, refuse_newer_value
+from quorate.receipt.parsed_receipt import Exam, StepFailed, require
 from quorate.receipt.proofs import NOT_AT_HAND, SEAL, check_proof, proof_digest
 from quorate.receipt.rounds import check_ballots, check_delivery, check_members, check_verdict
-from quorate.receipt.session import session_lines
 from quorate.receipt.settlement import PENDING, check_settlement
 from quorate.receipt.terms import (
     check_agreement,

@@ -18,7 +18,7 @@ from functools import lru_cache
 from typing import Any, NoReturn
 
 from quorate.errors import BadText
-from quorate.texts.strict import require_plain
+from quorate.texts.strict_parsers import require_plain
 
 CHARS_MAX = 2000
 SUMS_MAX = 16

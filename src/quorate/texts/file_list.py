@@ -10,7 +10,7 @@ from collections.abc import Mapping
 
 from quorate.errors import BadText
 from quorate.texts.signed import SignedText
-from quorate.texts.strict import read_json, typed
+from quorate.texts.strict_parsers import read_json, typed
 
 FILE_LIST_TYPE = "application/vnd.quorate.files+sha256sum"
 FILE_LIST_BYTES_MAX = 8 << 20

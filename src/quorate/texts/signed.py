@@ -24,7 +24,7 @@ from quorate.model.codec import decode, encode
 from quorate.model.grant import DID, did_of
 from quorate.model.identity import KeyBundle
 from quorate.model.units import Digest
-from quorate.texts.strict import Refusal, json_bytes, read_json, typed
+from quorate.texts.strict_parsers import Refusal, json_bytes, read_json, typed
 
 CLAUSE_TYPE = "application/vnd.quorate.clause+toml"
 POLICY_TYPE = "application/vnd.quorate.policy+toml"

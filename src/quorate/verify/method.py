@@ -1,7 +1,7 @@
 """A proof method says who has to agree on a result, and what that is worth. Each one is a file in `verify/methods/`.
 
 `Method` describes the plainest method: all members run the job, and all must agree. A method overrides what differs,
-and has its sentences in `model/sentences.py`. Matching, rounds, ledger, quote and receipt ask this object. They never
+and has its sentences in `model/frozen_sentences.py`. Matching, rounds, ledger, quote and receipt ask this object. They never
 ask for its name.
 """
 
@@ -35,7 +35,7 @@ class Method:
     one_in: ClassVar[int] = 10
     """One job in so many is checked, if the method has that option and the user does not choose."""
     is_checked_by_owner: ClassVar[bool] = False
-    """Whether the client compares some results with answers that it knows (`client/spot.py`)."""
+    """Whether the client compares some results with answers that it knows (`client/spot_checks.py`)."""
     is_proved: ClassVar[bool] = False
     """Whether a claim counts only with a proof of its run. Proving has its own clock and price."""
     penalty: ClassVar[str] = ""

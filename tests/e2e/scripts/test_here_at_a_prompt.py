@@ -15,7 +15,7 @@ import pytest
 from tests.support.network import children, until
 from tests.support.runtimes import runtimes_visible
 
-from quorate.node.site.processes import warm_processes
+from quorate.node.deployment.processes import warm_processes
 
 WAIT_S = 120
 BUSY = "import sys\nprint('first')\nprint('working', file=sys.stderr)\nwhile True: pass"

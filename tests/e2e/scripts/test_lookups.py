@@ -9,10 +9,10 @@ from tests.support.commands import quorate
 from tests.support.runtimes import runtimes_visible
 from tests.support.scripts import run_script, write
 
-from quorate.cli.passing_on import PassingOn
+from quorate.cli.streamed_output import PassingOn
+from quorate.client.array_elements import Element
 from quorate.client.drafting.run import RunRequest, builder_of
-from quorate.client.drafting.unsent import RunAgain
-from quorate.client.elements import Element
+from quorate.client.drafting.unsent_files import RunAgain
 from quorate.client.result_files import save_files
 from quorate.client.run_record import RunRecord
 from quorate.errors import UnsentFiles

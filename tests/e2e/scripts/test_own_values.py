@@ -16,7 +16,7 @@ from tests.support.runtimes import runtimes_visible
 from tests.support.scripts import write
 
 import quorate
-from quorate.client.elements import Element
+from quorate.client.array_elements import Element
 from quorate.client.functions.classes import OwnClasses, require_returnable
 from quorate.client.functions.returns import end_of_call
 from quorate.errors import InvalidField, WrongArguments

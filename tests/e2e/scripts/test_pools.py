@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from tests.support.scripts import output_of, run_script, write
 
-from quorate.client.drafting.python.advice import advice_for
+from quorate.client.drafting.python.unsupported_calls import advice_for
 
 both = pytest.mark.parametrize("runtime", ["python-small", "python"])
 SCRIPTS = Path(__file__).with_name("pools")

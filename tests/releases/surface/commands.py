@@ -10,10 +10,10 @@ SIMPLE = (bool, int, float, str)
 
 
 def lines() -> Iterator[str]:
-    app = _either("quorate.cli.tree", "quorate.api.cli_tree").app
+    app = _either("quorate.cli.command_tree", "quorate.api.cli_tree").app
     yield from arguments(app.meta, "quorate")
     yield from _commands(app, "quorate")
-    problems = _either("quorate.doors.problems", "quorate.api.problems")
+    problems = _either("quorate.api.error_codes", "quorate.api.problems")
     for row in problems.listing():
         row = row if isinstance(row, dict) else {name: getattr(row, name) for name in row.__struct_fields__}
         yield f"error {row['title']} exits with {row['exit_code']}"

@@ -12,8 +12,8 @@ from tests.support.repository import ROOT
 
 from quorate import errors
 from quorate.attestation.binding import ReportBinding
-from quorate.attestation.breaks import AS_OF, BREAKS
 from quorate.attestation.families import FAMILIES, verify
+from quorate.attestation.known_attacks import AS_OF, BREAKS
 from quorate.attestation.policy import EvidencePolicy, Measured
 from quorate.attestation.rules import tightened
 from quorate.attestation.simulated import MAGIC

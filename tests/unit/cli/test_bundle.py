@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cli.bundle import LOG_BYTES, bundle_of, scrubbed
+from quorate.cli.support_bundle import LOG_BYTES, bundle_of, scrubbed
 
 
 @pytest.mark.parametrize("secret", ["qt1_a_b", "ab" * 32, "x" * 19 + "7", repr(b'it\'s "Ann"'), "'Ann'"])
@@ -18,7 +18,7 @@ def test_what_looks_like_a_secret_is_cut(secret: str) -> None:
 def test_ordinary_lines_stay() -> None:
     line = "2026-12-25 10:00:00,123 WARNING quorate.node 3fa41b2c: IdempotencyConflict at desk.py:12, the node's job"
     assert scrubbed(line) == line
-    assert scrubbed('File "/opt/ann/quorate/node/shell.py", line 3') == "File node/shell.py, line 3"
+    assert scrubbed('File "/opt/ann/quorate/node/shell.py", line 3') == "File node/node.py, line 3"
 
 
 def test_a_broken_site_gives_a_bundle_without_links_and_half_lines(tmp_path: Path) -> None:

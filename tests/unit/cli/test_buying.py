@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 from tests.world.guests import PROGRAM
 
-from quorate.cli.drafting import draft_of
+from quorate.cli.job_draft import draft_of
+from quorate.cli.job_options import JobOptions
 from quorate.cli.market.buy_options import moment_of
-from quorate.cli.options import JobOptions
 from quorate.client.draft import Draft
 from quorate.errors import UserError
 

@@ -19,8 +19,8 @@ from tests.support.patience import HUNG_S
 from tests.support.terminal import Cli, Done, cli_for
 
 from quorate import __version__
-from quorate.cli import tree as cli_tree
-from quorate.doors import problems
+from quorate.api import error_codes
+from quorate.cli import command_tree as cli_tree
 from quorate.errors import AboveCap, PathTooLong
 
 HEAVY = {"wasmtime", "zenoh", "starlette", "cryptography", "h11", "uvicorn", "asyncio", "cbor2", "rich.markdown"}
@@ -154,7 +154,7 @@ def test_version_is_one_word(run: Cli) -> None:
 )
 def test_wrong_usage_is_one_line_and_exit_code_2(run: Cli, arguments: tuple[str, ...], said: str) -> None:
     done = run(*arguments)
-    assert done.code == problems.USAGE
+    assert done.code == error_codes.USAGE
     assert done.out == ""
     assert done.err.count("\n") == 1
     assert done.err.startswith("quorate: error: ")
@@ -179,7 +179,7 @@ def test_with_json_an_error_is_a_document_too(run: Cli) -> None:
 def test_a_home_that_is_too_deep_for_a_socket_is_refused_before_anything_is_made(run: Cli, tmp_path: Path) -> None:
     deep = tmp_path / ("d" * 100)
     done = run("--home", str(deep), "localnet", "up")
-    assert done.code == problems.TABLE[PathTooLong].exit_code
+    assert done.code == error_codes.TABLE[PathTooLong].exit_code
     assert "limit: 107 bytes" in done.err
     assert not deep.exists()
 
@@ -200,30 +200,30 @@ def broken(error: BaseException) -> Callable[..., object]:
 
 
 def test_a_fault_of_the_program_is_one_line_without_its_message(run: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorate.doors.problems.listing", broken(ZeroDivisionError("a secret")))
+    monkeypatch.setattr("quorate.api.error_codes.listing", broken(ZeroDivisionError("a secret")))
     done = run("errors")
-    assert done.code == problems.INTERNAL
+    assert done.code == error_codes.INTERNAL
     assert done.err.count("\n") == 1
     assert "QUORATE_DEBUG=1" in done.err
     assert "secret" not in done.err
 
 
 def test_debugging_shows_where(run: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorate.doors.problems.listing", broken(ZeroDivisionError("here")))
+    monkeypatch.setattr("quorate.api.error_codes.listing", broken(ZeroDivisionError("here")))
     monkeypatch.setenv("QUORATE_DEBUG", "1")
     with pytest.raises(ZeroDivisionError):
         run("errors")
 
 
 def test_an_interruption_is_one_line_and_130(run: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorate.doors.problems.listing", broken(KeyboardInterrupt()))
+    monkeypatch.setattr("quorate.api.error_codes.listing", broken(KeyboardInterrupt()))
     done = run("errors")
-    assert done.code == problems.INTERRUPTED
+    assert done.code == error_codes.INTERRUPTED
     assert done.err == "quorate: interrupted; nothing was changed\n"
 
 
 def test_an_error_of_the_system_that_nobody_named_is_a_world_error(run: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorate.doors.problems.listing", broken(OSError(28, "No space left on device", "/x")))
+    monkeypatch.setattr("quorate.api.error_codes.listing", broken(OSError(28, "No space left on device", "/x")))
     done = run("errors")
     assert (done.code, done.err.count("\n")) == (65, 1)
     assert "/x: No space left on device" in done.err
@@ -340,7 +340,8 @@ def test_a_table_breaks_no_word_on_a_narrow_terminal(columns: int) -> None:
 
 def test_the_advice_on_a_job_names_options(run: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
-        "quorate.node.site.control.status", broken(AboveCap("300", field="memory_bytes", fix="lower memory_bytes"))
+        "quorate.node.deployment.control.status",
+        broken(AboveCap("300", field="memory_bytes", fix="lower memory_bytes")),
     )
     assert run("localnet", "status").err == "quorate: error: memory-mib: 300; fix: lower --memory-mib\n"
 

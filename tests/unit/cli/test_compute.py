@@ -12,13 +12,13 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from tests.support.desks import ECHO, NOW, BoxedDesk, open_door
+from tests.support.handlers import ECHO, NOW, BoxedDesk, open_door
 from tests.support.meshes import until
 from tests.support.terminal import Done, beside, cli_for
 
 from quorate.cli import foreground
-from quorate.client import courier
-from quorate.client.wording.ends import AT_THE_CAP, program_error
+from quorate.client import api_client
+from quorate.client.formatting.run_endings import AT_THE_CAP, program_error
 from quorate.model.units import JobId
 from quorate.node.roles.requester.views import view_of
 
@@ -335,7 +335,7 @@ async def test_a_node_that_stays_away_is_an_error_that_says_where_the_job_is(
     home: Path,
     private: tuple[str, ...],
 ) -> None:
-    monkeypatch.setattr(courier, "RETURN_S", 0.3)
+    monkeypatch.setattr(api_client, "RETURN_S", 0.3)
     run = cli_for(capfd, monkeypatch, home)
     desk.hold = True
     async with open_door(desk, home):

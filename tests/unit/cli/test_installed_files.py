@@ -18,11 +18,11 @@ from tests.support.job_town import Town
 from tests.support.terminal import Cli, cli_for
 from tests.support.values import quorum
 
-from quorate.client.cached_code import is_compiled_from
 from quorate.client.proofs.endorsements import new_issuer
+from quorate.client.pyc_check import is_compiled_from
 from quorate.errors import BadText
 from quorate.model.grant import did_of
-from quorate.node.own_build import LIST_NAME, own_build
+from quorate.node.build_manifest import LIST_NAME, own_build
 from quorate.receipt.verify import to_json
 from quorate.texts.file_list import FILE_LIST_TYPE, list_text, listed_files
 from quorate.texts.signed import EVENT_TYPE, sign

@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.support.desks import ECHO
+from tests.support.handlers import ECHO
 from tests.support.linked_guests import SUM_OF_SQUARES
 
-from quorate.cli.drafting import draft_of
-from quorate.cli.options import JobOptions, per_mille
-from quorate.cli.tree import app
+from quorate.cli.command_tree import app
+from quorate.cli.job_draft import draft_of
+from quorate.cli.job_options import JobOptions, per_mille
 from quorate.errors import (
     AboveCap,
     ContradictoryOptions,

@@ -23,12 +23,12 @@ from tests.support.terminal import Cli, cli_for
 
 import quorate.proofs as qp
 from quorate import errors
+from quorate.api import error_codes
 from quorate.client.proofs.endorsements import ENDORSEMENT_TYPE, issuer_at, new_issuer
 from quorate.client.proofs.files import PROOF_FILE_BYTES_MAX, is_proof
-from quorate.client.proofs.making import plan
+from quorate.client.proofs.prove import plan
 from quorate.client.proofs.purposes import nonce_of, purpose_of
 from quorate.crypto.digests import blob_digest
-from quorate.doors import problems
 from quorate.language.assembler import assemble
 from quorate.language.binary import address_of
 from quorate.model.codec import decode, encode
@@ -61,7 +61,7 @@ files = {{ "pay.wasm" = "{"cd" * 32}" }}
 
 
 def code_of(kind: type[errors.QuorateError]) -> int:
-    return problems.TABLE[kind].exit_code
+    return error_codes.TABLE[kind].exit_code
 
 
 @pytest.fixture(scope="module")
@@ -132,7 +132,7 @@ def test_the_lender_sees_who_vouched(run: Cli) -> None:
     assert "the proof does not say that it is true" in committed
     assert re.fullmatch(rf"endorsed by {did_in('bank.key')} at \S+Z, about: {ABOUT}", endorsed)
     unnamed = run("verify", "ada.proof", "--program", "score.py", *vouching)
-    assert (unnamed.code, "anybody can sign" in unnamed.out) == (problems.UNAUTHENTICATED, True)
+    assert (unnamed.code, "anybody can sign" in unnamed.out) == (error_codes.UNAUTHENTICATED, True)
 
 
 @pytest.mark.parametrize(
@@ -202,7 +202,7 @@ def test_an_endorsement_holds_only_for_its_commitment_and_its_words(run: Cli) ->
 
 def test_a_program_that_the_reader_did_not_name_is_never_valid(run: Cli) -> None:
     done = run("verify", "low.proof")
-    assert (done.code, done.out.startswith("consistent, unauthenticated: ")) == (problems.UNAUTHENTICATED, True)
+    assert (done.code, done.out.startswith("consistent, unauthenticated: ")) == (error_codes.UNAUTHENTICATED, True)
     assert "you named no program; this is about rule.mhb" in done.out
     assert not qp.verify("low.proof")
     assert run("verify", "low.proof", "--program", "accuracy.py").out.startswith("invalid: program: ")
@@ -266,7 +266,7 @@ def test_another_proof_system_counts_only_if_its_reader_accepts_it(run: Cli) -> 
     unknown = run(*forged)
     assert (unknown.code, unknown.out, name in unknown.err) == (49, "", True)
     assert run(*forged, "--verifier-id", name).code == 49
-    assert run(*forged, "--verifier", "old.wasm").code == problems.UNAUTHENTICATED
+    assert run(*forged, "--verifier", "old.wasm").code == error_codes.UNAUTHENTICATED
     assert run(*forged, "--verifier", "old.wasm", "--verifier-id", shipped().digest.hex()).code == 12
     assert run(*forged, "--verifier", "old.wasm", "--verifier-id", name).code == 0
 

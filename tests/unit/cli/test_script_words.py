@@ -7,10 +7,10 @@ import pytest
 from tests.support.scripts import write
 
 from quorate.cli import compute
+from quorate.cli.command_tree import OPTIONS
 from quorate.cli.main import main
-from quorate.cli.script_words import _EVERYWHERE, _options_of, divided
-from quorate.cli.tree import OPTIONS
-from quorate.cli.usage import TAKE_PROGRAMS, WrongUsage
+from quorate.cli.script_arguments import _EVERYWHERE, _options_of, divided
+from quorate.cli.usage_errors import TAKE_PROGRAMS, WrongUsage
 
 PARSER = "import argparse\np = argparse.ArgumentParser({})\np.add_argument({})\n"
 

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from quorate.api.error_codes import INVALID, TABLE
 from quorate.cli.main import main
-from quorate.doors.problems import INVALID, TABLE
 from quorate.errors import DiskFull, NoNetwork
 
 QUORATE = (sys.executable, "-m", "quorate")

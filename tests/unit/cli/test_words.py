@@ -12,21 +12,21 @@ from tests.support.job_town import Town
 from tests.support.terminal import Cli, cli_for
 from tests.support.values import quorum
 
-from quorate.cli import doctor, explaining, render
+from quorate.cli import doctor, explain_output, render
 from quorate.cli.examples import example
 from quorate.cli.files_out import write_whole
 from quorate.cli.localnet import endings
-from quorate.cli.onlookers import executors, search, windows
+from quorate.cli.plaintext_search import executors, search, windows
 from quorate.cli.status import load_features
 from quorate.errors import CohortTooLarge, InvalidField, UnaffordableJob, UnreadableFile
 from quorate.jobs.explain import explain
 from quorate.jobs.quote import quoted
 from quorate.market.matching import match
 from quorate.model.units import MicroCredits, Millis
+from quorate.node.deployment.control import ProcessStatus
+from quorate.node.deployment.processes import ProcessEnd
+from quorate.node.deployment.supervisor import how_ended
 from quorate.node.roles.provider.selftest import Passed
-from quorate.node.site.control import ProcessStatus
-from quorate.node.site.processes import ProcessEnd
-from quorate.node.site.supervisor import how_ended
 
 
 @pytest.fixture
@@ -78,7 +78,7 @@ def test_sizes_carry_their_unit(count: int, text: str) -> None:
     [(0, "never"), (1, "1 in 1,000,000,000"), (800_000, "1 in 1,250"), (750_000_000, "75 %"), (10**9, "always")],
 )
 def test_odds_are_said_as_people_say_them(ppb: int, text: str) -> None:
-    assert explaining.odds(ppb) == text
+    assert explain_output.odds(ppb) == text
 
 
 def test_how_a_process_ended_is_one_plain_sentence_and_its_log() -> None:
@@ -111,14 +111,14 @@ def test_a_quote_says_price_eyes_and_odds(town: Town, capsys: pytest.CaptureFixt
     job = town.job(quorum(3), private=True).job
     offers = {listing.offer.provider: listing.offer for listing in town.listings()}
     found = quoted(town.request(job), match(town.request(job), town.listings(), town.standing()), offers, 250)
-    explaining.print_short_quote(found)
+    explain_output.print_short_quote(found)
     short = capsys.readouterr().out
     assert len(short.splitlines()) <= 10
     for words in (" credits", "see them in plaintext", "accepted: never; no result at all: 75 %"):
         assert words in " ".join(short.split())
-    explaining.print_quote(found)
+    explain_output.print_quote(found)
     shown = " ".join(capsys.readouterr().out.split())
-    assert explaining.refusal(found) is None
+    assert explain_output.refusal(found) is None
     for words in (
         "executors you selected see them in plaintext",
         "If 1 of the 4 operators here work together against you",
@@ -140,7 +140,7 @@ def test_a_printed_quote_says_that_the_provider_of_a_public_job_sees_it(
     """S-A43. The privacy dial names the words as a choice in either case; as what is so, they stand above it."""
     job = town.job(quorum(3), private=private).job
     offers = {listing.offer.provider: listing.offer for listing in town.listings()}
-    explaining.print_quote(
+    explain_output.print_quote(
         quoted(town.request(job), match(town.request(job), town.listings(), town.standing()), offers, 250)
     )
     shown = " ".join(capsys.readouterr().out.split())
@@ -157,13 +157,13 @@ def test_a_quote_for_what_cannot_be_had_is_a_refusal(
     job = town.job(quorum(replicas), **changes).job
     offers = {listing.offer.provider: listing.offer for listing in town.listings()}
     found = quoted(town.request(job), match(town.request(job), town.listings(), town.standing()), offers, 200)
-    explaining.print_quote(found)
-    assert isinstance(explaining.refusal(found), kind)
+    explain_output.print_quote(found)
+    assert isinstance(explain_output.refusal(found), kind)
 
 
 def test_an_explanation_says_who_was_asked_and_what_was_decided(town: Town, capsys: pytest.CaptureFixture[str]) -> None:
     state = town.run(town.job(quorum(3)), {1: "silent"})
-    explaining.print_explanation(explain(state, Millis(town.now)))
+    explain_output.print_explanation(explain(state, Millis(town.now)))
     shown = capsys.readouterr().out
     assert "clock: none is running" in shown
     assert "has opened its result" in shown

@@ -11,16 +11,16 @@ from typing import Any
 
 import msgspec
 import pytest
-from tests.support.desks import ECHO, BoxedDesk, open_door
+from tests.support.handlers import ECHO, BoxedDesk, open_door
 from tests.support.terminal import Done, beside, cli_for
 from tests.support.values import made
 
 from quorate import Job
-from quorate.cli.drafting import draft_of
-from quorate.cli.options import JobOptions
+from quorate.cli.job_draft import draft_of
+from quorate.cli.job_options import JobOptions
+from quorate.client.array_elements import Element, lines_of, packed
 from quorate.client.client import Client
 from quorate.client.draft import Draft, ResourceLimits
-from quorate.client.elements import Element, lines_of, packed
 from quorate.client.results import Result, read_array
 from quorate.client.sealing import quoted_core
 from quorate.crypto.sealing import public_result_tag
@@ -301,7 +301,7 @@ def test_limits_and_the_clock_of_the_array(module: Path, inputs: Path, monkeypat
 
 
 def test_every_field_of_a_view_has_its_words() -> None:
-    from quorate.doors.openapi import document
+    from quorate.api.openapi import document
 
     assert document()["components"]["schemas"]["JobView"]["properties"]["elements"] == {
         "type": "integer",

@@ -7,13 +7,13 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from tests.support.desks import ECHO, BoxedDesk, Draw, open_door
+from tests.support.handlers import ECHO, BoxedDesk, Draw, open_door
 from tests.support.linked_guests import SUM_OF_SQUARES
 
 from quorate import Job
+from quorate.client.api_client import Courier
 from quorate.client.blocking import connect
 from quorate.client.client import Client, aconnect
-from quorate.client.courier import Courier
 from quorate.client.draft import Draft
 from quorate.errors import (
     BadCommitment,

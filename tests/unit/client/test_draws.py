@@ -10,12 +10,12 @@ from typing import Any
 
 import msgspec
 import pytest
-from tests.support.desks import BoxedDesk, Draw, Party, make_box, together
+from tests.support.handlers import BoxedDesk, Draw, Party, make_box, together
 from tests.support.seal_keys import SOME_SEAL_KEY
 
 from quorate.client.client import Client
 from quorate.client.draft import Draft
-from quorate.client.draws import Notary
+from quorate.client.draw_verifier import Notary
 from quorate.client.sealing import Parties, seal, wraps_of
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import Identity

@@ -17,13 +17,13 @@ from tests.support.long_mode import full_run_only
 from tests.support.onnx_models import CLASSIFIER, ROW, np
 
 from quorate import Job, ResourceLimits
-from quorate.cli.drafting import draft_of
-from quorate.cli.options import JobOptions
+from quorate.cli.job_draft import draft_of
+from quorate.cli.job_options import JobOptions
+from quorate.client.array_elements import Element
 from quorate.client.drafting.models import model_start
-from quorate.client.elements import Element
-from quorate.client.here import run_here
+from quorate.client.local_run import run_here
+from quorate.client.models.formatting import shown_outputs
 from quorate.client.models.results import difference
-from quorate.client.models.showing import shown_outputs
 from quorate.errors import ContradictoryOptions, NotAModel, TooLarge, UnsupportedOperator, UserError, WrongTensor
 from quorate.execute.engine import Execution
 from quorate.execute.models.numpy_arrays import packed_arrays, unpacked_arrays

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 from tests.support.apps import COUNTER
 
-from quorate.client.services.packing import PackOptions, packed
 from quorate.errors import UserError
-from quorate.execute.apps.pieces import files_under
 from quorate.execute.runtimes.published import runtime_named
+from quorate.hosting.merkle_dag import files_under
+from quorate.products.services.client.release_builder import PackOptions, packed
 
 SECRETS = {
     ".env": "A=b",

@@ -7,11 +7,11 @@ from typing import Any, NamedTuple
 
 import msgspec
 import pytest
-from tests.support.desks import BoxedDesk
+from tests.support.handlers import BoxedDesk
 from tests.support.values import made
 
 from quorate.client.draft import Draft
-from quorate.client.draws import Drawn
+from quorate.client.draw_verifier import Drawn
 from quorate.client.results import read_log, read_output
 from quorate.client.sealing import Parties, seal, wraps_of
 from quorate.crypto.digests import EMPTY_BLOB, blob_digest

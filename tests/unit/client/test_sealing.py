@@ -10,11 +10,10 @@ from typing import Any
 
 import msgspec
 import pytest
-from tests.support.desks import BoxedDesk
+from tests.support.handlers import BoxedDesk
 
-from quorate.adapters.keys import write_secret
 from quorate.client.draft import Draft
-from quorate.client.draws import Drawn
+from quorate.client.draw_verifier import Drawn
 from quorate.client.keyring import JobKeyFile, Keyring
 from quorate.client.results import read_output
 from quorate.client.sealing import Parties, quoted_core, seal, wraps_of
@@ -22,6 +21,7 @@ from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.crypto.ownership import OwnershipStatement, verify
 from quorate.crypto.vault import Vault
 from quorate.errors import BadCommitment, BadSeal, BadSignature, InvalidField, NotFinished, WrongKey
+from quorate.files.keys import write_secret
 from quorate.model.codec import decode, encode
 from quorate.model.job import Job
 from quorate.model.outcome import Delivered, Outcome

@@ -17,7 +17,7 @@ from tests.support.onnx_models import np
 from tests.support.split_models import LETTER, array, example
 
 from quorate import Job, Split
-from quorate.client import noise
+from quorate.client import gaussian_noise
 from quorate.client.models.split_files import OwnSplits
 from quorate.client.models.split_results import _through_tail
 from quorate.client.sealing import Parties, quoted_core
@@ -34,7 +34,7 @@ from quorate.errors import (
 )
 from quorate.execute.models.numpy_arrays import packed_arrays, unpacked_arrays
 from quorate.model.codec import decode
-from quorate.model.plan import Plan
+from quorate.model.mpc_plan import Plan
 from quorate.model.split import READABLE
 from quorate.model.units import JobId
 from quorate.mpc.plans.checker import check
@@ -77,7 +77,9 @@ def test_the_noise_that_is_sent_is_that_of_the_signed_epsilon() -> None:
     drafts = [model.draft(LETTER) for _ in range(100)]
     sent = np.concatenate([values for draft in drafts for values in unpacked_arrays(draft.input).values()])
     assert drafts[0].split.terms.epsilon_milli == 16_000
-    assert sent.var(0, ddof=1).mean() ** 0.5 == pytest.approx(noise.deviation(16_000) / noise.GRID, rel=0.2)
+    assert sent.var(0, ddof=1).mean() ** 0.5 == pytest.approx(
+        gaussian_noise.deviation(16_000) / gaussian_noise.GRID, rel=0.2
+    )
 
 
 def test_a_readable_cut_is_refused_by_client_and_node_unless_it_is_allowed() -> None:

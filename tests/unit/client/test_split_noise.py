@@ -14,7 +14,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.client import noise
+from quorate.client import gaussian_noise
 from quorate.client.models.split_files import JOBS_MAX, OwnSplits, Spent
 from quorate.errors import BudgetSpent, WrongKey
 from quorate.model.units import Digest
@@ -32,7 +32,7 @@ def leaked(epsilon: float, scale: float) -> float:
 
 
 def used_scale(epsilon: float) -> float:
-    return noise.deviation(round(1000 * epsilon)) / (2 * noise.GRID)
+    return gaussian_noise.deviation(round(1000 * epsilon)) / (2 * gaussian_noise.GRID)
 
 
 @pytest.mark.parametrize("epsilon", [0.001, 0.5, 1, 8, 16, 64, 300, 1000])
@@ -43,28 +43,28 @@ def test_the_noise_is_just_enough(epsilon: float) -> None:
 @pytest.mark.parametrize("epsilon", [9, 16, 32, 64, 1000])
 def test_the_textbook_formula_is_forbidden(epsilon: float) -> None:
     textbook = math.sqrt(2 * math.log(1.25 / DELTA)) / epsilon
-    assert noise.delta_of(epsilon, textbook) > DELTA, "it adds too little noise"
+    assert gaussian_noise.delta_of(epsilon, textbook) > DELTA, "it adds too little noise"
     assert used_scale(epsilon) > textbook
 
 
 def test_the_sampler_is_a_discrete_gaussian() -> None:
     dice, count = Random(1), 8000
-    seen = Counter(noise.gaussian(2, dice.randrange) for _ in range(count))
+    seen = Counter(gaussian_noise.gaussian(2, dice.randrange) for _ in range(count))
     expected = {k: count * math.exp(-k * k / 8) / math.sqrt(8 * math.pi) for k in range(-6, 7)}
     assert sum((seen[k] - mean) ** 2 / mean for k, mean in expected.items()) < 35  # 12 degrees of freedom
 
 
 def test_what_is_sent_is_clipped_and_has_fresh_noise_on_the_grid() -> None:
-    sent = [noise.noised([30.0, -40.0], 64_000) for _ in range(1000)]
+    sent = [gaussian_noise.noised([30.0, -40.0], 64_000) for _ in range(1000)]
     for column, middle in zip(zip(*sent, strict=True), (0.6, -0.8), strict=True):
         assert fmean(column) == pytest.approx(middle, abs=0.06)
         assert pstdev(column) == pytest.approx(2 * 0.1267, rel=0.15)
-        assert all((value * noise.GRID).is_integer() for value in column)
+        assert all((value * gaussian_noise.GRID).is_integer() for value in column)
 
 
 @given(st.lists(st.floats(), max_size=16))
 def test_no_input_is_longer_than_one(values: list[float]) -> None:
-    assert sum(step * step for step in noise.clipped(values)) <= noise.GRID**2
+    assert sum(step * step for step in gaussian_noise.clipped(values)) <= gaussian_noise.GRID**2
 
 
 def test_epsilons_add_up_until_the_budget_is_spent(tmp_path: Path) -> None:

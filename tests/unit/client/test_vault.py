@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 from tests.support import sealed_job
-from tests.support.desks import BoxedDesk
+from tests.support.handlers import BoxedDesk
 
 from quorate.client.client import Client, aconnect
 from quorate.client.draft import Draft
@@ -18,7 +18,7 @@ from quorate.client.pseudonyms import identities, new_pseudonym
 from quorate.client.sealing import seal
 from quorate.crypto.vault import Vault
 from quorate.errors import BadCommitment, InvalidField, MissingKey, NameTaken
-from quorate.node.site.backup_files import KEPT
+from quorate.node.deployment.backup_files import KEPT
 
 
 async def opened(home: Path, job: str, user: str = "client") -> bytes:

@@ -10,10 +10,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from quorate.crypto import credentials
-from quorate.crypto.credentials import Authority, Lifetime, TlsKey, certified_node, check_certificate, node_uri
+from quorate.crypto import tls_certificates
 from quorate.crypto.did import did_key
 from quorate.crypto.digests import digest
+from quorate.crypto.tls_certificates import Authority, Lifetime, TlsKey, certified_node, check_certificate, node_uri
 from quorate.errors import BadSignature, InvalidField
 from quorate.model.identity import Suite
 from quorate.model.units import DAY_MS
@@ -99,9 +99,9 @@ def test_a_self_signed_end_certificate_is_no_authority(draw):
     """A root without the right to sign certificates, and a leaf that it signed all the same."""
     key = TlsKey.generate(draw)
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "root")])
-    builder = credentials._builder(name, name, key._private.public_key(), LIFETIME, draw)
+    builder = tls_certificates._builder(name, name, key._private.public_key(), LIFETIME, draw)
     plain = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-    root = credentials._signed(plain, key)
+    root = tls_certificates._signed(plain, key)
     leaf = Authority(key, root).issue(NODE, TlsKey.generate(draw).public_pem, LIFETIME, draw)
     with pytest.raises(BadSignature, match="not an authority"):
         check_certificate(leaf, root, NODE, NOW_MS)
@@ -120,7 +120,7 @@ def rewritten(authority, leaf_pem, **changes):
         .not_valid_before(leaf.not_valid_before_utc)
         .not_valid_after(leaf.not_valid_after_utc)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        .add_extension(x509.ExtendedKeyUsage(changes.get("uses", credentials._USES)), critical=False)
+        .add_extension(x509.ExtendedKeyUsage(changes.get("uses", tls_certificates._USES)), critical=False)
     )
     uris = [x509.UniformResourceIdentifier(uri) for uri in changes["uris"]]
     if uris:
@@ -138,7 +138,7 @@ def rewritten(authority, leaf_pem, **changes):
         {"names": [NODE.hex(), OTHER.hex()], "uris": [node_uri(NODE)]},
         {"names": [NODE.hex()], "uris": []},
         {"names": ["node one"], "uris": [node_uri(NODE)]},
-        {"names": [NODE.hex()], "uris": [node_uri(NODE)], "uses": credentials._USES[:1]},
+        {"names": [NODE.hex()], "uris": [node_uri(NODE)], "uses": tls_certificates._USES[:1]},
     ],
     ids=["URI of another", "name of another", "two URIs", "two names", "no URI", "name that is no id", "client only"],
 )

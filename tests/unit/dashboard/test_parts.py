@@ -7,14 +7,14 @@ from tests.support import guests
 from tests.support.dashboards import words
 
 from quorate.dashboard import charts
-from quorate.dashboard.entry import Doorkeeper
 from quorate.dashboard.jinja_pages import html_of
-from quorate.dashboard.opening import TEXT_BYTES_MAX, end_of, excerpt
 from quorate.dashboard.page import Headline, Page
 from quorate.dashboard.pages.submit import price_headline
+from quorate.dashboard.results import TEXT_BYTES_MAX, end_of, excerpt
+from quorate.dashboard.sign_in import Doorkeeper
 from quorate.errors import NotSignedIn
+from quorate.model.monitoring_views import ProviderView
 from quorate.model.views import LedgerView, ValidatorView
-from quorate.model.watch_views import ProviderView
 
 
 def test_a_code_lasts_a_minute_and_until_the_next_one() -> None:

@@ -16,17 +16,17 @@ from tests.support.long_mode import full_run_only
 from tests.support.values import made
 from tests.world.enclaves import enclave_draft
 
-from quorate.client.draws import Drawn
+from quorate.client.draw_verifier import Drawn
 from quorate.client.sealing import Parties, seal, wraps_of
-from quorate.enclave import orders
-from quorate.enclave.code import PACKAGE, measured_files, own_code
+from quorate.enclave import messages
 from quorate.enclave.launcher import CHANGED, Launcher, launcher_of
+from quorate.enclave.measurement import PACKAGE, measured_files, own_code
 from quorate.errors import WorldError
 from quorate.execute.engine import FULL
 from quorate.execute.kinds.wasm import EXITS
 from quorate.model.enclave import EnclaveChallenge
 from quorate.model.offer import Offer
-from quorate.privacy.vouching import verified
+from quorate.privacy.enclave_evidence import verified
 
 AGREEMENT, MEMBER = b"a" * 32, b"m" * 32
 
@@ -36,14 +36,14 @@ def now_ms() -> int:
 
 
 def launcher(package: Path = PACKAGE, note: Path | None = None, memory_bytes: int = FULL.memory_bytes) -> Launcher:
-    return launcher_of(orders.EnclaveSetup(1, memory_bytes, "/nowhere"), now_ms, package, note)
+    return launcher_of(messages.EnclaveSetup(1, memory_bytes, "/nowhere"), now_ms, package, note)
 
 
 def copied(folder: Path) -> Path:
     return shutil.copytree(PACKAGE, folder / "quorate")
 
 
-async def sealed_for(chip: Launcher) -> orders.RunSealed:
+async def sealed_for(chip: Launcher) -> messages.RunSealed:
     draft = enclave_draft(b"a diagnosis")
     sealed = seal(draft, Parties(bytes(32), bytes(32), bytes(32)), now_ms(), os.urandom)
     found = await chip.answer(MEMBER, EnclaveChallenge(AGREEMENT, draft.program.digest, os.urandom(32), 0))
@@ -51,7 +51,7 @@ async def sealed_for(chip: Launcher) -> orders.RunSealed:
     (wrap,) = wraps_of(
         sealed.job, sealed.keys, Drawn(AGREEMENT, (made(Offer, provider=MEMBER),), evidence=(found,))
     ).wraps
-    return orders.RunSealed(sealed.body, AGREEMENT, MEMBER, wrap.sealed, sealed.blobs[0], (draft.module,), ())
+    return messages.RunSealed(sealed.body, AGREEMENT, MEMBER, wrap.sealed, sealed.blobs[0], (draft.module,), ())
 
 
 async def test_the_enclave_runs_only_what_the_job_names_and_ends_when_its_code_changes(tmp_path: Path) -> None:
@@ -73,8 +73,8 @@ async def test_the_enclave_runs_only_what_the_job_names_and_ends_when_its_code_c
             {"sealed": order.sealed[:-1]},
             {"job": order.job[:-1]},
         ):
-            assert isinstance(await chip.ask(replace(order, **change)), orders.NoRun), change
-        assert isinstance(await chip.ask(orders.TryOut(order.wrap)), orders.NoRun)
+            assert isinstance(await chip.ask(replace(order, **change)), messages.NoRun), change
+        assert isinstance(await chip.ask(messages.TryOut(order.wrap)), messages.NoRun)
         (package / "crypto" / "more.py").write_text("")
         with pytest.raises(WorldError, match=CHANGED):
             await chip.vouch(order, bytes(32), done.body, done.key)
@@ -108,7 +108,7 @@ async def test_a_killed_enclave_comes_back_without_its_keys() -> None:
             await chip.ask(order)
         fresh = await sealed_for(chip)
         assert "may have restarted" in (await chip.ask(order)).reason
-        assert isinstance(await chip.ask(fresh), orders.SealedRun)
+        assert isinstance(await chip.ask(fresh), messages.SealedRun)
     finally:
         await chip.close()
 

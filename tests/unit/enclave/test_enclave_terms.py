@@ -15,21 +15,21 @@ from tests.world.enclaves import enclave_draft
 from tests.world.genesis import Promise
 
 from quorate.attestation.simulated_chip import SimulatedChip
-from quorate.client.draws import Drawn
+from quorate.client.draw_verifier import Drawn
 from quorate.client.sealing import Parties, quoted_core, seal, wraps_of
-from quorate.enclave.code import own_code
+from quorate.enclave.measurement import own_code
 from quorate.errors import ContradictoryOptions, EvidenceRefused, MalformedBytes
 from quorate.execute.kinds import KINDS
 from quorate.jobs.admission import require_honoured
-from quorate.market.fitting import broken_terms, misfit
+from quorate.market.offer_fit import broken_terms, misfit
 from quorate.model.agreement import Agreement, Roster
 from quorate.model.claim import ClaimBody
 from quorate.model.codec import decode, encode
 from quorate.model.dataset import DataUse
 from quorate.model.enclave import MemberEvidence
 from quorate.model.offer import SIM_ENCLAVE, EnclaveOffer, TierPrice
+from quorate.privacy.enclave_evidence import binding_of, verified
 from quorate.privacy.tiers import tier_called, tier_prices
-from quorate.privacy.vouching import binding_of, verified
 from quorate.verify.methods import method_of
 
 NOW_MS, ZERO = 1_800_000_000_000, bytes(32)

@@ -13,7 +13,7 @@ from tests.unit.execute.test_pool import SPIN, pytestmark, task  # noqa: F401
 
 from quorate.execute.cpu_share import Governor, cpu_s_of
 from quorate.execute.engine import Limits
-from quorate.execute.pool.isolate import WorkerPool
+from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.token_bucket import TokenBucket
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.model.trap import RunStatus, common_failure, is_votable

@@ -14,8 +14,8 @@ from tests.support.long_mode import sample
 from quorate.crypto.digests import blob_digest
 from quorate.execute import jail
 from quorate.execute.engine import COMMAND, Limits, Task
-from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.model.trap import VOTABLE, RunStatus
 

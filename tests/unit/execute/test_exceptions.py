@@ -6,7 +6,7 @@ from tests.support.large_modules import padded
 from quorate.crypto.digests import blob_digest
 from quorate.errors import MalformedModule, TooLarge
 from quorate.execute.engine import Limits, Task
-from quorate.execute.wasm.guard import CONTRACTS, inspect
+from quorate.execute.wasm.compile_limits import CONTRACTS, inspect
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
 from quorate.model.trap import VOTABLE, RunStatus
 from quorate.model.units import MIB

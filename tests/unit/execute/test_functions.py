@@ -14,18 +14,18 @@ import pytest
 from tests.support.long_mode import full_run_only
 from tests.support.repository import ROOT
 
-from quorate.cli.drafting import draft_of
-from quorate.cli.options import JobOptions
+from quorate.cli.job_draft import draft_of
+from quorate.cli.job_options import JobOptions
 from quorate.client.drafting.functions import voted_on
-from quorate.client.here import arun_here
+from quorate.client.local_run import arun_here
 from quorate.errors import BrokenFunction, ContradictoryOptions, InvalidField, NoSuchFunction
 from quorate.execute.engine import Execution, Limits
 from quorate.execute.functions.task import FunctionTask, function_program
 from quorate.execute.functions.worker import FunctionWorker, probed
 from quorate.execute.kinds import kind_of
-from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.residents.engine import WithResidents
+from quorate.execute.pool.pool import WorkerPool
+from quorate.execute.warm_workers.engine import WithResidents
 from quorate.model.offer import build_engine, prices_of
 from quorate.model.output import ElementOutcome
 from quorate.model.workspace import RunFile, Workspace

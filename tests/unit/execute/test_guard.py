@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from quorate.errors import MalformedModule, NotWasm, TooLarge, UserError
-from quorate.execute.wasm.guard import CONTRACTS, GuardLimits, inspect
+from quorate.execute.wasm.compile_limits import CONTRACTS, GuardLimits, inspect
 from quorate.execute.wasm.sections import MAGIC, FunctionType
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
 

@@ -6,7 +6,7 @@ import pytest
 
 from quorate.errors import UnsupportedMachine
 from quorate.execute import jail
-from quorate.execute.report import machine_report
+from quorate.execute.machine_report import machine_report
 
 
 def test_this_machine_offers_layers_in_order():

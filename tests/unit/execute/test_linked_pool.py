@@ -15,7 +15,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import MalformedBytes, MalformedModule, MissingDependency, NotWasm, UnusedDependency, UserError
 from quorate.execute import jail
 from quorate.execute.engine import Batch, Module, Task
-from quorate.execute.pool import loading, placement
+from quorate.execute.pool import module_loader, placement
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.model.trap import RunStatus
 
@@ -135,7 +135,7 @@ async def test_a_worker_forgets_modules_but_never_one_that_is_needed(
     pool_of: MakePool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Room for two modules, programs of three that share one."""
-    for part in (placement, loading):
+    for part in (placement, module_loader):
         monkeypatch.setattr(part, "MODULES_PER_WORKER", 2)
     pool = await pool_of()
     shared = answering(0)

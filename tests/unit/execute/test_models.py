@@ -29,8 +29,8 @@ from quorate.execute.models.graph import DOMAINS
 from quorate.execute.models.numpy_arrays import packed_arrays, unpacked_arrays
 from quorate.execute.models.onnxruntime_session import ModelSession
 from quorate.execute.models.task import ModelTask
-from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.pool.pool import WorkerPool
 from quorate.model.tensors import NUMBER_BYTES
 from quorate.model.units import MIB
 

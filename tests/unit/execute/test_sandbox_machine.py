@@ -12,8 +12,8 @@ import ziglang
 
 from quorate.errors import UnsupportedMachine
 from quorate.execute.sandbox import cgroups
-from quorate.execute.sandbox.calls import allowed_calls
 from quorate.execute.sandbox.machine import apparmor_cure, lack_of_namespaces
+from quorate.execute.sandbox.syscall_filter import allowed_calls
 
 RESTRICTED = {"sys/kernel/apparmor_restrict_unprivileged_userns": "1"}
 

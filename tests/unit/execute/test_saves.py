@@ -14,9 +14,9 @@ from quorate.crypto.digests import blob_digest
 from quorate.execute.arrays import Arrays
 from quorate.execute.engine import COMMAND, Batch, Limits, Saves, Task
 from quorate.execute.frames import Saved
-from quorate.execute.porthole import Porthole, new_porthole
 from quorate.execute.runtimes.published import SCRIPT_ENTRY
 from quorate.execute.saves import SaveSender
+from quorate.execute.shared_buffer import Porthole, new_porthole
 from quorate.execute.wasm.wasi.abi import Errno, Right
 from quorate.execute.wasm.wasi.paths import TRUNCATE
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm

@@ -11,19 +11,19 @@ from tests.support.long_mode import full_run_only
 from tests.support.onnx_models import FLOAT, node, np, port
 from tests.support.split_models import LETTER, TRAIN, array, example, weights_of
 
-from quorate.client import noise
+from quorate.client import gaussian_noise
 from quorate.errors import BadCut, InvalidField, WideBottleneck, WrongTensor
 from quorate.execute.models.graph import outline_of_model, parsed_model
 from quorate.execute.models.numpy_arrays import packed_arrays
 from quorate.execute.models.onnxruntime_session import ModelSession
 from quorate.execute.models.split.cut_model import CutModel
-from quorate.execute.models.split.orders import CutModelAt, Recovery
+from quorate.execute.models.split.messages import CutModelAt, Recovery
 from quorate.execute.models.split.samples import samples_of
 from quorate.execute.models.split.tails import tail_input
 from quorate.execute.models.text import TextReader
 
 OWN_TEXTS = files("quorate.client.split").joinpath("samples.txt").read_bytes()
-NOISE = noise.deviation(64_000) / noise.GRID
+NOISE = gaussian_noise.deviation(64_000) / gaussian_noise.GRID
 DICE = np.random.default_rng(1)
 WEIGHTS = {name: DICE.standard_normal((8, 8)).astype("float32") / 3 for name in "abcd"}
 RESIDUAL = made.model(

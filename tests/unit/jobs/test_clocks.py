@@ -12,8 +12,8 @@ from tests.support.job_town import Town
 from quorate import errors
 from quorate.jobs.events import Restarted
 from quorate.jobs.requester import lifecycle
-from quorate.jobs.requester.clocks import OPEN_MS, PROBE_MS, RUN_GRACE_MS, SILENCE_MS, phase_deadline, running_clock
 from quorate.jobs.requester.state import Returned, Tick
+from quorate.jobs.requester.timeouts import OPEN_MS, PROBE_MS, RUN_GRACE_MS, SILENCE_MS, phase_deadline, running_clock
 from quorate.model.assignment import Assignment, Started
 from quorate.model.claim import RoundClose
 from quorate.model.effects import Send

@@ -11,7 +11,7 @@ from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import node_id
 from quorate.errors import NotFinished
 from quorate.jobs.requester import lifecycle
-from quorate.jobs.requester.conclude import KeptKeys, drawn_members, receipt
+from quorate.jobs.requester.receipt import KeptKeys, drawn_members, receipt
 from quorate.jobs.requester.state import JobState
 from quorate.jobs.requester.statements import own_statements
 from quorate.model.codec import decode

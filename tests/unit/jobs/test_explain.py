@@ -9,8 +9,8 @@ from tests.support.values import quorum
 from quorate.jobs.explain import explain, removal_note
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import JobState, Matched, Note, Unmatched
-from quorate.market.fitting import RULES
 from quorate.market.matching import PROVIDER, VALIDITY, Match, NoMatch, Removal, match
+from quorate.market.offer_fit import RULES
 from quorate.model.units import JobId, Millis
 
 

@@ -9,7 +9,7 @@ from tests.support.job_town import Town
 
 from quorate.jobs.events import TransactionRefused
 from quorate.jobs.member import lease
-from quorate.jobs.member.forcing import MARGIN_MS
+from quorate.jobs.member.forced_rounds import MARGIN_MS
 from quorate.jobs.member.state import LeaseState, LeaseTick
 from quorate.model.effects import Effect, Post
 from quorate.model.ledger_events import WindowsOpened

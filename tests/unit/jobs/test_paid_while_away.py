@@ -12,8 +12,8 @@ from quorate.jobs.events import Restarted
 from quorate.jobs.member import lease
 from quorate.jobs.member.state import LeaseState
 from quorate.jobs.requester import lifecycle
-from quorate.jobs.requester.clocks import OPEN_MS, SILENCE_MS
 from quorate.jobs.requester.state import CancelAsked, Tick
+from quorate.jobs.requester.timeouts import OPEN_MS, SILENCE_MS
 from quorate.model.claim import Delivery, Opening, RoundClose
 from quorate.model.codec import decode
 from quorate.model.effects import Effect, Send

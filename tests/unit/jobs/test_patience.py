@@ -12,8 +12,8 @@ from tests.support.values import quorum, rerun
 
 from quorate.jobs.events import Restarted
 from quorate.jobs.requester import lifecycle
-from quorate.jobs.requester.clocks import PATIENCE_MS, RETURN_MS, RUN_GRACE_MS, SILENCE_MS
 from quorate.jobs.requester.state import Returned, Tick
+from quorate.jobs.requester.timeouts import PATIENCE_MS, RETURN_MS, RUN_GRACE_MS, SILENCE_MS
 from quorate.model.assignment import Assignment, CancelOrder
 from quorate.model.effects import Send
 from quorate.model.units import Millis, NodeId

@@ -8,12 +8,12 @@ from tests.world.enclaves import enclave_draft
 from tests.world.genesis import Promise
 
 from quorate.client.sealing import Parties, quoted_core
-from quorate.enclave.code import own_code
+from quorate.enclave.measurement import own_code
 from quorate.jobs.prices import tier_lines
 from quorate.model.demands import Proof
 from quorate.model.offer import SIM_ENCLAVE, EnclaveOffer, Offer, TierPrice, prices_of
 from quorate.model.views import TierLine
-from quorate.privacy.table import COMPARED, FOOTNOTE, TITLES
+from quorate.privacy.tier_comparison import COMPARED, FOOTNOTE, TITLES
 
 NOW_MS, ZERO = 1_800_000_000_000, bytes(32)
 PROOF = Proof("quorum", 3, 2, 1)

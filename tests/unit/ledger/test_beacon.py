@@ -10,12 +10,12 @@ import pytest
 from tests.world.genesis import draw_seed, seat_keys
 
 from quorate.crypto import ristretto
-from quorate.crypto.coin import Coin, Complaint, Holders
-from quorate.crypto.equal_logs import GENERATOR, PROOF_BYTES
+from quorate.crypto.dleq import GENERATOR, PROOF_BYTES
+from quorate.crypto.threshold_coin import Coin, Complaint, Holders
 from quorate.errors import BadSignature, PeerError
 from quorate.ledger.beacon import COMPLAINT, DealtCoin, Tossed, VotedBlock
-from quorate.ledger.council import Council, vote_address
-from quorate.ledger.lots import lots_for
+from quorate.ledger.validator_set import Council, vote_address
+from quorate.ledger.weighted_key_shares import lots_for
 from quorate.model.codec import encode
 from quorate.model.consensus import Extension
 from quorate.model.units import Digest, Millis, NodeId

@@ -8,10 +8,10 @@ from tests.support.ledger_world import World
 from tests.support.values import made
 
 from quorate.crypto.digests import value_digest
-from quorate.ledger.panels import panel_of
+from quorate.ledger.contract_panels import panel_of
 from quorate.ledger.state import with_account
-from quorate.market.book import Listing
 from quorate.market.matching import Match, MatchRequest, NoMatch, Scores, match
+from quorate.market.offer_book import Listing
 from quorate.model.evidence import Signed
 from quorate.model.offer import Prices, prices_of
 from quorate.model.program import Program

@@ -21,9 +21,9 @@ from tests.support.values import TRUST
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity
 from quorate.ledger.blocks import next_context, produce
+from quorate.ledger.contract_panels import is_due
 from quorate.ledger.invariants import check, held_micro
 from quorate.ledger.jury import news_of
-from quorate.ledger.panels import is_due
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import Value, decode
 from quorate.model.demands import Proof

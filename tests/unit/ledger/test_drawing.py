@@ -14,7 +14,7 @@ from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.merkle import verify
 from quorate.errors import MalformedBytes
 from quorate.ledger.blocks import Block, Overdue, replay
-from quorate.ledger.drawing import NEXT_BLOCK_DRAWS
+from quorate.ledger.cohort_draw import NEXT_BLOCK_DRAWS
 from quorate.ledger.invariants import check
 from quorate.ledger.journal import event_leaf
 from quorate.ledger.signers import Signers

@@ -13,9 +13,9 @@ from tests.support.values import NO_DEMANDS, TRUST, made, quorum
 
 from quorate.execute.kinds import agreed_engine
 from quorate.ledger.blocks import next_context, produce
+from quorate.ledger.contract_panels import is_due
 from quorate.ledger.invariants import check
 from quorate.ledger.jury import beyond_juries, news_of
-from quorate.ledger.panels import is_due
 from quorate.ledger.reputation import with_reputation
 from quorate.ledger.state import RETAIN_MS, with_account
 from quorate.market.juries import without_wishes

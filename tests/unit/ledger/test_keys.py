@@ -9,18 +9,18 @@ from tests.support.ledger_members import removal
 from tests.support.ledger_services import Hosted, hosts
 from tests.support.ledger_world import World, seeded
 
-from quorate.client.recovery.splitting import replacing_order
+from quorate.client.recovery.secret_shares import replacing_order
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature
-from quorate.hosting.owner import is_owners_permit, permit_for
-from quorate.ledger.entries import EntryReader, entry_of
+from quorate.ledger.consensus_entries import EntryReader, entry_of
 from quorate.ledger.invariants import check
 from quorate.ledger.services import event_of
 from quorate.ledger.state import RETAIN_MS, with_account
-from quorate.mail.orders import nameless_account, signed_order
+from quorate.messaging.signed_transactions import nameless_account, signed_order
 from quorate.model.codec import encode
 from quorate.model.recovery import REPLACEMENTS_MAX, HeldShare, HoldShares, NameRecovery, RecoveryPlan, ReplaceKeys
 from quorate.model.transaction import TransferCredits
+from quorate.products.services.rules.owner_signatures import is_owners_permit, permit_for
 
 FIRST, SECOND, THIEFS = seeded("first recovery key"), seeded("second recovery key"), seeded("recovery key of a thief")
 

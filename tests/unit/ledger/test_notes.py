@@ -15,11 +15,11 @@ from tests.unit.ledger.test_keys import plan
 
 from quorate.crypto.digests import value_digest
 from quorate.ledger import invariants
+from quorate.ledger.immutable_map import Table
 from quorate.ledger.quotas import FALSE_NOTES, MOVES
 from quorate.ledger.state import RETAIN_MS, credited, with_account
 from quorate.ledger.status import Status
-from quorate.ledger.table import Table
-from quorate.mail.orders import nameless_account
+from quorate.messaging.signed_transactions import nameless_account
 from quorate.model.codec import decode
 from quorate.model.note import NOTE_FEE_MICRO, NoteAdded, NoteKind, NoteSpent
 from quorate.model.recovery import NameRecovery

@@ -11,7 +11,7 @@ from tests.support.ledger_world import World
 from tests.support.values import TRUST, made
 
 from quorate.execute.engine import RELEASED_ENGINE
-from quorate.ledger.panels import panel_of
+from quorate.ledger.contract_panels import panel_of
 from quorate.model.codec import decode
 from quorate.model.ledger_events import PanelDrawn
 from quorate.model.offer import Prices

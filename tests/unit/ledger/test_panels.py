@@ -12,8 +12,8 @@ from tests.support.values import NO_DEMANDS, TRUST, made, quorum, rerun
 
 from quorate.cohort.selection import panel_order
 from quorate.crypto.digests import value_digest
-from quorate.ledger import panels
-from quorate.ledger.panels import PANEL_MS, is_absent, panel_of
+from quorate.ledger import contract_panels
+from quorate.ledger.contract_panels import PANEL_MS, is_absent, panel_of
 from quorate.ledger.state import with_account
 from quorate.model.agreement import EscrowOpened, Roster, RosterEntry
 from quorate.model.codec import decode
@@ -226,7 +226,7 @@ def test_the_panel_is_the_order_that_the_event_says() -> None:
 
 
 def test_of_more_operators_than_the_event_has_room_for_the_beacon_decides(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(panels, "ROSTER_MAX", 6)
+    monkeypatch.setattr(contract_panels, "ROSTER_MAX", 6)
     calls = Calls(World(providers=9))
     deployment = calls.deployment()
     calls.world.post(calls.world.node, calls.order(deployment))

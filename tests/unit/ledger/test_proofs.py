@@ -20,7 +20,7 @@ from quorate.model.stark import CYCLES_MAX
 from quorate.model.transaction import CloseForced, Settle
 from quorate.model.units import NodeId
 from quorate.verify.claims import commit_digest
-from quorate.verify.proved import ProvedClaim, checked
+from quorate.verify.proved_claims import ProvedClaim, checked
 
 
 def closed(deal: ProvedDeal) -> list[tuple[str, int]]:

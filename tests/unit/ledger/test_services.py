@@ -17,7 +17,7 @@ from quorate.ledger.obligations import obligations_of
 from quorate.ledger.services import event_of, rows_for
 from quorate.ledger.state import with_account
 from quorate.model.codec import encode
-from quorate.model.leaving import AskObligations
+from quorate.model.departure import AskObligations
 from quorate.model.service import AskServices
 from quorate.model.transaction import WithdrawOffer
 from quorate.model.units import DAY_MS, HOUR_MS

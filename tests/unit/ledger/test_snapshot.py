@@ -16,10 +16,10 @@ from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, MalformedBytes, PeerError
 from quorate.ledger import accounts, status
 from quorate.ledger.ballots import Ballots
+from quorate.ledger.immutable_map import Table
 from quorate.ledger.journal import TILE_NODES, Journal
 from quorate.ledger.snapshot import HEAD_BYTES_MAX, opened, packed, read_head, signed_head
 from quorate.ledger.state import OpenWindows, State, Undrawn
-from quorate.ledger.table import Table
 
 
 @pytest.fixture(scope="module")

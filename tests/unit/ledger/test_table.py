@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.ledger.table import Table
+from quorate.ledger.immutable_map import Table
 
 Steps = st.lists(st.tuples(st.sampled_from(["put", "without"]), st.integers(0, 40), st.integers()), max_size=60)
 

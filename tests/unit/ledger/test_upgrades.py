@@ -16,12 +16,12 @@ from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, InvalidField, MalformedBytes, OtherVersion
 from quorate.ledger.apply import Applied, apply
 from quorate.ledger.blocks import checkpoint_of, next_context
-from quorate.ledger.call import read_transaction
-from quorate.ledger.entries import EntryReader, entry_of
+from quorate.ledger.consensus_entries import EntryReader, entry_of
 from quorate.ledger.genesis import genesis_state
+from quorate.ledger.rule import read_transaction
 from quorate.ledger.snapshot import packed
 from quorate.ledger.state import State
-from quorate.mail.postbox import body_of
+from quorate.messaging.envelopes import body_of
 from quorate.model.codec import Value, decode, encode, noun
 from quorate.model.contract import GenesisContract
 from quorate.model.evidence import Signed

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from tests.support.value_types import samples
 
 from quorate.crypto.digests import value_digest
-from quorate.market.book import HELD_PER_PROVIDER_MAX, Book, Listing
+from quorate.market.offer_book import HELD_PER_PROVIDER_MAX, Book, Listing
 from quorate.model.codec import encode
 from quorate.model.evidence import Signed
 from quorate.model.offer import Offer

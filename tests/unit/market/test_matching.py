@@ -14,8 +14,6 @@ from tests.support.value_types import samples
 from quorate.cohort.selection import reserves_for, rounds_allowed
 from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import digest, value_digest
-from quorate.market.book import Listing
-from quorate.market.fitting import RULES
 from quorate.market.matching import (
     OPENING_MARGIN_MS,
     PROVIDER,
@@ -29,10 +27,12 @@ from quorate.market.matching import (
     term_ms,
     weight,
 )
+from quorate.market.offer_book import Listing
+from quorate.market.offer_fit import RULES
 from quorate.market.pricing import escrow_micro, spend_at_most, term_ms_least
 from quorate.model.demands import Proof
+from quorate.model.discovery import WANTED
 from quorate.model.evidence import Signed
-from quorate.model.finding import WANTED
 from quorate.model.identity import Suite
 from quorate.model.job import Job
 from quorate.model.offer import prices_of

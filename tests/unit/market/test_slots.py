@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from quorate.errors import InvalidField, ReservationInPast
-from quorate.market.reserving import due_minutes, most_kept, require_bookable, total_micro
+from quorate.market.reservations import due_minutes, most_kept, require_bookable, total_micro
 from quorate.market.slots import SlotUser, free_for, moves
 from quorate.model.buying import Hold
 from quorate.model.units import MINUTE_MS

@@ -11,7 +11,7 @@ import pytest
 from quorate.errors import MalformedBytes
 from quorate.model.codec import VERSION, Part, Value, decode, encode, judged, reading_as
 from quorate.model.decoding import map_reader
-from quorate.model.later import protocol_of
+from quorate.model.minimum_protocol import protocol_of
 from quorate.model.protocols import Since
 from quorate.model.units import Small
 

@@ -8,7 +8,7 @@ from tests.support.value_types import samples
 
 from quorate.errors import InvalidField
 from quorate.model.job import JobCore
-from quorate.model.media import is_of_media, require_media
+from quorate.model.media_types import is_of_media, require_media
 
 
 @pytest.mark.parametrize("text", ["", "text/csv", "application/json", "application/vnd.example+json", "image/svg+xml"])

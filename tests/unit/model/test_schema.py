@@ -15,9 +15,9 @@ from tests.support.described_codec import Codec
 from tests.support.repository import ROOT
 from tests.support.value_types import value_types
 
-from quorate.doors.description import whole_description
-from quorate.doors.graphql.schema import schema_text
-from quorate.doors.openapi import document
+from quorate.api.description import whole_description
+from quorate.api.graphql.schema import schema_text
+from quorate.api.openapi import document
 from quorate.model.codec import Value
 
 PUBLISHED = ROOT / "docs" / "spec" / "values.json"

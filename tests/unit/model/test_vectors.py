@@ -20,8 +20,8 @@ from tests.support.value_types import from_json, samples, to_json, value_types
 
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.errors import MalformedBytes
+from quorate.model.cbor_layout import later_fields
 from quorate.model.codec import VERSION, Value, decode, encode, noun
-from quorate.model.layout import later_fields
 
 FOLDER = Path(__file__).parents[2] / "vectors" / "values"
 TYPES = {noun(kind): kind for kind in value_types()}

@@ -19,12 +19,12 @@ from tests.support.repository import ROOT, SOURCE
 from tests.support.share_liars import LIARS, Messages, adding, moved, once
 from tests.support.share_runs import SEED, Listener, ends_of, inputs_for, outputs_of, plan_of, secrets_of, signed
 
-from quorate.model.plan import Plan
-from quorate.model.session import PLACES
-from quorate.mpc import check, dealing, field, party, rounds, together
+from quorate.model.mpc_plan import Plan
+from quorate.model.mpc_session import PLACES
+from quorate.mpc import check, dealer, field, local_parties, party, rounds
 from quorate.mpc.faults import Abort, NoHonestPair
 from quorate.mpc.field import Residues
-from quorate.mpc.fixed import shifted
+from quorate.mpc.fixed_point import shifted
 from quorate.mpc.plans.circuit import PRIMES
 from quorate.mpc.rounds import CheckedShare, Exchange, Factors, Peers
 from quorate.mpc.sharing import Noise, join, split, value_at
@@ -46,7 +46,7 @@ def steps(script: Callable[[Peers], Any], liar: liars.Liar | None = None, attemp
 
     def one(place: int) -> Any:
         secrets = {sum(pair) - place: secret for pair, secret in secrets_of(attempt).items() if place in pair}
-        exchange = together._exchange_of(lines, place)
+        exchange = local_parties._exchange_of(lines, place)
         try:
             return script(Peers(place, secrets, liar(PRODUCT, 2, exchange) if liar and place == 2 else exchange))
         except Abort as abort:
@@ -225,23 +225,23 @@ def test_a_product_is_held_back_until_the_other_peer_has_sent_the_coin(monkeypat
 def test_a_wrong_share_of_the_result(plan: Plan, right: np.ndarray, monkeypatch: pytest.MonkeyPatch) -> None:
     results = {place: end.result for place, end in ends_of(plan, [X, Y]).items()}
     for liar, other, third in permutations(PLACES):
-        pair = dealing.join(plan, SEED, {other: results[other], third: results[third]})
+        pair = dealer.join(plan, SEED, {other: results[other], third: results[third]})
         assert (pair.outputs[0].tolist(), pair.wrong) == (right.tolist(), ())
         for lie in (moved(results[liar], [1, -1]), results[other], b"", b"\xff" * len(results[liar])):
-            joined = dealing.join(plan, SEED, results | {liar: lie})
+            joined = dealer.join(plan, SEED, results | {liar: lie})
             assert (joined.outputs[0].tolist(), joined.wrong) == (right.tolist(), (liar,))
             with pytest.raises(NoHonestPair):
-                dealing.join(plan, SEED, {liar: lie, other: results[other]})
-    monkeypatch.setattr(dealing, "compare_digest", lambda *_: True)
-    assert dealing.join(plan, SEED, results | {2: liars.wrong_result(results[2])}).outputs[0][0] == right[0] - 1
+                dealer.join(plan, SEED, {liar: lie, other: results[other]})
+    monkeypatch.setattr(dealer, "compare_digest", lambda *_: True)
+    assert dealer.join(plan, SEED, results | {2: liars.wrong_result(results[2])}).outputs[0][0] == right[0] - 1
 
 
 def test_shares_of_the_client_that_do_not_fit(monkeypatch: pytest.MonkeyPatch) -> None:
     plan = plan_of([signed(12, 1100)], ("multiply", (0, 0)))
-    first, second, third = dealing.deal(plan, inputs_for(plan), SEED)
+    first, second, third = dealer.deal(plan, inputs_for(plan), SEED)
 
     def ending(*parts: bytes) -> set[str]:
-        return reasons(together.run_three(plan, parts, secrets_of()), liar=0)
+        return reasons(local_parties.run_three(plan, parts, secrets_of()), liar=0)
 
     for errors in ([1, -1], [0] * 1099 + [1], [0] * 2099 + [1]):
         assert ending(first, moved(second, errors), third) == {"shares"}

@@ -10,9 +10,9 @@ from tests.support.long_mode import sample
 from tests.support.share_runs import SEED, Listener, ends_of, inputs_for, outputs_of, plan_of, secrets_of, signed
 
 from quorate.errors import CouldOverflow, InvalidField
-from quorate.model.plan import OPERATIONS, Plan, PlanInput
+from quorate.model.mpc_plan import OPERATIONS, Plan, PlanInput
 from quorate.mpc import party
-from quorate.mpc.dealing import deal
+from quorate.mpc.dealer import deal
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.cost import SCRATCH_BYTES, cost_of
 from quorate.mpc.plans.reference import evaluate

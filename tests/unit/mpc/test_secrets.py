@@ -10,11 +10,11 @@ pytest.importorskip("numpy", reason="shares need the extra [shares]")
 
 from tests.support.sessions import PRODUCT, X, Y, plan_of
 
-from quorate.model.session import PLACES
-from quorate.mpc.dealing import deal, join
+from quorate.model.mpc_session import PLACES
+from quorate.mpc.dealer import deal, join
 from quorate.mpc.faults import NoHonestPair
 from quorate.mpc.frames import Trio
-from quorate.mpc.together import run_three
+from quorate.mpc.local_parties import run_three
 from quorate.privacy.tiers.shares import parts
 
 ONE, OTHER = b"1" * 32, b"2" * 32

@@ -8,10 +8,10 @@ from tests.support.share_liars import letter, neighbours
 from tests.support.share_runs import SEED, Listener, plan_of, secrets_of, signed
 
 from quorate.mpc import field, rounds
-from quorate.mpc.dealing import deal, read_part
+from quorate.mpc.dealer import deal, read_part
+from quorate.mpc.local_parties import run_three
 from quorate.mpc.plans.checker import check
 from quorate.mpc.sharing import split, value_at
-from quorate.mpc.together import run_three
 
 COUNT = 600
 CHI_SQUARE_MAX = 56.5

@@ -18,17 +18,17 @@ from tests.world.authority import CERTIFIER
 from tests.world.town import Cast, Town
 from tests.world.weather import FAIR
 
-from quorate.adapters.keys import write_secret
 from quorate.adapters.storage.sqlite import SqliteStore
 from quorate.adapters.zip_archive import write_archive
 from quorate.errors import AlreadyJoined, BadBackup, InvalidField, NoNetwork, OtherVersion, PolicyRefused
+from quorate.files.keys import write_secret
 from quorate.model.codec import encode
 from quorate.node.config import NodeConfig, load_config
-from quorate.node.serving import BACKUP_MARKS, RESTORED
-from quorate.node.site import backup
-from quorate.node.site.backup import STORE, write_backup
-from quorate.node.site.configs import save_config
-from quorate.node.site.founding import found
+from quorate.node.deployment import backup
+from quorate.node.deployment.backup import STORE, write_backup
+from quorate.node.deployment.configs import save_config
+from quorate.node.deployment.new_network import found
+from quorate.node.drain_state import BACKUP_MARKS, RESTORED
 from quorate.ports import Row
 
 OTHERS = (

@@ -9,9 +9,9 @@ import pytest
 
 from quorate.errors import InvalidField
 from quorate.node.config import load_config
-from quorate.node.site import control
-from quorate.node.site.configs import Switches
-from quorate.node.site.founding import create
+from quorate.node.deployment import control
+from quorate.node.deployment.configs import Switches
+from quorate.node.deployment.new_network import create
 
 
 def prepare(home: Path) -> Path:

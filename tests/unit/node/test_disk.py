@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from quorate.adapters.blobs import FileBlobs
-from quorate.adapters.files import lack_of_room
 from quorate.adapters.storage.sqlite import SqliteStore
 from quorate.crypto.digests import blob_digest
 from quorate.errors import DiskFull, WorldError
-from quorate.node import disk as disk_module
-from quorate.node.disk import Disk
+from quorate.files.private import lack_of_room
+from quorate.node import disk_space as disk_module
+from quorate.node.disk_space import Disk
 from quorate.ports import Row
 
 STORE_BYTES = 1 << 20

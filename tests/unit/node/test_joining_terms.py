@@ -13,7 +13,7 @@ from quorate.model.protocols import NEWEST
 from quorate.model.units import Millis
 from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.newcomer import join_through
-from quorate.node.site.joining import Wishes, _with_keys
+from quorate.node.deployment.join import Wishes, _with_keys
 
 
 @pytest.mark.parametrize(("size", "kind"), [(1952, "ml_dsa_65"), (7, "an unknown kind")])

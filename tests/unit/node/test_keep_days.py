@@ -9,10 +9,10 @@ import pytest
 from quorate.errors import InvalidField, NetworkRunning
 from quorate.node import wiring
 from quorate.node.config import load_config
-from quorate.node.roles.ledger.pace import DAY_MS
-from quorate.node.site import configs, control, localnet
-from quorate.node.site.configs import Switches
-from quorate.node.site.founding import create
+from quorate.node.deployment import configs, control, localnet
+from quorate.node.deployment.configs import Switches
+from quorate.node.deployment.new_network import create
+from quorate.node.roles.ledger.history_settings import DAY_MS
 
 
 async def test_a_later_start_remembers_the_days_and_a_running_network_refuses_others(tmp_path: Path) -> None:

@@ -12,13 +12,13 @@ from quorate.adapters.entropy import SystemEntropy
 from quorate.adapters.storage.memory import MemoryStore
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, WorldError
-from quorate.mail.postbox import Directory, Postbox
-from quorate.mail.stamps import StampBook
+from quorate.messaging.batch_signatures import StampBook
+from quorate.messaging.envelopes import Directory, Postbox
 from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
 from quorate.model.signature import Stamp
 from quorate.model.transaction import AskStanding
-from quorate.node.shell import Shell
+from quorate.node.node import Shell
 from quorate.ports import Row
 
 

@@ -13,8 +13,8 @@ from quorate.errors import InvalidField, MissingKey, NoNetwork
 from quorate.model.network import Windows
 from quorate.model.units import Millis
 from quorate.node.config import load_genesis
-from quorate.node.site import control, processes
-from quorate.node.site.founding import CREDITS_MICRO, Founding, create
+from quorate.node.deployment import control, processes
+from quorate.node.deployment.new_network import CREDITS_MICRO, Founding, create
 
 
 def test_a_member_that_is_restarted_with_its_network_is_back_before_its_bond_is_lost(tmp_path: Path) -> None:

@@ -13,15 +13,15 @@ from quorate.crypto.signing import Identity
 from quorate.ledger.blocks import Block
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.signers import Signers
-from quorate.mail.postbox import Directory, Outgoing, Postbox
-from quorate.mail.stamps import VERIFIED_MAX, StampBook
+from quorate.messaging.batch_signatures import VERIFIED_MAX, StampBook
+from quorate.messaging.envelopes import Directory, Outgoing, Postbox
 from quorate.model.codec import Value, decode, encode
 from quorate.model.evidence import Envelope, Plain
 from quorate.model.transaction import Answer, TransferCredits
 from quorate.model.units import NodeId
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
 from quorate.node.roles.sequencer import Sequencer
-from quorate.node.shell import Shell
-from quorate.node.turn import Turn
 
 AMOUNT = 500
 

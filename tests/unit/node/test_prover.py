@@ -14,7 +14,7 @@ from tests.support.proved_jobs import PRICES
 
 from quorate.model.units import MIB, Digest
 from quorate.node.prover_process import ProofOrder, answer_to
-from quorate.node.roles.provider.prover import ProverProcesses
+from quorate.node.roles.provider.prover_processes import ProverProcesses
 from quorate.verify.stark.system import ProofSystem, shipped
 
 

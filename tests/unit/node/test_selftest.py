@@ -14,16 +14,16 @@ from quorate.errors import AboveCap, InvalidField
 from quorate.execute import jail
 from quorate.execute.engine import RELEASED_ENGINE, Execution, Task
 from quorate.execute.kinds import wasm
-from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.pool.pool import WorkerPool
 from quorate.model.offer import Offer
 from quorate.model.program import LINKED, TIER_LIMITS
 from quorate.model.units import MIB, Digest, NodeId
 from quorate.node.config import NodeConfig, load_config
+from quorate.node.deployment.resource_caps import NodeCaps
 from quorate.node.roles.provider import selftest
-from quorate.node.roles.provider.measuring import REMEMBERED, card_speeds, cores_usable, offered_machine, steady
+from quorate.node.roles.provider.capacity import REMEMBERED, card_speeds, cores_usable, offered_machine, steady
 from quorate.node.roles.provider.selftest import measured_offer
-from quorate.node.site.caps import NodeCaps
 from quorate.texts.file_list import FILE_LIST_TYPE
 from quorate.texts.signed import sign
 
@@ -45,7 +45,7 @@ async def offer_of(home: Path, **settings: object) -> Offer:
 
 async def test_an_offer_says_what_the_machine_has(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "list").write_bytes((listed := sign(FILE_LIST_TYPE, b"")).to_bytes())
-    monkeypatch.setattr("quorate.node.own_build.LIST_NAME", str(tmp_path / "list"))
+    monkeypatch.setattr("quorate.node.build_manifest.LIST_NAME", str(tmp_path / "list"))
     offer = await offer_of(tmp_path)
     assert offer.build.hex() == listed.digest
     found = os.statvfs(tmp_path)

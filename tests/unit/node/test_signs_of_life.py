@@ -15,9 +15,9 @@ from tests.world.wire import Wire
 from quorate.adapters.storage.memory import MemoryStore
 from quorate.crypto.signing import Identity
 from quorate.model.units import NodeId
-from quorate.node import shell
+from quorate.node import node as shell
+from quorate.node.node import Shell
 from quorate.node.role import Role
-from quorate.node.shell import Shell
 from quorate.ports import Row
 
 BEAT_MS = 20

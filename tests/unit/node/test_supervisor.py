@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from tests.support.network import until
 
-from quorate.node.site.processes import (
+from quorate.node.deployment.processes import (
     LOG_BYTES_MAX,
     RECORD,
     SUPERVISOR_ENTRY,
@@ -22,7 +22,7 @@ from quorate.node.site.processes import (
     record,
     recorded,
 )
-from quorate.node.site.supervisor import PAUSE_S_MAX, PAUSE_S_MIN, WELL_S, how_ended, next_pause_s
+from quorate.node.deployment.supervisor import PAUSE_S_MAX, PAUSE_S_MIN, WELL_S, how_ended, next_pause_s
 
 
 @pytest.fixture

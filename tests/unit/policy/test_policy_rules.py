@@ -11,11 +11,11 @@ from tests.support.policy_texts import ANYTHING, STAYS, policy_text, rule
 
 from quorate.errors import BadText, InvalidField
 from quorate.policy.facts import SAMPLE, JobQuestion, Question
+from quorate.policy.job_start import judged
 from quorate.policy.read import Policy, read_policy
 from quorate.policy.review import facts_given, reviewed, supposed, tried, warnings_of
 from quorate.policy.rulebook import Rulebook
 from quorate.policy.rules import SILENCE, Decision, decide, decide_each
-from quorate.policy.starting import judged
 
 MINISTRY, OTHER = "did:web:ministry.example", "did:web:other.example"
 RESTRICTED = SAMPLE["job"] | {"data_class": "restricted"}
@@ -146,7 +146,7 @@ def test_a_dry_run_shows_each_place() -> None:
 
 
 def test_a_node_without_a_policy_does_not_load_the_library_for_rules() -> None:
-    code = "import sys, quorate.doors.desks, quorate.client.client; sys.exit('cel_expr_python' in sys.modules)"
+    code = "import sys, quorate.api.handlers, quorate.client.client; sys.exit('cel_expr_python' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
 
 

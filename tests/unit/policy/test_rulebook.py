@@ -7,8 +7,8 @@ from tests.support.policy_texts import ANYTHING, policy_text, rule, signed_order
 
 from quorate.errors import BadSignature, BadText, PolicyRefused, StaleText, TooFewSignatures
 from quorate.policy.facts import SAMPLE, JobQuestion
+from quorate.policy.job_start import judged, shadow_lines
 from quorate.policy.rulebook import Rulebook
-from quorate.policy.starting import judged, shadow_lines
 from quorate.texts.signed import SignedText
 
 NOW_MS, QUOTA = 1_800_000_000_000, "quota = { TG = 1 }"

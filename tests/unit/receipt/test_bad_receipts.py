@@ -9,7 +9,7 @@ from tests.support import plan_vectors
 from tests.support.published_receipts import Case, cases, file_of, finding, unpublished
 
 from quorate.model.codec import decode
-from quorate.model.plan import OPERATIONS, Plan
+from quorate.model.mpc_plan import OPERATIONS, Plan
 from quorate.receipt.verify import STEPS
 
 CASES = cases()

@@ -29,7 +29,7 @@ from quorate.model.transaction import (
     Settle,
 )
 from quorate.model.units import Digest
-from quorate.receipt.exam import Exam
+from quorate.receipt.parsed_receipt import Exam
 from quorate.receipt.trust import trust_list
 from quorate.receipt.verify import ReceiptCheck, check
 from quorate.verify.claims import claim_of

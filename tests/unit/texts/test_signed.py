@@ -14,7 +14,7 @@ from quorate.errors import BadSignature, BadText, TooFewSignatures
 from quorate.model.grant import did_of
 from quorate.model.identity import DEFAULT_SUITE
 from quorate.texts.signed import CLAUSE_TYPE, EVENT_TYPE, TextSignature, read_signed, require_signed, sign, signers_of
-from quorate.texts.strict import read_json, read_toml, span_ms, time_ms
+from quorate.texts.strict_parsers import read_json, read_toml, span_ms, time_ms
 
 KEYS = [Identity.generate(DEFAULT_SUITE, os.urandom) for _ in range(3)]
 DIDS = [did_of(key.node_id) for key in KEYS]

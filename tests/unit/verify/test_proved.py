@@ -28,8 +28,8 @@ from quorate.model.offer import prices_of
 from quorate.model.stark import CLASSES, CYCLES_MAX
 from quorate.model.transaction import PROVED_INPUT_BYTES_MAX, ProofFiles
 from quorate.verify.methods import OWN
-from quorate.verify.proved import ProvedClaim, RunResult, checked, nonce_of, proof_in
-from quorate.verify.stark.named import system_named
+from quorate.verify.proved_claims import ProvedClaim, RunResult, checked, nonce_of, proof_in
+from quorate.verify.stark.network_system import system_named
 from quorate.verify.stark.provable import WITHOUT_PROOF
 from quorate.verify.stark.system import ProofSystem, ProofTerms, shipped
 
@@ -102,7 +102,7 @@ def test_a_member_gives_no_claim_that_the_ledger_would_refute() -> None:
 
 def test_a_check_has_only_the_fuel_of_the_protocol(monkeypatch: pytest.MonkeyPatch) -> None:
     true = deal().true()
-    monkeypatch.setattr("quorate.verify.proved.CHECK_FUEL", 1_000)
+    monkeypatch.setattr("quorate.verify.proved_claims.CHECK_FUEL", 1_000)
     files = replace(deal().files, proof=true.proof)
     assert str(checked.__wrapped__(shipped(), files, deal().first, true.body)).startswith("proof: ")
 

@@ -11,7 +11,7 @@ import wasmtime
 from quorate import errors
 from quorate.model.units import MIB
 from quorate.verify.stark import native, wire
-from quorate.verify.stark.compiled import user_store
+from quorate.verify.stark.code_cache import user_store
 from quorate.verify.stark.limits import ProverLimits
 from quorate.verify.stark.system import FILE_BYTES_MAX, ProofSystem, shipped
 

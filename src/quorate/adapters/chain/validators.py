@@ -1,5 +1,5 @@
 """The way to a ledger of validators. Everything goes to all of them, so nobody waits for one that is dead or drops it.
-`node/voices.py` counts their answers."""
+`node/quorum_reads.py` counts their answers."""
 
 from __future__ import annotations
 

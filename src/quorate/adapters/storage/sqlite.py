@@ -28,7 +28,11 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
 
-from quorate.adapters.files import (
+from quorate.adapters.group_writer import GroupWriter
+from quorate.adapters.storage import check_rows
+from quorate.adapters.storage.sqlite_copies import copy_database
+from quorate.errors import DiskFull, QuorateError, WorldError
+from quorate.files.private import (
     FILE_MODE,
     ProcessLock,
     create_private_file,
@@ -36,10 +40,6 @@ from quorate.adapters.files import (
     sync_folder,
     world_error,
 )
-from quorate.adapters.group_writer import GroupWriter
-from quorate.adapters.storage import check_rows
-from quorate.adapters.storage.sqlite_copies import copy_database
-from quorate.errors import DiskFull, QuorateError, WorldError
 from quorate.ports import Row
 
 SCHEMA_VERSION = 2
@@ -315,7 +315,7 @@ def copy_store(source: Path, target: Path) -> None:
 
 
 def _require_schema(connection: SqlConnection, path: Path) -> None:
-    """The migration of a home converts its stores (`node/site/migration.py`)."""
+    """The migration of a home converts its stores (`node/deployment/migration.py`)."""
     found = connection.execute("SELECT max(version) FROM schema").fetchone()[0]
     if found != SCHEMA_VERSION:
         newer = isinstance(found, int) and found > SCHEMA_VERSION

@@ -7,7 +7,7 @@ import os
 import sqlite3
 from pathlib import Path
 
-from quorate.adapters.files import create_private_file, sync_folder
+from quorate.files.private import create_private_file, sync_folder
 
 
 def copy_database(source: Path, target: Path) -> None:

@@ -11,11 +11,11 @@ from collections.abc import Mapping
 
 import msgspec
 
-from quorate.adapters.files import replace_file
 from quorate.adapters.transport.key_names import node_named
 from quorate.adapters.transport.mesh_settings import MeshSettings
 from quorate.errors import QuorateError
-from quorate.model.endpoints import Endpoint, parse_endpoint
+from quorate.files.private import replace_file
+from quorate.model.addresses import Endpoint, parse_endpoint
 from quorate.model.units import NodeId
 
 _LOG = logging.getLogger(__name__)

@@ -11,14 +11,14 @@ import contextlib
 import time
 from collections.abc import Mapping
 
-from quorate.adapters.transport.attendance import RETURN_S
 from quorate.adapters.transport.key_names import BYE, PAUSE, Channel
 from quorate.adapters.transport.mesh_settings import MeshSettings
+from quorate.adapters.transport.reachability import RETURN_S
 from quorate.adapters.transport.routes import Above, Routes
 from quorate.adapters.transport.session_options import peer_options
 from quorate.adapters.transport.zenoh_session import Session
 from quorate.errors import InvalidField
-from quorate.model.endpoints import Endpoint, parse_endpoint
+from quorate.model.addresses import Endpoint, parse_endpoint
 from quorate.model.units import NodeId
 
 _GATHER_S = 0.05

@@ -10,10 +10,10 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from quorate.adapters.transport.key_names import KeyNames
 from quorate.adapters.transport.limits import check_node
-from quorate.crypto.credentials import PEM_BYTES_MAX, TlsKey, check_certificate
 from quorate.crypto.signing import Identity
+from quorate.crypto.tls_certificates import PEM_BYTES_MAX, TlsKey, check_certificate
 from quorate.errors import InvalidField, UnreadableFile
-from quorate.model.endpoints import LinkKind, parse_endpoint
+from quorate.model.addresses import LinkKind, parse_endpoint
 from quorate.model.units import Millis, NodeId
 
 

@@ -15,18 +15,18 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from math import inf
 
-from quorate.adapters.transport.attendance import RETURN_S
-from quorate.adapters.transport.grants import Grants
 from quorate.adapters.transport.key_names import PAUSE, Channel
-from quorate.adapters.transport.lane import Lane
+from quorate.adapters.transport.key_request_limits import Grants
 from quorate.adapters.transport.limits import MEMBERS_MAX
 from quorate.adapters.transport.mesh_settings import MeshSettings
+from quorate.adapters.transport.reachability import RETURN_S
 from quorate.adapters.transport.routes import Above, Routes
+from quorate.adapters.transport.send_queue import Lane
 from quorate.adapters.transport.zenoh_session import Session
 from quorate.crypto.pair_keys import ASK, GRANT, PairKeys
 from quorate.crypto.signing import Identity
 from quorate.errors import InvalidField, QuorateError
-from quorate.model.endpoints import parse_endpoint
+from quorate.model.addresses import parse_endpoint
 from quorate.model.units import NodeId
 
 SIDES = (0, 1)

@@ -13,9 +13,9 @@ from collections.abc import Callable, Coroutine, Mapping
 from typing import NamedTuple
 
 from quorate.adapters.transport.address_book import AddressBook
-from quorate.adapters.transport.attendance import Attendance
 from quorate.adapters.transport.key_names import BYE, PAUSE, Channel, KeyNames
 from quorate.adapters.transport.mesh_settings import MeshSettings
+from quorate.adapters.transport.reachability import Attendance
 from quorate.adapters.transport.zenoh_session import Session, open_zenoh
 from quorate.errors import QuorateError
 from quorate.model.units import NodeId

@@ -26,7 +26,7 @@ from quorate.adapters.transport.ranges import Ranges
 from quorate.adapters.transport.routes import Above, Routes
 from quorate.adapters.transport.stream import KEPT_BYTES_MAX, NAME_BYTES, Stream
 from quorate.errors import WorldError
-from quorate.model.finding import check_pattern, check_replies
+from quorate.model.discovery import check_pattern, check_replies
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.ports import BlobSource, FrameHandler, Handler, ReplyHandler
 

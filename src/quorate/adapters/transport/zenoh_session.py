@@ -20,12 +20,12 @@ from typing import Any, Protocol, TypeVar
 
 import zenoh
 
-from quorate.adapters.transport.bridge import Bridge
 from quorate.adapters.transport.key_names import Channel, KeyNames, node_named
-from quorate.adapters.transport.lane import Lane
 from quorate.adapters.transport.limits import INBOX_BYTES_MAX, MEMBERS_MAX
+from quorate.adapters.transport.send_queue import Lane
+from quorate.adapters.transport.thread_bridge import Bridge
 from quorate.errors import PortTaken, WorldError
-from quorate.model.finding import REPLY_BYTES_MAX
+from quorate.model.discovery import REPLY_BYTES_MAX
 from quorate.model.units import NodeId
 from quorate.ports import ReplyHandler
 

@@ -9,7 +9,7 @@ from cyclopts import App
 
 from quorate import errors
 from quorate.cli import foreground, render
-from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.model.access_views import AccessLine
 
@@ -49,8 +49,8 @@ def log(*, limit: int | None = None, refused: bool = False, export: bool = False
 
 
 async def _read(take: Callable[[AccessLine], None], limit: int | None, *, refused: bool) -> None:
+    from quorate.api.endpoints import access
     from quorate.client.address import courier_for
-    from quorate.doors.verbs import access
     from quorate.node.config import home_folder
 
     courier, before, taken = courier_for(home_folder()), 0, 0

@@ -10,9 +10,9 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
-from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.options import whole_number
+from quorate.cli.job_options import whole_number
 from quorate.model.access_views import INVITATION_DAYS, NEWCOMER_MICRO, Quotas, RoleName, TenantInvitation, TenantView
 
 if TYPE_CHECKING:
@@ -119,7 +119,7 @@ def join(invitation: str, /, *, output: OutputOptions = PLAIN) -> int:
     invitation
         The word that `quorate tenant invite` has printed.
     """
-    from quorate.client.joining import join_tenant
+    from quorate.client.tenant_join import join_tenant
 
     foreground.on_interruption("interrupted; run the same command again within ten minutes")
     session = foreground.run(lambda: join_tenant(invitation))

@@ -8,7 +8,7 @@ from cyclopts import App
 
 from quorate import errors
 from quorate.cli import foreground, render
-from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.model.access_views import TOKEN_DAYS, TokenOrder, TokenView
 
@@ -36,8 +36,8 @@ def new(
     tenant
         Whose jobs it sees (default: those that you see).
     """
+    from quorate.api.endpoints import access
     from quorate.client.access import in_range
-    from quorate.doors.verbs import access
 
     scopes = tuple(word for given in scope for word in given.split(","))
     foreground.on_interruption("interrupted; nobody has seen this token, so nobody can use it")
@@ -54,7 +54,7 @@ def new(
 @app.command(name="list", help_epilogue=epilogue("quorate token list", *REFUSALS))
 def listing(*, output: OutputOptions = PLAIN) -> int:
     """Show the valid tokens, without their secrets."""
-    from quorate.doors.verbs import access
+    from quorate.api.endpoints import access
 
     views = foreground.ask(access.tokens, None)
     if output.json:
@@ -80,8 +80,8 @@ def revoke(token: str, /, *, output: OutputOptions = PLAIN) -> int:
     token
         Its id or name from `quorate token list`, or the token itself.
     """
+    from quorate.api.endpoints import access
     from quorate.client.access import token_named
-    from quorate.doors.verbs import access
 
     foreground.on_interruption("interrupted; quorate token list shows whether it is revoked")
     view = foreground.ask(access.revoke_token, token_named(token))

@@ -1,5 +1,5 @@
 """`quorate demo`: runs a private job on a local network, in a temporary folder.
-`market.py` and `flood.py` have the other stories.
+`market.py` and `products/clauses/cli/flood_demo.py` have the other stories.
 
 It starts six processes with their own keys and stores, and runs a Python script over a CSV file on four providers.
 It stops every process and removes the folder at the end, also after Ctrl-C or an error.
@@ -20,15 +20,15 @@ from cyclopts import App, Parameter
 from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.demo.stage import Telling, temporary_home
-from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.examples import example
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
 
 if TYPE_CHECKING:
-    from quorate.cli.onlookers import Onlooker
+    from quorate.cli.plaintext_search import Onlooker
     from quorate.client.draft import Draft
     from quorate.model.outcome import Receipt
-    from quorate.node.site.localnet import LocalNet
+    from quorate.node.deployment.localnet import LocalNet
     from quorate.receipt.verify import ReceiptCheck
 
 PROVIDERS = 4
@@ -67,7 +67,7 @@ class Shown:
 def demo(*, output: OutputOptions = PLAIN) -> int:
     """Run a Python script over a CSV file on a local network, sealed, and verify the receipt."""
     from quorate.cli.verify import CODES
-    from quorate.node.site import control, localnet
+    from quorate.node.deployment import control, localnet
 
     began = time.monotonic()
     foreground.on_interruption("interrupted; the network is stopped and its folder is removed")
@@ -141,8 +141,8 @@ def flood(
     out
         Where the export of the case stays. A file of this name is replaced.
     """
-    from quorate.cli.demo.flood import play
     from quorate.credentials.openvc import require_library
+    from quorate.products.clauses.cli.flood_demo import play
 
     began, out = time.monotonic(), out.absolute()
     if out.is_dir() or not os.access(out.parent, os.W_OK):
@@ -181,7 +181,7 @@ async def _try_native(tell: Telling) -> str:
     from quorate.execute.native.install import install_root
     from quorate.execute.native.selftest import self_test
     from quorate.execute.native.store import NativeStore
-    from quorate.execute.sandbox.wardens import Wardens
+    from quorate.execute.sandbox.supervisors import Wardens
 
     store = NativeStore()
     try:
@@ -198,7 +198,7 @@ async def _try_native(tell: Telling) -> str:
 def _add_runtime(tell: Telling) -> None:
     from quorate.execute.runtimes.install import Installer
     from quorate.execute.runtimes.published import runtime_named
-    from quorate.execute.runtimes.shelf import RuntimeShelf
+    from quorate.execute.runtimes.store import RuntimeShelf
     from quorate.node.roles.provider.memory import memory_available
 
     known, shelf = runtime_named(RUNTIME), RuntimeShelf()
@@ -218,10 +218,10 @@ def _draft(runtime: str, tell: Telling) -> Draft:
 
 async def _run(home: Path, draft: Draft, tell: Telling) -> Shown:
     from quorate.cli import summary
-    from quorate.cli.quoting import fitted_soon
-    from quorate.cli.watching import ending, follow, passing_teller
+    from quorate.cli.progress import ending, follow, passing_teller
+    from quorate.cli.quote import fitted_soon
     from quorate.client.client import aconnect
-    from quorate.client.wording.ends import failed
+    from quorate.client.formatting.run_endings import failed
 
     async with await aconnect(home) as client:
         draft = (await fitted_soon(client, draft)).draft
@@ -259,7 +259,7 @@ def _verified(path: Path, net: LocalNet, tell: Telling) -> ReceiptCheck:
 
 
 def _parties(home: Path, draft: Draft, shown: Shown, tell: Telling) -> list[Onlooker]:
-    from quorate.cli.onlookers import onlookers, windows
+    from quorate.cli.plaintext_search import onlookers, windows
 
     rows = [table.partition(b"\n")[2] for table in shown.plaintexts]  # titles are common words
     pieces = windows(rows, [draft.module])

@@ -11,15 +11,15 @@ from typing import Any, cast
 
 import msgspec
 
-from quorate.doors import process
+from quorate.api import node_process
 from quorate.errors import InvalidField
 from quorate.execute.engine import Engine, Execution, Task
 from quorate.model.trap import RunStatus
+from quorate.node.deployment import control
+from quorate.node.deployment.processes import record, recorded, spawn, stop
 from quorate.node.home import is_local
+from quorate.node.node import Shell
 from quorate.node.roles.provider.role import Provider
-from quorate.node.shell import Shell
-from quorate.node.site import control
-from quorate.node.site.processes import record, recorded, spawn, stop
 
 LIE = b"a lie\n"
 
@@ -62,4 +62,4 @@ def _make_lie(node: Shell) -> None:
 
 
 if __name__ == "__main__":
-    process.main(_make_lie)
+    node_process.main(_make_lie)

@@ -24,10 +24,10 @@ from quorate.cli.render import short
 from quorate.client.blocking import connect
 from quorate.crypto.signing import node_id
 from quorate.node.config import load_genesis
-from quorate.node.site import control, localnet
-from quorate.node.site.configs import Switches
-from quorate.node.site.founding import FOUNDING
-from quorate.node.site.processes import recorded
+from quorate.node.deployment import control, localnet
+from quorate.node.deployment.configs import Switches
+from quorate.node.deployment.new_network import FOUNDING
+from quorate.node.deployment.processes import recorded
 
 OPERATORS = ("acme", "blue", "cobalt", "dune")
 """They run provider-1 to provider-4."""

@@ -55,7 +55,7 @@ def temporary_home() -> Iterator[Path]:
 
 
 def _remove(home: Path) -> None:
-    from quorate.node.site import control
+    from quorate.node.deployment import control
 
     with contextlib.suppress(errors.NoNetwork):
         control.down(home, purge=True)

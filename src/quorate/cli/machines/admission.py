@@ -11,11 +11,11 @@ from cyclopts import App
 
 from quorate import errors
 from quorate.cli import foreground, render
-from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.machines.upgrading import asked_releases, release_cells, say_protocol
+from quorate.cli.machines.network_upgrade import asked_releases, release_cells, say_protocol
 from quorate.model.admission_views import USUAL_MINUTES, InvitationOrder, RemovalOrder
-from quorate.model.reach import NAT_ADVICE
+from quorate.model.unreachable import NAT_ADVICE
 
 if TYPE_CHECKING:
     from quorate.model.admission_views import InvitationView, MemberView, NewInvitation
@@ -62,10 +62,10 @@ def invite(
     minutes
         How long the line is good.
     """
-    from quorate.doors import verbs
+    from quorate.api import endpoints
 
     foreground.on_interruption("interrupted; nobody has seen the line of this invitation, so nobody can use it")
-    made = foreground.ask(verbs.invite, InvitationOrder(operator, neighbourhood, role or "", machines, minutes))
+    made = foreground.ask(endpoints.invite, InvitationOrder(operator, neighbourhood, role or "", machines, minutes))
     if output.json:
         render.say_json(made)
     else:
@@ -88,9 +88,9 @@ def say_invitation(made: NewInvitation, minutes: int = USUAL_MINUTES) -> None:
 @invitations_app.default
 def invitations(*, output: OutputOptions = PLAIN) -> int:
     """Show the invitations, without their secrets. Run it on the founder's machine."""
-    from quorate.doors import verbs
+    from quorate.api import endpoints
 
-    views = foreground.ask(verbs.invitations, None)
+    views = foreground.ask(endpoints.invitations, None)
     if output.json:
         render.say_json({"invitations": views})
     elif views:
@@ -115,10 +115,10 @@ def revoke(invitation: str, /, *, output: OutputOptions = PLAIN) -> int:
     invitation
         The id that `quorate network invitations` shows.
     """
-    from quorate.doors import verbs
+    from quorate.api import endpoints
 
     foreground.on_interruption("interrupted; quorate network invitations shows whether it is revoked")
-    view = foreground.ask(verbs.revoke_invitation, verbs.invitation_named(invitation))
+    view = foreground.ask(endpoints.revoke_invitation, endpoints.invitation_named(invitation))
     if output.json:
         render.say_json(view)
     else:
@@ -135,9 +135,9 @@ def members(*, removed: bool = False, output: OutputOptions = PLAIN) -> int:
     removed
         Show former members too.
     """
-    from quorate.doors import verbs
+    from quorate.api import endpoints
 
-    views = [view for view in foreground.ask(verbs.members, None) if removed or view.state != "removed"]
+    views = [view for view in foreground.ask(endpoints.members, None) if removed or view.state != "removed"]
     releases = asked_releases()
     told = {one.id: one for one in releases.members} if releases else {}
     if output.json:
@@ -174,10 +174,10 @@ def remove(node: str, /, *, keep_invitation: bool = False, output: OutputOptions
     keep_invitation
         Do not revoke the invitation with which it joined, although it could come back with it under new keys.
     """
-    from quorate.doors import verbs
+    from quorate.api import endpoints
 
     foreground.on_interruption("interrupted; the removal may go on: see quorate network members")
-    view = foreground.ask(verbs.remove_member, RemovalOrder(node, keep_invitation))
+    view = foreground.ask(endpoints.remove_member, RemovalOrder(node, keep_invitation))
     if output.json:
         render.say_json(view)
         return 0

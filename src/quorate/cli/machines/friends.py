@@ -7,15 +7,15 @@ from typing import Annotated, TypeVar
 from cyclopts import App, Parameter
 
 from quorate import errors
+from quorate.api.endpoints import Verb
+from quorate.api.endpoints import friends as verbs
 from quorate.cli import foreground, render
-from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.job_options import whole_number
 from quorate.cli.machines.money import Amount
-from quorate.cli.options import whole_number
+from quorate.client.formatting.friends import friend_line
 from quorate.client.friends import node_named
-from quorate.client.wording.friends import friend_line
-from quorate.doors.verbs import Verb
-from quorate.doors.verbs import friends as verbs
 from quorate.model.friends import FriendList, FriendOrder, Repayment
 
 Question = TypeVar("Question")

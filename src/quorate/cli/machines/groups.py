@@ -20,22 +20,24 @@ for name, purpose in {
 }.items():
     network.command(f"quorate.cli.machines.admission:{name}_app", name=name, help=purpose)
 network.command(
-    "quorate.cli.machines.upgrading:upgrade_app", name="upgrade", help="Put a newer protocol in force, for good."
+    "quorate.cli.machines.network_upgrade:upgrade_app", name="upgrade", help="Put a newer protocol in force, for good."
 )
-network.command("quorate.cli.machines.founding:create_app", name="create", help="Create a network on this machine.")
+network.command(
+    "quorate.cli.machines.network_create:create_app", name="create", help="Create a network on this machine."
+)
 
 node = App(
     name="node",
     help="Join a network with this machine; start, show and stop its node.",
     help_epilogue=epilogue("quorate node status", *WORLD),
 )
-node.command("quorate.cli.machines.joining:join_app", name="join", help="Join a network with an invitation.")
-node.command("quorate.cli.machines.running:start_app", name="start", help="Start the node of this machine.")
-node.command("quorate.cli.machines.running:status_app", name="status", help="Show whether it does its work.")
-node.command("quorate.cli.machines.running:stop_app", name="stop", help="Stop it; it stays a member.")
-node.command("quorate.cli.machines.migrating:migrate_app", name="migrate", help="Migrate an earlier release's home.")
+node.command("quorate.cli.machines.node_join:join_app", name="join", help="Join a network with an invitation.")
+node.command("quorate.cli.machines.node_control:start_app", name="start", help="Start the node of this machine.")
+node.command("quorate.cli.machines.node_control:status_app", name="status", help="Show whether it does its work.")
+node.command("quorate.cli.machines.node_control:stop_app", name="stop", help="Stop it; it stays a member.")
+node.command("quorate.cli.machines.node_migrate:migrate_app", name="migrate", help="Migrate an earlier release's home.")
 node.command("quorate.cli.machines.price:price_app", name="price", help="Show or set what it asks for its work.")
-node.command("quorate.cli.machines.installing:install_app", name="install", help="Write a systemd unit for it.")
+node.command("quorate.cli.machines.node_install:install_app", name="install", help="Write a systemd unit for it.")
 for name, purpose in {
     "drain": "Take no new jobs.",
     "resume": "Take jobs again.",
@@ -43,7 +45,7 @@ for name, purpose in {
     "backup": "Write its keys and stores into a file.",
     "restore": "Make the node of a backup, and start it.",
 }.items():
-    node.command(f"quorate.cli.machines.leaving:{name}_app", name=name, help=purpose)
+    node.command(f"quorate.cli.machines.node_maintenance:{name}_app", name=name, help=purpose)
 
 ledger = App(
     name="ledger",

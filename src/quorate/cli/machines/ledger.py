@@ -9,10 +9,10 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
-from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.cli.machines.admission import REFUSALS, say_invitation
-from quorate.cli.machines.joining import JOIN_REFUSALS, become_member, read_invitation
+from quorate.cli.machines.node_join import JOIN_REFUSALS, become_member, read_invitation
 from quorate.model.admission_views import USUAL_MINUTES, InvitationOrder
 
 if TYPE_CHECKING:
@@ -51,9 +51,9 @@ def invite(*, operator: str = "", minutes: int = USUAL_MINUTES, output: OutputOp
     minutes
         How long the line is good.
     """
-    from quorate.doors import verbs
+    from quorate.api import endpoints
 
-    made = foreground.ask(verbs.invite, InvitationOrder(operator=operator, role="validator", minutes=minutes))
+    made = foreground.ask(endpoints.invite, InvitationOrder(operator=operator, role="validator", minutes=minutes))
     if output.json:
         render.say_json(made)
     else:
@@ -87,25 +87,26 @@ def join(
     consensus_key
         A file with a new key for its votes, if the network uses ML-DSA (default: an Ed25519 key is made).
     """
-    from quorate.doors import verbs
+    from quorate.api import endpoints
     from quorate.node.config import home_folder
-    from quorate.node.site import control, joining
+    from quorate.node.deployment import control
+    from quorate.node.deployment import join as joining
 
     home, invited = home_folder(), read_invitation(invitation)
     become_member(home, invited, joining.Wishes("validator", name, listen, consensus_key=consensus_key))
     render.note_field("starting", "it votes when it has caught up")
     control.start(home)
     control.await_service(home, render.note, control.SEAT_S)
-    _say(foreground.ask(verbs.ledger_state, None), output)
+    _say(foreground.ask(endpoints.ledger_state, None), output)
     return 0
 
 
 @status_app.default
 def status(*, output: OutputOptions = PLAIN) -> int:
     """Show who orders the ledger, and whether it goes on, as the node of this machine sees it."""
-    from quorate.doors import verbs
+    from quorate.api import endpoints
 
-    view = foreground.ask(verbs.ledger_state, None)
+    view = foreground.ask(endpoints.ledger_state, None)
     _say(view, output)
     if view.halted and not output.json:
         raise errors.LedgerHalted(view.halted)
@@ -120,11 +121,11 @@ def confirm_clock(*, output: OutputOptions = PLAIN) -> int:
     """
     import time
 
-    from quorate.doors import verbs
+    from quorate.api import endpoints
     from quorate.node.config import home_folder
 
     keeper = next((name for name in ("sequencer", "validator") if (home_folder() / name).is_dir()), "")
-    foreground.ask(verbs.confirm_clock, None, process=keeper)
+    foreground.ask(endpoints.confirm_clock, None, process=keeper)
     if output.json:
         render.say_json({"confirmed_ms": time.time_ns() // 1_000_000})
     else:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from quorate import errors
 from quorate.cli import foreground, render
-from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.global_options import PLAIN, OutputOptions
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -6,7 +6,7 @@ import math
 import re
 from datetime import datetime, timedelta
 
-from quorate.cli.options import JobOptions
+from quorate.cli.job_options import JobOptions
 from quorate.client.drafting.builder import Builder
 from quorate.errors import InvalidField, UserError
 

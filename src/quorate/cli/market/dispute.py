@@ -8,11 +8,11 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
-from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.naming import member_names, named
-from quorate.cli.options import whole_number
-from quorate.cli.watching import ending
+from quorate.cli.job_ids import member_names, named
+from quorate.cli.job_options import whole_number
+from quorate.cli.progress import ending
 
 if TYPE_CHECKING:
     from quorate.client.client import Client

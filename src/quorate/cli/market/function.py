@@ -10,9 +10,9 @@ from cyclopts import App
 
 from quorate import errors
 from quorate.cli import render
-from quorate.cli.everywhere import PLAIN, OutputOptions
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
-from quorate.client.wording.rates import rates
+from quorate.client.formatting.rates import rates
 
 if TYPE_CHECKING:
     from quorate.model.offer import FunctionOffer, Prices

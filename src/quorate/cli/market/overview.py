@@ -10,8 +10,8 @@ from msgspec.structs import asdict
 
 from quorate import errors
 from quorate.cli import render
-from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.foreground import with_client
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
 from quorate.model.market_views import REGIONS_STATED, MarketOffer, MarketOrder, MarketView
 

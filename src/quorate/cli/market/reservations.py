@@ -9,14 +9,14 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import render
-from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.foreground import with_client
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import WORLD, epilogue
-from quorate.cli.options import whole_number
+from quorate.cli.job_options import whole_number
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
-    from quorate.model.holding import ReservationView
+    from quorate.model.preemption import ReservationView
 
 app = App(
     name="reservation",

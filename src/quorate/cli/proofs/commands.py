@@ -12,13 +12,13 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli import foreground, render
-from quorate.cli.everywhere import PLAIN, OutputOptions
 from quorate.cli.files_out import require_place, write_whole
+from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
-from quorate.cli.proofs.given import named_values, secret_values, shows_secret
+from quorate.cli.proofs.arguments import named_values, secret_values, shows_secret
 
 if TYPE_CHECKING:
-    from quorate.client.proofs.making import MadeProof, PlannedProof
+    from quorate.client.proofs.prove import MadeProof, PlannedProof
 
 MAKE = (
     "quorate proof make score.py at_least --secret income=90000 \\\n    --secret debts=4000 --arg years=9 --arg bar=700"
@@ -109,8 +109,8 @@ def make(
     out
         The file to write (default: the name of the program with .proof, in this folder).
     """
-    from quorate.client.proofs.making import ProofOptions, plan
     from quorate.client.proofs.openings import read_opening
+    from quorate.client.proofs.prove import ProofOptions, plan
 
     if opening is not None and (secret or secrets is not None):
         fix = "leave out --secret and --secrets; a proof has one commitment"
@@ -163,7 +163,7 @@ def _progress(planned: PlannedProof) -> AbstractContextManager[object]:
 
 
 def _say_made(made: MadeProof, path: Path, bytecode: Path | None, output: OutputOptions, *, is_opened: bool) -> None:
-    from quorate.client.proofs.checking import plain_statement
+    from quorate.client.proofs.verify import plain_statement
 
     if output.json:
         files = {"file": str(path), "bytes": len(made.data), "program_file": bytecode and str(bytecode)}

@@ -14,8 +14,8 @@ from functools import partial
 from typing import NoReturn, TextIO
 
 from quorate.cli.main import interrupted, main
-from quorate.cli.warm import circumstances
-from quorate.cli.warm.handover import BEGUN, COMMAND_BYTES_MAX, DESCRIPTORS_MAX, HandedCommand
+from quorate.cli.warm import fingerprint
+from quorate.cli.warm.messages import BEGUN, COMMAND_BYTES_MAX, DESCRIPTORS_MAX, HandedCommand
 
 PATIENCE_S = 10.0
 
@@ -45,14 +45,14 @@ def attend(connection: socket.socket, listener: socket.socket, keeper: socket.so
 
 
 def _receive(connection: socket.socket) -> tuple[HandedCommand, list[int]]:
-    circumstances.require_alike(circumstances.peer_of(connection))
+    fingerprint.require_alike(fingerprint.peer_of(connection))
     connection.settimeout(PATIENCE_S)
     connection.send(b"%d" % os.getpid())
     data, descriptors, flags, _ = socket.recv_fds(connection, COMMAND_BYTES_MAX, DESCRIPTORS_MAX)
     if flags & (socket.MSG_TRUNC | socket.MSG_CTRUNC):
         raise ValueError("the command is too large")
     command = HandedCommand.from_bytes(data)
-    if command.interpreter != circumstances.interpreter():
+    if command.interpreter != fingerprint.interpreter():
         raise ValueError("the front has another Python or other code")
     return command, descriptors
 
@@ -66,10 +66,10 @@ def _moved_above(number: int, descriptors: list[int]) -> list[int]:
 
 
 def _use_workers_of(keeper: int) -> None:
-    from quorate.cli import here
+    from quorate.cli import run_here
     from quorate.cli.warm.workers import run_kept
 
-    here.kept = partial(run_kept, keeper)
+    run_here.kept = partial(run_kept, keeper)
 
 
 def _die_with_front(lifeline: int) -> None:

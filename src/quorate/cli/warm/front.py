@@ -8,9 +8,9 @@ import os
 import stat
 import sys
 
-from quorate.cli.job_verbs import JOB_VERBS
-from quorate.cli.warm import circumstances
-from quorate.cli.warm.handover import BEGUN, NUMBER_BYTES_MAX, HandedCommand
+from quorate.cli.job_commands import JOB_VERBS
+from quorate.cli.warm import fingerprint
+from quorate.cli.warm.messages import BEGUN, NUMBER_BYTES_MAX, HandedCommand
 from quorate.errors import InvalidField, WorldError
 from quorate.node.home import WARM, has_door, has_todays_format, home_path
 
@@ -44,12 +44,12 @@ def hand_over(given: list[str]) -> int | None:
         return None
     try:
         home, numbers = home_path(home), _inherited()
-        kind = circumstances.WITH_NUMPY if SHARES in words else circumstances.PLAIN
+        kind = fingerprint.WITH_NUMPY if SHARES in words else fingerprint.PLAIN
         if not kind and words[0] == "run" and "--here" in words:
-            home, kind = _place_without_network(), circumstances.WITH_WORKERS
+            home, kind = _place_without_network(), fingerprint.WITH_WORKERS
         elif not (has_door(home) and has_todays_format(home)):
             return None
-        if numbers[:3] != [0, 1, 2] or any(map(_is_device, words)) or circumstances.is_traced():
+        if numbers[:3] != [0, 1, 2] or any(map(_is_device, words)) or fingerprint.is_traced():
             return None
         connection = _connected(os.path.join(home, WARM), idle_s, kind)
     except OSError:
@@ -107,7 +107,7 @@ def _connected(folder: str, idle_s: int, kind: int) -> _socket.socket:
     found = os.lstat(folder)
     if found.st_uid != os.geteuid() or found.st_mode & 0o077:
         raise PermissionError("others may enter the folder")
-    path = os.path.join(folder, circumstances.socket_name(kind))
+    path = os.path.join(folder, fingerprint.socket_name(kind))
     connection = _socket.socket(_socket.AF_UNIX, _socket.SOCK_SEQPACKET)
     connection.settimeout(PATIENCE_S)
     connection.setsockopt(_socket.SOL_SOCKET, _socket.SO_PASSCRED, 1)
@@ -121,10 +121,10 @@ def _connected(folder: str, idle_s: int, kind: int) -> _socket.socket:
 def _begins(connection: _socket.socket, given: list[str], numbers: list[int]) -> bool:
     """Offers the command, and says whether a fork has begun it."""
     try:
-        circumstances.peer_of(connection)
+        fingerprint.peer_of(connection)
         # The fork speaks first. Descriptors that wait in a socket would keep the caller's pipes open.
         fork = _first_speaker(connection)
-        circumstances.require_alike(fork)
+        fingerprint.require_alike(fork)
     except (OSError, ValueError):
         return False
     # From here on only the fork decides who runs the command. So there is no time limit, and Ctrl-C waits.
@@ -149,7 +149,7 @@ def _first_speaker(connection: _socket.socket) -> int:
 def _is_taken(connection: _socket.socket, given: list[str], numbers: list[int]) -> bool:
     umask = os.umask(0o077)
     os.umask(umask)
-    command = HandedCommand(circumstances.interpreter(), umask, numbers, given, dict(os.environb))
+    command = HandedCommand(fingerprint.interpreter(), umask, numbers, given, dict(os.environb))
     try:
         lifeline, _ = os.pipe()  # the other end stays open until this process ends, however it ends
         descriptors = (lifeline, os.open(".", os.O_PATH), *numbers)

@@ -13,8 +13,8 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from quorate.cli.warm.circumstances import start_variables
-from quorate.node.site.processes import record_warm, warm_processes
+from quorate.cli.warm.fingerprint import start_variables
+from quorate.node.deployment.processes import record_warm, warm_processes
 
 PROCESSES_MAX = 4
 """For one home. Without a limit, commands that each have a container of their own would fill the memory."""

@@ -15,10 +15,10 @@ LATE_IMPORTS = (
     "concurrent.futures.thread",
     "cryptography.hazmat.backends.openssl.backend",
     "cryptography.hazmat.primitives.kdf.hkdf",
-    "quorate.cli.drafting",
-    "quorate.cli.handing_out",
-    "quorate.cli.script_words",
-    "quorate.client.anonymous",
+    "quorate.cli.job_draft",
+    "quorate.cli.result_output",
+    "quorate.cli.script_arguments",
+    "quorate.products.anonymity.client.anonymous",
     "quorate.client.client",
     "quorate.client.drafting.python.native.packing",
     "quorate.client.packages",
@@ -33,13 +33,13 @@ LATE_IMPORTS = (
 
 def preload_shares() -> list[Callable[[], object]]:
     """Loads what only jobs on shares need. Without the extra, each fork says that it is missing."""
-    from quorate.cli.prepared import PreparedApp
-    from quorate.cli.shares.commands import FUNCTIONS
-    from quorate.cli.tree import OPTIONS, app
+    from quorate.cli.command_tree import OPTIONS, app
+    from quorate.cli.option_cache import PreparedApp
+    from quorate.products.shares.cli.commands import FUNCTIONS
 
     os.environ["OPENBLAS_NUM_THREADS"] = "1"  # numpy would start threads
     try:
-        for name in ("quorate.cli.shares.verbs", "quorate.mpc.dealing", "encodings.utf_8_sig"):
+        for name in ("quorate.products.shares.cli.run", "quorate.mpc.dealer", "encodings.utf_8_sig"):
             import_module(name)
     except ImportError:
         return []
@@ -49,12 +49,12 @@ def preload_shares() -> list[Callable[[], object]]:
 
 def preload() -> list[Callable[[], object]]:
     """Loads the code. Returns small chores that save each fork some work; the first command need not wait for them."""
-    from quorate.cli.prepared import PreparedApp
-    from quorate.cli.tree import OPTIONS, app
+    from quorate.api.body_formats import form_of
+    from quorate.cli.command_tree import OPTIONS, app
+    from quorate.cli.option_cache import PreparedApp
     from quorate.client.drafting.programs import outline_of
     from quorate.client.drafting.python.starter import packed_sources
     from quorate.crypto import ristretto
-    from quorate.doors.forms import form_of
     from quorate.execute.native.program import entry
     from quorate.model.codec import Value, prepare
     from quorate.model.views import JobList, JobView, LiveView, NetworkView, Quote

@@ -18,7 +18,7 @@ import time
 from pathlib import Path
 
 from quorate.cli.warm import fork
-from quorate.cli.warm.circumstances import PLAIN, WITH_NUMPY, WITH_WORKERS, socket_name
+from quorate.cli.warm.fingerprint import PLAIN, WITH_NUMPY, WITH_WORKERS, socket_name
 from quorate.cli.warm.preload import preload, preload_shares
 from quorate.node.home import has_door
 
@@ -64,7 +64,7 @@ def serve(listener: socket.socket, path: Path, bound_ns: int, idle_s: int) -> No
 
 def _fork_keeper(listener: socket.socket) -> socket.socket:
     """The way to a new keeper of workers."""
-    from quorate.cli import here  # noqa: F401 - loaded for the forks
+    from quorate.cli import run_here  # noqa: F401 - loaded for the forks
     from quorate.cli.warm.workers import keep
 
     ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)

@@ -23,11 +23,11 @@ from typing import NoReturn
 import msgspec
 
 from quorate.client.drafting.defaults import MEMORY_BYTES
-from quorate.client.here import Watch, pool_settings, watched
+from quorate.client.local_run import Watch, pool_settings, watched
 from quorate.errors import QuorateError
 from quorate.execute.engine import Execution, Glimpse, Task
-from quorate.execute.pool.isolate import WorkerPool
-from quorate.execute.runtimes.shelf import RuntimeShelf
+from quorate.execute.pool.pool import WorkerPool
+from quorate.execute.runtimes.store import RuntimeShelf
 
 SLOTS = 64
 """No command waits for another. A worker starts only when it is needed."""

@@ -14,15 +14,15 @@ import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from quorate.adapters.files import await_lock, make_private_folder, replace_file, world_error
-from quorate.adapters.keys import read_secret, write_secret
 from quorate.client.keyring import Keyring
-from quorate.credentials import dids, issuing, openvc
+from quorate.credentials import dids, issue, openvc
 from quorate.credentials.openvc import IssuerKey
 from quorate.credentials.tokens import read_credential
 from quorate.errors import ContradictoryOptions, InvalidField, TooLarge, WrongKey
+from quorate.files.keys import read_secret, write_secret
+from quorate.files.private import await_lock, make_private_folder, replace_file, world_error
 from quorate.model.credential_views import CredentialStatus, IssuerPapers
-from quorate.node.trust_folder import TrustFolder
+from quorate.node.trust_store import TrustFolder
 
 SEED_BYTES, DATE_BYTES = 32, 8
 
@@ -83,15 +83,15 @@ class CredentialIssuer:
     def _statuses(self) -> tuple[int, bytes]:
         path = self._path / "statuses"
         if not path.exists() and not self.issued():
-            return 0, issuing.ALL_VALID
-        if len(data := read_secret(path)) != DATE_BYTES + len(issuing.ALL_VALID):
+            return 0, issue.ALL_VALID
+        if len(data := read_secret(path)) != DATE_BYTES + len(issue.ALL_VALID):
             raise WrongKey(f"{path} is damaged", field="issuer", fix="restore it from a copy")
         return int.from_bytes(data[:DATE_BYTES]), data[DATE_BYTES:]
 
     def _publish(self, name: str, statuses: bytes, now_ms: int) -> str:
         """Each list is newer than the last, whatever the clock says."""
         at_ms = max(now_ms, self._statuses()[0] + 1)
-        token = issuing.status_list(statuses, name, self._key_for(name), at_ms)
+        token = issue.status_list(statuses, name, self._key_for(name), at_ms)
         replace_file(self._path / "statuses", at_ms.to_bytes(DATE_BYTES) + statuses)
         self._folder.add(token.encode(), now_ms)
         return token
@@ -132,20 +132,20 @@ class CredentialIssuer:
     def issued(self) -> list[str]:
         return [read_secret(path).decode() for path in sorted((self._path / "issued").glob("[0-9]*"))]
 
-    def issue(self, said: issuing.IssuerWord) -> str:
+    def issue(self, said: issue.IssuerWord) -> str:
         with self._locked():
             name = self._papers(self._name(), said.issued_ms).issuer
             place = max((int(path.name) + 1 for path in (self._path / "issued").glob("[0-9]*")), default=0)
-            if place >= issuing.PLACES:
-                limit = f"{issuing.PLACES:,} credentials"
+            if place >= issue.PLACES:
+                limit = f"{issue.PLACES:,} credentials"
                 raise TooLarge("its status list is full", field="issuer", limit=limit, fix="use another key with --as")
-            text = issuing.credential(said, name, self._key_for(name), place)
+            text = issue.credential(said, name, self._key_for(name), place)
             write_secret(self._path / "issued" / str(place), f"{text.partition('~')[0]}~".encode())
             return text
 
     def set_status(self, credential: str, status: CredentialStatus, now_ms: int) -> IssuerPapers:
         fields = read_credential(credential).fields
         with self._locked():
-            statuses = issuing.changed(self._statuses()[1], fields.status.status_list.idx, status)
+            statuses = issue.changed(self._statuses()[1], fields.status.status_list.idx, status)
             self._publish(fields.iss, statuses, now_ms)
             return self._papers(fields.iss, now_ms)

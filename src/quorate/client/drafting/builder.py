@@ -15,9 +15,10 @@ from typing import TYPE_CHECKING, Any, Literal, Unpack
 
 import msgspec
 
+from quorate.client.array_elements import Given, packed, with_workspace
 from quorate.client.draft import Draft, ResourceLimits, SplitEnds
-from quorate.client.drafting.buying import BuyTerms, buy_of
-from quorate.client.drafting.calls import Called, called
+from quorate.client.draft_origin import OnUnsent, Origin
+from quorate.client.drafting.buy_terms import BuyTerms, buy_of
 from quorate.client.drafting.defaults import (
     BUDGET_DEFAULT_MICRO,
     MATCH_MS,
@@ -31,10 +32,8 @@ from quorate.client.drafting.lane_choice import first_packed
 from quorate.client.drafting.programs import check_use, linked, outline_of, program_of
 from quorate.client.drafting.proofs import AskedProof, unprovable
 from quorate.client.drafting.sources import Source, content_of, module_of
-from quorate.client.elements import Given, packed, with_workspace
-from quorate.client.first_demands import FirstDemands
 from quorate.client.lanes import ScriptLanes
-from quorate.client.origin import OnUnsent, Origin
+from quorate.client.legacy_policy import FirstDemands
 from quorate.crypto.data_sealing import uses_of
 from quorate.crypto.digests import blob_digest
 from quorate.errors import (
@@ -46,11 +45,11 @@ from quorate.execute.functions.task import function_program
 from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.linking import import_name
 from quorate.model import job as model
-from quorate.model.call import CALL_OUTCOME
 from quorate.model.cause import Cause, labels_of
+from quorate.model.contract_call import CALL_OUTCOME
 from quorate.model.demands import Demands, ProofMethod, Timeouts, allowed_parts, operators_named
 from quorate.model.job import JobLimits, demand_on_members
-from quorate.model.media import is_of_media, require_media
+from quorate.model.media_types import is_of_media, require_media
 from quorate.model.program import BYTECODE, DEPENDENCIES_MAX, GIVEN, TIER_LIMITS, Program
 from quorate.model.resources import PLAIN, asked
 from quorate.model.stark import PROVE_MS
@@ -59,6 +58,7 @@ from quorate.model.transaction import ContractHead
 from quorate.model.units import MIB, Digest, MicroCredits, Millis
 from quorate.model.workspace import RUN_INPUT, RunFile, Workspace
 from quorate.privacy.tiers import tier_named
+from quorate.products.contracts.client.call_drafts import Called, called
 from quorate.verify.methods import method_of, require_options
 
 if TYPE_CHECKING:

@@ -6,15 +6,14 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
-from quorate.client.drafting.calls import MEMORY_BYTES_MIN, OUTPUT_BYTES, function_named, require_parameters, usage
 from quorate.client.drafting.programs import is_command
 from quorate.client.drafting.proofs import unprovable
 from quorate.client.drafting.sources import is_contract, module_of
 from quorate.client.proofs.programs import FileOrBytes, ProvableProgram, name_of, program_of, start_of
 from quorate.client.proofs.values import NamedValues, value_for
 from quorate.errors import NotProvable, TooLarge, WrongArguments
+from quorate.execute.contract_declaration import WASM_MAGIC
 from quorate.execute.contracts.outcomes import arguments_value
-from quorate.execute.declared import WASM_MAGIC
 from quorate.language.arguments import place_arguments
 from quorate.language.compiler.module import LIMITS
 from quorate.language.declaration import contract_of
@@ -26,6 +25,13 @@ from quorate.model.program import Program
 from quorate.model.stark import CLASSES, CYCLES_MAX
 from quorate.model.transaction import PROVED_INPUT_BYTES_MAX
 from quorate.model.units import Fuel, Millis
+from quorate.products.contracts.client.call_drafts import (
+    MEMORY_BYTES_MIN,
+    OUTPUT_BYTES,
+    function_named,
+    require_parameters,
+    usage,
+)
 from quorate.verify.stark.provable import require_provable
 
 CallValues: TypeAlias = NamedValues | Sequence[int | bytes | str]

@@ -19,7 +19,7 @@ from quorate.execute.containers.archive import FIELD, SavedImage, read_image
 from quorate.execute.containers.task import container_entry
 from quorate.execute.containers.tree import WORK, RootTree
 from quorate.execute.pins.pinning import pins_digest
-from quorate.execute.wasm.guard import DEFAULT as GUARD
+from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
 from quorate.model.program import CONTAINER, GIVEN, PINNED_CONTAINER, REPEATABLE, Program
 
 USUAL_ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/tmp"}

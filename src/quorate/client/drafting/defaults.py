@@ -22,11 +22,11 @@ from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.codec import decode
 from quorate.model.demands import Proof
 from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, DEFAULT_LIMITS, JobLimits
-from quorate.model.native import WheelLock
 from quorate.model.program import Program
-from quorate.model.reach import UNREACHABLE, out_of_reach
 from quorate.model.units import AMOUNT_MAX, DAY_MS, HOUR_MS, KIB, MIB, ROUNDS_MAX, MicroCredits
+from quorate.model.unreachable import UNREACHABLE, out_of_reach
 from quorate.model.views import OfferLine, Quote
+from quorate.model.wheel_lock import WheelLock
 from quorate.verify.methods import method_of
 
 TRUST = Proof(method="trust", replicas=1, threshold=0, one_in=1)

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
-from quorate.client.drafting.sieve import Sieve
+from quorate.client.drafting.excluded_files import Sieve
 from quorate.errors import InvalidField, TooLarge, UnreadableFile
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.workspace import FILES_MAX, RunFile, path_fault

@@ -14,9 +14,9 @@ from typing import NamedTuple
 
 import msgspec
 
+from quorate.client.array_elements import packed, with_workspace
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import enough_operators, processor_ms_of_run, wheels_ms
-from quorate.client.elements import packed, with_workspace
 from quorate.client.lanes import Choices, Packing, ScriptLane, ScriptLanes
 from quorate.errors import BadScript, ContradictoryOptions, MissingPackage, QuorateError, UserError, WorldError
 from quorate.execute.native import machine

@@ -19,8 +19,8 @@ from quorate.errors import ContradictoryOptions, InvalidField, NotAModel, TooLar
 from quorate.execute.models.outline import ModelOutline
 from quorate.execute.models.task import MODEL, InputForm, InputRead, ReadInput
 from quorate.execute.models.workers import ModelWorker, require_packages
-from quorate.execute.residents.workers import LOAD_S, WorkerStopped
-from quorate.execute.wasm.guard import DEFAULT as GUARD
+from quorate.execute.warm_workers.workers import LOAD_S, WorkerStopped
+from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.program import Program
 from quorate.model.trap import RunStatus

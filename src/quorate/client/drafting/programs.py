@@ -21,7 +21,7 @@ from quorate.errors import (
     TooLarge,
     UserError,
 )
-from quorate.execute.wasm.guard import DEFAULT, GuardLimits, inspect, inspect_together
+from quorate.execute.wasm.compile_limits import DEFAULT, GuardLimits, inspect, inspect_together
 from quorate.execute.wasm.linking import foreign_imports, link_order
 from quorate.execute.wasm.policy import BUFFER_ENTRY, ENTRY_DEFAULT, check_program, given_for, takes_buffer
 from quorate.execute.wasm.sections import Outline

@@ -7,7 +7,7 @@ from typing import Any, Literal, NamedTuple
 
 import msgspec
 
-from quorate.client.drafting.buying import is_of_one
+from quorate.client.drafting.buy_terms import is_of_one
 from quorate.client.drafting.defaults import QUORUM, TRUST
 from quorate.errors import ContradictoryOptions, NotProvable
 from quorate.execute.kinds import kind_of

@@ -19,20 +19,20 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from quorate.client.drafting.builder import Builder
+from quorate.client.drafting.excluded_files import Sieve
 from quorate.client.drafting.files import gathered, listed, placed
 from quorate.client.drafting.programs import is_command
+from quorate.client.drafting.python.entry_points import is_python, script_of, start_of
 from quorate.client.drafting.python.file_needs import settled
+from quorate.client.drafting.python.host_settings import own_code, world_parts
 from quorate.client.drafting.python.script import ReadScript, Script, packed_for, read_script
 from quorate.client.drafting.python.script_lanes import Starting, choices_of, has_lanes, lanes_of, refuse_native_options
 from quorate.client.drafting.python.starter import STARTER, Start, starter_file
-from quorate.client.drafting.python.starting import is_python, script_of, start_of
 from quorate.client.drafting.python.working_folder import folders_for, usual_folders
-from quorate.client.drafting.python.world import own_code, world_parts
 from quorate.client.drafting.request import RunRequest as RunRequest
-from quorate.client.drafting.sieve import Sieve
 from quorate.client.drafting.sources import module_of
 from quorate.client.drafting.toolchains import built
-from quorate.client.drafting.unsent import origin_of, send_unsent
+from quorate.client.drafting.unsent_files import origin_of, send_unsent
 from quorate.client.job_paths import JobFolders
 from quorate.client.keyring import keyring_of
 from quorate.client.lanes import ScriptLanes

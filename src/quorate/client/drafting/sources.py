@@ -9,7 +9,7 @@ from typing import TypeAlias
 
 from quorate.client.wasm_text import module_from_text
 from quorate.errors import InvalidField, TooLarge, UnreadableFile
-from quorate.execute.wasm.guard import DEFAULT as GUARD
+from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
 
 Source: TypeAlias = bytes | bytearray | str | os.PathLike[str]
 INPUTS = ("input", "array", "table")

@@ -9,18 +9,18 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Generic, TypeVar
 
+from quorate.api.error_codes import error_named
+from quorate.client.array_elements import Element
 from quorate.client.blocking import connect
 from quorate.client.draft import Draft
-from quorate.client.drafting.unsent import RunAgain
-from quorate.client.elements import Element
+from quorate.client.drafting.unsent_files import RunAgain
+from quorate.client.formatting.run_endings import blame_hold
 from quorate.client.functions.options import FunctionOptions
 from quorate.client.functions.returns import FunctionEnd, FunctionFailed, end_of_call
-from quorate.client.here import in_lane_here, run_here
+from quorate.client.local_run import in_lane_here, run_here
 from quorate.client.reruns import PRICE_WAIT_S, RunAllowance
 from quorate.client.result_files import save_files
 from quorate.client.run_record import RunRecord
-from quorate.client.wording.ends import blame_hold
-from quorate.doors.problems import error_named
 from quorate.errors import InvalidField, JobError, WorldError
 from quorate.model.outcome import Receipt
 from quorate.model.views import JobView

@@ -22,8 +22,8 @@ from quorate.client.drafting.python.script import Script
 from quorate.client.drafting.run import builder_of, python_runnable
 from quorate.client.functions.calls import FunctionCalls
 from quorate.client.functions.classes import OwnClasses, require_returnable
-from quorate.client.functions.excerpt import excerpt_of, origin_of
 from quorate.client.functions.options import FunctionOptions
+from quorate.client.functions.source_excerpt import excerpt_of, origin_of
 from quorate.errors import InvalidField, WrongArguments
 from quorate.guest.calling import FUNCTION, PLAIN_VALUES
 from quorate.guest.values import NoPlainValue, pack

@@ -8,9 +8,9 @@ from collections.abc import Callable
 from functools import cache
 from typing import Any, NamedTuple
 
-from quorate.client.drafting.python.advice import advice_for
-from quorate.client.elements import Element
-from quorate.client.terminal import CONTROLS
+from quorate.client.array_elements import Element
+from quorate.client.drafting.python.unsupported_calls import advice_for
+from quorate.client.terminal_escapes import CONTROLS
 from quorate.errors import JobFailed
 from quorate.guest.calling import RAISED, RETURNED
 from quorate.guest.values import UnknownClass, unpack

@@ -14,12 +14,12 @@ from typing import NamedTuple, TypeVar
 
 import msgspec
 
-from quorate.adapters.keys import read_secret, write_secret
 from quorate.client.draft import SplitEnds
 from quorate.client.keyring import owner_folder
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BudgetSpent, MissingKey, MissingTail, PolicyRefused, WrongKey
-from quorate.execute.models.split.orders import Recovery, TailNeeds
+from quorate.execute.models.split.messages import Recovery, TailNeeds
+from quorate.files.keys import read_secret, write_secret
 from quorate.model.split import epsilon_text
 from quorate.model.units import MIB, Count, Digest, Hash, JobId
 

@@ -50,8 +50,8 @@ async def _through_tail(returned: bytes, kept: KeptSplit, own: OwnSplits) -> byt
     from quorate.execute.models.split.tails import tail_input
     from quorate.execute.models.task import RunModel
     from quorate.execute.models.workers import ModelWorker
-    from quorate.execute.residents.process import ResidentEnded
-    from quorate.execute.residents.workers import WorkerStopped
+    from quorate.execute.warm_workers.process import ResidentEnded
+    from quorate.execute.warm_workers.workers import WorkerStopped
 
     order = RunModel(packed_arrays(tail_input(arrays, kept.needs)), Tensors.size_max)
 

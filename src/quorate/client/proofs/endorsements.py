@@ -13,14 +13,14 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta
 
-from quorate.adapters.keys import read_secret
 from quorate.client.proofs.openings import HexOf32Bytes, ProofOpening
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, BadText, InvalidField, MissingKey
+from quorate.files.keys import read_secret
 from quorate.model.grant import did_of
 from quorate.model.identity import Suite
 from quorate.texts.signed import read_signed, sign, signers_of
-from quorate.texts.strict import json_bytes, read_json, time_ms, time_text, typed
+from quorate.texts.strict_parsers import json_bytes, read_json, time_ms, time_text, typed
 
 ENDORSEMENT_TYPE = "application/vnd.quorate.endorsement+json"
 ABOUT_CHARS_MAX = 200

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 from quorate.errors import BadContract, TooLarge, UnreadableFile
-from quorate.execute.declared import WASM_MAGIC
+from quorate.execute.contract_declaration import WASM_MAGIC
 from quorate.language.binary import MAGIC
 from quorate.language.verify import VerifiedContract, load
 from quorate.model.units import MIB

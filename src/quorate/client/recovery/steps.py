@@ -19,20 +19,18 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.adapters.files import replace_file, sync_folder
-from quorate.adapters.keys import read_secret, write_secret
+from quorate.api import endpoints
 from quorate.client.address import ADDRESS_FILE
-from quorate.client.courier import Courier
+from quorate.client.api_client import Courier
 from quorate.client.keyring import PSEUDONYMS, SHARED_MARK, Keyring, owner_folder
 from quorate.client.money import VALID_MS
-from quorate.client.recovery import splitting
-from quorate.client.recovery.proving import check_keys_of, keys_at
-from quorate.client.recovery.splitting import SharedAccount
+from quorate.client.recovery import secret_shares
+from quorate.client.recovery.key_check import check_keys_of, keys_at
+from quorate.client.recovery.secret_shares import SharedAccount
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity, RandomBytes, node_id, verify
 from quorate.crypto.vault import Vault
 from quorate.crypto.wrapping import SealKey, seal_key_digest
-from quorate.doors import verbs
 from quorate.errors import (
     MissingKey,
     NameTaken,
@@ -43,7 +41,9 @@ from quorate.errors import (
     WrongKey,
     WrongNetwork,
 )
-from quorate.mail.orders import signed_order
+from quorate.files.keys import read_secret, write_secret
+from quorate.files.private import replace_file, sync_folder
+from quorate.messaging.signed_transactions import signed_order
 from quorate.model.network import Genesis
 from quorate.model.recovery import (
     HOLDER_DOMAIN,
@@ -88,22 +88,22 @@ class KeyRecovery:
     async def give(self, request: RecoveryRequest, code: str, owner: NodeId) -> GivenShare:
         """`code` is what the `owner` has said by another channel than the one that brought the request. It shows only
         who has made the request, and anybody can ask for any account."""
-        splitting.require_code(request, code)
+        secret_shares.require_code(request, code)
         if request.account != owner:
             fix = "give nothing: the caller asks for the identity of somebody else"
             raise NotAllowed("is not the identity that this request asks for", field="id", fix=fix)
         if request.network != self._network:
             raise WrongNetwork("is of another network", field="request", fix="use the QUORATE_HOME of that network")
         holder, plan = self._keyring.identity().node_id, _plan_in(await keys_at(self._courier, request.account))
-        share = splitting.own_share(self._whose(request.account), plan, holder, self._keyring.vaults())
-        return splitting.given_for(request, holder, share)
+        share = secret_shares.own_share(self._whose(request.account), plan, holder, self._keyring.vaults())
+        return secret_shares.given_for(request, holder, share)
 
     # The owner
 
     async def share(self, holders: Sequence[NodeId], needed: int) -> RecoveryPlan:
         """Names the first recovery key."""
         account = self._keyring.identity().node_id
-        splitting.check_holders(account, holders, needed)
+        secret_shares.check_holders(account, holders, needed)
         if named := (await keys_at(self._courier, account)).record.plan:
             said = f"has a recovery key, held by {', '.join(one.holder.hex()[:8] for one in named.shares)}"
             fix = "only they can change it: quorate key recover --help; if you never chose them, a thief has your keys"
@@ -136,8 +136,8 @@ class KeyRecovery:
             holders = holders or [one.holder for one in plan.shares]
             plan = await self._new_plan(account, holders, plan.needed if needed is None else needed, vaults)
             replace_file(new.folder / SHARED_MARK, plan.key)
-            order = splitting.replacing_order(self._network, recovery_key, new.identity(), plan)
-            proof = await self._courier.ask(verbs.keys.replace_keys, order)
+            order = secret_shares.replacing_order(self._network, recovery_key, new.identity(), plan)
+            proof = await self._courier.ask(endpoints.keys.replace_keys, order)
         check_keys_of(account, new.identity().bundle, proof, self._genesis)
         return Recovered(account, plan, self._install(new))
 
@@ -162,7 +162,9 @@ class KeyRecovery:
         """The recovery key, and a folder with the old vaults, a fresh one after them, and the new keys."""
         folder, suite = self._folder(account), self._keyring.identity().bundle.suite
         own = SealKey.from_bytes(read_secret(folder / "seal.key"))
-        recovery_key, vaults = splitting.regained(RecoveryRequest(self._network, account, own.public), own, plan, given)
+        recovery_key, vaults = secret_shares.regained(
+            RecoveryRequest(self._network, account, own.public), own, plan, given
+        )
         new = Keyring(folder / recovery_key.node_id.hex())
         if not (path := new.folder / "identity.key").exists():
             new.add_vaults([*reversed(vaults), Vault.generate(self._draw)])
@@ -199,9 +201,9 @@ class KeyRecovery:
     async def _new_plan(
         self, account: NodeId, holders: Sequence[NodeId], needed: int, vaults: Sequence[Vault]
     ) -> RecoveryPlan:
-        splitting.check_holders(account, holders, needed)
+        secret_shares.check_holders(account, holders, needed)
         seal_keys = {holder: await self._seal_key_of(holder) for holder in holders}
-        return splitting.new_plan(self._whose(account), seal_keys, needed, vaults, self._draw)
+        return secret_shares.new_plan(self._whose(account), seal_keys, needed, vaults, self._draw)
 
     async def _seal_key_of(self, holder: NodeId) -> bytes:
         found = await keys_at(self._courier, holder)
@@ -214,7 +216,7 @@ class KeyRecovery:
 
     async def _post(self, value: HoldShares | NameRecovery) -> None:
         order = signed_order(self._keyring.identity(), self._network, value, self._draw)
-        await self._courier.ask(verbs.keys.post_keys, order)
+        await self._courier.ask(endpoints.keys.post_keys, order)
 
     def _whose(self, account: NodeId) -> SharedAccount:
         return SharedAccount(self._network, account)

@@ -1,1 +1,1 @@
-"""What the owner of a service does: `client.services`, and a service on this machine alone."""
+"""Import paths of release 0.2.0."""

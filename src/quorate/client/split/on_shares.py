@@ -11,11 +11,11 @@ from math import prod
 from typing import Any
 
 from quorate.client.draft import Draft
-from quorate.client.shares.functions import relu, secret
-from quorate.client.shares.program import SharesProgram
 from quorate.errors import NotOnShares
 from quorate.execute.models.numpy_arrays import unpacked_arrays
-from quorate.execute.models.split.orders import FirstLayers
+from quorate.execute.models.split.messages import FirstLayers
+from quorate.products.shares.client.functions import relu, secret
+from quorate.products.shares.client.program import SharesProgram
 
 PLACES = 5
 

@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import cast, get_args
 
-from quorate.client.wording.units import age, plural
+from quorate.client.formatting.units import age, plural
 from quorate.dashboard.page import Asking, Care, Headline, Page, done
 from quorate.model.access_views import TOKEN_DAYS, Quotas, QuotaUse, RoleName, TokenView
 from quorate.model.grant import did_of

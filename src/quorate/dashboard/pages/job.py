@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 
-from quorate.client.drafting.sieve import some
+from quorate.client.drafting.excluded_files import some
+from quorate.client.formatting.units import short
 from quorate.client.proofs.files import PROOF_SUFFIX
-from quorate.client.wording.units import short
-from quorate.dashboard import job_words, opening
+from quorate.dashboard import job_labels, results
 from quorate.dashboard.page import Asking, Download, Headline, Page, done, sentence
 from quorate.errors import (
     DisputeTooLate,
@@ -20,7 +20,7 @@ from quorate.errors import (
     QuorateError,
     WorldError,
 )
-from quorate.model.owners import OWNERS_MEDIA
+from quorate.model.mpc_owners import OWNERS_MEDIA
 from quorate.model.split import split_lines
 from quorate.model.views import JobView
 from quorate.privacy.tiers import tier_called
@@ -35,12 +35,12 @@ async def show(asking: Asking) -> Page:
     client = asking.client
     timeline = await client.timeline(asking.text("job"))
     job, live = timeline.job, None
-    found = await opening.opened(asking, job)
+    found = await results.opened(asking, job)
     if job.round and not job.ended:
-        with contextlib.suppress(*opening.FAULTS):  # the job of a colleague is sealed for this user too
+        with contextlib.suppress(*results.FAULTS):  # the job of a colleague is sealed for this user too
             live = await client.live(job.job)
-            found.log = opening.end_of(b"".join(part.data for part in live.log))
-    name = job_words.name(client, job)
+            found.log = results.end_of(b"".join(part.data for part in live.log))
+    name = job_labels.name(client, job)
     facts = {
         "name": name,
         "job": job,
@@ -49,7 +49,7 @@ async def show(asking: Asking) -> Page:
         "split_lines": split_lines(job.split),
         "found": found,
         "live": live,
-        "sights": job_words.sights(timeline, own=job.requester == client.parties.requester.hex()),
+        "sights": job_labels.sights(timeline, own=job.requester == client.parties.requester.hex()),
         "has_owners": job.input_media == OWNERS_MEDIA,
         "owner_lines": 1 + sum(line.startswith("Owner ") for line in found.report.session) if found.report else 0,
         "simulated": sorted(
@@ -61,7 +61,7 @@ async def show(asking: Asking) -> Page:
         "no_jury": await _why_no_jury(asking, job) if timeline.escrow_micro else None,
         "is_here": not method_named(job.proof).is_bought,
     }
-    headline = _doubt(job, found) or job_words.headline(job, client.genesis.caps.limits)
+    headline = _doubt(job, found) or job_labels.headline(job, client.genesis.caps.limits)
     if facts["proving"]:
         headline = headline._replace(sentence="Proving: the provider has run it, and makes the proof")
     return Page("job", headline, facts, subject=name, again_s=5 if job.settled else 1)
@@ -80,7 +80,7 @@ async def _why_no_jury(asking: Asking, job: JobView) -> str | None:
     return ""
 
 
-def _doubt(job: JobView, found: opening.OpenedJob) -> Headline | None:
+def _doubt(job: JobView, found: results.OpenedJob) -> Headline | None:
     """What this device has found out counts more than the word of the node."""
     if found.report and found.report.outcome == "invalid":
         return Headline("bad", "The receipt of this job does not hold", found.report.line)
@@ -108,8 +108,8 @@ async def save_result(asking: Asking) -> Download:
     job = await asking.client.status(asking.text("job"))
     result = await asking.client.result(job.job)
     if not (path := "".join(asking.texts("file"))):
-        return Download(f"result-{short(job.job)}", await asyncio.to_thread(opening.output_of, job, result))
-    content = opening.files_of(result).get(path)
+        return Download(f"result-{short(job.job)}", await asyncio.to_thread(results.output_of, job, result))
+    content = results.files_of(result).get(path)
     if content is None:
         raise InvalidField("the result has none of this name", field="file", fix="choose one on the page of the job")
     return Download(path.rpartition("/")[2], content)

@@ -7,16 +7,16 @@ import time
 from urllib.parse import urlencode
 
 from quorate.client.client import Client
-from quorate.client.wording.units import plural
-from quorate.dashboard import job_words
+from quorate.client.formatting.units import plural
+from quorate.dashboard import job_labels
 from quorate.dashboard.page import Asking, Care, Headline, Page, done
 from quorate.errors import InvalidField
+from quorate.model.monitoring_views import Counts
 from quorate.model.units import DAY_MS, HOUR_MS
-from quorate.model.watch_views import Counts
 
 ROWS = 25
 CARE_MAX = 3
-WENT_WRONG = ",".join(job_words.WENT_WRONG)
+WENT_WRONG = ",".join(job_labels.WENT_WRONG)
 STATES = {"": "any", "open": "running", "completed": "completed", WENT_WRONG: "went wrong", "cancelled": "cancelled"}
 AGES_MS = {"hour": HOUR_MS, "day": DAY_MS, "week": 7 * DAY_MS}
 
@@ -27,7 +27,7 @@ async def show(asking: Asking) -> Page:
     found = await client.page(limit=ROWS, state=wanted["state"], text=wanted["text"], since_ms=since_ms, cursor=cursor)
     counts = await client.counts(per="minute", last=60)
     facts = {
-        "rows": [(job_words.name(client, job), job) for job in found.jobs],
+        "rows": [(job_labels.name(client, job), job) for job in found.jobs],
         "wanted": wanted,
         "any_open": counts.open > 0,
         "states": STATES | {wanted["state"]: STATES.get(wanted["state"], wanted["state"])},
@@ -63,7 +63,7 @@ async def care(client: Client, counts: Counts) -> list[Care]:
     waiting = (await client.page(limit=ROWS, state="open")).jobs if counts.need_wraps else ()
     count = min(CARE_MAX, _went_wrong(counts))
     wrong = (await client.page(limit=count, state=WENT_WRONG)).jobs if count else ()
-    return [job_words.care(client, job) for job in (*filter(job_words.waits_for_key, waiting), *wrong)]
+    return [job_labels.care(client, job) for job in (*filter(job_labels.waits_for_key, waiting), *wrong)]
 
 
 async def cancel(asking: Asking) -> Page:

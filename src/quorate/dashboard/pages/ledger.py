@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from quorate.client.wording.units import money, short
-from quorate.dashboard import job_words
+from quorate.client.formatting.units import money, short
+from quorate.dashboard import job_labels
 from quorate.dashboard.page import Asking, Care, Headline, Page, sentence
 from quorate.errors import WorldError
 
@@ -24,7 +24,7 @@ async def show(asking: Asking) -> Page:
         headline = Headline(
             "good" if account.balance_micro else "warn", f"You have {money(account.balance_micro)}", more
         )
-    paid = [(job_words.name(client, job), job) for job in await client.list(PAYMENTS) if job.settled]
+    paid = [(job_labels.name(client, job), job) for job in await client.list(PAYMENTS) if job.settled]
     care = [
         Care("warn", one.name or short(one.id), "Your node has no connection to this validator.", "#validators")
         for one in ledger.validators

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from quorate.client.wording.friends import friend_line
-from quorate.client.wording.units import duration, file_size, plural, short
-from quorate.dashboard import job_words
+from quorate.client.formatting.friends import friend_line
+from quorate.client.formatting.units import duration, file_size, plural, short
+from quorate.dashboard import job_labels
 from quorate.dashboard.page import Asking, Care, Headline, Page, done, if_allowed, sentence
 from quorate.dashboard.pages import jobs, market
+from quorate.model.monitoring_views import PeriodCount, ProviderList
 from quorate.model.views import LedgerView, NetworkView, NodeView
-from quorate.model.watch_views import PeriodCount, ProviderList
 
 MINUTES = 60
 RUNNING_MAX = 5
@@ -49,7 +49,7 @@ async def show(asking: Asking) -> Page:
         "times": [period.median_ms or None for period in counts.periods],
         "equal": [_equal_per_mille(period) for period in counts.periods],
         "all_equal": _equal_per_mille(counts.total),
-        "running": [(job_words.name(client, job), await client.timeline(job.job)) for job in running],
+        "running": [(job_labels.name(client, job), await client.timeline(job.job)) for job in running],
     }
     return Page("network", _trouble(node, ledger) or _health(listed, counts.open, network), own | facts, care)
 

@@ -19,8 +19,8 @@ from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import QUORUM, AskedLimits, Fitted
 from quorate.client.drafting.run import SUFFIXES, RunRequest, builder_of, refuse_script_options
 from quorate.client.drafting.sources import is_contract
+from quorate.client.formatting.units import money
 from quorate.client.proofs.values import named_texts
-from quorate.client.wording.units import money
 from quorate.dashboard.page import Asking, Elsewhere, Headline, Page
 from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, QuorateError, UnaffordableJob, UserError
 from quorate.model.buying import NOW

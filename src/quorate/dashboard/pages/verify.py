@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 
-from quorate.client.hardware import FILE_BYTES_MAX, EvidenceQuestion
+from quorate.api.endpoints import digest_named
+from quorate.client.enclave_reports import FILE_BYTES_MAX, EvidenceQuestion
 from quorate.client.proofs.files import PROOF_FILE_BYTES_MAX, is_proof
-from quorate.dashboard.opening import checked
 from quorate.dashboard.page import Asking, Headline, Page, sentence
-from quorate.doors.verbs import digest_named
+from quorate.dashboard.results import checked
 from quorate.errors import InvalidField
 from quorate.receipt.verify import JSON_BYTES_MAX, STEPS, ProofAtHand, ReceiptCheck, check_json
 

@@ -15,9 +15,9 @@ from quorate import __version__
 from quorate.errors import QuorateError, UserError
 from quorate.execute.engine import FULL, Batch, Execution, Glimpse, Task
 from quorate.execute.frames import RefusedTask
-from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.runtimes.shelf import RuntimeShelf
+from quorate.execute.pool.pool import WorkerPool
+from quorate.execute.runtimes.store import RuntimeShelf
 
 NEWS_S = 0.2
 

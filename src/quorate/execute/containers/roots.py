@@ -16,7 +16,7 @@ from pathlib import Path
 from quorate.execute.containers.archive import UNPACKED_BYTES_MAX
 from quorate.execute.jail import NOBODY
 from quorate.execute.sandbox.messages import ImageUnpacked, UnpackImage
-from quorate.execute.sandbox.wardens import Wardens
+from quorate.execute.sandbox.supervisors import Wardens
 from quorate.model.units import MIB, Digest
 
 KEPT_BYTES_MAX = 4 * UNPACKED_BYTES_MAX

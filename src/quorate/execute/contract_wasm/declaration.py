@@ -10,12 +10,12 @@ from quorate.errors import BadContract, ForbiddenImport, MalformedBytes, Malform
 from quorate.execute.contract_wasm import abi
 from quorate.execute.contract_wasm.section import constant, custom_sections, with_section
 from quorate.execute.engine import WASM_PAGE_BYTES
-from quorate.execute.wasm.guard import CONTRACTS, inspect
+from quorate.execute.wasm.compile_limits import CONTRACTS, inspect
 from quorate.execute.wasm.sections import START, FunctionType, Import, Outline, sections_of
 from quorate.language.binary import RESULTS_MAX
 from quorate.model.codec import decode, encode
 from quorate.model.contract import Contract, FunctionSignature
-from quorate.model.declaration import Declaration
+from quorate.model.contract_declaration import Declaration
 
 FIX: Final = "build the contract again from its source"
 

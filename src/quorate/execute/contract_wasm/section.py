@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from quorate.errors import MalformedModule
 from quorate.execute.contract_wasm import abi
-from quorate.execute.wasm.guard import inspect
+from quorate.execute.wasm.compile_limits import inspect
 from quorate.execute.wasm.sections import MAGIC, Outline, Reader, sections_of
 from quorate.language.translate.writer import uleb
 

@@ -13,7 +13,8 @@ from quorate.errors import InvalidField, MalformedBytes, PeerError, WrongArgumen
 from quorate.language import host
 from quorate.language.opcodes import Trap
 from quorate.language.state import ContractState
-from quorate.model.call import (
+from quorate.model.codec import decode, encode
+from quorate.model.contract_call import (
     Balance,
     CallArgument,
     CallArguments,
@@ -23,7 +24,6 @@ from quorate.model.call import (
     ContractTransfer,
     StateChange,
 )
-from quorate.model.codec import decode, encode
 from quorate.model.trap import RunStatus
 from quorate.model.units import Digest, MicroCredits
 

@@ -25,8 +25,8 @@ from quorate.execute.wasm.wasmtime_engine import HostFault
 from quorate.language.binary import MAGIC, declared_memory
 from quorate.language.host import Call, CallEnd, Context, EngineFault
 from quorate.language.state import ContractState
-from quorate.model.call import CallWorld
 from quorate.model.codec import decode
+from quorate.model.contract_call import CallWorld
 from quorate.model.trap import RunStatus
 from quorate.model.units import Digest
 

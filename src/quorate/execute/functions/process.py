@@ -16,7 +16,7 @@ from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import QuorateError
 from quorate.execute import frames, jail
 from quorate.execute.functions.task import CallFunction, FunctionLoaded, LoadFailed, LoadFunction
-from quorate.execute.residents.process import ResidentEnded, ResidentSetup, ToParent, live, locked_in
+from quorate.execute.warm_workers.process import ResidentEnded, ResidentSetup, ToParent, live, locked_in
 from quorate.model.trap import RunStatus
 
 SAID_MAX = 200

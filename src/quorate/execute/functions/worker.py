@@ -12,8 +12,8 @@ from quorate.execute.engine import DEFAULT, Execution, Task
 from quorate.execute.functions.installed import installed_function
 from quorate.execute.functions.task import CallFunction, FunctionLoaded, FunctionTask, LoadFailed, LoadFunction
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.residents.process import ResidentEnded
-from quorate.execute.residents.workers import LOAD_S, Resident, WorkerKey, WorkerStopped
+from quorate.execute.warm_workers.process import ResidentEnded
+from quorate.execute.warm_workers.workers import LOAD_S, Resident, WorkerKey, WorkerStopped
 from quorate.model.offer import build_engine
 from quorate.model.trap import LATE, RunStatus
 from quorate.model.workspace import files_bytes

@@ -14,9 +14,9 @@ from quorate.execute.contracts.outcomes import arguments_value, balances_of, nex
 from quorate.execute.engine import CONTRACT, PURE, Execution, Task
 from quorate.execute.kind import SELF_TEST_LIMITS, Guest, KnownProgram, ProgramKind
 from quorate.language.state import ContractState
-from quorate.model.call import CallOutcome, ContractCall
 from quorate.model.codec import decode, encode
 from quorate.model.contract import ID_BYTES
+from quorate.model.contract_call import CallOutcome, ContractCall
 from quorate.model.job import JobCore
 from quorate.model.program import Program
 from quorate.model.trap import RunStatus

@@ -8,8 +8,8 @@ import msgspec
 
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.engine import PURE, Task
-from quorate.execute.functions.likeness import are_alike
 from quorate.execute.functions.task import FunctionTask, function_program
+from quorate.execute.functions.tolerance import are_alike
 from quorate.execute.kind import Guest, KnownProgram, ProgramKind
 from quorate.model.job import JobCore
 from quorate.model.output import ElementOutcome

@@ -12,8 +12,8 @@ from quorate.execute.kind import Guest, KnownProgram, ProgramKind
 from quorate.execute.parties.task import PartyTask
 from quorate.model.codec import decode
 from quorate.model.job import JobCore
-from quorate.model.owners import plan_in
-from quorate.model.plan import Plan
+from quorate.model.mpc_owners import plan_in
+from quorate.model.mpc_plan import Plan
 from quorate.model.program import Program
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from quorate.execute.engine import Engine
 from quorate.execute.models.workers import ModelWorker
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.residents.engine import WithResidents
+from quorate.execute.warm_workers.engine import WithResidents
 
 
 class WithModels(WithResidents):

@@ -12,12 +12,12 @@ from pathlib import Path
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import QuorateError
-from quorate.execute import passes
+from quorate.execute import selftest_cache
 from quorate.execute.engine import Limits
 from quorate.execute.models.task import ModelTask
 from quorate.execute.models.workers import PACKAGES, ModelWorker, require_packages
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.residents.workers import WorkerKey
+from quorate.execute.warm_workers.workers import WorkerKey
 from quorate.model.codec import encode
 from quorate.model.tensors import Tensor, Tensors
 
@@ -34,7 +34,7 @@ async def lack_in_turn(settings: PoolSettings, note: Path) -> str:
         require_packages()
     except QuorateError as fault:
         return str(fault)
-    async with passes.turn_at(note):
+    async with selftest_cache.turn_at(note):
         return await asyncio.to_thread(lack_of_models, settings, note)
 
 
@@ -43,14 +43,14 @@ def lack_of_models(settings: PoolSettings, note: Path | None = None) -> str:
     own = (path for folder in ("models", "residents") for path in Path(__file__).parents[1].glob(f"{folder}/*.py"))
     try:
         require_packages()
-        tested = passes.circumstances(PACKAGES, own, settings.minimum)
-        if note and passes.has_passed(note, tested):
+        tested = selftest_cache.circumstances(PACKAGES, own, settings.minimum)
+        if note and selftest_cache.has_passed(note, tested):
             return ""
         lack = _probed(settings)
     except (QuorateError, OSError) as fault:
         return str(fault)
     if note and not lack:
-        passes.note_pass(note, tested)
+        selftest_cache.note_pass(note, tested)
     return lack
 
 

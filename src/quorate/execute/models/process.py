@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 
 from quorate.errors import MalformedBytes, QuorateError, TooLarge, UserError, WrongTensor
 from quorate.execute import frames
-from quorate.execute.models.split.orders import SplitOrder
+from quorate.execute.models.split.messages import SplitOrder
 from quorate.execute.models.task import LoadModel, ModelLoaded, ReadInput, RunModel
-from quorate.execute.residents.process import ResidentEnded, ResidentSetup, ToParent, live, locked_in
+from quorate.execute.warm_workers.process import ResidentEnded, ResidentSetup, ToParent, live, locked_in
 from quorate.model.codec import decode
 from quorate.model.tensors import Tensors
 from quorate.model.trap import RunStatus
@@ -43,7 +43,7 @@ def _serve(parent: ToParent) -> None:
     try:
         from quorate.execute.models.inputs import input_read
         from quorate.execute.models.onnxruntime_session import VERSION, ModelSession
-        from quorate.execute.models.split.serving import Splitter
+        from quorate.execute.models.split.worker import Splitter
 
         parent.say(frames.WorkerReady(locked_in(setup), VERSION, ""))
     except (ImportError, QuorateError) as fault:

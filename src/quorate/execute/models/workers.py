@@ -11,8 +11,8 @@ from quorate.errors import InvalidField, MissingExtra
 from quorate.execute.engine import Execution, Task
 from quorate.execute.models.outline import ModelOutline
 from quorate.execute.models.task import LoadModel, ModelLoaded, ModelTask, RunModel
-from quorate.execute.residents.process import ResidentEnded
-from quorate.execute.residents.workers import LOAD_S, Resident, WorkerStopped
+from quorate.execute.warm_workers.process import ResidentEnded
+from quorate.execute.warm_workers.workers import LOAD_S, Resident, WorkerStopped
 from quorate.model.trap import LATE, RunStatus
 
 PACKAGES = ("numpy", "onnx", "onnxruntime", "tokenizers")

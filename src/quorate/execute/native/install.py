@@ -19,7 +19,7 @@ from quorate.execute.native.trees import PLAIN, TOOLS, TREE, link_trees, normali
 from quorate.execute.packages.cache import CacheRecord, for_each, in_thread
 from quorate.execute.packages.files import PackageFiles, PackageSource, PinnedPackage, entry_name
 from quorate.execute.runtimes.published import published
-from quorate.execute.sandbox.wardens import Wardens
+from quorate.execute.sandbox.supervisors import Wardens
 from quorate.model.units import MIB
 
 ROOT_RECORD = CacheRecord(320 * MIB, is_permanent=True)

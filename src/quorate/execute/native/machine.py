@@ -9,7 +9,7 @@ import sys
 from functools import cache
 from pathlib import Path
 
-from quorate.execute.runtimes.shelf import RuntimeShelf
+from quorate.execute.runtimes.store import RuntimeShelf
 from quorate.execute.sandbox.machine import lack_of_jail
 
 VARIABLE = "QUORATE_NATIVE"

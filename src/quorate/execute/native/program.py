@@ -9,8 +9,8 @@ from quorate.crypto.digests import blob_digest, digest
 from quorate.execute.native.root import PYTHON_VERSION, root_digest
 from quorate.execute.pins.pinning import pins_digest
 from quorate.model.codec import decode, encode
-from quorate.model.native import WheelLock
 from quorate.model.program import GIVEN, NATIVE, Program
+from quorate.model.wheel_lock import WheelLock
 
 MAKERS = ("amd", "intel")
 NO_WHEELS = WheelLock(wheels=())

@@ -8,7 +8,7 @@ import tomllib
 from pathlib import Path
 
 from quorate.execute.packages.conda import CondaPackage
-from quorate.model.native import Wheel
+from quorate.model.wheel_lock import Wheel
 
 PYTHON_VERSION = "3.13"
 RECIPE = 1

@@ -10,11 +10,11 @@ from quorate.execute.engine import Limits
 from quorate.execute.native.command import LINKS, PYTHON
 from quorate.execute.native.program import NO_WHEELS, entry
 from quorate.execute.native.store import NativeStore
-from quorate.execute.passes import circumstances, has_passed, note_pass, pass_note
 from quorate.execute.pins.pinning import pinned
 from quorate.execute.sandbox.command import JailCommand
 from quorate.execute.sandbox.probe import probe_walls
-from quorate.execute.sandbox.wardens import Wardens
+from quorate.execute.sandbox.supervisors import Wardens
+from quorate.execute.selftest_cache import circumstances, has_passed, note_pass, pass_note
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
 

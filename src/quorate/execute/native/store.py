@@ -24,11 +24,11 @@ from quorate.execute.native.tags import supported_tags
 from quorate.execute.native.trees import TREE, link_trees, prepare
 from quorate.execute.packages.cache import CacheRecord, FolderCache, for_each, in_thread
 from quorate.execute.packages.files import PackageFiles, PackageSource
-from quorate.execute.runtimes.shelf import RuntimeShelf
+from quorate.execute.runtimes.store import RuntimeShelf
 from quorate.execute.sandbox.command import JailMount
-from quorate.execute.sandbox.wardens import Wardens
-from quorate.model.native import Wheel, WheelLock
+from quorate.execute.sandbox.supervisors import Wardens
 from quorate.model.units import MIB
+from quorate.model.wheel_lock import Wheel, WheelLock
 
 AT_ONCE = min(4, 1 + (os.cpu_count() or 1))
 """Wheels of one job. Jobs do not share these places, so a slow wheel holds up only those who need it."""

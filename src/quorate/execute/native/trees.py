@@ -13,7 +13,7 @@ from quorate.execute.engine import FUEL_MAX, Limits
 from quorate.execute.native import jailed
 from quorate.execute.native.root import REWRITER
 from quorate.execute.sandbox.command import JailCommand, JailMount
-from quorate.execute.sandbox.wardens import Wardens
+from quorate.execute.sandbox.supervisors import Wardens
 from quorate.model.trap import RunStatus
 from quorate.model.units import KIB, MIB
 from quorate.model.workspace import RunFile

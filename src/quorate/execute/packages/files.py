@@ -14,7 +14,7 @@ from quorate.errors import InvalidField, UnreadableFile, WorldError
 from quorate.execute.packages import conda, pip
 from quorate.execute.packages.cache import CacheRecord, FolderCache, in_thread
 from quorate.execute.packages.conda import CondaPackage
-from quorate.model.native import Wheel
+from quorate.model.wheel_lock import Wheel
 
 PinnedPackage = Wheel | CondaPackage
 PackageSource = Callable[[bytes, int, Path], Awaitable[bool]]

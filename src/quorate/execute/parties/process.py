@@ -21,7 +21,7 @@ from quorate.errors import PeerError, QuorateError
 from quorate.execute import frames, jail
 from quorate.execute.parties.task import PartyEnded, PartyRound, PartySetup, RunParty
 from quorate.model.codec import decode
-from quorate.model.plan import Plan
+from quorate.model.mpc_plan import Plan
 from quorate.mpc.faults import Abort
 
 

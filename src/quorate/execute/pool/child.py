@@ -24,7 +24,7 @@ from quorate.errors import MalformedBytes, QuorateError, WorldError
 from quorate.execute import frames, linux_calls
 from quorate.execute.engine import Execution, Glimpse, Task
 from quorate.execute.pool.halts import ticks_of
-from quorate.execute.porthole import Porthole, new_porthole
+from quorate.execute.shared_buffer import Porthole, new_porthole
 from quorate.model.dataset import block_count
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB

@@ -25,10 +25,10 @@ from quorate.execute.pool import answers
 from quorate.execute.pool.child import PreparedFiles
 from quorate.execute.pool.compiler import CompileFailed, compile_module
 from quorate.execute.pool.folder_lock import FolderLock
-from quorate.execute.pool.loading import require_digest
+from quorate.execute.pool.module_loader import require_digest
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.wasm.artefacts import KEY_BYTES, ArtefactStore
-from quorate.execute.wasm.guard import DEFAULT as GUARD
+from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
 from quorate.execute.wasm.machine_code import CODE
 from quorate.execute.wasm.settings import artefact_kind
 from quorate.model.trap import RunStatus

@@ -22,16 +22,16 @@ from quorate.execute.engine import COMMAND, OUTPUT_BYTES_MAX, Limits, Task
 from quorate.execute.packages.cache import FolderCache
 from quorate.execute.packages.files import PackageFiles, PackageSource, entry_name
 from quorate.execute.pool.compiler import CompileFailed, compile_module
-from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.runtimes.published import FONTS, IMAGE, LIBRARY, PRELUDE_ENTRY, SCRIPT_ENTRY, PublishedRuntime
-from quorate.execute.runtimes.shelf import KEY_FILE, PASSED, ArtefactName, RuntimeShelf, mark_of, opened, parts_of
+from quorate.execute.runtimes.store import KEY_FILE, PASSED, ArtefactName, RuntimeShelf, mark_of, opened, parts_of
 from quorate.execute.wasm.artefacts import KEY_BYTES, ArtefactStore
 from quorate.execute.wasm.machine_code import CODE
-from quorate.model.native import Wheel
 from quorate.model.program import GIVEN
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
+from quorate.model.wheel_lock import Wheel
 from quorate.model.workspace import NO_WORKSPACE, RunFile
 
 SETTINGS = PoolSettings(slots=1, niceness=0)

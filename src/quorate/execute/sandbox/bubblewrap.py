@@ -12,8 +12,8 @@ from pathlib import Path
 
 from quorate.execute import jail, linux_calls
 from quorate.execute.sandbox import scratch
-from quorate.execute.sandbox.calls import jail_filter
 from quorate.execute.sandbox.command import GUEST_ID, OPEN_FILES_MAX, PINNED_OPEN_FILES_MAX, JailCommand
+from quorate.execute.sandbox.syscall_filter import jail_filter
 from quorate.model.units import MIB
 
 STACK_BYTES = 8 * MIB

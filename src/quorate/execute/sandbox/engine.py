@@ -14,7 +14,7 @@ import msgspec
 from quorate.errors import InvalidField, UnsupportedMachine, WorldError
 from quorate.execute.engine import Engine, Execution, Glimpse, Task
 from quorate.execute.sandbox.command import JailCommand
-from quorate.execute.sandbox.wardens import Wardens
+from quorate.execute.sandbox.supervisors import Wardens
 from quorate.model.trap import RunStatus
 from quorate.model.workspace import files_bytes
 

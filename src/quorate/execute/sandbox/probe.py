@@ -10,7 +10,7 @@ from pathlib import Path
 
 from quorate.execute.engine import Limits
 from quorate.execute.sandbox.command import GUEST_ID, LAYERS, PROCESSES_MAX, JailCommand, JailMount
-from quorate.execute.sandbox.wardens import Wardens
+from quorate.execute.sandbox.supervisors import Wardens
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
 

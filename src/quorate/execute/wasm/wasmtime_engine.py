@@ -1,4 +1,4 @@
-"""The wasmtime engine for programs. Only this file, `contract_wasm/engine.py` and `apps/machine.py`, which use it, run
+"""The wasmtime engine for programs. Only this file, `contract_wasm/engine.py` and `products/services/runtime/machine.py`, which use it, run
 WebAssembly modules of others. `contracts/` has the engines for bytecode contracts.
 
 Each worker process has one `WasmtimeEngine`, which runs one guest at a time. Each guest has its own store, so that
@@ -36,10 +36,10 @@ from wasmtime import _bindings as bindings
 from quorate.errors import MalformedModule, UserError
 from quorate.execute.engine import COMMAND, WASM_PAGE_BYTES, Limits, RunEnd, Task
 from quorate.execute.wasm import policy, settings
+from quorate.execute.wasm.compile_limits import DEFAULT as GUARD_DEFAULT
+from quorate.execute.wasm.compile_limits import GuardLimits, inspect, inspect_together
 from quorate.execute.wasm.data_segments import joined
 from quorate.execute.wasm.fuel_store import FuelStore
-from quorate.execute.wasm.guard import DEFAULT as GUARD_DEFAULT
-from quorate.execute.wasm.guard import GuardLimits, inspect, inspect_together
 from quorate.execute.wasm.linear_memory import LinearMemories
 from quorate.execute.wasm.linking import IMPORT_FUEL, LIBRARY_FUEL, dependency_named, link_fuel, link_order
 from quorate.execute.wasm.machine_code import executable_path, outline_in

@@ -24,7 +24,8 @@ import msgspec
 from quorate.crypto.digests import body_digest
 from quorate.execute.kinds import blobs_of
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
-from quorate.jobs.member import billing, forcing
+from quorate.jobs.member import channel_billing as billing
+from quorate.jobs.member import forced_rounds as forcing
 from quorate.jobs.member.state import (
     Checked,
     Fetched,

@@ -16,9 +16,8 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from quorate.jobs.events import Received, Settled, TransactionRefused
-from quorate.jobs.refusals import FIX, refusal_words
+from quorate.jobs.ledger_refusals import FIX, refusal_words
 from quorate.jobs.requester import stops, vouchers
-from quorate.jobs.requester.clocks import JOINT_PATIENCE_MS, STOP_SILENCE_MS, phase_deadline, running_clock
 from quorate.jobs.requester.state import (
     GOODBYE,
     Arrival,
@@ -31,6 +30,7 @@ from quorate.jobs.requester.state import (
     with_all_probed,
 )
 from quorate.jobs.requester.statements import cancel_order, delivery_ack, openings, own_statements
+from quorate.jobs.requester.timeouts import JOINT_PATIENCE_MS, STOP_SILENCE_MS, phase_deadline, running_clock
 from quorate.model.assignment import CancelAck
 from quorate.model.effects import Bill, Effect, Fetch, Post, Send
 from quorate.model.outcome import Ending

@@ -13,7 +13,7 @@
 
 Rules of this file: no await, no socket, no clock, no randomness, no signing. Time is `now`, and messages to send are
 effects. Repeated and late messages change nothing. An event without a row for the present stage is ignored, since peers
-may send anything at any time. `rounds.py` has the rounds, `endings.py` the ends of a job, `here.py` the jobs that the
+may send anything at any time. `rounds.py` has the rounds, `endings.py` the ends of a job, `local_jobs.py` the jobs that the
 node runs itself, `vouchers.py` what differs if a channel pays, and `proofs.py` the claims that need a proof.
 """
 
@@ -23,9 +23,18 @@ from collections.abc import Callable
 from typing import TypeAlias
 
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
-from quorate.jobs.refusals import FIX, refusal_line, refusal_words
-from quorate.jobs.requester import attesting, endings, goodbyes, here, proofs, rounds, split_votes, stops, vouchers
-from quorate.jobs.requester.clocks import phase_deadline
+from quorate.jobs.ledger_refusals import FIX, refusal_line, refusal_words
+from quorate.jobs.requester import (
+    departures,
+    enclave_checks,
+    endings,
+    local_jobs,
+    proofs,
+    rounds,
+    split_votes,
+    stops,
+    vouchers,
+)
 from quorate.jobs.requester.state import (
     CancelAsked,
     Covered,
@@ -47,6 +56,7 @@ from quorate.jobs.requester.state import (
     note,
     replace,
 )
+from quorate.jobs.requester.timeouts import phase_deadline
 from quorate.market.amounts import in_credits
 from quorate.model.agreement import EscrowOpened, Roster
 from quorate.model.claim import Opening
@@ -54,7 +64,7 @@ from quorate.model.codec import encode
 from quorate.model.effects import Cover, Effect, FindOffers, Post
 from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Signed
-from quorate.model.holding import Stopping
+from quorate.model.preemption import Stopping
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import JobId, Millis
 from quorate.verify.claims import needs_check
@@ -236,7 +246,7 @@ def _restart(state: JobState, event: JobEvent, now: Millis) -> JobStep:
 def _abandon(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     """A job that only waits for the ledger has made all its decisions, so it goes on as after a restart."""
     if state.stage == "here":
-        return here.restart(state, event, now)
+        return local_jobs.restart(state, event, now)
     if state.stage in ("matching", "escrow") and not state.ended_ms:
         state, _ = endings.give_up(state, now, "failed", "JobFailed", endings.ABANDONED)
     if state.stage == "done":
@@ -267,8 +277,8 @@ def _round_tick(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     if state.stage == "delivering" and (waited := endings.deliver(state, now))[0].acknowledged:
         return waited
     # A member whose clock ran out loses its place to a reserve, and the round gets more time.
-    state, replaced = goodbyes.without(state, event.departed, now)
-    state, challenges = attesting.tick(state, event.heard, now)
+    state, replaced = departures.without(state, event.departed, now)
+    state, challenges = enclave_checks.tick(state, event.heard, now)
     state, effects = rounds.tick(state, event.heard, now)
     if state.stage == "round" and now >= phase_deadline(state):
         return endings.expire(state, now)
@@ -285,11 +295,11 @@ def _received(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     if isinstance(event.value, Stopping):
         return stops.noticed(state, event.sender, event.value, now), ()
     if isinstance(event.value, MemberEvidence):
-        return attesting.received(state, event.sender, event.value, now)
+        return enclave_checks.received(state, event.sender, event.value, now)
     if (
         isinstance(event.value, Opening)
         and state.rounds
-        and not attesting.is_vouched_for(state, event.sender, event.value)
+        and not enclave_checks.is_vouched_for(state, event.sender, event.value)
     ):
         return state, ()
     if isinstance(event.value, Opening) and needs_check(event.value.body, state.terms):
@@ -347,7 +357,7 @@ REFUSALS = {
 }
 ANSWER_REFUSALS = frozenset({"offer_expired", "offer_changed", "offer_used"})
 CREDITS_BACK = "credits_are_free_again"
-"""The node's own word for a refusal that no longer holds (`node/roles/requester/shortfalls.py`)."""
+"""The node's own word for a refusal that no longer holds (`node/roles/requester/credit_shortfalls.py`)."""
 RETRY_STATUSES = frozenset(
     {"offer_not_standing", "offer_expired", "agreement_expired", "price_below_offer", CREDITS_BACK}
 )
@@ -402,9 +412,9 @@ TABLE: dict[tuple[Stage, type[JobEvent]], JobHandler] = {
     ("stopping", Returned): _returned,
     ("stopping", Restarted): _restart,
     ("stopping", Settled): _settled,
-    ("here", OwnRunEnded): here.ran,
-    ("here", CancelAsked): here.cancel,
-    ("here", Restarted): here.restart,
+    ("here", OwnRunEnded): local_jobs.ran,
+    ("here", CancelAsked): local_jobs.cancel,
+    ("here", Restarted): local_jobs.restart,
     ("settling", Settled): _settled,
     ("settling", ProofRefuted): _refuted,
     ("settling", Paid): vouchers.paid,

@@ -16,19 +16,6 @@ import msgspec
 from quorate.crypto.digests import remembered_digest
 from quorate.jobs.events import Received
 from quorate.jobs.requester import endings, reserves, split_votes
-from quorate.jobs.requester.clocks import (
-    PROBE_MS,
-    PROBES_WITHOUT_WORDS,
-    QUIET_MS,
-    RETURN_MS,
-    RUN_GRACE_MS,
-    SILENCE_MS,
-    STOP_PROBE_MS,
-    open_grace_ms,
-    opening_ends,
-    patience_ends,
-    work_ends,
-)
 from quorate.jobs.requester.state import (
     Arrival,
     JobState,
@@ -43,6 +30,19 @@ from quorate.jobs.requester.state import (
     with_slot,
 )
 from quorate.jobs.requester.statements import assignment, cancel_order, openings, opens_place
+from quorate.jobs.requester.timeouts import (
+    PROBE_MS,
+    PROBES_WITHOUT_WORDS,
+    QUIET_MS,
+    RETURN_MS,
+    RUN_GRACE_MS,
+    SILENCE_MS,
+    STOP_PROBE_MS,
+    open_grace_ms,
+    opening_ends,
+    patience_ends,
+    work_ends,
+)
 from quorate.model.assignment import Ack, Brief, CancelAck, Started
 from quorate.model.claim import Commit, Delivery, Opening, RoundAbort, RoundClose
 from quorate.model.effects import Effect, Fetch, Keep, Post, Send

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from quorate.jobs.requester import endings
-from quorate.jobs.requester.clocks import SILENCE_MS, phase_deadline
 from quorate.jobs.requester.state import Arrival, JobEvent, JobState, JobStep, Stored, replace
 from quorate.jobs.requester.statements import openings
+from quorate.jobs.requester.timeouts import SILENCE_MS, phase_deadline
 from quorate.model.claim import Opening
 from quorate.model.effects import Fetch
 from quorate.model.units import Millis

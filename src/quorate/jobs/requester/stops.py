@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate.jobs.requester.state import JobState, note, slot_of
-from quorate.model.holding import CAUSES, STOPPED_UNSAVED, Stopping
+from quorate.model.preemption import CAUSES, STOPPED_UNSAVED, Stopping
 from quorate.model.units import Millis, NodeId
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from quorate.jobs.requester.state import JobState, JobStep, Paid, note, replace
 from quorate.market.amounts import in_credits
-from quorate.market.dues import due_micro
+from quorate.market.channel_dues import due_micro
 from quorate.model.assignment import CancelAck
 from quorate.model.codec import decode
 from quorate.model.effects import FindOffers

@@ -15,9 +15,9 @@ from quorate.errors import AboveCap, InvalidField, UnknownAccess
 from quorate.model.grant import AccessGrant, Grantee, GrantOrder, GrantView, did_of
 from quorate.model.members import ID_DIGITS_MIN
 from quorate.model.units import DAY_MS
-from quorate.node.access.registry import Registry
+from quorate.node.access.tenant_registry import Registry
+from quorate.node.node import Shell
 from quorate.node.rows import pack, unpack
-from quorate.node.shell import Shell
 
 GRANTS_MAX = 1_000
 """For each tenant, with those that were removed and have not expired."""

@@ -13,9 +13,9 @@ import msgspec
 from quorate.access.caller import Caller
 from quorate.model.access_views import AccessLine, AccessPage, Via
 from quorate.model.units import HOUR_MS, Millis
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
 from quorate.node.rows import unpack
-from quorate.node.shell import Shell
-from quorate.node.turn import Turn
 
 KEPT_DAYS = 30
 SAVE_MS = 10_000

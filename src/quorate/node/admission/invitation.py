@@ -6,8 +6,8 @@ import re
 from dataclasses import dataclass, field
 
 from quorate.errors import InvalidField
+from quorate.model.addresses import parse_endpoint
 from quorate.model.admission import SECRET_BYTES
-from quorate.model.endpoints import parse_endpoint
 
 _LINE = re.compile(rf"([^/\s]{{1,300}})/([0-9a-f]{{64}})(?:/([0-9a-f]{{{2 * SECRET_BYTES}}}))?")
 

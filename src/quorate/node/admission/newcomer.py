@@ -7,8 +7,8 @@ import time
 from collections.abc import Callable
 from functools import partial
 
-from quorate.crypto.credentials import check_own_certificate, fingerprint_of
 from quorate.crypto.digests import value_digest
+from quorate.crypto.tls_certificates import check_own_certificate, fingerprint_of
 from quorate.errors import WrongNetwork
 from quorate.model.admission import DeskTerms, Welcome
 from quorate.model.codec import entry_in
@@ -16,11 +16,11 @@ from quorate.model.members import check_name
 from quorate.model.network import read_genesis
 from quorate.model.protocols import require_spoken
 from quorate.model.units import Millis, NodeId
-from quorate.node.admission import puzzle
-from quorate.node.admission.calling import AskDesk, call_desk
+from quorate.node.admission import proof_of_work
 from quorate.node.admission.checks import ASK_FOR_ONE, NEWCOMER_SKEW_MS_MAX, check_clock, check_uninvited
-from quorate.node.admission.forms import Newcomer, read_answer
+from quorate.node.admission.client import AskDesk, call_desk
 from quorate.node.admission.invitation import Invitation
+from quorate.node.admission.requests import Newcomer, read_answer
 
 TRIES_AT_ONCE = 20_000
 """After so many tries of the puzzle, Ctrl-C gets its turn."""
@@ -67,7 +67,9 @@ def _read_terms(data: bytes) -> DeskTerms:
 
 async def _solved(terms: DeskTerms, node: NodeId) -> int:
     start = 0
-    while (found := puzzle.search(terms.network, node, range(start, start + TRIES_AT_ONCE), terms.puzzle_bits)) is None:
+    while (
+        found := proof_of_work.search(terms.network, node, range(start, start + TRIES_AT_ONCE), terms.puzzle_bits)
+    ) is None:
         start += TRIES_AT_ONCE
         await asyncio.sleep(0)
     return found

@@ -10,8 +10,8 @@ from collections.abc import Callable, Sequence
 
 from quorate.crypto.digests import blob_digest
 from quorate.model.units import Digest
-from quorate.node.fetching import Shelf
-from quorate.node.retention.calendar import Calendar, blob_things
+from quorate.node.blob_fetcher import Shelf
+from quorate.node.retention.expiry_index import Calendar, blob_things
 from quorate.node.retention.sweeper import Sweeper
 
 ASKED_DAYS = 1

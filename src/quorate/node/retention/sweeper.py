@@ -10,8 +10,8 @@ import asyncio
 from collections.abc import Callable, Iterable, Sequence
 
 from quorate.model.units import Digest
-from quorate.node.retention.calendar import BLOB, Calendar, Thing
-from quorate.node.turn import Turn
+from quorate.node.loop_turn import Turn
+from quorate.node.retention.expiry_index import BLOB, Calendar, Thing
 
 SWEEP_EVERY_MS = 600_000
 """Also the time from the start of a node to its first sweep. By then a machine has usually set its clock."""

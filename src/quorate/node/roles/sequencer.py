@@ -1,6 +1,6 @@
 """The sequencer orders the embedded ledger, with its own clock and randomness. It makes a block from the transactions
 of each turn, saves it, and only then answers. So nothing is lost with a block that cannot be saved. After a
-leap of its clock it makes none (`ledger/leaps.py`)."""
+leap of its clock it makes none (`ledger/clock_guard.py`)."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ from quorate.ledger.blocks import (
     next_context,
     produce,
 )
-from quorate.ledger.call import AuthenticatedTx, read_transaction
+from quorate.ledger.rule import AuthenticatedTx, read_transaction
 from quorate.ledger.state import State
 from quorate.model.codec import Value
 from quorate.model.evidence import Signed
 from quorate.model.transaction import NOT_NOW
 from quorate.model.units import NodeId
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
 from quorate.node.role import RoleCondition
-from quorate.node.roles.ledger.keeper import Brought, LedgerKeeper, answer_to
-from quorate.node.roles.ledger.leaps import LeapWatch, silent_kernel
-from quorate.node.roles.ledger.pace import USUAL_PACE, HistoryPace
-from quorate.node.shell import Shell
-from quorate.node.turn import Turn
+from quorate.node.roles.ledger.clock_guard import LeapWatch, silent_kernel
+from quorate.node.roles.ledger.history_settings import USUAL_PACE, HistoryPace
+from quorate.node.roles.ledger.replica import Brought, LedgerKeeper, answer_to
 from quorate.ports import KernelTime
 
 

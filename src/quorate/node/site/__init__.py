@@ -1,1 +1,1 @@
-"""A site is one QUORATE_HOME: the processes that one machine has in a network, and their supervisor."""
+"""Import paths of release 0.2.0."""

@@ -11,7 +11,7 @@ from quorate.model.network import Genesis
 from quorate.model.note import NoteKind, SpendNote
 from quorate.model.units import Digest, NodeId
 from quorate.verify.stark import wire
-from quorate.verify.stark.named import system_named
+from quorate.verify.stark.network_system import system_named
 
 if TYPE_CHECKING:
     from quorate.verify.stark.system import ProofSystem

@@ -17,7 +17,7 @@ import wasmtime
 from quorate.errors import ForbiddenImport, MalformedModule, UnsupportedMachine
 from quorate.execute.wasm import settings
 from quorate.model.units import MIB, Digest
-from quorate.verify.stark.compiled import user_store
+from quorate.verify.stark.code_cache import user_store
 from quorate.verify.stark.limits import ProverLimits, watched
 from quorate.verify.stark.wire import WireRefusal, text_in
 

@@ -10,8 +10,8 @@ from tests.support.meshes import NETWORK_ID, node, nodes
 
 from quorate.adapters.transport import direct
 from quorate.adapters.transport.address_book import AddressBook
-from quorate.adapters.transport.attendance import RETURN_S
 from quorate.adapters.transport.mesh_settings import MeshSettings
+from quorate.adapters.transport.reachability import RETURN_S
 
 
 def test_a_member_with_ever_new_addresses_seldom_reopens_the_session(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -15,7 +15,7 @@ from quorate.adapters.transport.limits import DIRECT_MEMBERS_MAX, MEMBERS_MAX, c
 from quorate.adapters.transport.mesh_settings import MeshSettings, check_settings
 from quorate.adapters.transport.session_options import peer_options, peer_rules
 from quorate.errors import InvalidField, PolicyRefused, QuorateError
-from quorate.model.endpoints import parse_endpoint
+from quorate.model.addresses import parse_endpoint
 from quorate.model.units import DAY_MS, Millis, NodeId
 
 KEYS = KeyNames.of(NETWORK_ID)

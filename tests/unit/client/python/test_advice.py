@@ -2,8 +2,8 @@
 
 import pytest
 
-from quorate.client.drafting.python.advice import advice_for
 from quorate.client.drafting.python.script import Script, packed_script
+from quorate.client.drafting.python.unsupported_calls import advice_for
 from quorate.errors import BadScript, MissingPackage
 
 

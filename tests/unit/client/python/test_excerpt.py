@@ -8,7 +8,7 @@ import textwrap
 import pytest
 
 import quorate
-from quorate.client.functions.excerpt import excerpt_of, origin_of
+from quorate.client.functions.source_excerpt import excerpt_of, origin_of
 from quorate.errors import InvalidField, WrongArguments
 from quorate.guest.values import pack, unpack
 

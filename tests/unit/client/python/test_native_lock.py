@@ -13,10 +13,10 @@ from tests.support.loopback_index import loopback_index
 from tests.support.scripts import write
 from tests.support.wheels import install, needing, wheel
 
-from quorate.client.drafting.python.advice import advice_for
 from quorate.client.drafting.python.native.packing import native_packing
 from quorate.client.drafting.python.packages.known import imported_on_demand
 from quorate.client.drafting.python.script import read_script, script_at
+from quorate.client.drafting.python.unsupported_calls import advice_for
 from quorate.errors import BadScript, InvalidField, MissingPackage, WorldError
 from quorate.execute.native.program import lock_of
 

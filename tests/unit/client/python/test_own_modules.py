@@ -5,9 +5,9 @@ import json
 import pytest
 from tests.support.scripts import write
 
-from quorate.client.drafting.python.advice import advice_for
+from quorate.client.drafting.python.entry_points import script_of
 from quorate.client.drafting.python.script import packed_script
-from quorate.client.drafting.python.starting import script_of
+from quorate.client.drafting.python.unsupported_calls import advice_for
 from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.errors import BadScript, MissingPackage, UnsentFiles, UserError
 

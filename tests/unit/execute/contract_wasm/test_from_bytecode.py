@@ -10,11 +10,11 @@ from tests.support.wasm_contracts import engine
 from tests.unit.execute.contracts import test_cycles
 
 from quorate.errors import BadContract, InvalidField, MalformedModule
-from quorate.execute import declared
+from quorate.execute import contract_declaration
 from quorate.execute.contract_wasm.abi import IMPORTS
 from quorate.execute.contract_wasm.declaration import contract_of, interface_of
 from quorate.execute.contract_wasm.from_bytecode.module import contract_module
-from quorate.execute.wasm.guard import inspect
+from quorate.execute.wasm.compile_limits import inspect
 from quorate.language import reference
 from quorate.language.assembler import assemble
 from quorate.language.compiler.program import compile_contract
@@ -172,12 +172,12 @@ def test_both_forms_declare_the_same_functions_and_state() -> None:
 
 def test_either_form_says_what_it_is() -> None:
     pair = Pair(BANK)
-    assert declared.contract_of(pair.binary) == bytecode_contract_of(pair.binary)
-    assert declared.contract_of(pair.module) == contract_of(pair.module)
+    assert contract_declaration.contract_of(pair.binary) == bytecode_contract_of(pair.binary)
+    assert contract_declaration.contract_of(pair.module) == contract_of(pair.module)
     with pytest.raises(BadContract):
-        declared.contract_of(pair.binary[:-1])
+        contract_declaration.contract_of(pair.binary[:-1])
     with pytest.raises(BadContract):
-        declared.contract_of(b"MHR")
+        contract_declaration.contract_of(b"MHR")
 
 
 @pytest.mark.parametrize("name", ["LOOP", "SIEVE", "RECURSION", "TABLE", "HASH_CHAIN"])

@@ -17,12 +17,12 @@ from tests.support.wasm_contracts import SELF, compiled, declaration, engine
 
 from quorate.execute.contract_wasm import abi
 from quorate.execute.contract_wasm.declaration import declare
-from quorate.execute.wasm.guard import CONTRACTS
+from quorate.execute.wasm.compile_limits import CONTRACTS
 from quorate.language import host
 from quorate.language.host import Argument, Call, Context
 from quorate.language.opcodes import CELL_MAX, CELL_MIN, Trap
 from quorate.language.state import KEY_BYTES_MAX, ContractState
-from quorate.model.declaration import Declaration
+from quorate.model.contract_declaration import Declaration
 from quorate.model.units import KIB, MIB
 
 TEXT = PAGE.read_text(encoding="utf-8")

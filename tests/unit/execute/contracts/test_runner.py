@@ -12,8 +12,8 @@ from quorate.execute import jail
 from quorate.execute.contract_wasm.declaration import declare
 from quorate.execute.contracts.outcomes import arguments_value, balances_of, context_of, outcome_value, world_of
 from quorate.execute.engine import CONTRACT, CONTRACT_ENGINES, Batch, Limits, Task
-from quorate.execute.pool.isolate import WorkerPool
 from quorate.execute.pool.placement import MODULES_PER_WORKER, PoolSettings
+from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.language import reference
@@ -22,8 +22,8 @@ from quorate.language.compiler.program import compile_contract
 from quorate.language.host import Call
 from quorate.language.state import ContractState
 from quorate.language.verify import load
-from quorate.model.call import CallOutcome, ContractCall
 from quorate.model.codec import decode, encode
+from quorate.model.contract_call import CallOutcome, ContractCall
 from quorate.model.trap import RunStatus
 from quorate.model.units import KIB, MIB
 

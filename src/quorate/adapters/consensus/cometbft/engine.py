@@ -29,8 +29,8 @@ from quorate.adapters.consensus.cometbft.rpc import (
     result_of,
 )
 from quorate.adapters.consensus.cometbft.settings import EngineSettings, TrustedBlock, write_settings
-from quorate.adapters.files import replace_file
 from quorate.errors import WorldError
+from quorate.files.private import replace_file
 from quorate.model.units import MIB, NodeId
 from quorate.ports import Application, Colleagues
 

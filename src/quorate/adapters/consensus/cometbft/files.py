@@ -17,9 +17,9 @@ from pathlib import Path
 import msgspec
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from quorate.adapters.files import make_private_folder, replace_file
-from quorate.adapters.keys import read_secret, write_secret
 from quorate.errors import InvalidField
+from quorate.files.keys import read_secret, write_secret
+from quorate.files.private import make_private_folder, replace_file
 
 KEY_KINDS = {32: "ed25519", 1952: "ml_dsa_65"}
 _TYPES = {"ed25519": "tendermint/PubKeyEd25519", "ml_dsa_65": "cometbft/PubKeyMlDsa65"}

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.adapters.consensus.cometbft.files import EngineFiles, key_json, key_kind
-from quorate.adapters.files import make_private_folder, replace_file
+from quorate.files.private import make_private_folder, replace_file
 from quorate.model.consensus import Voter
 from quorate.model.units import DAY_MS, MIB
 

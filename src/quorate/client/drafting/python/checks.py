@@ -8,7 +8,8 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from quorate.client.drafting.python.advice import (
+from quorate.client.drafting.python.source_analysis import PythonFile, Reach
+from quorate.client.drafting.python.unsupported_calls import (
     JPEG,
     NATIVE_OBSTACLES,
     OBSTACLES,
@@ -16,7 +17,6 @@ from quorate.client.drafting.python.advice import (
     obstacle_named,
     where_to_get,
 )
-from quorate.client.drafting.python.reading import PythonFile, Reach
 from quorate.errors import BadScript, MissingPackage, UserError
 
 _JPEG_NAME = re.compile(r"(?i)(.*\.)?jpe?g")

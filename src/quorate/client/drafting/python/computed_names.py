@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from itertools import islice, product
 
-from quorate.client.drafting.python.reading import PythonFile
+from quorate.client.drafting.python.source_analysis import PythonFile
 
 ANY = "*"
 """Stands for the part of a text that only the run knows."""

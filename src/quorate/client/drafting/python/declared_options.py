@@ -6,7 +6,7 @@ import ast
 import re
 from collections.abc import Iterator, Sequence
 
-from quorate.client.drafting.python.reading import PythonFile
+from quorate.client.drafting.python.source_analysis import PythonFile
 
 _ABBREVIATING = {"argparse", "configargparse", "optparse", "getopt", "docopt"}
 _FROM_PARAMETERS = {"fire", "typer", "cyclopts", "defopt", "argh", "plac", "clize", "tyro", "jsonargparse"}

@@ -15,15 +15,15 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from quorate.client.drafting.excluded_files import Sieve, is_secret, some
 from quorate.client.drafting.files import LocalFile, Named, listed, named_as, placed
-from quorate.client.drafting.needed import OPTIONS_MAX, Need, common_name, too_many, with_needs
+from quorate.client.drafting.needed_files import OPTIONS_MAX, Need, common_name, too_many, with_needs
+from quorate.client.drafting.python.abstract_interpreter import Scene, file_uses
+from quorate.client.drafting.python.abstract_values import ITEMS_MAX
 from quorate.client.drafting.python.file_calls import ANY, SCRIPT_FOLDER, UNKNOWN, PathUse
 from quorate.client.drafting.python.file_places import Locator, Target, base_after, covers, kind_of, matches
-from quorate.client.drafting.python.rehearsal import Scene, file_uses
-from quorate.client.drafting.python.rehearsed_values import ITEMS_MAX
 from quorate.client.drafting.python.script import Script
 from quorate.client.drafting.python.working_folder import usual_folders
-from quorate.client.drafting.sieve import Sieve, is_secret, some
 from quorate.client.job_paths import OUTSIDE
 from quorate.errors import BadScript, UnsentFiles
 from quorate.guest.calling import FUNCTION

@@ -13,8 +13,8 @@ from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
+from quorate.client.drafting.excluded_files import Sieve
 from quorate.client.drafting.python.file_calls import ANY, SCRIPT_FOLDER, UP, WORKING_FOLDER, PathUse
-from quorate.client.drafting.sieve import Sieve
 from quorate.client.job_paths import OUTSIDE, JobFolders
 
 GUESSED_ENTRIES_MAX = 3000

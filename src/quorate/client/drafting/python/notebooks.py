@@ -13,7 +13,7 @@ from typing import Any
 
 import nbformat
 
-from quorate.client.drafting.python.reading import Syntax, syntax_of
+from quorate.client.drafting.python.source_analysis import Syntax, syntax_of
 from quorate.errors import BadScript
 
 _PROVIDED = re.compile(r"IPython(\.(core\.)?display(\.\w+)?|\.get_ipython)?")

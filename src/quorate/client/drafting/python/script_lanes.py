@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import cache, partial
 
+from quorate.client.drafting.python.host_settings import works_against_time
 from quorate.client.drafting.python.packages.choice import may_be_found
 from quorate.client.drafting.python.packages.known import PACKAGE_OF
 from quorate.client.drafting.python.script import ReadScript, packed_for
-from quorate.client.drafting.python.world import works_against_time
 from quorate.client.drafting.request import RunRequest
 from quorate.client.job_paths import JobFolders
 from quorate.client.lanes import Choices, Packing, ScriptLane, ScriptLanes

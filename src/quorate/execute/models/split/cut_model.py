@@ -13,9 +13,9 @@ from quorate.errors import BadCut, QuorateError, WideBottleneck, WrongTensor
 from quorate.execute.models.numpy_arrays import NamedArrays, packed_arrays
 from quorate.execute.models.onnxruntime_session import ModelSession
 from quorate.execute.models.split import inversion
-from quorate.execute.models.split.crossings import Crossings
+from quorate.execute.models.split.cut_points import Crossings
 from quorate.execute.models.split.cutting import Cutter
-from quorate.execute.models.split.orders import CutPlaces, Recovery, TailNeeds
+from quorate.execute.models.split.messages import CutPlaces, Recovery, TailNeeds
 from quorate.execute.models.split.samples import Samples
 from quorate.execute.models.split.tails import tail_input
 from quorate.model.split import BOTTLENECK_VALUES_MAX, RECOVERED_PERCENT_MAX

@@ -13,8 +13,8 @@ from typing import Generic, NamedTuple, TypeAlias, TypeVar
 
 import msgspec
 
-from quorate.crypto.credentials import Authority, fingerprint_of
 from quorate.crypto.signing import node_id
+from quorate.crypto.tls_certificates import Authority, fingerprint_of
 from quorate.errors import InvalidField, NoNetwork, NotAMember, PolicyRefused, UserError
 from quorate.ledger.status import Status
 from quorate.model.admission import SECRET_BYTES, JoinRequest
@@ -24,13 +24,13 @@ from quorate.model.effects import Post
 from quorate.model.transaction import Answer, Register, Remove
 from quorate.model.units import DAY_MS, NodeId
 from quorate.node.admission.invitation import Invitation
+from quorate.node.loop_turn import Turn, in_turn
 from quorate.node.membership import KnownMember
+from quorate.node.node import Shell
 from quorate.node.role import Role
 from quorate.node.roles.authority import rules
 from quorate.node.roles.authority.rules import Grant
 from quorate.node.rows import pack, unpack
-from quorate.node.shell import Shell
-from quorate.node.turn import Turn, in_turn
 from quorate.ports import Store
 
 R = TypeVar("R", bound=msgspec.Struct)

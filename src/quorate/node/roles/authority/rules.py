@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from quorate.crypto.credentials import CERTIFICATE_MS, Authority, Lifetime
 from quorate.crypto.digests import digest
 from quorate.crypto.signing import node_id
+from quorate.crypto.tls_certificates import CERTIFICATE_MS, Authority, Lifetime
 from quorate.errors import (
     AlreadyJoined,
     InvalidField,
@@ -20,7 +20,7 @@ from quorate.errors import (
     PolicyRefused,
     UserError,
 )
-from quorate.jobs.refusals import refusal_words
+from quorate.jobs.ledger_refusals import refusal_words
 from quorate.ledger.status import Status
 from quorate.model.admission import JoinRequest, RenewRequest
 from quorate.model.admission_views import MACHINES_MAX, MINUTES_MAX, InvitationOrder, InvitationState, shown_role
@@ -28,9 +28,9 @@ from quorate.model.identity import KeyBundle
 from quorate.model.members import ID_DIGITS_MIN, UNINVITED, check_name
 from quorate.model.transaction import Answer, Register
 from quorate.model.units import Millis, NodeId
-from quorate.node.admission import puzzle
+from quorate.node.admission import proof_of_work
 from quorate.node.admission.checks import ASK_FOR_ONE, check_uninvited
-from quorate.node.admission.forms import check_signed
+from quorate.node.admission.requests import check_signed
 
 if TYPE_CHECKING:  # `localnet up` needs these rules, and no ledger
     from quorate.node.membership import KnownMember
@@ -98,7 +98,7 @@ def entitlement(request: JoinRequest, grants: Mapping[bytes, Grant], puzzle_bits
     """The invitation that admits this newcomer now, or None if its puzzle does. Raises InvitationRefused."""
     if not request.secret:
         check_uninvited(request.role, puzzle_bits)
-        if not puzzle.solves(request.network, node_id(request.bundle), request.solution, puzzle_bits):
+        if not proof_of_work.solves(request.network, node_id(request.bundle), request.solution, puzzle_bits):
             raise InvitationRefused("not solved", field="puzzle", limit=f"{puzzle_bits} bits", fix=ASK_FOR_ONE)
         return None
     secret_digest = digest("invitation", request.secret)

@@ -8,12 +8,12 @@ from functools import cached_property
 from quorate.crypto.secp256k1 import EvmKey
 from quorate.ledger.evm import Unsigned, is_refuted, statement_of
 from quorate.ledger.state import State
-from quorate.mail.postbox import Letter
+from quorate.messaging.envelopes import Letter
 from quorate.model.codec import decode
 from quorate.model.evm import AskEvmSignature, EvmSignatureGiven, EvmStatement
-from quorate.node.allowances import Allowances
-from quorate.node.shell import Shell
-from quorate.node.turn import Turn
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.node.rate_limits import Allowances
 from quorate.receipt.evm import evm_digest
 
 SIGNATURES_PER_S = 4

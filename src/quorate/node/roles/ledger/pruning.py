@@ -18,8 +18,8 @@ from quorate.ledger.archive import ROW_KINDS, ignored_from_ms
 from quorate.ledger.blocks import Block
 from quorate.model.codec import decode
 from quorate.model.units import MIB
-from quorate.node.roles.ledger.pace import HistoryPace
-from quorate.node.roles.ledger.records import BLOCK, SCORE_EVENT, LedgerRecords, height_key, log_refused
+from quorate.node.roles.ledger.block_store import BLOCK, SCORE_EVENT, LedgerRecords, height_key, log_refused
+from quorate.node.roles.ledger.history_settings import HistoryPace
 from quorate.node.rows import own_row
 from quorate.ports import Row
 

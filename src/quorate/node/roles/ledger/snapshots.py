@@ -16,10 +16,10 @@ from quorate.ledger.journal import Journal
 from quorate.ledger.snapshot import packed, signed_head
 from quorate.ledger.state import State
 from quorate.model.units import KIB
-from quorate.node.roles.ledger.checking import replay_stored
-from quorate.node.roles.ledger.pace import HistoryPace
-from quorate.node.roles.ledger.records import BLOCK, LedgerRecords, broken, height_key, snapshot_rows
-from quorate.node.turn import Turn
+from quorate.node.loop_turn import Turn
+from quorate.node.roles.ledger.block_store import BLOCK, LedgerRecords, broken, height_key, snapshot_rows
+from quorate.node.roles.ledger.history_check import replay_stored
+from quorate.node.roles.ledger.history_settings import HistoryPace
 from quorate.ports import Row
 
 WORK_BYTES = 4 * KIB

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from quorate.mail.shares import Shares
+from quorate.messaging.fair_share_cache import Shares
 from quorate.model.signature import Stamp
 from quorate.model.units import MIB, Digest, Millis, NodeId
 

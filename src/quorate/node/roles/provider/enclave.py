@@ -11,14 +11,14 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from quorate.enclave import orders
+from quorate.enclave import messages
 from quorate.errors import WorldError
-from quorate.mail.postbox import Letter
+from quorate.messaging.envelopes import Letter
 from quorate.model.codec import decode
 from quorate.model.enclave import EnclaveChallenge, MemberEvidence
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.node.shell import Shell
-from quorate.node.turn import Turn
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
 
 if TYPE_CHECKING:
     from quorate.enclave.launcher import Launcher
@@ -81,13 +81,13 @@ class EnclaveHost:
         else:
             node.put(partial(_send, sender, found))
 
-    async def run(self, order: orders.RunSealed, program: Digest) -> tuple[orders.SealedRun, MemberEvidence] | str:
+    async def run(self, order: messages.RunSealed, program: Digest) -> tuple[messages.SealedRun, MemberEvidence] | str:
         """The sealed outcome with its final evidence, or why there is none. That is empty after a cancellation."""
         looking = asyncio.ensure_future(self._await_start(order.agreement))
         try:
             done = await self.launcher.ask(order)
-            if not isinstance(done, orders.SealedRun):
-                return done.reason if isinstance(done, orders.NoRun) else "its enclave gave a wrong answer"
+            if not isinstance(done, messages.SealedRun):
+                return done.reason if isinstance(done, messages.NoRun) else "its enclave gave a wrong answer"
             return done, await self.launcher.vouch(order, program, done.body, done.key)
         except WorldError as fault:
             return fault.message
@@ -98,13 +98,13 @@ class EnclaveHost:
     async def _await_start(self, agreement: Digest) -> None:
         with contextlib.suppress(WorldError):
             await asyncio.sleep(LOOK_S)
-            while await self.launcher.ask(orders.LookAtRun(agreement)) != orders.RunSeen(is_running=True):
+            while await self.launcher.ask(messages.LookAtRun(agreement)) != messages.RunSeen(is_running=True):
                 await asyncio.sleep(3 * LOOK_S)
             self.running.add(agreement)
 
     async def cancel(self, agreement: bytes) -> None:
         with contextlib.suppress(WorldError):
-            await self.launcher.ask(orders.StopRun(Digest(agreement)))
+            await self.launcher.ask(messages.StopRun(Digest(agreement)))
 
     def _drain(self) -> None:
         fix = "check the installation, start the node again, then quorate node resume"

@@ -11,12 +11,12 @@ from pathlib import Path
 
 import msgspec
 
-from quorate.adapters.files import make_private_folder, replace_file, world_error
 from quorate.errors import AboveCap, InvalidField, QuorateError
 from quorate.execute.functions.installed import InstalledFunction, installed_functions
 from quorate.execute.functions.task import NAME, function_program
 from quorate.execute.functions.worker import probed
 from quorate.execute.pool.placement import PoolSettings
+from quorate.files.private import make_private_folder, replace_file, world_error
 from quorate.model.offer import FUNCTIONS_MAX, FunctionOffer, Prices
 from quorate.model.units import AMOUNT_MAX, Digest
 

@@ -10,9 +10,9 @@ from quorate.jobs.events import Abandoned
 from quorate.jobs.member import lease
 from quorate.jobs.member.lease import LeaseEvent, LeaseState
 from quorate.model.effects import Effect
-from quorate.node.host import MachineKind
-from quorate.node.roles.provider.ageing import LEASE_AGEING
+from quorate.node.roles.provider.retention import LEASE_AGEING
 from quorate.node.rows import pack
+from quorate.node.state_machines import MachineKind
 from quorate.ports import Row
 
 LEASE: MachineKind[LeaseState, LeaseEvent, Effect] = MachineKind(

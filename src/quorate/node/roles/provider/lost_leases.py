@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterator
 
-from quorate.crypto.keepsakes import open_keepsake
+from quorate.crypto.sealed_backups import open_keepsake
 from quorate.crypto.wrapping import SealKey
 from quorate.model.claim import Opening
 from quorate.model.codec import decode
-from quorate.model.leaving import Obligations
+from quorate.model.departure import Obligations
 from quorate.model.transaction import ForceReveal
 
 

@@ -15,7 +15,7 @@ from typing import Any
 import msgspec
 
 from quorate.crypto.digests import blob_digest, body_digest
-from quorate.crypto.keepsakes import seal_keepsake
+from quorate.crypto.sealed_backups import seal_keepsake
 from quorate.errors import WorldError
 from quorate.execute.arrays import Arrays
 from quorate.execute.parties.task import RUNS_PLANS
@@ -23,9 +23,9 @@ from quorate.jobs.member import lease
 from quorate.jobs.member.lease import LeaseEvent, LeaseState
 from quorate.jobs.member.state import LeaseStage, brief_of
 from quorate.jobs.member.statements import claim, nothing_runs
-from quorate.mail.nouns import EVENTS, VALUES
-from quorate.mail.postbox import Letter
-from quorate.market.asks.answering import Seller
+from quorate.market.asks.answers import Seller
+from quorate.messaging.envelopes import Letter
+from quorate.messaging.registry import EVENTS, VALUES
 from quorate.model.assignment import Assignment, Brief, CancelOrder
 from quorate.model.claim import (
     INLINE_BYTES_MAX,
@@ -38,12 +38,12 @@ from quorate.model.claim import (
 )
 from quorate.model.codec import Value, decode, encode, noun
 from quorate.model.dataset import DataUse
+from quorate.model.departure import Obligations
 from quorate.model.effects import Bill, Check, Effect, Fetch, Post, Prove, Run, Send, Stop
 from quorate.model.enclave import EnclaveChallenge
 from quorate.model.evidence import Proven, Signed
-from quorate.model.leaving import Obligations
 from quorate.model.ledger_events import WindowsOpened
-from quorate.model.live import AskLog
+from quorate.model.live_log import AskLog
 from quorate.model.offer import Offer
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import (
@@ -60,36 +60,36 @@ from quorate.model.transaction import (
 )
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.bandwidth import bandwidth_of
-from quorate.node.complaints import ends_node
-from quorate.node.fetching import Allowance
-from quorate.node.host import Machines
-from quorate.node.retention.heads import hold_head_after, hold_until_newer_head
+from quorate.node.blob_fetcher import Allowance
+from quorate.node.fault_log import ends_node
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
 from quorate.node.role import LetterReader, Role, RoleCondition
-from quorate.node.roles.keeper.keeper import ServiceKeeper
+from quorate.node.roles.provider.assignment_checks import policy_refusal, refusal_of
+from quorate.node.roles.provider.blob_cache import HeldBlobs
 from quorate.node.roles.provider.briefs import Briefs, HeldBrief
-from quorate.node.roles.provider.checking import policy_refusal, refusal_of
-from quorate.node.roles.provider.duty import Duty
+from quorate.node.roles.provider.credential_publisher import Showing
 from quorate.node.roles.provider.enclave import EnclaveHost
-from quorate.node.roles.provider.held import HeldBlobs
+from quorate.node.roles.provider.job_heartbeats import Pulses
 from quorate.node.roles.provider.lease_kind import LEASE, uncounted_rows
+from quorate.node.roles.provider.lease_spans import LeaseSpans
 from quorate.node.roles.provider.lost_leases import lost_reveals
-from quorate.node.roles.provider.promise import Promise
-from quorate.node.roles.provider.proving import Proving
-from quorate.node.roles.provider.pulses import Pulses
-from quorate.node.roles.provider.quiet_leases import QuietLeases
+from quorate.node.roles.provider.offer_publisher import Promise
+from quorate.node.roles.provider.proof_queue import Proving
+from quorate.node.roles.provider.resources import Duty
 from quorate.node.roles.provider.runs import Ended, Runs, named
-from quorate.node.roles.provider.runtime_process import prepare_again
-from quorate.node.roles.provider.selling.answers import Answers
-from quorate.node.roles.provider.selling.earning import Earning
+from quorate.node.roles.provider.runtime_recompiler import prepare_again
+from quorate.node.roles.provider.selling.bids import Answers
+from quorate.node.roles.provider.selling.channels import Earning
 from quorate.node.roles.provider.selling.prices import OwnPrices
-from quorate.node.roles.provider.selling.ways import Ways
-from quorate.node.roles.provider.sessions import WithSessions
-from quorate.node.roles.provider.showing import Showing
-from quorate.node.roles.provider.stages import LeaseSpans
+from quorate.node.roles.provider.selling.wiring import Ways
+from quorate.node.roles.provider.stale_leases import QuietLeases
 from quorate.node.roles.provider.wheels import MemberWheels
-from quorate.node.shell import Shell
+from quorate.node.state_machines import Machines
 from quorate.node.telemetry.meters import by_stage
-from quorate.node.turn import Turn
+from quorate.products.contracts.node.state_retention import hold_head_after, hold_until_newer_head
+from quorate.products.services.node.host.service_host import ServiceKeeper
+from quorate.products.shares.node.engine import WithSessions
 
 log = logging.getLogger("quorate.node")
 

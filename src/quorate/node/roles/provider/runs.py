@@ -12,28 +12,28 @@ from typing import NamedTuple
 from weakref import WeakValueDictionary
 
 from quorate.crypto.wrapping import SealKey
-from quorate.enclave.orders import RunSealed
+from quorate.enclave.messages import RunSealed
 from quorate.errors import BadCommitment, BadSeal, MalformedBytes, TooLarge, UserError
 from quorate.execute.arrays import Arrays
 from quorate.execute.engine import Glimpse, Module
 from quorate.execute.kind import Guest, ProgramKind, guest_of
 from quorate.execute.kinds import kind_of
-from quorate.execute.wasm.guard import DEFAULT as GUARD
+from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
 from quorate.jobs.member import lease
 from quorate.jobs.member.lease import LeaseState
 from quorate.model.program import Program
 from quorate.model.units import Digest
 from quorate.mpc.frames import Trio
 from quorate.node.bandwidth import bandwidth_of
-from quorate.node.roles.provider.data import DataUnavailable, MemberData, wanted_set
+from quorate.node.node import Shell
+from quorate.node.roles.provider.blob_cache import HeldBlobs
+from quorate.node.roles.provider.data_sets import DataUnavailable, MemberData, wanted_set
 from quorate.node.roles.provider.enclave import EnclaveHost
-from quorate.node.roles.provider.held import HeldBlobs
-from quorate.node.roles.provider.selling.holds import Holds, NoSlot
+from quorate.node.roles.provider.selling.slot_scheduler import Holds, NoSlot
 from quorate.node.roles.provider.wheels import MemberWheels, WheelsUnavailable
-from quorate.node.shell import Shell
+from quorate.privacy.enclave_evidence import vouched_body
 from quorate.privacy.tier import Place
 from quorate.privacy.tiers import tier_of
-from quorate.privacy.vouching import vouched_body
 
 log = logging.getLogger("quorate.node")
 

@@ -21,11 +21,11 @@ from quorate.execute.engine import Module
 from quorate.execute.native.engine import OfferedScripts
 from quorate.execute.native.program import NO_WHEELS, lock_of
 from quorate.execute.packages.cache import in_thread
-from quorate.model.native import Wheel, WheelLock
 from quorate.model.units import Digest, Millis, NodeId
+from quorate.model.wheel_lock import Wheel, WheelLock
+from quorate.node.node import Shell
 from quorate.node.packages import download, file_range, patience_s, wait_while
-from quorate.node.ranges import PAUSE_S
-from quorate.node.shell import Shell
+from quorate.node.range_requests import PAUSE_S
 
 log = logging.getLogger("quorate.node")
 

@@ -20,19 +20,19 @@ from quorate.jobs.requester.state import JobState, Matched, Unmatched
 from quorate.ledger.jury import INEXACT, LONG, PRIVATE, PROVED, STOPPABLE, beyond_juries
 from quorate.ledger.state import RETAIN_MS
 from quorate.ledger.status import Status
-from quorate.mail.postbox import Letter
 from quorate.market.matching import term_ms
 from quorate.market.pricing import spend_at_most
+from quorate.messaging.envelopes import Letter
 from quorate.model.agreement import Agreement
 from quorate.model.codec import Value, decode
 from quorate.model.dispute import JOB_BYTES_MAX, AskCase, AskExhibits, Case, CaseNews, Refuted
 from quorate.model.job import Job
 from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.views import JobView
-from quorate.node.retention.calendar import YEAR_DAYS
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.node.retention.expiry_index import YEAR_DAYS
 from quorate.node.role import LetterReader
-from quorate.node.shell import Shell
-from quorate.node.turn import Turn
 
 ASK_AGAIN_S, ANSWER_S = 1.0, 10.0
 HOLDER_ABSENCE_S = 3.0

@@ -1,7 +1,7 @@
 """A requester's role: manages the jobs of its users. The node stores ciphertext and claims, but never has a user's key.
 
 The machines in `jobs/`, the market and the ledger make the decisions, and this file carries them out. What users ask
-for comes through `desk.py`.
+for comes through `job_handler.py`.
 """
 
 from __future__ import annotations
@@ -27,57 +27,57 @@ from quorate.jobs.requester.state import (
     quotes,
     slot_of,
 )
-from quorate.mail.nouns import EVENTS, VALUES
-from quorate.mail.postbox import Letter
+from quorate.messaging.envelopes import Letter
+from quorate.messaging.registry import EVENTS, VALUES
 from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack, Brief, CancelAck, CancelOrder, Started
 from quorate.model.claim import Commit, Delivery, Opening
 from quorate.model.codec import Value, decode, noun
+from quorate.model.departure import Obligations
 from quorate.model.dispute import Refuted
 from quorate.model.effects import Bill, Cover, Effect, Fetch, FindOffers, Keep, Post, Run, Send, Stop, VerifyProof
 from quorate.model.enclave import MemberEvidence
 from quorate.model.evidence import Hello, Proven, Signed
-from quorate.model.holding import Stopping
-from quorate.model.leaving import Obligations
-from quorate.model.live import LogPart, Pulse
+from quorate.model.live_log import LogPart, Pulse
 from quorate.model.offer import DeviceClass, Offer
+from quorate.model.preemption import Stopping
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import Answer, AskContract, Cancel, ContractHead, OpenEscrow, Standing
 from quorate.model.units import Digest, JobId, NodeId
 from quorate.node.bandwidth import cap_of_results
-from quorate.node.fetching import Allowance
-from quorate.node.host import MachineKind, Machines
-from quorate.node.retention.heads import hold_head_after
+from quorate.node.blob_fetcher import Allowance
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
 from quorate.node.role import LetterReader, Role, RoleCondition
-from quorate.node.roles.requester.ageing import delivered, job_ageing
+from quorate.node.roles.requester.blob_access import Lending
 from quorate.node.roles.requester.buying.asks import Asks
 from quorate.node.roles.requester.buying.auctions import Auctions
+from quorate.node.roles.requester.buying.channels import Paying
+from quorate.node.roles.requester.buying.credentials import Presentations
 from quorate.node.roles.requester.buying.experience import OwnExperience
-from quorate.node.roles.requester.buying.finder import Finder
+from quorate.node.roles.requester.buying.market_state import Trade
 from quorate.node.roles.requester.buying.offers import Offers
-from quorate.node.roles.requester.buying.paying import Paying
-from quorate.node.roles.requester.buying.presentations import Presentations
+from quorate.node.roles.requester.buying.provider_search import Finder
 from quorate.node.roles.requester.buying.reservations import ReservationDesk
 from quorate.node.roles.requester.buying.sellers import sellers
-from quorate.node.roles.requester.buying.spot import SpotMarks
-from quorate.node.roles.requester.buying.trade import Trade
-from quorate.node.roles.requester.challenges import EvidenceDesk
-from quorate.node.roles.requester.chronicle import Chronicle
-from quorate.node.roles.requester.contracts import ContractDesk
-from quorate.node.roles.requester.here import OwnWorkers
-from quorate.node.roles.requester.history import JobHistory, listing
+from quorate.node.roles.requester.buying.spot_checks import SpotMarks
+from quorate.node.roles.requester.credit_shortfalls import Shortfalls
+from quorate.node.roles.requester.enclave_challenges import EvidenceDesk
+from quorate.node.roles.requester.inline_blobs import Parcels
+from quorate.node.roles.requester.job_event_recorder import Chronicle
+from quorate.node.roles.requester.job_history import JobHistory, listing
+from quorate.node.roles.requester.job_waiters import Waiting
 from quorate.node.roles.requester.juries import Juries
-from quorate.node.roles.requester.lending import Lending
-from quorate.node.roles.requester.live import LiveJobs
-from quorate.node.roles.requester.parcels import Parcels
-from quorate.node.roles.requester.policing import Policing
-from quorate.node.roles.requester.shortfalls import Shortfalls
-from quorate.node.roles.requester.verifying import Verifying
-from quorate.node.roles.requester.waiting import Waiting
-from quorate.node.shell import Shell
+from quorate.node.roles.requester.live_logs import LiveJobs
+from quorate.node.roles.requester.local_jobs import OwnWorkers
+from quorate.node.roles.requester.policy_enforcement import Policing
+from quorate.node.roles.requester.proof_checks import Verifying
+from quorate.node.roles.requester.retention import delivered, job_ageing
+from quorate.node.state_machines import MachineKind, Machines
 from quorate.node.telemetry.meters import by_stage
-from quorate.node.trust_folder import TrustFolder
-from quorate.node.turn import Turn
+from quorate.node.trust_store import TrustFolder
+from quorate.products.contracts.node.handler import ContractDesk
+from quorate.products.contracts.node.state_retention import hold_head_after
 
 log = logging.getLogger("quorate.node")
 

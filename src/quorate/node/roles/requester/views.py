@@ -12,14 +12,14 @@ from quorate import errors
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.errors import JobError, NotFinished, QuorateError, ResultGone
 from quorate.jobs.explain import setbacks
-from quorate.jobs.refusals import FIX
-from quorate.jobs.requester import here
-from quorate.jobs.requester.clocks import ADVICE, running_clock
-from quorate.jobs.requester.conclude import KeptKeys
-from quorate.jobs.requester.conclude import receipt as concluded
+from quorate.jobs.ledger_refusals import FIX
+from quorate.jobs.requester import local_jobs
 from quorate.jobs.requester.endings import ABANDONED
+from quorate.jobs.requester.receipt import KeptKeys
+from quorate.jobs.requester.receipt import receipt as concluded
 from quorate.jobs.requester.state import JobState, Slot
 from quorate.jobs.requester.statements import own_statements
+from quorate.jobs.requester.timeouts import ADVICE, running_clock
 from quorate.model.agreement import Agreement, Roster
 from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import KeyBundle
@@ -28,8 +28,8 @@ from quorate.model.recovery import KeysProof
 from quorate.model.submission import Draw, Draws
 from quorate.model.units import Digest, MicroCredits, Millis
 from quorate.model.views import VERIFYING, JobView, NetworkView, NoteView, SpotMark
-from quorate.node.roles.requester.buying.trade import Trade
-from quorate.node.shell import Shell
+from quorate.node.node import Shell
+from quorate.node.roles.requester.buying.market_state import Trade
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 
@@ -151,7 +151,7 @@ def receipt_here(state: JobState, node: Shell) -> Receipt:
     if not state.ended_ms:
         follow = f"quorate status {state.job_id.hex()[:12]} --watch"
         raise NotFinished("a receipt exists only after the job has ended", field="job", fix=follow)
-    verdict = state.verdict or here.verdict_of(state, None)
+    verdict = state.verdict or local_jobs.verdict_of(state, None)
     return Receipt(
         trust=(method_of(state.value.core.proof).trusted(verdict),),
         genesis=node.genesis,

@@ -18,19 +18,19 @@ from quorate.ledger.apply import apply, begin
 from quorate.ledger.ballots import Verify
 from quorate.ledger.beacon import Tossed, VotedBlock
 from quorate.ledger.blocks import Produced, next_context, produce
-from quorate.ledger.call import AuthenticatedTx, BlockContext
-from quorate.ledger.council import VALIDATOR
-from quorate.ledger.entries import EntryReader
+from quorate.ledger.consensus_entries import EntryReader
+from quorate.ledger.rule import AuthenticatedTx, BlockContext
 from quorate.ledger.snapshot import packed
+from quorate.ledger.validator_set import VALIDATOR
 from quorate.model.consensus import Agreed, Extension, Proposal, SnapshotOffer
 from quorate.model.transaction import Register
 from quorate.model.units import CLOCK_SKEW_MS_MAX, DAY_MS, MIB, NodeId
-from quorate.node.complaints import ends_node
-from quorate.node.roles.ledger.keeper import Brought, LedgerKeeper
-from quorate.node.roles.validator.standpoint import Offered, Standpoint, agreed_hash, saved_standpoint
-from quorate.node.roles.validator.transfer import ArrivingSnapshot, OfferedSnapshots
+from quorate.node.fault_log import ends_node
+from quorate.node.loop_turn import Turn
+from quorate.node.roles.ledger.replica import Brought, LedgerKeeper
+from quorate.node.roles.validator.app_hash import Offered, Standpoint, agreed_hash, saved_standpoint
+from quorate.node.roles.validator.state_sync import ArrivingSnapshot, OfferedSnapshots
 from quorate.node.rows import pack, unpack
-from quorate.node.turn import Turn
 
 log = logging.getLogger("quorate.node")
 

@@ -7,13 +7,13 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from quorate.ledger.council import VALIDATOR
-from quorate.mail.postbox import Letter
+from quorate.ledger.validator_set import VALIDATOR
+from quorate.messaging.envelopes import Letter
 from quorate.model.codec import Value, decode
 from quorate.model.units import NodeId
 from quorate.model.validators import AskEngine, EngineAnswer
-from quorate.node.shell import Shell
-from quorate.node.turn import Turn
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
 
 ANSWER_S = 3.0
 """The engine waits 5 s for a header, and one silent colleague must not use them up."""

@@ -11,16 +11,16 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from quorate.crypto.checkpoints import HANDOVER_DOMAIN
-from quorate.crypto.coin import public_key
 from quorate.crypto.digests import value_digest
 from quorate.crypto.secp256k1 import EvmKey
+from quorate.crypto.threshold_coin import public_key
 from quorate.errors import InvalidField, MalformedBytes
-from quorate.jobs.refusals import refusal_line
+from quorate.jobs.ledger_refusals import refusal_line
 from quorate.ledger.blocks import Overdue, Produced
-from quorate.ledger.call import AuthenticatedTx, read_transaction
-from quorate.ledger.entries import entry_of
-from quorate.ledger.seats import awaits_endorsement
+from quorate.ledger.consensus_entries import entry_of
+from quorate.ledger.rule import AuthenticatedTx, read_transaction
 from quorate.ledger.status import Status
+from quorate.ledger.validator_changes import awaits_endorsement
 from quorate.model.codec import Value
 from quorate.model.effects import Post
 from quorate.model.evidence import quoted
@@ -28,14 +28,14 @@ from quorate.model.transaction import NOT_NOW, Answer
 from quorate.model.units import Millis, NodeId
 from quorate.model.upgrade import Upgrade
 from quorate.model.validators import ENTRY_TRANSACTIONS_MAX, Endorse, SeatKeys, TakeSeat, ValidatorPulse
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
 from quorate.node.role import RoleCondition
-from quorate.node.roles.ledger.keeper import ROLL_AGAIN_MS, Brought, LedgerKeeper, answer_to
-from quorate.node.roles.ledger.leaps import LeapWatch, silent_kernel
-from quorate.node.roles.ledger.pace import USUAL_PACE, HistoryPace
+from quorate.node.roles.ledger.clock_guard import LeapWatch, silent_kernel
+from quorate.node.roles.ledger.history_settings import USUAL_PACE, HistoryPace
+from quorate.node.roles.ledger.replica import ROLL_AGAIN_MS, Brought, LedgerKeeper, answer_to
 from quorate.node.roles.validator.application import LedgerApplication
-from quorate.node.roles.validator.budget import WasteBudget
-from quorate.node.shell import Shell
-from quorate.node.turn import Turn
+from quorate.node.roles.validator.spam_limit import WasteBudget
 from quorate.ports import Consensus, KernelTime
 
 log = logging.getLogger("quorate.node")

@@ -10,9 +10,9 @@ from quorate.crypto.signing import RandomBytes
 from quorate.execute.engine import Execution
 from quorate.model.codec import decode, encode
 from quorate.model.job import Job
-from quorate.model.owners import has_owners
-from quorate.model.plan import Plan, PlanInput, PlanStep
-from quorate.model.session import SessionRecord
+from quorate.model.mpc_owners import has_owners
+from quorate.model.mpc_plan import Plan, PlanInput, PlanStep
+from quorate.model.mpc_session import SessionRecord
 from quorate.privacy.claims import claim, plain_outcome
 from quorate.privacy.tier import OpenedInput, Place, Sealed
 from quorate.privacy.tiers.sealed import SealedMember, output_info
@@ -58,11 +58,11 @@ class SharesMember(SealedMember):
         try:
             import numpy as np
 
-            from quorate.mpc import dealing, party, together
+            from quorate.mpc import dealer, local_parties, party
         except ImportError:
             return False
         plan, seed = Plan((PlanInput((1,), 0, 7),), (), (PlanStep("multiply", (0, 0), ()),), (1,)), draw(32)
         secrets = {pair: draw(32) for pair in ((1, 2), (1, 3), (2, 3))}
-        ends = together.run_three(plan, dealing.deal(plan, [np.array([7])], seed), secrets)
+        ends = local_parties.run_three(plan, dealer.deal(plan, [np.array([7])], seed), secrets)
         results = {place: end.result for place, end in ends.items() if isinstance(end, party.Finished)}
-        return len(results) == len(ends) and int(dealing.join(plan, seed, results).outputs[0][0]) == 7 * 7
+        return len(results) == len(ends) and int(dealer.join(plan, seed, results).outputs[0][0]) == 7 * 7

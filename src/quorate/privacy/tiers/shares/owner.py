@@ -14,9 +14,9 @@ from quorate.crypto.sealing import SALT_BYTES, InputSecret
 from quorate.crypto.signing import RandomBytes
 from quorate.errors import BadSeal
 from quorate.model.codec import decode
+from quorate.model.mpc_plan import Plan
+from quorate.model.mpc_session import PLACES
 from quorate.model.output import Output
-from quorate.model.plan import Plan
-from quorate.model.session import PLACES
 from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.privacy.tier import Dealing, JobKeys, PlanInputs
 from quorate.privacy.tiers.sealed import HiddenInput, SealedOwner
@@ -58,7 +58,7 @@ def _dealt(given: PlanInputs, seed: bytes) -> Sequence[bytes]:
     # Every node imports the tiers, and only a client that deals needs numpy.
     import numpy as np
 
-    from quorate.mpc.dealing import deal, deal_key
+    from quorate.mpc.dealer import deal, deal_key
 
     plan = decode(given.plan, Plan)
     if given.of_owners:

@@ -20,9 +20,9 @@ from quorate.crypto.wrapping import WrapInfo, seal_key_digest, unwrap, wrap, wra
 from quorate.errors import BadCommitment, BadPlan, BadSeal, BadSignature, MalformedBytes, OwnerShape
 from quorate.model.codec import decode
 from quorate.model.job import Job, JobCore
+from quorate.model.mpc_owners import CONSENT_DOMAIN, Gathering, OwnerKeys, OwnersProposal, SignedConsent
+from quorate.model.mpc_plan import Plan
 from quorate.model.offer import Offer
-from quorate.model.owners import CONSENT_DOMAIN, Gathering, OwnerKeys, OwnersProposal, SignedConsent
-from quorate.model.plan import Plan
 from quorate.model.units import Digest, NodeId
 from quorate.model.wording import Wording
 from quorate.mpc.plans.checker import check

@@ -9,8 +9,8 @@ from quorate.crypto.sealing import sealed_bytes
 from quorate.errors import BadCommitment, BadPlan, ContradictoryOptions, InvalidField
 from quorate.model.codec import decode
 from quorate.model.job import PARTS, Job, JobCore
-from quorate.model.owners import has_owners, plan_in
-from quorate.model.plan import Plan
+from quorate.model.mpc_owners import has_owners, plan_in
+from quorate.model.mpc_plan import Plan
 from quorate.model.units import Digest
 from quorate.model.views import SessionQuote
 from quorate.model.wording import SHOWN, Wording

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
+from quorate.client.drafting.excluded_files import some
+from quorate.client.drafting.python.native.imported_packages import WantedPackages, is_wheel
 from quorate.client.drafting.python.native.uv import FoundWheel, Uv, UvAnswer, UvQuestion
-from quorate.client.drafting.python.native.wanted import WantedPackages, is_wheel
 from quorate.client.drafting.python.packages.known import HEADLESS, WELL_KNOWN
-from quorate.client.drafting.sieve import some
 from quorate.errors import InvalidField, MissingPackage
 from quorate.execute.native.root import PYTHON_VERSION
 

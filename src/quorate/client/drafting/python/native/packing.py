@@ -11,30 +11,30 @@ from pathlib import Path
 
 import msgspec
 
+from quorate.client.drafting.excluded_files import some
 from quorate.client.drafting.python.checks import ImportedModule, ScriptFault
-from quorate.client.drafting.python.native.declared import DeclaredPackages
+from quorate.client.drafting.python.import_paths import advice_on_own
+from quorate.client.drafting.python.native.declared_packages import DeclaredPackages
+from quorate.client.drafting.python.native.imported_packages import CARRIED_BYTES_MAX, WantedPackages
 from quorate.client.drafting.python.native.locking import Locking
 from quorate.client.drafting.python.native.uv import FoundWheel, Uv
-from quorate.client.drafting.python.native.wanted import CARRIED_BYTES_MAX, WantedPackages
-from quorate.client.drafting.python.own_folders import advice_on_own
 from quorate.client.drafting.python.packages.choice import own_metadata
-from quorate.client.drafting.python.packages.gathering import require_room, taken_line
+from quorate.client.drafting.python.packages.collector import require_room, taken_line
 from quorate.client.drafting.python.packages.known import WELL_KNOWN, WITH_PANDAS, imported_on_demand
 from quorate.client.drafting.python.packages.package import Package
 from quorate.client.drafting.python.packages.project import normalised
 from quorate.client.drafting.python.packages.wheels import package_in
-from quorate.client.drafting.python.reading import Reach
 from quorate.client.drafting.python.script import ReadScript
-from quorate.client.drafting.sieve import some
+from quorate.client.drafting.python.source_analysis import Reach
 from quorate.client.drafting.sources import content_of
 from quorate.client.lanes import Packing
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadScript, MissingPackage, UserError
 from quorate.execute.native.program import native_program
 from quorate.execute.native.root import PYTHON_VERSION
-from quorate.execute.wasm.guard import DEFAULT as GUARD
-from quorate.model.native import WheelLock
+from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
 from quorate.model.program import DEPENDENCIES_MAX
+from quorate.model.wheel_lock import WheelLock
 from quorate.model.workspace import PACKAGES, RunFile
 
 _OF_OTHER_VERSIONS = """

@@ -25,7 +25,7 @@ from quorate.execute.native.root import PYTHON_VERSION
 from quorate.execute.native.tags import supported_tags
 from quorate.execute.packages.pip import run_pip
 from quorate.execute.wasm.artefacts import cache_folder
-from quorate.model.native import Wheel
+from quorate.model.wheel_lock import Wheel
 
 UV_S, DOWNLOAD_S = 300, 1800
 _COMPILE = (

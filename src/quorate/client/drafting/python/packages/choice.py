@@ -16,7 +16,7 @@ from quorate.client.drafting.python.packages.environments import own_places, tex
 from quorate.client.drafting.python.packages.importer import Importer
 from quorate.client.drafting.python.packages.known import PACKAGE_OF
 from quorate.client.drafting.python.packages.project import COMPILED, Project, nearest_project, normalised
-from quorate.client.drafting.python.reading import Reach
+from quorate.client.drafting.python.source_analysis import Reach
 from quorate.execute.runtimes.published import PublishedRuntime, published
 
 
@@ -39,7 +39,7 @@ def packages_for(
     project = nearest_project(script.folder) if script.folder and not script.has_block else None
     chosen = ChosenPackages({}, runtimes, {})
     if script.has_block or any(may_be_found(one, script) for one in foreign if _is_in_none(one.name, runtimes)):
-        from quorate.client.drafting.python.packages.gathering import PackageGathering  # slow to import
+        from quorate.client.drafting.python.packages.collector import PackageGathering  # slow to import
 
         gathering = PackageGathering(script, project, runtimes)
         if script.has_block:

@@ -15,7 +15,7 @@ from pathlib import Path
 from quorate.client.drafting.python.packages.environments import Environment, text_of
 from quorate.client.drafting.python.packages.package import COMPILED_FIX, Package, described, name_of
 from quorate.client.drafting.python.packages.project import normalised
-from quorate.client.drafting.python.reading import parsed
+from quorate.client.drafting.python.source_analysis import parsed
 from quorate.errors import BadScript, MissingPackage, UnreadableFile
 from quorate.execute.runtimes.published import PublishedRuntime
 from quorate.model.workspace import path_fault

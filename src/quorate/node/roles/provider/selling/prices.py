@@ -10,14 +10,14 @@ from collections.abc import Callable
 import msgspec
 
 from quorate.errors import ContradictoryOptions, InvalidField, TooFast
-from quorate.market.asks.answering import Seller
+from quorate.market.asks.answers import Seller
 from quorate.market.repricing import FINE, PRICE_MAX, PriceRule, first_tariff, followed, prices_at
 from quorate.model.offer import Offer, Prices
 from quorate.model.price_views import PriceOrder, PriceView
 from quorate.model.units import AMOUNT_MAX, HOUR_MS, Millis
+from quorate.node.loop_turn import Turn, in_turn
+from quorate.node.node import Shell
 from quorate.node.rows import pack, unpack
-from quorate.node.shell import Shell
-from quorate.node.turn import Turn, in_turn
 
 ROW = ("own_offer", b"tariff")
 SAMPLE_MS = 10_000

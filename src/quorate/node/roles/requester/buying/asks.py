@@ -1,4 +1,4 @@
-"""Carries out the machine in `market/asks/asking.py` for the jobs that do not buy at the standing prices.
+"""Carries out the machine in `market/asks/buyer.py` for the jobs that do not buy at the standing prices.
 
 Such a job stays in its stage `matching` until its ask is answered. The node asks those providers whose standing offers
 fit the job. Only the auction of a public job is shown to anybody else.
@@ -15,13 +15,13 @@ from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.wrapping import check_seal_public
 from quorate.jobs.explain import removal_note
 from quorate.jobs.requester.state import Matched, Note, Unmatched
-from quorate.mail.postbox import Letter
-from quorate.market.asks import asking
-from quorate.market.asks.asking import AskEvent, AskState, Bidder, Invited, Seated, Spoken, Struck, wanted_of
-from quorate.market.asks.awarding import at_any_price, award, highest_winning
-from quorate.market.book import Listing
+from quorate.market.asks import buyer
+from quorate.market.asks.award import at_any_price, award, highest_winning
+from quorate.market.asks.buyer import AskEvent, AskState, Bidder, Invited, Seated, Spoken, Struck, wanted_of
 from quorate.market.matching import OPENING_MARGIN_MS, Match, MatchRequest, NoMatch, Removal, Scores, match
+from quorate.market.offer_book import Listing
 from quorate.market.pricing import job_price_at_most, prices_for
+from quorate.messaging.envelopes import Letter
 from quorate.model.ask import Ask, AskReply, Bid
 from quorate.model.buying import Buy
 from quorate.model.codec import Value, decode
@@ -30,11 +30,11 @@ from quorate.model.job import JobCore
 from quorate.model.offer import Offer
 from quorate.model.transaction import Answer
 from quorate.model.units import JobId, MicroCredits, Millis
-from quorate.node.host import Ageing, MachineKind, Machines, Needs
+from quorate.node.loop_turn import Turn, in_turn
+from quorate.node.node import Shell
 from quorate.node.role import LetterReader
 from quorate.node.rows import pack
-from quorate.node.shell import Shell
-from quorate.node.turn import Turn, in_turn
+from quorate.node.state_machines import Ageing, MachineKind, Machines, Needs
 from quorate.verify.methods import method_of
 
 HOLDS_MS, BATCH_HOLDS_MS = 120_000, 600_000
@@ -46,9 +46,9 @@ KEPT_DAYS = 30
 ASKING: MachineKind[AskState, AskEvent, Send] = MachineKind(
     noun="asking",
     form=AskState,
-    step=asking.step,
-    deadline=asking.deadline,
-    must_save=asking.must_save,
+    step=buyer.step,
+    deadline=buyer.deadline,
+    must_save=buyer.must_save,
     is_over=lambda state: state.stage == "done",
     tick=lambda: "tick",
     restarted="restarted",
@@ -137,7 +137,7 @@ class Asks:
     def _begin(self, request: MatchRequest, buy: Buy, dearest_micro: int, turn: Turn) -> bytes:
         node, core = self._node, request.job.core
         closes_ms = request.now_ms + buy.answer_ms
-        holds_ms = asking.OPENING_MS + (HOLDS_MS if buy.jobs == 1 else BATCH_HOLDS_MS)
+        holds_ms = buyer.OPENING_MS + (HOLDS_MS if buy.jobs == 1 else BATCH_HOLDS_MS)
         ask = Ask(
             network=node.network,
             node=node.node_id,

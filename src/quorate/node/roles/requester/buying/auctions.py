@@ -8,13 +8,13 @@ from collections.abc import Callable, Sequence
 
 from quorate.crypto.digests import value_digest
 from quorate.errors import QuorateError
-from quorate.market.finding import Wanted, rings, subjects_in
+from quorate.market.discovery import Wanted, rings, subjects_in
 from quorate.model.ask import Ask
 from quorate.model.codec import decode, encode
-from quorate.model.finding import REPLY_BYTES_MAX
+from quorate.model.discovery import REPLY_BYTES_MAX
 from quorate.model.market_views import OpenAuction
-from quorate.node.board import BoardReply
-from quorate.node.shell import Shell
+from quorate.node.discovery import BoardReply
+from quorate.node.node import Shell
 
 AUCTION = "auction"
 SHOWN_MAX = 16

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import msgspec
 
-from quorate.jobs.requester.clocks import overstates_time
 from quorate.jobs.requester.state import JobState
+from quorate.jobs.requester.timeouts import overstates_time
 from quorate.market.experience import Experience, Lesson
 from quorate.model.units import NodeId
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
 from quorate.node.rows import pack, unpack
-from quorate.node.shell import Shell
-from quorate.node.turn import Turn
 from quorate.verify.verdicts import vote_of
 
 ROWS = "experience"

@@ -1,6 +1,6 @@
 """Brings offers into the market of one requester's node.
 
-A provider answers a question on the mesh with a card that names its offer (`finder.py`). The node then follows that
+A provider answers a question on the mesh with a card that names its offer (`provider_search.py`). The node then follows that
 provider: it asks for the offer by letter, and names the provider when it asks the ledger which offers are valid. It
 saves a valid offer and adds it to its book. It forgets an offer that is not listed within a minute. In a small network
 it also follows the members that have not answered, so that it can say who is missing.
@@ -15,23 +15,23 @@ from typing import NamedTuple
 
 from quorate.crypto.digests import body_digest
 from quorate.crypto.wrapping import check_seal_public
-from quorate.mail.postbox import Letter
-from quorate.mail.shares import Shares
-from quorate.market.finding import ANY, Wanted, is_promising, offer_on
+from quorate.market.discovery import ANY, Wanted, is_promising, offer_on
+from quorate.messaging.envelopes import Letter
+from quorate.messaging.fair_share_cache import Shares
 from quorate.model.agreement import Roster
 from quorate.model.codec import decode
+from quorate.model.discovery import KNOWN_MAX
 from quorate.model.evidence import Signed
-from quorate.model.finding import KNOWN_MAX
 from quorate.model.offer import Offer
 from quorate.model.signature import Stamp
 from quorate.model.transaction import AskOffer
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.node.board import BoardReply
+from quorate.node.discovery import BoardReply
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
 from quorate.node.roles.requester.buying.asks import ANSWER_ROWS
-from quorate.node.roles.requester.buying.trade import Trade
+from quorate.node.roles.requester.buying.market_state import Trade
 from quorate.node.rows import pack, unpack
-from quorate.node.shell import Shell
-from quorate.node.turn import Turn
 
 OFFER_DAYS = 2
 """How long an offer stays that no job names. Providers make a new one each hour."""

@@ -17,26 +17,26 @@ from msgspec.structs import replace
 
 from quorate.crypto.digests import body_digest
 from quorate.errors import InvalidField, NoDeal, UnknownReservation
-from quorate.mail.postbox import Letter
-from quorate.market import finding, reserving
-from quorate.market.asks.asking import DECLINED
+from quorate.market import discovery, reservations
+from quorate.market.asks.buyer import DECLINED
 from quorate.market.channel import Close, Pay
+from quorate.messaging.envelopes import Letter
 from quorate.model.ask import Ask, AskedWork
 from quorate.model.buying import Hold
 from quorate.model.channel import AskVoucher
 from quorate.model.codec import decode
-from quorate.model.holding import KeepMachines, MachinesKept, ReservationList, ReservationView, ReservationWish
 from quorate.model.job import JobCore
 from quorate.model.offer import Offer
+from quorate.model.preemption import KeepMachines, MachinesKept, ReservationList, ReservationView, ReservationWish
 from quorate.model.units import Digest, Fuel, MicroCredits, Millis, NodeId
 from quorate.node.channels import ChannelSide
+from quorate.node.loop_turn import Turn, in_turn
+from quorate.node.node import Shell
 from quorate.node.roles.requester.buying.asks import Asks
-from quorate.node.roles.requester.buying.finder import Finder
+from quorate.node.roles.requester.buying.market_state import Trade
 from quorate.node.roles.requester.buying.offers import Offers
-from quorate.node.roles.requester.buying.trade import Trade
+from quorate.node.roles.requester.buying.provider_search import Finder
 from quorate.node.rows import pack, unpack
-from quorate.node.shell import Shell
-from quorate.node.turn import Turn, in_turn
 
 ROWS = "reservation"
 ENDED_DAYS = 30
@@ -98,12 +98,12 @@ class ReservationDesk:
         """The cheapest offer. It holds for a minute. Raises ReservationInPast, AboveCapacity or NoDeal."""
         node, now_ms = self._node, self._node.ports.clock.now_ms()
         hold = Hold("reserved", Millis(wish.from_ms or now_ms), Millis(wish.until_ms), wish.machines)
-        reserving.require_bookable(hold, now_ms)
+        reservations.require_bookable(hold, now_ms)
         wanted = AskedWork(wish.capabilities, (), wish.memory_bytes, Fuel(0), Millis(0))
         dates = Millis(now_ms + ANSWER_MS), Millis(now_ms + OFFER_HOLDS_MS)
         parties, nonce = (node.network, node.node_id, node.node_id), node.ports.entropy.draw(32)
         ask = Ask(*parties, "reserved", hold, wanted, 1, 1, MicroCredits(0), *dates, nonce)
-        sought = finding.Wanted(finding.ANY, (), wish.capabilities)
+        sought = discovery.Wanted(discovery.ANY, (), wish.capabilities)
         await self._finder.survey(sought)
         replies = await self._asks.answers_to(ask, self._trade.offering(sought, now_ms))
         offers = {body_digest("offer", r.offer.body): decode(r.offer.body, Offer) for r in replies if r.offer}
@@ -140,7 +140,7 @@ class ReservationDesk:
         one, own = self._offered.get(key), self._channels.machines.live.get(channel)
         if one is None:
             raise UnknownReservation(f"no offer {key.hex()[:12]}", field="reservation", fix="ask for a new offer")
-        total_micro = reserving.total_micro(one.offer.hold, one.offer.prices.per_minute_micro)
+        total_micro = reservations.total_micro(one.offer.hold, one.offer.prices.per_minute_micro)
         is_new = own and own.stage == "open" and not own.paid_micro and not self.uses(channel)
         if not (own and is_new and own.opened.payee == one.offer.provider and own.left_micro >= total_micro):
             limit = f"a new channel of {total_micro:,} micro-credits to {one.offer.provider.hex()[:12]}"
@@ -172,7 +172,7 @@ class ReservationDesk:
             until_ms=offer.hold.until_ms,
             machines=offer.hold.machines,
             minute_micro=offer.prices.per_minute_micro,
-            total_micro=reserving.total_micro(offer.hold, offer.prices.per_minute_micro),
+            total_micro=reservations.total_micro(offer.hold, offer.prices.per_minute_micro),
             paid_micro=one.paid_micro,
             why_ended=one.why_ended,
         )
@@ -207,7 +207,7 @@ class ReservationDesk:
     def _why_over(self, one: Reservation) -> str:
         now_ms, hold = self._node.ports.clock.now_ms(), one.offer.hold
         channel = self._channels.machines.live.get(one.channel or b"")
-        paid_until_ms = reserving.paid_until_ms(hold, one.paid_micro // one.all_machines_micro)
+        paid_until_ms = reservations.paid_until_ms(hold, one.paid_micro // one.all_machines_micro)
         if one.stage == "booking" and self._node.now() > one.since_ms + BOOKING_MS:
             return "the provider did not answer"
         if one.stage == "kept" and now_ms >= paid_until_ms:
@@ -223,7 +223,7 @@ class ReservationDesk:
             self._end(key, why, turn)
             return
         paid_micro = self._channels.machines.live[one.channel].paid_micro
-        due_micro = one.all_machines_micro * reserving.due_minutes(one.offer.hold, self._node.ports.clock.now_ms())
+        due_micro = one.all_machines_micro * reservations.due_minutes(one.offer.hold, self._node.ports.clock.now_ms())
         if due_micro > paid_micro:
             self._channels.machines.step(one.channel, Pay(key, due_micro - paid_micro), turn)
             self._save(key, replace(one, paid_micro=due_micro), turn)
@@ -234,7 +234,7 @@ class ReservationDesk:
 
 
 def _no_offer(hold: Hold, refusals: list[str]) -> Exception:
-    if free := reserving.free_in(refusals):
-        return reserving.above_capacity(hold.machines, max(free))
+    if free := reservations.free_in(refusals):
+        return reservations.above_capacity(hold.machines, max(free))
     said = f"; one says: {refusals[0][:120]!a}" if refusals else ""
     return NoDeal(f"no provider keeps such machines{said}", field="buy", fix="try again, or name another time")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from quorate.jobs.requester.state import Unmatched
-from quorate.market.book import Listing
+from quorate.market.offer_book import Listing
 from quorate.model.job import JobCore
 from quorate.model.units import NodeId
 from quorate.node.roles.requester.buying.reservations import ReservationDesk

@@ -1,0 +1,201 @@
+"""THE VERBS: everything that a user can ask a node to do, each once.
+
+A verb is a function of the desk, the caller and a question. Its annotations say what it takes and gives. The line above
+it says its place in HTTP, its scope, and the role whose desk it needs.
+Routes, the API document and the client's requests are made from that.
+
+`Verb.call` checks the caller, and the verb its question. Then the desk does the work. The client imports this
+package, so it imports the node for annotations only. Each subject has a file, which must be imported here.
+"""
+
+from quorate.api.endpoints import access, disputes, evm, friends, grants, keys, policies, reservations
+from quorate.api.endpoints import authorization as owning
+from quorate.api.endpoints.admission import (
+    invitation_named,
+    invitations,
+    invite,
+    members,
+    remove_member,
+    revoke_invitation,
+)
+from quorate.api.endpoints.blobs import BlobName, NamedBlob, get_blob, has_blob, missing_blobs, put_blob
+from quorate.api.endpoints.channels import ChannelName, channels, close_channel, open_channel, require_channel_id
+from quorate.api.endpoints.data_sets import (
+    DataLabel,
+    DataPiece,
+    NamedChunk,
+    check_chunk,
+    get_block,
+    held_data,
+    hold_data,
+    put_chunk,
+    release_data,
+)
+from quorate.api.endpoints.drain import drain, leave, resume
+from quorate.api.endpoints.jobs import (
+    JobName,
+    LogPlace,
+    SpotFinding,
+    cancel,
+    draws,
+    evidence,
+    explain,
+    job_secrets,
+    live,
+    own_machine,
+    quote,
+    receipt,
+    require_job_id,
+    result,
+    spot_checked,
+    status,
+    submit,
+    wait,
+    wrap,
+)
+from quorate.api.endpoints.market import MarketQuery, market
+from quorate.api.endpoints.money import AccountName, account, move, open_account
+from quorate.api.endpoints.monitoring import (
+    EventPlace,
+    JobEventPlace,
+    LastPeriods,
+    Newest,
+    changes,
+    counts,
+    events,
+    listing,
+    providers,
+    timeline,
+)
+from quorate.api.endpoints.operations import (
+    BackupName,
+    back_up,
+    backups,
+    check_backup,
+    health,
+    metrics,
+    readiness,
+    restore,
+)
+from quorate.api.endpoints.overview import confirm_clock, genesis, ledger_state, network, node_state, problems
+from quorate.api.endpoints.prices import own_price, set_price
+from quorate.api.endpoints.registry import EVERY_NODE, OWNER, VERBS, Caller, Scope, Verb, digest_named
+from quorate.api.endpoints.upgrades import releases, upgrade_network
+from quorate.products.anonymity.api import notes, tickets
+from quorate.products.clauses.api import audits, clauses, credentials, exports, logs, witnesses
+from quorate.products.contracts.api.endpoints import contract, deploy
+from quorate.products.services.api import endpoints as services
+from quorate.products.services.api import gateway_endpoints as gateway
+
+__all__ = [
+    "EVERY_NODE",
+    "OWNER",
+    "VERBS",
+    "AccountName",
+    "BackupName",
+    "BlobName",
+    "Caller",
+    "ChannelName",
+    "DataLabel",
+    "DataPiece",
+    "EventPlace",
+    "JobEventPlace",
+    "JobName",
+    "LastPeriods",
+    "LogPlace",
+    "MarketQuery",
+    "NamedBlob",
+    "NamedChunk",
+    "Newest",
+    "Scope",
+    "SpotFinding",
+    "Verb",
+    "access",
+    "account",
+    "audits",
+    "back_up",
+    "backups",
+    "cancel",
+    "changes",
+    "channels",
+    "check_backup",
+    "check_chunk",
+    "clauses",
+    "close_channel",
+    "confirm_clock",
+    "contract",
+    "counts",
+    "credentials",
+    "deploy",
+    "digest_named",
+    "disputes",
+    "drain",
+    "draws",
+    "events",
+    "evidence",
+    "evm",
+    "explain",
+    "exports",
+    "friends",
+    "gateway",
+    "genesis",
+    "get_blob",
+    "get_block",
+    "grants",
+    "has_blob",
+    "health",
+    "held_data",
+    "hold_data",
+    "invitation_named",
+    "invitations",
+    "invite",
+    "job_secrets",
+    "keys",
+    "leave",
+    "ledger_state",
+    "listing",
+    "live",
+    "logs",
+    "market",
+    "members",
+    "metrics",
+    "missing_blobs",
+    "move",
+    "network",
+    "node_state",
+    "notes",
+    "open_account",
+    "open_channel",
+    "own_machine",
+    "own_price",
+    "owning",
+    "policies",
+    "problems",
+    "providers",
+    "put_blob",
+    "put_chunk",
+    "quote",
+    "readiness",
+    "receipt",
+    "release_data",
+    "releases",
+    "remove_member",
+    "require_channel_id",
+    "require_job_id",
+    "reservations",
+    "restore",
+    "result",
+    "resume",
+    "revoke_invitation",
+    "services",
+    "set_price",
+    "spot_checked",
+    "status",
+    "submit",
+    "tickets",
+    "timeline",
+    "upgrade_network",
+    "wait",
+    "witnesses",
+    "wrap",
+]

@@ -1,0 +1,29 @@
+"""The verbs with which the owner takes a node out of service, and back."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from quorate.api.endpoints.registry import LEAVING, Caller, Scope, verb
+from quorate.model.departure import DepartureView, ServiceView
+
+if TYPE_CHECKING:
+    from quorate.node.drain_handler import LeavingDesk
+
+
+@verb("POST", "/v1/node/drain", Scope.NODE_OPERATE, role=LEAVING)
+async def drain(desk: LeavingDesk, caller: Caller, ask: None) -> ServiceView:
+    """Withdraws the node's offers and refuses new jobs, also after a restart. Jobs under way go on."""
+    return await desk.drain()
+
+
+@verb("POST", "/v1/node/resume", Scope.NODE_OPERATE, role=LEAVING)
+async def resume(desk: LeavingDesk, caller: Caller, ask: None) -> ServiceView:
+    """Lets a node take jobs again that was drained, or has left and is still a member."""
+    return await desk.resume()
+
+
+@verb("POST", "/v1/node/leave", Scope.NODE_OPERATE, role=LEAVING)
+async def leave(desk: LeavingDesk, caller: Caller, ask: None) -> DepartureView:
+    """Drains a node without jobs, and puts its stake on its way back. Ends its membership if it has no money."""
+    return await desk.leave()

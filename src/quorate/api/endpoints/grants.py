@@ -1,0 +1,58 @@
+"""The verbs of grants. `authorization.py` checks that a tenant grants only what is its own."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated
+
+from msgspec import Meta
+
+from quorate.api.body_formats import Parameters
+from quorate.api.endpoints.registry import GRANTS, Caller, Scope, digest_named, verb
+from quorate.model.grant import Grantee, GrantOrder, GrantView
+
+if TYPE_CHECKING:
+    from quorate.node.access.grants import GrantBook
+
+
+class GrantName(Parameters, frozen=True):
+    name: Annotated[str, Meta(pattern="^[0-9a-f]{1,64}$", description="The id of a grant, or its beginning.")]
+
+
+class GranteeName(Parameters, frozen=True):
+    account: Annotated[str, Meta(pattern="^[0-9a-f]{64}$", description="What follows `did:quorate:`.")]
+
+
+@verb("POST", "/v1/grantees", Scope.RESULTS_READ, status=204, role=GRANTS, weight=50)
+async def add_grantee(desk: GrantBook, caller: Caller, ask: Grantee) -> None:
+    """Leaves the key for which others wrap what they grant."""
+    await desk.add_grantee(ask)
+
+
+@verb("GET", "/v1/grantees/{account}", Scope.GRANTS_WRITE, role=GRANTS, weight=5)
+async def grantee(desk: GrantBook, caller: Caller, ask: GranteeName) -> Grantee:
+    """The key that a person of any tenant has left."""
+    return desk.grantee(digest_named(ask.account, "account"))
+
+
+@verb("POST", "/v1/grants", Scope.GRANTS_WRITE, status=201, role=GRANTS, weight=50)
+async def add_grant(desk: GrantBook, caller: Caller, ask: GrantOrder) -> GrantView:
+    """Lets one key use a job, a result, a blob or a function. The same order again changes nothing."""
+    return await desk.add(caller, ask)
+
+
+@verb("GET", "/v1/grants", Scope.JOBS_READ, role=GRANTS, weight=10)
+async def list_grants(desk: GrantBook, caller: Caller, ask: None) -> list[GrantView]:
+    """What the caller's tenant has granted, and what the caller's key was granted."""
+    return desk.views(caller)
+
+
+@verb("DELETE", "/v1/grants/{name}", Scope.GRANTS_WRITE, role=GRANTS, weight=50)
+async def remove_grant(desk: GrantBook, caller: Caller, ask: GrantName) -> GrantView:
+    """Ends a grant of the caller's tenant. What was read stays read."""
+    return await desk.remove(caller, ask.name)
+
+
+@verb("GET", "/v1/grants/{name}/data", Scope.RESULTS_READ, role=GRANTS, weight=50)
+async def granted_data(desk: GrantBook, caller: Caller, ask: GrantName) -> GrantOrder:
+    """A grant of a data set to the caller, with the wrapped key of that set."""
+    return desk.data_order(caller, ask.name)

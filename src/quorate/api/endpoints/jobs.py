@@ -1,0 +1,213 @@
+"""The verbs of jobs, in the order of their path."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterable
+from itertools import islice
+from typing import TYPE_CHECKING, Annotated
+
+from msgspec import Meta
+
+from quorate.api.body_formats import Parameters
+from quorate.api.endpoints.registry import HEX, Caller, Scope, verb
+from quorate.errors import InvalidField, QuorateError, UnknownJob
+from quorate.model.claim import INLINE_BYTES_MAX
+from quorate.model.codec import encode
+from quorate.model.enclave import EvidenceOrder, GatheredEvidence
+from quorate.model.outcome import Outcome, Receipt
+from quorate.model.own_machine import OwnMachine
+from quorate.model.submission import Accepted, Await, Draws, JobIds, JobSecrets, QuoteRequest, Submission, Wraps
+from quorate.model.units import DIGEST_BYTES, MIB, Digest, JobId
+from quorate.model.views import (
+    Explanation,
+    JobList,
+    JobView,
+    LiveView,
+    Quote,
+    Ready,
+)
+
+if TYPE_CHECKING:
+    from quorate.jobs.requester.state import JobState
+    from quorate.node.roles.requester.job_handler import JobDesk
+
+WAIT_MS_MAX = 60_000
+"""The longest that one question may wait for its answer."""
+PREFIX_MIN = 4
+RESULTS_BYTES_MAX = 4 * MIB
+"""The most bytes of result copies that one answer carries beside the states of jobs."""
+
+
+class JobName(Parameters, frozen=True):
+    job: Annotated[
+        str, Meta(pattern=f"^[0-9a-f]{{{PREFIX_MIN},64}}$", description="The id of a job, or its beginning.")
+    ]
+
+
+class SpotFinding(JobName, frozen=True):
+    right: Annotated[bool, Meta(description="Whether the result was the known answer.")] = True
+
+
+class LogPlace(JobName, frozen=True):
+    stdout: Annotated[int, Meta(ge=0, description="How many bytes of standard output the caller has read.")] = 0
+    stderr: Annotated[int, Meta(ge=0, description="How many bytes of standard error the caller has read.")] = 0
+
+
+@verb("POST", "/v1/quote", Scope.JOBS_READ, weight=5)
+async def quote(desk: JobDesk, caller: Caller, ask: QuoteRequest) -> Quote:
+    """The price, who sees what, and the odds, before anything is spent."""
+    return await desk.quote(ask)
+
+
+@verb("GET", "/v1/here", Scope.JOBS_READ)
+async def own_machine(desk: JobDesk, caller: Caller, ask: None) -> OwnMachine:
+    """What this node can run itself, and how busy it is. A job with proof `own` runs there; any other is bought."""
+    return desk.own_machine(caller)
+
+
+@verb("POST", "/v1/jobs", Scope.JOBS_SUBMIT, status=202, weight=10)
+async def submit(desk: JobDesk, caller: Caller, ask: Submission) -> Accepted:
+    """Submits sealed and signed jobs: all or none. The same submission again gets the same jobs."""
+    _require_short_wait(ask.wait_ms)
+    accepted = await desk.submit(ask)
+    if ask.wait_ms:
+        # The node has taken the jobs by now, so an error here must not look like a refusal. The client asks for the
+        # draws again and gets the error then.
+        with contextlib.suppress(QuorateError):
+            drawn = await desk.draws(JobIds(jobs=accepted.jobs, wait_ms=ask.wait_ms))
+            return Accepted(jobs=accepted.jobs, draws=drawn)
+    return accepted
+
+
+@verb("POST", "/v1/draws", Scope.JOBS_SUBMIT)
+async def draws(desk: JobDesk, caller: Caller, ask: JobIds) -> Draws:
+    """Who was drawn for private jobs, with the evidence."""
+    _require_short_wait(ask.wait_ms)
+    return await desk.draws(ask)
+
+
+@verb("POST", "/v1/evidence", Scope.JOBS_SUBMIT, weight=10)
+async def evidence(desk: JobDesk, caller: Caller, ask: EvidenceOrder) -> GatheredEvidence:
+    """Sends a nonce to the enclaves of the drawn members, and returns their evidence."""
+    _require_short_wait(ask.wait_ms)
+    return await desk.evidence(ask)
+
+
+@verb("POST", "/v1/wraps", Scope.JOBS_SUBMIT, status=204)
+async def wrap(desk: JobDesk, caller: Caller, ask: Wraps) -> None:
+    """Gives the node the input keys, wrapped for the members that were drawn."""
+    await desk.wrap(ask)
+
+
+@verb("POST", "/v1/wait", Scope.JOBS_READ)
+async def wait(desk: JobDesk, caller: Caller, ask: Await) -> JobList:
+    """Waits until all these jobs have ended, or are settled if asked, or the time is up."""
+    _require_short_wait(ask.wait_ms)
+    if ask.results:
+        caller.require(Scope.RESULTS_READ, "wait for results")
+    states = await desk.wait(ask)
+    ready = await _results(desk, states) if ask.results else ()
+    return JobList(await desk.views(states), ready)
+
+
+@verb("GET", "/v1/jobs/{job}", Scope.JOBS_READ)
+async def status(desk: JobDesk, caller: Caller, ask: JobName) -> JobView:
+    """The state of one job."""
+    return desk.view(await desk.once_saved(find_job(desk, caller, ask)))
+
+
+@verb("GET", "/v1/jobs/{job}/live", Scope.RESULTS_READ)
+async def live(desk: JobDesk, caller: Caller, ask: LogPlace) -> LiveView:
+    """What each member is doing, and the live log. For a private job, progress and log are sealed."""
+    return desk.live(find_job(desk, caller, ask), {"stdout": ask.stdout, "stderr": ask.stderr})
+
+
+@verb("GET", "/v1/jobs/{job}/explain", Scope.JOBS_READ)
+async def explain(desk: JobDesk, caller: Caller, ask: JobName) -> Explanation:
+    """Why a job is in its present state: which rule left which node out, who was asked, and which clock runs."""
+    return desk.explain(find_job(desk, caller, ask))
+
+
+@verb("POST", "/v1/jobs/{job}/cancel", Scope.JOBS_CANCEL)
+async def cancel(desk: JobDesk, caller: Caller, ask: JobName) -> JobView:
+    """Cancels a job. The answer comes when its program no longer runs anywhere."""
+    return desk.view(await desk.cancel(find_job(desk, caller, ask).job_id))
+
+
+@verb("GET", "/v1/jobs/{job}/result", Scope.RESULTS_READ)
+async def result(desk: JobDesk, caller: Caller, ask: JobName) -> Outcome:
+    """How the job ended, and the sealed copies of its result by digest."""
+    return desk.result(find_job(desk, caller, ask).job_id)
+
+
+@verb("GET", "/v1/jobs/{job}/secrets", Scope.RESULTS_READ)
+async def job_secrets(desk: JobDesk, caller: Caller, ask: JobName) -> JobSecrets:
+    """The sealed keys of a job. The node cannot open them."""
+    state = find_job(desk, caller, ask)
+    return JobSecrets(body=state.job.body, kept=state.kept, granted=desk.granted(caller, state.job_id))
+
+
+@verb("GET", "/v1/jobs/{job}/receipt", Scope.RESULTS_READ, weight=10)
+async def receipt(desk: JobDesk, caller: Caller, ask: JobName) -> Receipt:
+    """The receipt, which verifies offline."""
+    return await desk.receipt(find_job(desk, caller, ask).job_id)
+
+
+@verb("POST", "/v1/jobs/{job}/checked", Scope.JOBS_SUBMIT, status=204)
+async def spot_checked(desk: JobDesk, caller: Caller, ask: SpotFinding) -> None:
+    """Tells what a spot check has found. A wrong result puts the operator's unchecked ones in doubt."""
+    await desk.spot_checked(find_job(desk, caller, ask), ask.right, caller)
+
+
+# What belongs to a caller
+
+
+def find_job(desk: JobDesk, caller: Caller, name: JobName) -> JobState:
+    """The job of this name. Raises UnknownJob, or InvalidField if several ids begin so.
+
+    A whole id finds anybody's job. The guard of `JobName` in `authorization.py` keeps other tenants away.
+    """
+    require_job_id(name.job)
+    if len(name.job) == 2 * DIGEST_BYTES:
+        return desk.state(JobId(bytes.fromhex(name.job)))
+    found = list(islice((state for state in desk.beginning(name.job) if caller.owns(state.job)), 2))
+    if not found:
+        raise UnknownJob(f"no job begins with {name.job}", field="job", fix="see `quorate list`")
+    if len(found) > 1:
+        raise InvalidField(f"more than one job begins with {name.job}", field="job", fix="give more of the id")
+    return found[0]
+
+
+# Checks of questions, and parts of answers
+
+
+def require_job_id(text: str) -> None:
+    """Raises InvalidField unless `text` can be the id of a job, or the beginning of one."""
+    if not PREFIX_MIN <= len(text) <= 2 * DIGEST_BYTES or not HEX.fullmatch(text):
+        limit = f"{PREFIX_MIN} to {2 * DIGEST_BYTES} characters of 0-9a-f"
+        raise InvalidField(f"{text[:80]!r} is no job id", field="job", limit=limit, fix="see `quorate list`")
+
+
+def _require_short_wait(wait_ms: int) -> None:
+    if not 0 <= wait_ms <= WAIT_MS_MAX:
+        raise InvalidField(str(wait_ms), field="wait_ms", limit=f"0 to {WAIT_MS_MAX} ms", fix="ask again instead")
+
+
+async def _results(desk: JobDesk, states: Iterable[JobState]) -> tuple[Ready, ...]:
+    """The results that the jobs have. Each comes with its first copy, unless that copy is large or missing, or
+    `RESULTS_BYTES_MAX` is used up."""
+    found, left = [], RESULTS_BYTES_MAX
+    for state in states:
+        if state.accepted:
+            view = desk.result(state.job_id)
+            copy = await _small(desk, Digest(view.delivered[0].result_digest)) if view.delivered and left > 0 else None
+            left -= len(copy or b"")
+            found.append(Ready(encode(view), copy or b""))
+    return tuple(found)
+
+
+async def _small(desk: JobDesk, digest: Digest) -> bytes | None:
+    """The blob, if it is small enough to be sent along."""
+    head = await desk.blobs.read_range(digest, 0, INLINE_BYTES_MAX + 1)
+    return await desk.blobs.get(digest) if head is not None and len(head) <= INLINE_BYTES_MAX else None

@@ -1,0 +1,52 @@
+"""The verbs of accounts and stakes. Every node answers them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from quorate.api.body_formats import Parameters
+from quorate.api.endpoints.registry import PURSE, Caller, Scope, verb
+from quorate.model.money import WHY, AccountView, Holdings, LeavingView, MoneyOrder, Movement, MovementView
+
+if TYPE_CHECKING:
+    from quorate.node.ledger_client import Purse
+
+
+class AccountName(Parameters, frozen=True):
+    """The whole id of an account, or the name of a member."""
+
+    account: str
+
+
+@verb("GET", "/v1/accounts/{account}", Scope.SIGNED_IN, role=PURSE, weight=5)
+async def account(desk: Purse, caller: Caller, ask: AccountName) -> AccountView:
+    """The credits and the stake of an account. The ledger shows them to every member."""
+    return _view(await desk.holdings(desk.named(ask.account)))
+
+
+@verb("POST", "/v1/moves", Scope.JOBS_SUBMIT, role=PURSE, weight=10)
+async def move(desk: Purse, caller: Caller, ask: MoneyOrder) -> AccountView:
+    """Sends credits, adds stake or takes stake. The answer comes when the ledger has done it. The same order again
+    moves nothing."""
+    return _view(await desk.move(ask))
+
+
+@verb("POST", "/v1/accounts", Scope.OWNER, status=204, role=PURSE)
+async def open_account(desk: Purse, caller: Caller, ask: MoneyOrder) -> None:
+    """Opens an empty account for a key that has signed its own `register`. The same order again changes nothing."""
+    await desk.register(ask)
+
+
+def _view(holdings: Holdings) -> AccountView:
+    fields = msgspec.structs.asdict(holdings)
+    fields["account"] = holdings.account.hex()
+    fields["leaving"] = tuple(LeavingView(part.amount_micro, part.due_ms) for part in holdings.leaving)
+    fields["movements"] = tuple(map(_movement_view, holdings.movements))
+    return AccountView(**fields)
+
+
+def _movement_view(moved: Movement) -> MovementView:
+    line = WHY.get(moved.why, "{why}").format(why=moved.why, other=moved.other.hex()[:8], count=moved.count)
+    return MovementView(moved.amount_micro, moved.why, line, moved.job.hex(), moved.other.hex(), moved.time_ms)

@@ -1,0 +1,23 @@
+"""The verbs of releases and upgrades. Every node asks for releases; only the founder's upgrades."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from quorate.api.endpoints.registry import RELEASES, Caller, Scope, verb
+from quorate.model.upgrade_views import ReleasesView, UpgradeOrder, UpgradeView
+
+if TYPE_CHECKING:
+    from quorate.node.releases import Releases
+
+
+@verb("GET", "/v1/releases", Scope.NODE_OPERATE, role=RELEASES, weight=10)
+async def releases(desk: Releases, caller: Caller, ask: None) -> ReleasesView:
+    """The protocol in force, and what each member says of its release. It waits some seconds for silent ones."""
+    return await desk.view()
+
+
+@verb("POST", "/v1/upgrades", Scope.OWNER, role=RELEASES, weight=10)
+async def upgrade_network(desk: Releases, caller: Caller, ask: UpgradeOrder) -> UpgradeView:
+    """Puts a newer protocol in force, if all members speak it. That cannot be undone."""
+    return await desk.upgrade(ask)

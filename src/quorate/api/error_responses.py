@@ -1,0 +1,31 @@
+"""Makes the HTTP answer for an error."""
+
+from __future__ import annotations
+
+from http import HTTPStatus
+
+import msgspec
+from starlette.responses import Response
+
+from quorate.api import error_codes
+from quorate.api.body_formats import PRIVATE
+from quorate.model.json_form import to_json
+
+
+def refusal(error: Exception, status: int = 0) -> Response:
+    """`status` replaces that of the error's class, where HTTP itself has a more exact one."""
+    problem = error_codes.problem_of(error)
+    problem = msgspec.structs.replace(problem, status=status or problem.status)
+    headers = dict(PRIVATE)
+    if problem.status == HTTPStatus.UNAUTHORIZED:
+        headers["WWW-Authenticate"] = "Bearer"
+    if problem.status == HTTPStatus.TOO_MANY_REQUESTS:
+        headers["Retry-After"] = str(max(1, problem.retry_after_s))
+    return Response(to_json(problem), problem.status, headers, error_codes.MEDIA_TYPE)
+
+
+def last_words(error: Exception, status: int = 0) -> bytes:
+    """The whole answer, for a connection that is closed without a complete request."""
+    answer = refusal(error, status)
+    first = f"HTTP/1.1 {answer.status_code} {HTTPStatus(answer.status_code).phrase}".encode()
+    return b"\r\n".join([first, *map(b": ".join, answer.raw_headers), b"connection: close", b"", answer.body])

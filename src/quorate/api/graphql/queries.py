@@ -1,0 +1,183 @@
+"""Answers GraphQL in three steps: find the verbs that a query names, call them, and cut their answers to its fields.
+
+Only the second step runs in the node's loop, by `Verb.call` as at every door. The other two can take a second, so they
+run in one thread, in which tenants take turns. A subscription is sent as server-sent events (`graphql-sse`).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import AsyncGenerator, Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import aclosing
+from itertools import count
+from typing import Any, NamedTuple, TypeVar
+
+import msgspec
+from graphql import (
+    DocumentNode,
+    ExecutionResult,
+    GraphQLError,
+    GraphQLResolveInfo,
+    build_schema,
+    execute_sync,
+    validate,
+)
+from starlette.responses import Response
+
+from quorate.api.body_formats import JSON, PRIVATE, JobChanges, Parameters
+from quorate.api.endpoints import VERBS, Caller, Verb
+from quorate.api.endpoints.registry import Desks
+from quorate.api.error_codes import Problem, problem_of
+from quorate.api.graphql.limits import LIMITS, beyond, parsed_query, require_within
+from quorate.api.graphql.schema import INPUT, schema_text
+from quorate.api.parameters import read_parameters
+from quorate.api.server_sent_events import EventStream
+from quorate.errors import InvalidField, QuorateError
+from quorate.model.json_form import from_json, from_plain, to_plain
+
+SCHEMA = build_schema(schema_text())
+_VERBS = {verb.name: verb for verb in VERBS}
+
+T = TypeVar("T")
+
+
+class GraphRequest(msgspec.Struct, frozen=True, rename="camel"):
+    query: str
+    variables: dict[str, Any] | None = None
+    operation_name: str | None = None
+
+
+class _Plan(NamedTuple):
+    """`calls` has a verb and its arguments for each key of the answer, in the order of the query."""
+
+    request: GraphRequest
+    document: DocumentNode
+    calls: dict[str | int, tuple[Verb[Any, Any], dict[str, Any]]]
+
+
+class _TooCostly(BaseException):
+    """graphql-core would note an ordinary exception, and go on with the next field."""
+
+
+class Queries:
+    """Belongs to one node."""
+
+    def __init__(self, desks: Desks) -> None:
+        self._desks = desks
+        self._thread = ThreadPoolExecutor(1, "graphql")
+        self._turns = defaultdict[bytes, asyncio.Lock](asyncio.Lock)
+
+    async def answer(self, caller: Caller, body: bytes) -> Response:
+        """A query that is refused as a whole gets the status of its error, and none of its verbs has run."""
+        try:
+            plan = await self._away(caller, _planned, body)
+            answers = {key: await self._call(caller, *call) for key, call in plan.calls.items()}
+            for key, (verb, _) in plan.calls.items():
+                if verb.gives == JobChanges and isinstance(answers[key], QuorateError):
+                    return _refused(answers[key])
+                if verb.gives == JobChanges:
+                    return EventStream(self._events(caller, plan, key, answers[key]))
+        except (QuorateError, GraphQLError) as error:
+            return _refused(error)
+        return _answered(await self._away(caller, _shaped, plan, answers), 200, list(answers.values()))
+
+    async def _call(self, caller: Caller, verb: Verb[Any, Any], arguments: dict[str, Any]) -> Any:
+        try:
+            verb.permit(self._desks, caller)
+            return await verb.call(self._desks, caller, _question(verb, arguments))
+        except QuorateError as error:
+            return error
+
+    async def _events(
+        self, caller: Caller, plan: _Plan, key: str | int, changes: JobChanges
+    ) -> AsyncGenerator[bytes, None]:
+        async with aclosing(changes):
+            async for change in changes:
+                if change.job is None:
+                    yield b": alive\n\n"
+                    continue
+                data = await self._away(caller, _shaped, plan, {key: change.job}, {"cursor": change.cursor})
+                yield b"event: next\ndata: %s\n\n" % data
+        yield b"event: complete\ndata:\n\n"
+
+    async def _away(self, caller: Caller, work: Callable[..., T], *given: Any) -> T:
+        async with self._turns[caller.space]:
+            return await asyncio.get_running_loop().run_in_executor(self._thread, work, *given)
+
+
+def _planned(body: bytes) -> _Plan:
+    """Runs the query with no answers, to see which verbs it names. Raises QuorateError or GraphQLError."""
+    request = from_json(body, GraphRequest)
+    plan = _Plan(request, parsed_query(request.query), {})
+
+    def note(resolve: Callable[..., Any], source: Any, info: GraphQLResolveInfo[None], /, **arguments: Any) -> Any:
+        if info.field_name.startswith("__") or info.path.prev:
+            return resolve(source, info, **arguments)
+        plan.calls[info.path.key] = (_VERBS[info.field_name], arguments)
+        return None
+
+    if errors := validate(SCHEMA, plan.document, max_errors=1) or _executed(plan, note).errors:
+        raise errors[0]
+    require_within("verbs", len(plan.calls))
+    return plan
+
+
+def _question(verb: Verb[Any, Any], arguments: dict[str, Any]) -> Any:
+    if issubclass(verb.takes, Parameters):
+        texts = [(name, str(item)) for name, item in arguments.items() if item is not None]
+        return verb.takes(**read_parameters(verb, texts))
+    return from_plain(arguments[INPUT], verb.takes) if arguments else None
+
+
+def _shaped(plan: _Plan, answers: dict[str | int, Any], extensions: dict[str, str] | None = None) -> bytes:
+    def give(resolve: Callable[..., Any], source: Any, info: GraphQLResolveInfo[None], /, **arguments: Any) -> Any:
+        if info.field_name.startswith("__") or info.path.prev:
+            return resolve(source, info, **arguments)
+        answer = answers[info.path.key]
+        if isinstance(answer, QuorateError):
+            raise answer
+        kind = _VERBS[info.field_name].gives
+        return answer is None or to_plain(answer, type(answer) if kind == JobChanges else kind)
+
+    try:
+        result = _executed(plan, give)
+    except QuorateError as error:
+        return msgspec.json.encode({"data": None, "errors": [_formatted(error)]})
+    more = {"errors": [_formatted(error) for error in result.errors or ()], "extensions": extensions}
+    return msgspec.json.encode({"data": result.data} | {key: part for key, part in more.items() if part})
+
+
+def _executed(plan: _Plan, at_field: Callable[..., Any]) -> ExecutionResult:
+    """Raises TooLarge."""
+    fields = count(1)
+
+    def counted(*given: Any, **arguments: Any) -> Any:
+        if next(fields) > LIMITS["cost"]:
+            raise _TooCostly
+        return at_field(*given, **arguments)
+
+    variables, name = plan.request.variables, plan.request.operation_name
+    try:
+        return execute_sync(SCHEMA, plan.document, variable_values=variables, operation_name=name, middleware=[counted])
+    except _TooCostly:
+        raise beyond("cost") from None
+
+
+def _formatted(error: QuorateError | GraphQLError) -> dict[str, Any]:
+    """`extensions` has the problem that the REST door would send."""
+    cause, place = (error.original_error, error.formatted) if isinstance(error, GraphQLError) else (error, {})
+    if not isinstance(cause, QuorateError):
+        cause = InvalidField(error.message[:512], field="query", fix="see docs/spec/schema.graphql")
+    return {**place, "message": str(cause), "extensions": to_plain(problem_of(cause), Problem)}
+
+
+def _refused(error: QuorateError | GraphQLError) -> Response:
+    said = _formatted(error)
+    return _answered(msgspec.json.encode({"errors": [said]}), said["extensions"]["status"], [error])
+
+
+def _answered(body: bytes, status: int, outcomes: Sequence[Any]) -> Response:
+    wait_s = max((one.retry_after_s for one in outcomes if isinstance(one, QuorateError)), default=0)
+    return Response(body, status, PRIVATE | ({"Retry-After": str(wait_s)} if wait_s else {}), JSON)

@@ -1,0 +1,86 @@
+"""The GraphQL schema as text, made from the description of verbs. Names and forms are those of JSON at the REST door.
+
+A verb that only reads is a query, a stream is a subscription, and every other verb is a mutation. Verbs that carry raw
+bytes have only their REST path.
+"""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from quorate.access.caller import Scope
+from quorate.api.description import door_description
+from quorate.model.json_form import is_wide
+
+INPUT = "input"
+INT_MAX = 2**31 - 1
+SCALARS = {
+    "Hex": "Bytes in lower-case hexadecimal.",
+    "Int64": "An integer that may exceed 2^53, as a decimal string.",
+    "Int53": "An integer that may exceed 32 bits, as a number.",
+    "Json": "A table or a tuple, as in the JSON of the REST door.",
+}
+PLAIN = {"boolean": "Boolean", "bytes": "Hex", "text": "String", "word": "String", "table": "Json", "tuple": "Json"}
+
+
+def root_of(verb: dict[str, Any]) -> str | None:
+    """The root type that has this verb as a field, if any has."""
+    bodies = {body["as"] for body in (verb["takes"], verb["gives"]) if body}
+    if "bytes" in bodies:
+        return None
+    if "events" in bodies:
+        return "Subscription"
+    return "Query" if verb["method"] in ("GET", "HEAD") or verb["scope"] == Scope.JOBS_READ else "Mutation"
+
+
+def schema_text() -> str:
+    described = door_description()
+    writer = _Writer(described["types"] | described["views"])
+    parts = [f"{json.dumps(about)}\nscalar {name}\n" for name, about in SCALARS.items()]
+    for root in ("Query", "Mutation", "Subscription"):
+        fields = [writer.verb(name, verb) for name, verb in described["verbs"].items() if root_of(verb) == root]
+        parts.append(f"type {root} {{\n{''.join(fields)}}}\n")
+    return "\n".join([*parts, *(text for _, text in sorted(writer.met.items()))])
+
+
+class _Writer:
+    """`met` has the definition of each type that was named."""
+
+    def __init__(self, types: dict[str, Any]) -> None:
+        self._types = types
+        self.met: dict[str, str] = {}
+
+    def verb(self, name: str, verb: dict[str, Any]) -> str:
+        forms = verb["parameters"] | ({INPUT: verb["takes"]["of"]} if verb["takes"] else {})
+        arguments = ", ".join(self._field(key, form, is_input=True) for key, form in forms.items())
+        gives = verb["gives"] or {"as": "status"}
+        form = gives.get("of") or {"form": "text" if gives["as"] == "text" else "boolean"}
+        about = json.dumps(f"{verb['about']} {Scope(verb['scope']).sentence}")
+        # A refused verb is null, so that the others of one query keep their answers.
+        return f"  {about}\n  {name}{arguments and f'({arguments})'}: {self._type(form, False).rstrip('!')}\n"
+
+    def _field(self, name: str, form: dict[str, Any], is_input: bool) -> str:
+        kind = self._type(form, is_input)
+        if is_input and form["form"] == "optional":
+            return f"{name}: {kind} = null"
+        return f"{name}: {kind.rstrip('!') if is_input and 'default' in form else kind}"
+
+    def _type(self, form: dict[str, Any], is_input: bool) -> str:
+        match form["form"]:
+            case "optional":
+                return self._type(form["of"], is_input).rstrip("!")
+            case "list":
+                return f"[{self._type(form['of'], is_input)}]!"
+            case "integer":
+                least, most = int(form["least"]), int(form["most"])
+                return "Int64!" if is_wide(least, most) else "Int!" if max(-least, most) <= INT_MAX else "Int53!"
+            case "map":
+                name, entry = form["type"] + "Input" * is_input, self._types[form["type"]]
+                if name not in self.met:
+                    fields = ["type: String" if is_input else "type: String!"] * ("noun" in entry)
+                    fields += [self._field(key, inner, is_input) for key, inner in entry["fields"].items()]
+                    first = f"{json.dumps(entry['about'])}\n{'input' if is_input else 'type'} {name} {{"
+                    self.met[name] = "\n  ".join([first, *fields]) + "\n}\n"
+                return f"{name}!"
+        return f"{PLAIN[form['form']]}!"

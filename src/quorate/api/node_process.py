@@ -1,0 +1,109 @@
+"""Starts one process of a network: `python -m quorate.api.node_process FOLDER/config.json`. SIGTERM and SIGINT stop it
+cleanly."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import gc
+import os
+import signal
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+if __name__ == "__main__":
+    gc.disable()  # until the node stands: loading makes no garbage, and the search for some takes a tenth of its time
+
+import uvloop
+
+from quorate.api import rest
+from quorate.api.endpoints.operations import BACKUPS
+from quorate.api.endpoints.registry import GATEWAY, REGISTRY, RELAY
+from quorate.api.handlers import desks_of
+from quorate.crypto import ristretto
+from quorate.errors import OtherVersion, QuorateError
+from quorate.node.config import NodeConfig, load_config
+from quorate.node.deployment.backup_store import BackupShelf
+from quorate.node.deployment.processes import LastError, leave_error
+from quorate.node.deployment.staged_restore import take_staged
+from quorate.node.home import AGENT_SOCKET, AGENTS, MAIN_AGENT
+from quorate.node.node import Shell
+from quorate.node.startup import start
+from quorate.node.wiring import build
+from quorate.products.clauses.api.agent_relay import AgentRelay
+from quorate.products.services.api.embedded_gateway import OwnGateway
+
+NodeChange = Callable[[Shell], None]
+LAST_LINES_S = 1
+"""How long a node that stops waits until its access log is saved."""
+
+
+async def serve(config: NodeConfig, change: NodeChange | None = None) -> int:
+    """Runs the node until it is asked to stop (0) or fails (1). `change` gets the node before it starts.
+    Raises OtherVersion when its network has left this release behind."""
+    stop = asyncio.Event()
+    loop = asyncio.get_running_loop()
+    for number in (signal.SIGTERM, signal.SIGINT):
+        loop.add_signal_handler(number, stop.set)
+    ristretto.library()  # now, because loading it writes a file, and the disk may be full at the first private job
+    take_staged(config.folder)
+    node = build(config)
+    if change:
+        change(node)
+    # There is almost no cyclic garbage here. Searching for it often would cost more than the jobs themselves.
+    gc.freeze()
+    gc.set_threshold(50_000, 20, 20)
+    gc.enable()
+    await start(config, node)
+    desks = {**desks_of(node), **({BACKUPS: BackupShelf(config, node, stop.set)} if config.name == "node" else {})}
+    if "requester" in desks:
+        desks[RELAY] = AgentRelay(Path(config.home) / AGENTS / MAIN_AGENT / AGENT_SOCKET)
+    desks[GATEWAY] = gateway = OwnGateway(config, node)
+    gateway.resume()
+    door = asyncio.ensure_future(rest.serve(desks, config.folder / "door.sock", config.door))
+    waits: list[asyncio.Future[Any]] = [asyncio.ensure_future(stop.wait()), asyncio.ensure_future(node.failed()), door]
+    done, _ = await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+    asked = waits[0] in done
+    if door in done and door.exception() is not None:
+        print(f"quorate: {door.exception()}", file=sys.stderr)
+    door.cancel()
+    await asyncio.gather(door, gateway.close(), return_exceptions=True)
+    for wait in waits:
+        wait.cancel()
+    if asked:
+        with contextlib.suppress(TimeoutError, QuorateError):  # a full disk must not keep the node from stopping
+            await asyncio.wait_for(desks[REGISTRY].saved(), LAST_LINES_S)
+    await node.close()
+    if waits[1] in done and isinstance(too_old := waits[1].result(), OtherVersion):
+        raise too_old
+    return 0 if asked else 1
+
+
+def _profiled(config: NodeConfig) -> int:
+    """For `bench/`: writes a profile of the whole run into the folder that QUORATE_PROFILE names."""
+    import cProfile
+
+    profile = cProfile.Profile()
+    try:
+        return profile.runcall(uvloop.run, serve(config))
+    finally:
+        profile.dump_stats(Path(os.environ["QUORATE_PROFILE"]) / f"{config.name}.prof")
+
+
+def main(change: NodeChange | None = None) -> None:
+    if not __debug__:
+        sys.exit("quorate: refuses to run with assertions switched off (-O)")
+    try:
+        config = load_config(Path(sys.argv[1]))
+        code = _profiled(config) if os.environ.get("QUORATE_PROFILE") else uvloop.run(serve(config, change))
+    except QuorateError as fault:
+        error = LastError(type(fault).__name__, fault.message, fault.field, fault.limit, fault.fix)
+        leave_error(Path(sys.argv[1]).parent, error)
+        sys.exit(f"quorate: {error.kind}: {fault}")
+    sys.exit(code)
+
+
+if __name__ == "__main__":
+    main()

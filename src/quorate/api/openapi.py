@@ -1,0 +1,156 @@
+"""The API document of the HTTP door (OpenAPI 3.1), made from the description of verbs, values and views."""
+
+from __future__ import annotations
+
+from functools import cache
+from http import HTTPStatus
+from typing import Any
+
+from quorate.access.caller import Scope
+from quorate.api import error_codes, idempotency
+from quorate.api.body_formats import BYTES, CBOR, EVENTS, JSON, TEXT
+from quorate.api.description import door_description
+from quorate.model.json_form import is_wide
+
+INFO = {
+    "title": "Quorate",
+    "version": "1",
+    "summary": "Submit jobs to this node, follow them, fetch their sealed results and receipts.",
+    "description": "In JSON, bytes are hexadecimal, and an integer whose type may exceed 2^53 is a decimal string. "
+    "A value travels as canonical CBOR, unless `Content-Type` or `Accept` says `application/json`. "
+    "A view is always JSON.",
+}
+BEARER = {"type": "http", "scheme": "bearer", "description": "A token or a session. The Unix socket needs none."}
+LAST_EVENT = {
+    "name": "Last-Event-ID",
+    "in": "header",
+    "description": "The id of the last event that you have read. The stream goes on after it.",
+    "schema": {"type": "string"},
+}
+CHANGING = ("POST", "DELETE")
+"""The methods that a second request could apply a second time. What PUT stores is named by its digest."""
+IDEMPOTENCY_KEY = {
+    "name": idempotency.HEADER,
+    "in": "header",
+    "description": f"The same request with this key gets the first answer, for {idempotency.KEPT_S} s or until a restart.",
+    "schema": {"type": "string", "pattern": idempotency.KEY.pattern},
+}
+BINARY = {"type": "string", "format": "binary"}
+DECIMAL = {"type": "string", "format": "int64", "pattern": "^(0|[1-9][0-9]{0,18})$"}
+SIGNED_DECIMAL = DECIMAL | {"pattern": "^(0|-?[1-9][0-9]{0,18})$"}
+
+
+@cache
+def document() -> dict[str, Any]:
+    described = door_description()
+    refusals = _refusals(described["problems"])
+    paths: dict[str, Any] = {}
+    for name, verb in described["verbs"].items():
+        paths.setdefault(verb["path"], {})[verb["method"].lower()] = _operation(name, verb, list(refusals))
+    schemas = {name: _map(entry) | {"additionalProperties": False} for name, entry in described["types"].items()}
+    schemas |= {name: _map(entry) for name, entry in described["views"].items()}
+    components = {"schemas": schemas, "responses": refusals, "securitySchemes": {"bearer": BEARER}}
+    return {"openapi": "3.1.0", "info": INFO, "paths": paths, "components": components}
+
+
+def _refusals(errors: dict[str, Any]) -> dict[str, Any]:
+    """One answer for each status that an error has."""
+    content = {error_codes.MEDIA_TYPE: {"schema": _field({"form": "map", "type": "Problem"})}}
+    found: dict[str, Any] = {}
+    for status in sorted({row["status"] for row in errors.values()}):
+        titles = ", ".join(title for title, row in errors.items() if row["status"] == status)
+        found[str(status)] = {"description": titles, "content": content}
+        if status == HTTPStatus.TOO_MANY_REQUESTS:
+            found[str(status)]["headers"] = {"Retry-After": {"required": True, "schema": {"type": "integer"}}}
+    return found
+
+
+def _operation(name: str, verb: dict[str, Any], refusals: list[str]) -> dict[str, Any]:
+    takes, gives = verb["takes"], verb["gives"]
+    parameters = [_parameter(*item) for item in verb["parameters"].items()]
+    if gives and gives["as"] == "events":
+        parameters.append(LAST_EVENT)
+    if verb["method"] in CHANGING and verb["scope"] != Scope.PUBLIC:
+        parameters.append(IDEMPOTENCY_KEY)
+    responses: dict[str, Any] = {str(verb["status"]): {"description": "Done."}}
+    if gives and gives["as"] == "status":
+        responses |= {status: {"description": "No." if status == "404" else "Refused."} for status in refusals}
+    else:
+        responses[str(verb["status"])] |= {"content": _content(gives)} if gives else {}
+        responses |= {status: {"$ref": f"#/components/responses/{status}"} for status in refusals}
+    return {
+        "operationId": name,
+        "summary": verb["about"],
+        "description": Scope(verb["scope"]).sentence,
+        "security": [] if verb["scope"] == Scope.PUBLIC else [{"bearer": [verb["scope"]]}],
+        "parameters": parameters,
+        **({"requestBody": {"required": True, "content": _content(takes)}} if takes else {}),
+        "responses": responses,
+    }
+
+
+def _parameter(name: str, form: dict[str, Any]) -> dict[str, Any]:
+    schema = _field(form["of"] if form["form"] == "optional" else form)
+    return {"name": name, "in": form["in"], "required": "default" not in form, "schema": schema}
+
+
+def _content(body: dict[str, Any]) -> dict[str, Any]:
+    match body["as"]:
+        case "bytes":
+            return {BYTES: {"schema": BINARY}}
+        case "text":
+            return {TEXT: {"schema": {"type": "string"}}}
+        case "events":
+            return {EVENTS: {"x-event-data": _field(body["of"])}}
+        case "value":
+            about = f"The canonical bytes of {body['of']['type']}: see docs/spec/values.md."
+            return {JSON: {"schema": _field(body["of"])}, CBOR: {"schema": BINARY | {"description": about}}}
+    return {JSON: {"schema": _field(body["of"])}}
+
+
+def _map(entry: dict[str, Any]) -> dict[str, Any]:
+    noun = {"type": {"type": "string", "const": entry["noun"]}} if "noun" in entry else {}
+    return {
+        "type": "object",
+        "description": f"{entry['about']} {entry.get('rules', '')}".strip(),
+        "properties": noun | {name: _field(form) for name, form in entry["fields"].items()},
+        "required": [name for name, form in entry["fields"].items() if "default" not in form],
+    }
+
+
+def _field(form: dict[str, Any]) -> dict[str, Any]:
+    words = {"about": "description", "default": "default", "pattern": "pattern"}
+    return _shape(form) | {word: form[key] for key, word in words.items() if key in form}
+
+
+def _shape(form: dict[str, Any]) -> dict[str, Any]:
+    match form["form"]:
+        case "map":
+            return {"$ref": f"#/components/schemas/{form['type']}"}
+        case "boolean":
+            return {"type": "boolean"}
+        case "integer":
+            least, most = int(form["least"]), int(form["most"])
+            if is_wide(least, most):
+                return SIGNED_DECIMAL if least < 0 else DECIMAL
+            return {"type": "integer", "minimum": least, "maximum": most}
+        case "bytes":
+            digits = {key: 2 * size for key, size in _lengths(form, "minLength", "maxLength").items()}
+            return {"type": "string", "contentEncoding": "base16", "pattern": "^([0-9a-f]{2})*$", **digits}
+        case "text":
+            return {"type": "string", **_lengths(form, "minLength", "maxLength")}
+        case "list":
+            return {"type": "array", "items": _field(form["of"]), **_lengths(form, "minItems", "maxItems")}
+        case "table":
+            return {"type": "object", "additionalProperties": _field(form["of"])}
+        case "tuple":
+            items = [_field(item) for item in form["items"]]
+            return {"type": "array", "prefixItems": items, "minItems": len(items), "maxItems": len(items)}
+        case "optional":
+            return {"anyOf": [_field(form["of"]), {"type": "null"}]}
+    return {"type": "string", "enum": form["words"]}
+
+
+def _lengths(form: dict[str, Any], least: str, most: str) -> dict[str, int]:
+    found = {least: form["length_min"] or None, most: form["length_max"]}
+    return {key: size for key, size in found.items() if size is not None}

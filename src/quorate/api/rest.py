@@ -1,0 +1,109 @@
+"""Serves the HTTP door on a Unix socket that only its owner can open, and on TCP if asked. `routes` has the answers.
+
+The socket has mode 0600 from its first moment. A socket of a dead process is replaced; a socket that answers is not.
+The node handles signals itself. Cancel `serve` to stop the server: open questions then have one second to finish.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+import os
+import socket
+from contextlib import ExitStack
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from quorate.api.endpoints.registry import ACCESS, Desks
+from quorate.errors import NetworkRunning, WorldError
+from quorate.model.access import DoorAddress
+from quorate.node.config import DOOR_URL, TcpDoor, check_socket_path, door_url
+
+if TYPE_CHECKING:
+    from quorate.node.deployment.tcp_listener import OpenDoor
+
+OTHERS = 0o177
+
+
+async def serve(desks: Desks, socket_path: Path, tcp: TcpDoor | None = None) -> None:
+    """Serves until it is cancelled. Removes the socket at the end.
+
+    Raises PathTooLong, NetworkRunning if another process answers there, WorldError, or the errors of `open_tcp_door`.
+    """
+    with ExitStack() as held:
+        listener = held.enter_context(listen_unix(socket_path))
+        held.callback(socket_path.unlink, missing_ok=True)
+        desks[ACCESS].address = DoorAddress(f"unix:{socket_path}")
+        opened = _open_tcp(desks, socket_path.parent, tcp, held)
+        if "requester" not in desks and not opened:
+            # Most other doors are never opened, and the HTTP stack costs time and memory. The node works on meanwhile.
+            await _first_caller(listener)
+            for name in ("routes", "uvicorn_server"):
+                await asyncio.to_thread(importlib.import_module, f"quorate.api.{name}")
+        from quorate.api.routes import Door
+        from quorate.api.same_origin import LOOPBACK, SameSite
+        from quorate.api.uvicorn_server import answer_on
+
+        door = Door(desks)
+        async with asyncio.TaskGroup() as doors:
+            doors.create_task(answer_on(listener, door.at_socket))
+            if tcp and opened:
+                hosts = None if opened.tls else (opened.endpoint.host, *LOOPBACK)
+                doors.create_task(answer_on(opened.listener, SameSite(door.over_tcp, hosts, tcp.origins), opened.tls))
+
+
+def _open_tcp(desks: Desks, folder: Path, tcp: TcpDoor | None, held: ExitStack) -> OpenDoor | None:
+    """Also tells invitations and commands where that door is."""
+    if not (tcp and tcp.address):
+        (folder / DOOR_URL).unlink(missing_ok=True)
+        return None
+    from quorate.node.deployment.tcp_listener import open_tcp_door
+
+    opened = open_tcp_door(tcp, door_url(folder))
+    held.enter_context(opened.listener)
+    opened.note_in(folder)
+    desks[ACCESS].aliases = [desks[ACCESS].address.url, *opened.aliases, *tcp.origins]
+    desks[ACCESS].address = DoorAddress(opened.url, authority=opened.authority)
+    return opened
+
+
+async def _first_caller(listener: socket.socket) -> None:
+    loop, called = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_reader(listener.fileno(), called.set)
+    try:
+        await called.wait()
+    finally:
+        loop.remove_reader(listener.fileno())
+
+
+def listen_unix(path: Path) -> socket.socket:
+    check_socket_path(path)
+    _remove_stale(path)
+    listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    before = os.umask(OTHERS)
+    try:
+        listener.bind(os.fspath(path))
+        listener.listen(1024)
+    except OSError as fault:
+        listener.close()
+        raise WorldError(
+            f"{path}: {fault.strerror}", field="socket", fix="check that its folder exists and is yours"
+        ) from None
+    finally:
+        os.umask(before)
+    listener.setblocking(False)
+    return listener
+
+
+def _remove_stale(path: Path) -> None:
+    if not path.is_socket():
+        return
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe:
+        try:
+            probe.connect(os.fspath(path))
+        except OSError:
+            path.unlink(missing_ok=True)
+            return
+    raise NetworkRunning(
+        f"another node answers on {path}", field="QUORATE_HOME", fix="stop it, or use another QUORATE_HOME"
+    )

@@ -1,0 +1,273 @@
+"""The routes of the HTTP door: one for each verb of `verbs`, and /openapi.json, /docs and /graphql.
+
+A route finds out who calls and whether they may. Only then does it read the question, call the verb and write its
+answer, in the forms of `forms`. Errors are sent as problem details.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+import logging
+import re
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import ExitStack, contextmanager, nullcontext
+from functools import cache, partial
+from http import HTTPStatus
+from typing import Any, TypeAlias
+from urllib.parse import unquote_to_bytes
+
+import msgspec
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import Response
+from starlette.routing import compile_path
+from starlette.types import Receive, Scope, Send
+
+from quorate.access import caller as access
+from quorate.api import bodies, docs_page, idempotency, openapi
+from quorate.api.body_formats import BODY, CBOR, JSON, PRIVATE, JobChanges, Parameters, Upload, form_of, is_value
+from quorate.api.description import parameters_of
+from quorate.api.endpoints import VERBS, Caller, Verb, put_blob
+from quorate.api.endpoints.registry import ACCESS, EVERY_NODE, Desks
+from quorate.api.error_responses import refusal
+from quorate.api.parameters import read_parameters
+from quorate.api.server_sent_events import EventStream, written_events
+from quorate.crypto.digests import digest
+from quorate.errors import InvalidField, MissingExtra, NotSignedIn, QuorateError, TooFast, UserError
+from quorate.model.codec import Value
+from quorate.model.dataset import SEALED_CHUNK_BYTES
+from quorate.model.note import NoteSpending
+from quorate.model.units import MIB
+from quorate.products.anonymity.api.notes import spend_note
+from quorate.products.clauses.api.witnesses import hand_in_approval
+
+log = logging.getLogger("quorate.node")
+
+SMALL_BODY_MAX = MIB
+BODIES_BYTES_MAX = 256 * MIB
+APPROVALS_BYTES_MAX = 16 * MIB
+SPENDS_BYTES_MAX = 16 * MIB
+"""Receipts and spends of notes are the only large bodies that a stranger may send. Each sort has room of its own, so it
+locks nobody else out."""
+STRANGERS_BYTES_MAX = 128 * MIB
+"""For the large answers that strangers are still reading, such as the files of a log. One address gets half."""
+UPLOADS_BYTES_MAX = 4_096 * MIB
+BLOBS_READ_AT_ONCE = 4
+TENANT_QUESTIONS_MAX = 512
+"""In progress at once. A question that waits keeps its connection, and a tenant must not get all of them."""
+_CREDENTIAL = re.compile(rb"q[ts]1_")
+
+_Handler: TypeAlias = Callable[[Request, Caller, ExitStack], Awaitable[Response]]
+"""What a handler puts on the stack is held until its answer is sent."""
+
+
+class Door:
+    """The ASGI applications of a node: `at_socket`, where a caller without a token is the owner, and `over_tcp`."""
+
+    def __init__(self, desks: Desks) -> None:
+        self._desks = desks
+        self._blob_bytes_max: int = desks[EVERY_NODE].genesis.caps.blob_bytes
+        self._questions = bodies.SharedBytes(BODIES_BYTES_MAX, "body")
+        self._own_rooms: dict[Verb[Any, Any], bodies.SharedBytes] = {
+            hand_in_approval: bodies.SharedBytes(APPROVALS_BYTES_MAX, "approvals"),
+            spend_note: bodies.SharedBytes(SPENDS_BYTES_MAX, "spends"),
+        }
+        self._answers = bodies.SharedBytes(max(BODIES_BYTES_MAX, 2 * self._blob_bytes_max), "answers")
+        self._public = bodies.SharedBytes(STRANGERS_BYTES_MAX, "answers")
+        self._uploads = bodies.SharedBytes(UPLOADS_BYTES_MAX, "uploads")
+        self._reading = asyncio.Semaphore(BLOBS_READ_AT_ONCE)
+        self._asking = Counter[bytes]()
+        self._repeats = idempotency.Repeats()
+        self._queries: Any = None
+        paths: dict[str, dict[str, _Handler]] = {
+            "/openapi.json": {"GET": partial(self._page, _api_document)},
+            "/docs": {"GET": partial(self._page, docs_page.page)},
+            "/graphql": {"POST": self._graphql},
+        }
+        for verb in VERBS:
+            paths.setdefault(verb.path, {})[verb.method] = partial(self._verb, verb)
+        self._fixed = {path: methods for path, methods in paths.items() if "{" not in path}
+        self._patterns = [(_pattern_of(path), methods) for path, methods in paths.items() if "{" in path]
+
+    async def at_socket(self, scope: Scope, receive: Receive, send: Send) -> None:
+        await self._serve(Request(scope, receive), None, send)
+
+    async def over_tcp(self, scope: Scope, receive: Receive, send: Send) -> None:
+        await self._serve(Request(scope, receive), scope["client"][0] if scope["client"] else "unknown", send)
+
+    async def _serve(self, request: Request, address: str | None, send: Send) -> None:
+        with ExitStack() as held:
+            try:
+                answer = await self._answer(request, address, held)
+            except ClientDisconnect:
+                return
+            except Exception as error:
+                if not isinstance(error, QuorateError):
+                    log.exception("the door failed")
+                answer = refusal(error)
+            if len(answer.body) > bodies.SENT_BYTES:
+                await bodies.send_paced(answer, send)
+            else:
+                await answer(request.scope, request.receive, send)
+
+    async def _answer(self, request: Request, address: str | None, held: ExitStack) -> Response:
+        path, gate = request.scope["path"], self._desks[ACCESS]
+        if _CREDENTIAL.search(path.encode() + unquote_to_bytes(request.scope["query_string"])):
+            fix = "revoke it, because addresses get into logs; send the next one as `Authorization: Bearer TOKEN`"
+            error = NotSignedIn("holds a token", field="URL", limit="tokens only in a header", fix=fix)
+            raise gate.turn_away(access.stranger(address or "socket"), "", error)
+        methods, request.scope["path_params"] = self._place(path)
+        if request.method not in methods:
+            return _no_route(request.method, path, ", ".join(methods))
+        caller = gate.identify(request.headers.get("authorization", ""), address)
+        if caller.credential and request.method != "GET":
+            self._answers.require_share(caller.party, 0)
+        with self._in_progress(caller):
+            answer = await methods[request.method](request, caller, held)
+        if len(answer.body) > bodies.SENT_BYTES and caller.credential:
+            # Another method may have changed something by now. Its answer is sent, and the next question has to wait.
+            (self._answers.take if request.method == "GET" else self._answers.note)(
+                caller.party, len(answer.body), held
+            )
+        elif len(answer.body) > bodies.SENT_BYTES and caller.via == "stranger":
+            self._public.take(_party(caller), len(answer.body), held)
+        return answer
+
+    @contextmanager
+    def _in_progress(self, caller: Caller) -> Iterator[None]:
+        if caller.space and self._asking[caller.party] >= TENANT_QUESTIONS_MAX:
+            limit, fix = f"{TENANT_QUESTIONS_MAX} for each tenant", "wait for many jobs in one question"
+            error = TooFast("too many at once", field="questions", limit=limit, fix=fix).after(1)
+            raise self._desks[ACCESS].turn_away(caller, "", error)
+        self._asking[caller.party] += 1
+        try:
+            yield
+        finally:
+            self._asking[caller.party] -= 1
+
+    def _place(self, path: str) -> tuple[dict[str, _Handler], dict[str, str]]:
+        if path in self._fixed:
+            return self._fixed[path], {}
+        for pattern, methods in self._patterns:
+            if found := pattern.fullmatch(path):
+                return methods, found.groupdict()
+        return {}, {}
+
+    async def _verb(self, verb: Verb[Any, Any], request: Request, caller: Caller, held: ExitStack) -> Response:
+        verb.permit(self._desks, caller)
+        given = _parameters(verb, request)
+        sends_json = request.headers.get("content-type", "").lower().startswith(JSON)
+        accepted = request.headers.get("accept", "").lower()
+        wants_json = CBOR not in accepted and (sends_json or JSON in accepted)
+        body: Any = b""
+        if not issubclass(verb.takes, Parameters):
+            if (form := form_of(verb.takes, sends_json)).media:
+                room = self._own_rooms.get(verb, self._questions)
+                body = await bodies.whole_body(request, _body_max(verb, sends_json), room, _party(caller), held)
+            ask = self._read(verb, caller, form.read, body)
+        elif BODY in verb.takes.__struct_fields__:
+            ask = verb.takes(**given, body=await self._bytes(verb, request, caller, held))
+        else:
+            ask = verb.takes(**given)
+        run = partial(self._run, verb, caller, ask, wants_json)
+        if verb.method not in openapi.CHANGING or (key := request.headers.get(idempotency.HEADER)) is None:
+            return await run()
+        if verb.scope is access.Scope.PUBLIC:
+            raise InvalidField(f"{verb.name} takes none", field=idempotency.HEADER, fix="leave it out")
+        self._desks[ACCESS].charge(caller, verb.name, 1)
+        asked = digest("request", msgspec.json.encode([verb.name, given, wants_json], order="sorted"), body)
+        return await self._repeats.once(caller, key, asked, run)
+
+    def _read(self, verb: Verb[Any, Any], caller: Caller, read: Callable[[bytes], Any], body: bytes) -> Any:
+        try:
+            return read(body)
+        except QuorateError as error:
+            raise self._desks[ACCESS].turn_away(caller, verb.name, error) from None
+
+    async def _run(self, verb: Verb[Any, Any], caller: Caller, ask: Any, as_json: bool) -> Response:
+        # A blob is in memory before its size is known and counted.
+        async with self._reading if verb.gives is bytes else nullcontext():
+            answer = await verb.call(self._desks, caller, ask)
+        if verb.gives is bool:
+            return Response(status_code=verb.status if answer else HTTPStatus.NOT_FOUND, headers=PRIVATE)
+        if verb.gives == JobChanges:
+            return EventStream(written_events(answer))
+        form = form_of(verb.gives, as_json)
+        return Response(form.write(answer), verb.status, PRIVATE, form.media)
+
+    async def _body(self, request: Request, limit: int, caller: Caller, held: ExitStack) -> bytes:
+        return await bodies.whole_body(request, limit, self._questions, caller.party, held)
+
+    async def _bytes(self, verb: Verb[Any, Any], request: Request, caller: Caller, held: ExitStack) -> bytes | Upload:
+        """A large blob must declare its size, so that the quota is checked before the first byte is stored."""
+        size = bodies.declared_size(request) or 0
+        if verb is not put_blob or size <= SMALL_BODY_MAX:
+            limit = min(SMALL_BODY_MAX, self._blob_bytes_max) if verb is put_blob else SEALED_CHUNK_BYTES
+            return await self._body(request, limit, caller, held)
+        bodies.refuse_above(self._blob_bytes_max, size)
+        self._uploads.take(caller.party, size, held)
+        self._questions.take(caller.party, MIB, held)  # for the pieces on their way to the disk
+        return Upload(size, bodies.pieces_of(request))
+
+    async def _page(self, made: Callable[[], Response], request: Request, caller: Caller, held: ExitStack) -> Response:
+        self._desks[ACCESS].charge(caller, "docs", 10)
+        return made()
+
+    async def _graphql(self, request: Request, caller: Caller, held: ExitStack) -> Response:
+        self._desks[ACCESS].charge(caller, "graphql", 5)
+        caller.require(access.Scope.SIGNED_IN, "use GraphQL")
+        if idempotency.HEADER in request.headers:
+            raise InvalidField("GraphQL takes none", field=idempotency.HEADER, fix="use the verb's own path")
+        if self._queries is None:
+            try:
+                module = await asyncio.to_thread(importlib.import_module, "quorate.api.graphql.queries")
+            except ImportError:
+                raise MissingExtra("graphql-core", "graphql") from None
+            self._queries = self._queries or module.Queries(self._desks)
+        answer: Response = await self._queries.answer(caller, await self._body(request, SMALL_BODY_MAX, caller, held))
+        return answer
+
+
+def _party(caller: Caller) -> bytes:
+    """A stranger's name is its address."""
+    return caller.name.encode() if caller.via == "stranger" else caller.party
+
+
+@cache
+def _pattern_of(path: str) -> re.Pattern[str]:
+    """The standard name of a tile has slashes."""
+    return compile_path(path.replace("{tile}", "{tile:path}"))[0]
+
+
+def _parameters(verb: Verb[Any, Any], request: Request) -> dict[str, Any]:
+    query = request.query_params.multi_items() if request.scope["query_string"] else []
+    if verb.gives == JobChanges and "after" in parameters_of(verb) and (seen := request.headers.get("last-event-id")):
+        # A browser comes back with its first address, so the header is newer.
+        query = [*(pair for pair in query if pair[0] != "after"), ("after", seen)]
+    return read_parameters(verb, [*request.path_params.items(), *query])
+
+
+def _body_max(verb: Verb[Any, Any], as_json: bool) -> int:
+    """A value that asks for more than the usual room gets it. In JSON, its bytes take twice as much."""
+    if verb is spend_note:
+        return NoteSpending.size_max * (2 if as_json else 1)
+    if verb.scope is access.Scope.PUBLIC and verb is not hand_in_approval:
+        return bodies.FREE_BYTES
+    if is_value(verb.takes) and verb.takes.size_max > Value.size_max:
+        return int(verb.takes.size_max) * (2 if as_json else 1)
+    return SMALL_BODY_MAX
+
+
+def _no_route(method: str, path: str, allowed: str) -> Response:
+    status = HTTPStatus.METHOD_NOT_ALLOWED if allowed else HTTPStatus.NOT_FOUND
+    said = f"{status.phrase}: {method[:16]} {path[:80]!a}"
+    answer = refusal(UserError(said, field="path", limit=allowed, fix="/docs lists every path"), status.value)
+    if allowed:
+        answer.headers["Allow"] = allowed
+    return answer
+
+
+@cache
+def _api_document() -> Response:
+    return Response(msgspec.json.encode(openapi.document()), media_type=JSON)

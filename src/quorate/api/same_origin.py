@@ -1,0 +1,65 @@
+"""Keeps the pages of other sites away from a door.
+
+A page can make a browser post a form to 127.0.0.1, or can let its own name resolve to that address. In the first case
+the browser says where the request comes from. In the second, `Host` has the page's name.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+
+from starlette.responses import Response
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from quorate.api.error_responses import refusal
+from quorate.errors import NotAllowed
+
+LOOPBACK = ("127.0.0.1", "::1", "localhost")
+PREFLIGHT = {
+    "Access-Control-Allow-Methods": "GET, HEAD, POST, PUT, DELETE",
+    "Access-Control-Allow-Headers": "Authorization, Content-Type, Idempotency-Key, Last-Event-ID",
+    "Access-Control-Max-Age": "600",
+}
+_PORT = re.compile(r":[0-9]{1,5}\Z")
+
+
+class SameSite:
+    """Answers only under the names in `hosts`, and only to programs, its own pages and the pages of `origins`.
+    With TLS, `hosts` may be None, because the certificate fits no foreign name."""
+
+    def __init__(self, app: ASGIApp, hosts: Collection[str] | None = LOOPBACK, origins: Collection[str] = ()) -> None:
+        self._app = app
+        self._hosts = hosts
+        self._origins = {origin.encode() for origin in origins}
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        headers, app = dict(scope["headers"]), self._app
+        host = _PORT.sub("", headers.get(b"host", b"").decode("latin-1").lower()).strip("[]")
+        if self._hosts is not None and host not in self._hosts:
+            limit = ", ".join(dict.fromkeys(self._hosts))
+            app = refusal(NotAllowed("not a name of this door", field="Host", limit=limit, fix="use one of these"))
+        elif headers.get(b"origin") in self._origins:
+            send = _readable_by(headers[b"origin"], send)
+            app = Response(status_code=204, headers=PREFLIGHT) if scope["method"] == "OPTIONS" else app
+        elif _is_foreign(scope, headers):
+            fix = "open the address yourself; a node lets another site in with --door-origin"
+            app = refusal(NotAllowed("sent by a page of another site", field="Origin", limit="this site", fix=fix))
+        await app(scope, receive, send)
+
+
+def _is_foreign(scope: Scope, headers: dict[bytes, bytes]) -> bool:
+    """A link may be followed. Another port of this machine is another site. Old browsers send only `Origin`."""
+    if (site := headers.get(b"sec-fetch-site")) is not None:
+        is_link = scope["method"] == "GET" and headers.get(b"sec-fetch-dest") == b"document"
+        return site not in (b"same-origin", b"none") and not is_link
+    return headers.get(b"origin") not in (None, b"%s://%s" % (scope["scheme"].encode(), headers.get(b"host", b"")))
+
+
+def _readable_by(origin: bytes, send: Send) -> Send:
+    added = [(b"access-control-allow-origin", origin), (b"access-control-expose-headers", b"*"), (b"vary", b"Origin")]
+
+    async def sending(message: Message) -> None:
+        await send({**message, "headers": [*message["headers"], *added]} if "headers" in message else message)
+
+    return sending

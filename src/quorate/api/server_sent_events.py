@@ -1,0 +1,58 @@
+"""Writes the changes of jobs as server-sent events."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncGenerator, Coroutine
+
+from starlette.responses import Response
+from starlette.types import Receive, Scope, Send
+
+from quorate.api.body_formats import EVENTS, PRIVATE, JobChanges, form_of
+from quorate.model.views import JobView
+
+
+async def written_events(changes: JobChanges) -> AsyncGenerator[bytes, None]:
+    """A sign of life has an id and no data, so a reader notes the cursor and shows nothing."""
+    async with contextlib.aclosing(changes):
+        async for change in changes:
+            said = b"event: state\ndata: " + form_of(JobView).write(change.job) if change.job else b": alive"
+            yield b"%s\nid: %s\n\n" % (said, change.cursor.encode())
+
+
+class EventStream(Response):
+    """Asks for the next event only when the reader has taken the last. Closes `events` when the reader is gone."""
+
+    def __init__(self, events: AsyncGenerator[bytes, None]) -> None:
+        super().__init__(headers=PRIVATE, media_type=EVENTS)
+        del self.headers["content-length"]
+        self._events = events
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        await send({"type": "http.response.start", "status": self.status_code, "headers": self.raw_headers})
+        await send_until_gone(self._send_all(send), receive)
+
+    async def _send_all(self, send: Send) -> None:
+        async with contextlib.aclosing(self._events):
+            async for event in self._events:
+                await send({"type": "http.response.body", "body": event, "more_body": True})
+        await send({"type": "http.response.body"})
+
+
+async def send_until_gone(sending: Coroutine[None, None, None], receive: Receive) -> None:
+    """Ends `sending` when the reader is gone."""
+    tasks = asyncio.create_task(sending), asyncio.create_task(_until_gone(receive))
+    try:
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        for task in tasks:
+            task.cancel()
+    for task in done:
+        task.result()
+
+
+async def _until_gone(receive: Receive) -> None:
+    """A reader that sends a body is treated as gone, or it could send for ever."""
+    while (message := await receive())["type"] != "http.disconnect" and not message.get("body"):
+        pass

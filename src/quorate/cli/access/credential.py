@@ -1,0 +1,412 @@
+"""`quorate credential`: issues, presents, checks and revokes credentials, and audits nodes."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import broken_pipe, foreground, render
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+from quorate.model.credential_views import CREDENTIAL_DAYS, CredentialKind, CredentialView, IssuerPapers
+from quorate.products.clauses.cli.times import typed_time_ms
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+    from quorate.client.credentials.node_audit import NodeAudit
+    from quorate.client.credentials.store import Cabinet
+    from quorate.client.drafting.builder import Builder
+
+EXAMPLE = "quorate credential issue node provider-1 --claim region=TG --claim owner=Lome"
+FILE_BYTES_MAX = 1 << 30
+REFUSED = (errors.BadCredential, errors.RevokedCredential, errors.InvalidField, errors.MissingExtra)
+OutFile = Annotated[Path | None, Parameter(name=("--out", "-o"))]
+
+app = App(
+    name="credential",
+    help="Say who a node, a person, a program or a model is; check and revoke it.\n\n"
+    "A policy or a clause names the issuers that count for it. No check uses the network.",
+    help_epilogue=epilogue(f"{EXAMPLE}\nquorate credential present ID --claim region", *REFUSED),
+)
+
+
+def _cabinet() -> Cabinet:
+    from quorate.client.credentials.store import Cabinet
+
+    return Cabinet()
+
+
+def _content(path: Path, bytes_max: int = 128 * 1024) -> bytes:
+    from quorate.client.drafting.sources import content_of
+
+    return content_of(path, "file", bytes_max)
+
+
+def _given(credential: str) -> str:
+    """An id stays as it is, and a file gives its text."""
+    from quorate.credentials.tokens import read_credential
+
+    if re.fullmatch("[0-9a-f]{1,16}", credential):
+        return credential
+    read_credential(text := _content(Path(credential)).decode(errors="replace").strip())
+    return text
+
+
+def _write(out: Path | None, text: str, *, secret: bool) -> None:
+    from quorate.cli.files_out import write_whole
+
+    if out is not None:
+        write_whole(out, text.strip().encode() + b"\n", secret=secret)
+
+
+def _require_place(*places: Path | None) -> None:
+    from quorate.cli.files_out import require_place
+
+    for place in filter(None, places):
+        require_place(place)
+
+
+def _did_of(kind: str, name: str) -> str:
+    from quorate.api import endpoints
+    from quorate.client.keyring import pseudonym_keyring
+    from quorate.model.grant import DID, did_of
+    from quorate.node.config import home_folder
+
+    if name.startswith("did:"):
+        return name
+    if kind == "person":
+        return did_of(pseudonym_keyring(home_folder(), name).identity().node_id)
+    members = (one for one in foreground.ask(endpoints.members, None) if one.state != "removed")
+    found = [one.id for one in members if one.name == name or (len(name) >= 8 and one.id.startswith(name))]
+    if len(found) != 1:
+        said = f"{len(found)} nodes are called {name[:64]!a}"
+        raise errors.UnknownAccount(said, field="subject", fix="give a name or an id from quorate network members")
+    return DID + found[0]
+
+
+def _claims(pairs: Sequence[str]) -> dict[str, str]:
+    claims: dict[str, str] = {}
+    for name, sign, value in (pair.partition("=") for pair in pairs):
+        if not sign or name in claims:
+            raise errors.InvalidField(ascii(name[:40]), field="claim", limit="NAME=VALUE, each name once")
+        claims[name] = value
+    return claims
+
+
+def _day(at_ms: int) -> str:
+    return f"{datetime.fromtimestamp(at_ms // 1000, UTC):%Y-%m-%d}"
+
+
+def _said(view: CredentialView) -> str:
+    return ", ".join(f"{name}={value}" for name, value in view.claims.items()) or "none"
+
+
+def _say(view: CredentialView, first: str, output: OutputOptions) -> int:
+    if output.json:
+        render.say_json(view)
+        return 0
+    render.say(f"credential {view.id} {first}")
+    render.say(f"{view.kind:<9}{view.subject}")
+    render.say(f"claims   {_said(view)}")
+    render.say(f"issuer   {view.issuer}")
+    render.say(f"until    {_day(view.expires_ms)}")
+    return 0
+
+
+@app.command(
+    help_epilogue=epilogue(
+        f"{EXAMPLE}\nquorate credential issue model flood.py --claim checked_by=university", *REFUSED, *WORLD
+    )
+)
+def issue(
+    kind: CredentialKind,
+    subject: str,
+    /,
+    *,
+    claim: Sequence[str] = (),
+    days: int = CREDENTIAL_DAYS,
+    out: OutFile = None,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Sign claims about a node, a person or a file. This machine keeps a copy.
+
+    Parameters
+    ----------
+    kind
+        What the subject is. With consent, you allow a use of your own data.
+    subject
+        The name of a node or of a pseudonym, or a did:quorate. For the other kinds, a file.
+    claim
+        NAME=VALUE; give it once for each claim. The holder can hide each of them.
+    days
+        How long the credential holds.
+    out
+        Also write it to this file, for its holder.
+    """
+    _require_place(out)
+    named = _did_of(kind, subject) if kind in ("node", "person") else _content(Path(subject), FILE_BYTES_MAX)
+    view = _cabinet().issue(kind, named, _claims(claim), days)
+    _write(out, view.text, secret=True)
+    return _say(view, "is issued", output)
+
+
+@app.command(help_epilogue=epilogue("quorate credential show\nquorate credential show ID --at 2027-03-01", *REFUSED))
+def show(
+    credential: str | None = None,
+    /,
+    *,
+    issuer: Sequence[str] = (),
+    at: str | None = None,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Check one credential, or list those of this machine.
+
+    Parameters
+    ----------
+    credential
+        Its id, or its file. The command fails if the credential does not hold.
+    issuer
+        Accept only this issuer. Without it, anybody may have issued the credential.
+    at
+        Check it as of this time, not now.
+    """
+    from quorate.credentials.tokens import read_credential
+
+    cabinet = _cabinet()
+    if credential is not None:
+        text = cabinet.text(_given(credential))
+        view = cabinet.check(
+            text, issuer or [read_credential(text).fields.iss], None if at is None else typed_time_ms(at, "at")
+        )
+        return _say(view, f"held at {at}" if at else "holds", output)
+    if issuer or at is not None:
+        raise errors.ContradictoryOptions("only for one credential", field="issuer" if issuer else "at", fix="name it")
+    views = list({one.id: one for one in (*cabinet.issued(), *cabinet.held())}.values())
+    rows = [(one.id, one.kind, one.subject.rpartition(":")[2][:12], _said(one), one.fault or "holds") for one in views]
+    if output.json:
+        render.say_json({"credentials": views})
+    elif rows:
+        render.say_table(("credential", "kind", "subject", "claims", "now"), rows)
+    else:
+        render.say("no credentials; quorate credential issue makes one")
+    return 0
+
+
+@app.command(help_epilogue=epilogue("quorate credential present ID --claim region", *REFUSED))
+def present(
+    credential: str, /, *, claim: Sequence[str] = (), out: OutFile = None, output: OutputOptions = PLAIN
+) -> int:
+    """Show some claims of a credential, and hide the others. A provider of this machine does so in its offers.
+
+    Parameters
+    ----------
+    credential
+        Its id, or its file.
+    claim
+        The name of a claim to show; give it once for each.
+    out
+        Write the presentation to this file.
+    """
+    _require_place(out)
+    view = _cabinet().present(_given(credential), claim)
+    _write(out, view.text, secret=False)
+    where = "; the offers of that node name it, if the node is on this machine" if view.kind == "node" else ""
+    return _say(view, f"is presented{where}", output)
+
+
+def _changed(papers: IssuerPapers, said: str, out: Path | None, output: OutputOptions) -> int:
+    _write(out, papers.status_list, secret=False)
+    if output.json:
+        render.say_json(papers)
+        return 0
+    render.say(f"{said} on this machine")
+    how = f"quorate credential add {out}" if out else "quorate credential issuer --status-list FILE writes it"
+    render.say(f"Other machines learn it from the new status list: {how}")
+    return 0
+
+
+@app.command(help_epilogue=epilogue("quorate credential revoke ID -o status.jwt", *REFUSED))
+def revoke(credential: str, /, *, suspend: bool = False, out: OutFile = None, output: OutputOptions = PLAIN) -> int:
+    """End a credential that you have issued, for ever.
+
+    Parameters
+    ----------
+    credential
+        Its id.
+    suspend
+        Only until `quorate credential resume`.
+    out
+        Write the new status list to this file.
+    """
+    _require_place(out)
+    papers = _cabinet().set_status(credential, "suspended" if suspend else "revoked")
+    return _changed(papers, f"{credential} is {'suspended' if suspend else 'revoked'}", out, output)
+
+
+@app.command(help_epilogue=epilogue("quorate credential resume ID", *REFUSED))
+def resume(credential: str, /, *, out: OutFile = None, output: OutputOptions = PLAIN) -> int:
+    """Lift a suspension.
+
+    Parameters
+    ----------
+    credential
+        Its id.
+    out
+        Write the new status list to this file.
+    """
+    _require_place(out)
+    return _changed(_cabinet().set_status(credential, "valid"), f"{credential} is not suspended", out, output)
+
+
+@app.command(help_epilogue=epilogue("quorate credential add did.json status.jwt", *REFUSED, errors.UnreadableFile))
+def add(file: Path, /, *more: Path, output: OutputOptions = PLAIN) -> int:
+    """Give this machine DID documents, status lists or credentials. A DID document has no signature: get it from its
+    owner.
+
+    Parameters
+    ----------
+    file
+        Name an issuer's DID document before its other files.
+    more
+        Further files.
+    """
+    cabinet = _cabinet()
+    added = [cabinet.add(_content(path)) for path in (file, *more)]
+    if output.json:
+        render.say_json({"added": added})
+    else:
+        for line in added:
+            render.say(f"added: {line}")
+    return 0
+
+
+@app.command(help_epilogue=epilogue("quorate credential drop ID", errors.InvalidField))
+def drop(credential: str, /, *, output: OutputOptions = PLAIN) -> int:
+    """Delete this machine's copy of a credential, and stop presenting it. It is not revoked.
+
+    Parameters
+    ----------
+    credential
+        Its id.
+    """
+    name = _cabinet().drop(credential)
+    if output.json:
+        render.say_json({"dropped": name})
+    else:
+        render.say(f"credential {name} is dropped. What was shown stays known.")
+    return 0
+
+
+@app.command(
+    name="issuer",
+    help_epilogue=epilogue(
+        "quorate credential issuer\nquorate credential issuer --web did:web:insurer.example --document did.json",
+        *(*REFUSED, errors.ContradictoryOptions, errors.MissingKey),
+    ),
+)
+def own_name(
+    *,
+    web: str = "",
+    rotate: bool = False,
+    revoke_key: str = "",
+    document: Path | None = None,
+    status_list: Path | None = None,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Print your name as an issuer, for policies and clauses. Write the files that other machines need.
+
+    Parameters
+    ----------
+    web
+        Take this did:web as your name. You can then also sign clauses and events under it.
+    rotate
+        Sign with a new key from now on. What the old one has signed still holds.
+    revoke_key
+        A stolen key of your DID document, such as key-1. Nothing holds that it has signed.
+    document
+        Write your DID document to this file.
+    status_list
+        Write your newest status list to this file.
+    """
+    _require_place(document, status_list)
+    papers = _cabinet().issuer(web=web, rotate=rotate, revoke_key=revoke_key)
+    if document and not papers.document:
+        raise errors.InvalidField("a did:key has none", field="document", fix="leave it out, or give --web")
+    _write(document, papers.document, secret=False)
+    _write(status_list, papers.status_list, secret=False)
+    if output.json:
+        render.say_json(papers)
+    else:
+        render.say(papers.issuer)
+    return 0
+
+
+def _say_audit(found: NodeAudit, output: OutputOptions) -> None:
+    if output.json:
+        render.say_json_line(found)
+        return
+    job = f" (job {render.short(found.job)})" if found.job else ""
+    render.say(f"{found.name}: {found.found}{job}" + (f": {found.detail}" if found.detail else ""))
+    if found.suspended:
+        render.say(f"suspended on this machine: {', '.join(found.suspended)}")
+
+
+@app.command(
+    help_epilogue=epilogue(
+        "quorate credential audit sales.py --file sales.csv --every 3600",
+        *(errors.WrongResult, errors.JobFailed, errors.InvalidField, errors.MissingExtra, *WORLD),
+        done="the answer was right",
+    )
+)
+def audit(
+    program: Path,
+    /,
+    *,
+    file: Sequence[str] = (),
+    node: str = "",
+    every: float | None = None,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Give a provider an ordinary job whose answer this machine knows. A wrong answer suspends its credentials.
+
+    Parameters
+    ----------
+    program
+        A module or a Python script like those of real jobs. Its standard input is a random number.
+    file
+        A file that the program reads.
+    node
+        The provider (default: one is drawn among those with a credential of yours).
+    every
+        Go on at random times, so many seconds apart on average.
+    """
+    from quorate.client.credentials.node_audit import audits, challenge
+    from quorate.client.drafting.run import RunRequest, builder_of
+
+    if every is not None and not 0 < every < 1e9:
+        raise errors.InvalidField(str(every), field="every", limit="more than 0 seconds", fix="such as 3600")
+    cabinet, did = _cabinet(), node and _did_of("node", node)
+
+    async def work(client: Client) -> int:
+        def job() -> Builder:
+            return builder_of(RunRequest(program=program, files=file, inputs=[challenge()]))
+
+        async for found in audits(client, cabinet, job, every or 1, did):
+            _say_audit(found, output)
+            if every is None:
+                return {"right": 0, "wrong": _code(errors.WrongResult)}.get(found.found, _code(errors.JobFailed))
+        return 0
+
+    return foreground.with_client(work if every is None else lambda client: broken_pipe.while_read(work(client), 0))
+
+
+def _code(kind: type[errors.QuorateError]) -> int:
+    from quorate.api.error_codes import TABLE
+
+    return TABLE[kind].exit_code

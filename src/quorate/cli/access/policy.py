@@ -1,0 +1,273 @@
+"""`quorate policy`: check a policy, try it out, compare it with the past, sign it and let it stand."""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+from quorate.products.clauses.cli.agent_requests import AgentName, start_if_needed, with_agent
+
+if TYPE_CHECKING:
+    from quorate.model.policy_views import PolicyView
+    from quorate.policy.facts import Fields, JobQuestion
+    from quorate.policy.read import Policy
+    from quorate.texts.signed import SignedText
+
+File = Annotated[Path, Parameter(help="The file of the policy.")]
+TextFile = Annotated[Path, Parameter(help="The file of the policy, or of an emergency order.")]
+Of = Annotated[str, Parameter(help="Only this process of a local network, such as provider-1.")]
+UNREAD = (errors.UnreadableFile, errors.BadText)
+UNFIT = (errors.TooFewSignatures, errors.StaleText, errors.PolicyRefused)
+SHOWN_MAX = 8
+
+app = App(name="policy", help_epilogue=epilogue("quorate policy publish policy.toml", *UNREAD, *UNFIT, *WORLD))
+
+
+@app.command(help_epilogue=epilogue("quorate policy check policy.toml", *UNREAD))
+def check(file: TextFile, /, *, output: OutputOptions = PLAIN) -> int:
+    """Try each rule on samples that have every field, and show where an allow and a deny meet. It sends nothing."""
+    from quorate.client.formatting.units import plural
+    from quorate.policy.read import is_order, read_order, read_policy
+    from quorate.policy.review import reviewed, warnings_of
+
+    if is_order(data := _completed(file, stand_ins=True), str(file)):
+        order = read_order(data, str(file))
+        order.require_running(_now_ms())
+        return _say(
+            output, {"order": order.id, "raises": order.raises, "until_ms": order.until_ms}, f"good; {order.line}"
+        )
+    policy = read_policy(data, str(file))
+    report = reviewed(policy, str(file))
+    lines = [f"good; {policy.id} has {plural(len(policy.rules), 'rule')}; {plural(len(report.conflicts), 'conflict')}"]
+    lines += _some([f"  {one.line}" for one in report.conflicts])
+    return _say(output, {"policy": policy.id, "report": report}, *lines, *warnings_of(report))
+
+
+@app.command(
+    name="try",
+    help_epilogue=epilogue("quorate policy try policy.toml job.data_class=restricted", *UNREAD, errors.InvalidField),
+)
+def dry_run(file: File, /, *facts: str, output: OutputOptions = PLAIN) -> int:
+    """Show what a policy would decide at each of its four places. Nothing runs, and nothing is published.
+
+    If your node runs and you give no fact about an offer, it judges the offers that the node has now.
+
+    Parameters
+    ----------
+    facts
+        Such as job.purpose=flood, offer.proven.region=TG or reader.tenant=press. Others are empty, false or 1.
+    """
+    from quorate.client.policies import rulebook_in
+    from quorate.node.config import home_folder
+    from quorate.policy.read import read_policy
+    from quorate.policy.review import facts_given, supposed, tried
+
+    policy, given = read_policy(_completed(file, stand_ins=True), str(file)), facts_given(facts)
+    question = _live_question(policy, given, facts) or supposed(policy, given)
+    found = tried(policy, rulebook_in(home_folder()), question, given, _now_ms())
+    if output.json:
+        render.say_json({"policy": policy.id, "places": found})
+    for place, decisions in () if output.json else found.items():
+        for decision, count in Counter(decisions).most_common():
+            many = f"{count} of {len(decisions)} " if len(decisions) > 1 else ""
+            render.say_field(place, many + decision.line)
+    return 0
+
+
+def _live_question(policy: Policy, given: dict[str, Fields], facts: tuple[str, ...]) -> JobQuestion | None:
+    from msgspec.structs import replace
+
+    from quorate.client.client import aconnect
+    from quorate.node.home import has_door, has_no_user, home_path, is_of_tenant
+
+    async def asked() -> JobQuestion:
+        async with await aconnect() as client:
+            return (await client.policies.question(given["job"], policy.issuers)).question
+
+    named, home = {fact.partition(".")[0] for fact in facts}, home_path()
+    if "offer" in named or has_no_user(home) or not (has_door(home) or is_of_tenant(home)):
+        return None
+    question = foreground.run(asked)
+    return replace(question, open=given["quota"]["open"]) if "quota" in named else question
+
+
+@app.command(help_epilogue=epilogue("quorate policy compare policy.toml", *UNREAD, *WORLD))
+def compare(file: File, /, *, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
+    """Show which decisions in the log would change if this policy had stood in place of its earlier versions."""
+    from quorate.client.formatting.units import plural
+    from quorate.policy.read import read_policy
+
+    policy = read_policy(data := _completed(file, stand_ins=True), str(file))
+    found = with_agent(agent, lambda clauses: clauses.compare_policy(data))
+    lines = [f"{policy.id} would change {found.changed:,} of {plural(found.decisions, 'decision')}"]
+    lines += _some([f"  case {one.case[:8]} {one.step}: was {one.before}; now {one.after}" for one in found.changes])
+    if found.without_offers:
+        lines.append(f"{found.without_offers:,} were made without any policy, so their offers were not kept")
+    if found.gone:
+        lines.append(f"{found.gone:,} cannot be made again, because their files are deleted")
+    return _say(output, found, *lines)
+
+
+@app.command(help_epilogue=epilogue("quorate policy sign policy.toml --as office", *UNREAD, errors.MissingKey))
+def sign(file: TextFile, /, *, output: OutputOptions = PLAIN) -> int:
+    """Sign a policy or an order as an authority. The signatures lie beside it, and are void if it changes.
+
+    First it writes the DIDs of those of your keys that the policy names.
+    """
+    from quorate.cli.files_out import write_whole
+    from quorate.client.keyring import keyring_of
+    from quorate.client.policies import rulebook_in
+    from quorate.client.signed_text_files import own_name, signatures_path, text_at
+    from quorate.node.config import home_folder
+    from quorate.node.trust_store import TrustFolder
+    from quorate.policy.rulebook import content_of
+
+    home = home_folder()
+    text, book = _text(file, _completed(file, stand_ins=False)), rulebook_in(home)
+    content, identity = content_of(text), keyring_of(home).identity()
+    own, earlier = book.asked_to_sign(content)
+    me = own_name(identity, (*own.dids, *earlier.dids), TrustFolder(home).trust().resolver(_now_ms()))
+    if own.dids and me not in own.dids and content.version == 1:
+        raise errors.BadText(f"you are no authority for {content.id}", field="as", fix="add --as AUTHORITY")
+    text = text.signed_by(identity, me)
+    if text.payload != text_at(file):
+        write_whole(file, text.payload, secret=False, field="file")
+    write_whole(signatures_path(file), text.to_bytes(), secret=False, field="file")
+    signers = [one.keyid for one in text.signatures if one.keyid in own.dids or not own.dids]
+    said = f"by {len(signers)} of {len(own.dids)} authorities and needs {own.needed}" if own.dids else "by you"
+    then = f"publish {file}" if len(signers) >= own.needed else f"sign {file} --as ANOTHER"
+    found = {"text": content.id, "digest": text.digest, "signers": signers, "needed": own.needed}
+    return _say(output, found, f"{content.id} is signed {said}; next: quorate policy {then}")
+
+
+@app.command(help_epilogue=epilogue("quorate policy publish policy.toml", *UNREAD, *UNFIT, *WORLD))
+def publish(file: TextFile, /, *, of: Of = "", agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
+    """Let a policy or an emergency order stand on this machine. A higher version replaces a lower one.
+
+    On a provider's machine it decides which jobs the provider takes. On a user's machine it holds for node, client and
+    agent, and goes into the log. A policy that names no authorities needs no signature.
+    """
+    from quorate.api.endpoints.policies import adopt_policy
+    from quorate.client.signed_text_files import signatures_path, text_at
+    from quorate.node.home import has_no_user, home_path
+    from quorate.policy.read import Policy
+    from quorate.policy.review import reviewed, warnings_of
+    from quorate.policy.rulebook import content_of
+
+    if of and agent:
+        raise errors.ContradictoryOptions("a process of --of has no agent", field="agent", fix="leave one out")
+    text = _text(file, text_at(file))
+    content = content_of(text)
+    if not text.signatures and (not isinstance(content, Policy) or content.authorities):
+        said = "has changed since it was signed" if signatures_path(file).exists() else "is not signed"
+        raise errors.TooFewSignatures(said, field=str(file), fix=f"quorate policy sign {file} --as AUTHORITY")
+    warnings = warnings_of(reviewed(content, str(file))) if isinstance(content, Policy) else []
+    foreground.on_interruption("interrupted; publish it again: the same text twice does no harm")
+    if of or has_no_user(home_path()):
+        view = foreground.ask(adopt_policy, text.to_bytes(), process=of)
+    else:
+        view = _published_by_user(text, agent)
+    mode = " in shadow mode, which enforces nothing" if view.shadow else ""
+    raised = [] if isinstance(content, Policy) else [content.line]
+    return _say(output, view, "; ".join([f"{content.id} stands{mode}: {_signed(view)}", *raised]), *warnings)
+
+
+def _published_by_user(text: SignedText, agent: str) -> PolicyView:
+    from quorate.client.client import aconnect
+    from quorate.client.keyring import keyring_of
+    from quorate.client.policies import rulebook_in
+    from quorate.node.config import home_folder
+    from quorate.node.home import is_of_tenant
+    from quorate.policy.rulebook import view_of
+
+    async def for_client() -> PolicyView:
+        async with await aconnect() as client:
+            return await client.policies.adopt(text)
+
+    if is_of_tenant(str(home := home_folder())):
+        return foreground.run(for_client)
+    start_if_needed(agent)
+    signed = text if text.signatures else text.signed_by(keyring_of(home).identity())
+    with_agent(agent, lambda clauses: clauses.publish(signed.to_bytes()))
+    return view_of(rulebook_in(home), text.digest)
+
+
+@app.command(name="list", help_epilogue=epilogue("quorate policy list", *WORLD))
+def listing(*, of: Of = "", output: OutputOptions = PLAIN) -> int:
+    """Show the policies and orders by which your node decides. For a tenant, those of its own client."""
+    from quorate.api.endpoints.policies import list_policies
+    from quorate.client.policies import rulebook_in
+    from quorate.node.config import home_folder
+    from quorate.node.home import is_of_tenant
+    from quorate.policy.rulebook import view_of
+    from quorate.texts.strict_parsers import time_text
+
+    if is_of_tenant(str(home_folder())) and not of:
+        book = rulebook_in(home_folder())
+        views = tuple(view_of(book, digest) for digest in book.in_force(_now_ms()))
+    else:
+        views = foreground.ask(list_policies, None, process=of).texts
+    if output.json or not views:
+        return _say(output, {"texts": views}, "no policy stands, so nothing is refused: quorate policy publish FILE")
+    modes = (
+        f"until {time_text(one.until_ms)}" if one.until_ms else "shadow" if one.shadow else "enforced" for one in views
+    )
+    rows = ((f"{one.name}@{one.version}", one.kind, mode, _signed(one)) for one, mode in zip(views, modes, strict=True))
+    render.say_table(("name", "kind", "state", "signed"), rows)
+    return 0
+
+
+def _signed(view: PolicyView) -> str:
+    return f"{len(view.signers)} of {len(view.authorities)} authorities signed" if view.authorities else "your own"
+
+
+def _text(file: Path, data: bytes) -> SignedText:
+    """Reads it once, so that an error names the file."""
+    from quorate.client.signed_text_files import with_signatures
+    from quorate.policy.read import is_order, read_order, read_policy
+    from quorate.texts.signed import ORDER_TYPE, POLICY_TYPE
+
+    read, payload_type = (read_order, ORDER_TYPE) if is_order(data, str(file)) else (read_policy, POLICY_TYPE)
+    read(data, str(file))
+    return with_signatures(file, payload_type, data)
+
+
+def _completed(file: Path, *, stand_ins: bool) -> bytes:
+    """The text with the DIDs of the keys that it names. With `stand_ins`, an unknown name gets a key of nobody."""
+    from quorate.client.signed_text_files import text_at
+    from quorate.model.grant import DID
+    from quorate.node.config import home_folder
+    from quorate.policy.read import unbound_names
+    from quorate.products.clauses.cli.templates import known_names
+    from quorate.products.clauses.rules.log_entries import file_name
+    from quorate.products.clauses.rules.name_pins import pinned
+
+    if not (unbound := unbound_names(data := text_at(file), str(file))):
+        return data
+    nobody = {word: DID + file_name(word.encode()) for word in unbound if stand_ins}
+    return pinned(data, nobody | known_names(home_folder(), unbound, ()), {}, str(file))
+
+
+def _some(lines: list[str]) -> list[str]:
+    more = len(lines) - SHOWN_MAX
+    return lines if more <= 0 else [*lines[:SHOWN_MAX], f"  and {more:,} more; --json shows them"]
+
+
+def _say(output: OutputOptions, found: object, *lines: str) -> int:
+    if output.json:
+        render.say_json(found)
+    for line in () if output.json else lines:
+        render.say(line)
+    return 0
+
+
+def _now_ms() -> int:
+    return time.time_ns() // 1_000_000

@@ -1,0 +1,48 @@
+"""Shows how a function of bytecode has ended in a job: its results, its log, and its trap."""
+
+from __future__ import annotations
+
+import dataclasses
+from typing import TYPE_CHECKING, Any
+
+from quorate.cli import render
+from quorate.client.formatting.units import readable
+from quorate.errors import JobFailed
+from quorate.model.codec import decode
+from quorate.model.contract_call import CallOutcome
+from quorate.products.contracts.cli.outcomes import plain
+
+if TYPE_CHECKING:
+    from quorate.client.array_elements import Element
+
+
+def shown_call(run: Element, *, with_notes: bool) -> tuple[tuple[Element, ...], dict[str, Any], JobFailed | None]:
+    """Each result is a line of the output. Also returns the outcome as data for JSON, and the error of a trap."""
+    if not run.written:
+        return (run,), {}, None
+    outcome = decode(run.written, CallOutcome)
+    for name, text in _notes(outcome) if with_notes else ():
+        render.note_field(name, text)
+    lines = "".join(f"{result}\n" for result in outcome.results).encode()
+    return (dataclasses.replace(run, written=lines),), {"call": plain(outcome)}, _trap(outcome)
+
+
+def _notes(outcome: CallOutcome) -> list[tuple[str, str]]:
+    notes = [("log", readable(record)) for record in outcome.logs]
+    notes += [("emitted", readable(outcome.emitted))] if outcome.emitted else []
+    if outcome.changes or outcome.transfers:
+        notes.append(("note", "its state began empty and is not kept; quorate contract deploy gives it one"))
+    return notes
+
+
+def _trap(outcome: CallOutcome) -> JobFailed | None:
+    if outcome.status == "ok":
+        return None
+    if outcome.trap == "out_of_cycles":
+        fix = "raise --fuel, or the limit of cycles that the program declares"
+        return JobFailed(f"the function used up its {outcome.cycles:,} cycles", field="job", fix=fix)
+    if outcome.status == "unresolved":
+        return JobFailed("the function asked for a balance", field="job", fix="quorate contract deploy, then call")
+    where = f"code {outcome.code}" if outcome.trap == "aborted" else f"at code byte {outcome.pc}"
+    said = f"the function ended with {outcome.trap.replace('_', ' ')}, {where}"
+    return JobFailed(said, field="job", fix="check its arguments; --here without --proof tries them for free")

@@ -1,0 +1,163 @@
+"""`quorate network create`: a network that other machines can join."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Literal
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import epilogue
+from quorate.cli.listener_options import DoorOptions, door_json, say_door
+from quorate.cli.localnet import (
+    rules_of,
+    up_to,
+)
+from quorate.cli.machines.node_control import BUCKET_SEES
+
+create_app = App(
+    name="create",
+    help_epilogue=epilogue(
+        "quorate network create --listen 10.0.0.1:7700\n"
+        "quorate network create --listen 0.0.0.0:7700 --public-host a.example.org",
+        errors.AlreadyJoined,
+        errors.PortTaken,
+        errors.MissingEngine,
+        errors.InvalidField,
+        errors.PolicyRefused,
+        errors.MissingExtra,
+        errors.WorldError,
+        done="the network runs, and others can join",
+    ),
+)
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class RuleOptions:
+    """The options that go into the genesis, and so can never be changed."""
+
+    threshold: str | None = None
+    """The share of the providers of a job that must agree, if the job does not say (default: 7/10)."""
+    reputation_gate: int | None = None
+    """The lowest score with which a provider may be drawn, from 0 to the 500 of a newcomer (default: 200)."""
+    fee_per_mille: int = 0
+    """Providers give so many thousandths of their pay, such as 10, to a pot that rewards good work (default: 0)."""
+    draw_blocks: int | None = None
+    """The block that draws the providers of a job: 0 is the one that takes the money, 1 the next one."""
+    hubs: bool = False
+    """Let members talk through hubs. Choose it for more than some hundred members."""
+    puzzle_bits: int = 0
+    """Also admit machines without an invitation, for a puzzle of this difficulty (default: 0, nobody)."""
+    ledger: Literal["sequencer", "cometbft"] = "sequencer"
+    """Who orders the ledger: this machine alone, or validators under CometBFT, which takes one more port."""
+    consensus_key: Path | None = None
+    """A key file for the votes of this validator. All others need the same kind (default: Ed25519, made here)."""
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class ExtraOptions(DoorOptions):
+    """The options of the founder's own node."""
+
+    bucket: str = ""
+    """Copy blobs to s3://BUCKET or https://HOST/BUCKET, with the key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."""
+    runs_jobs: bool = False
+    """Run your own jobs on this machine, free, unless you ask for a proof. They then run beside the network's keys."""
+
+
+USUAL_RULES = RuleOptions()
+NO_EXTRAS = ExtraOptions()
+
+
+def no_main_network() -> errors.PolicyRefused:
+    return errors.PolicyRefused(
+        "there is no public main network or test network: nobody runs one, the code is not audited, "
+        "and credits are worth nothing outside the network that made them",
+        field="network",
+        fix="quorate localnet up to try things, or quorate network create --listen HOST:PORT for your own",
+    )
+
+
+@create_app.default
+def create(
+    *,
+    listen: str = "",
+    public_host: str = "",
+    extras: ExtraOptions = NO_EXTRAS,
+    mainnet: bool = False,
+    rules: RuleOptions = USUAL_RULES,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Create a network and start it: the ledger, your node and the authority that admits other machines.
+
+    It prints the line with which the first machine joins. This machine runs no jobs of others.
+
+    Parameters
+    ----------
+    listen
+        HOST:PORT of this machine: IPv4, [IPv6] or a name. The next two ports are used too. Required.
+    public_host
+        The address or name that others dial, if it is not that of --listen, as behind forwarded ports.
+    mainnet
+        Always refused: there is no public main network.
+    """
+    from quorate.api import endpoints
+    from quorate.cli.machines.admission import say_invitation
+    from quorate.model.admission_views import InvitationOrder
+    from quorate.model.network import PUZZLE_BITS_MAX
+    from quorate.node.addresses import is_loopback
+    from quorate.node.config import home_folder
+    from quorate.node.deployment import control
+    from quorate.node.deployment.external_services import extras_of
+    from quorate.node.deployment.new_network import found
+
+    if mainnet:
+        raise no_main_network()
+    if not listen:
+        fix = "add an address of this machine: --listen 10.0.0.1:7700"
+        raise errors.InvalidField("missing", field="listen", fix=fix)
+    founding = rules_of(rules.threshold, rules.reputation_gate, rules.draw_blocks, rules.fee_per_mille)._replace(
+        validators=_has_validators(rules),
+        consensus_key=rules.consensus_key,
+        hubs=rules.hubs,
+        extras=replace(extras_of(extras.bucket, door=extras.tcp_door()), runs_jobs=extras.runs_jobs),
+        puzzle_bits=up_to(PUZZLE_BITS_MAX, rules.puzzle_bits, "puzzle-bits"),
+    )
+    home = home_folder()
+    addresses = found(home, listen, public_host, founding)
+    foreground.on_interruption("interrupted; the network exists: quorate node start, then quorate network invite")
+    render.note("made the network's keys and rules; starting the ledger, your node and the authority")
+    control.start(home)
+    view = control.await_service(home, render.note)
+    made = foreground.ask(endpoints.invite, InvitationOrder())
+    if output.json:
+        where = {"home": str(home), "addresses": [str(address) for address in addresses]}
+        render.say_json({"network": view.network, **where, **door_json(home), "invitation": made.line})
+        return 0
+    render.say(f"network {view.network}")
+    render.say(f"others must reach TCP ports {addresses[0].port} to {addresses[-1].port} of {addresses[0].host}")
+    say_door(home)
+    say_invitation(made)
+    render.note("for each further operator: quorate network invite; a vote needs three")
+    if not extras.runs_jobs:
+        render.note("this node buys all your jobs; to run them here: quorate node stop, then node start --runs-jobs")
+    if founding.validators:
+        render.note("for each further validator: quorate ledger invite; with four, one may fail")
+    if extras.bucket:
+        render.note(f"blobs are copied to {extras.bucket}; {BUCKET_SEES}")
+    if is_loopback(listen):
+        render.note(f"note: {listen} is a loopback address here, which no other machine reaches")
+    return 0
+
+
+def _has_validators(rules: RuleOptions) -> bool:
+    if rules.ledger == "sequencer" and rules.consensus_key:
+        raise errors.ContradictoryOptions("a sequencer has none", field="consensus-key", fix="add --ledger cometbft")
+    if rules.ledger == "cometbft" and rules.draw_blocks == 0:
+        raise errors.ContradictoryOptions("validators draw in the next block", field="draw-blocks", fix="leave it out")
+    return rules.ledger == "cometbft"

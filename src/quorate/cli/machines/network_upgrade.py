@@ -1,0 +1,85 @@
+"""`quorate network upgrade`, and the releases in `quorate network members`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from cyclopts import App
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+from quorate.model.protocols import NEWEST
+from quorate.model.upgrade_views import UpgradeOrder
+
+if TYPE_CHECKING:
+    from quorate.model.upgrade_views import MemberRelease, ReleasesView
+
+upgrade_app = App(
+    name="upgrade",
+    help_epilogue=epilogue(
+        "quorate network upgrade\nquorate network upgrade --skip-absent",
+        errors.OtherVersion,
+        errors.InvalidField,
+        errors.PolicyRefused,
+        *WORLD,
+    ),
+)
+
+
+@upgrade_app.default
+def upgrade(*, to: int = NEWEST, skip_absent: bool = False, output: OutputOptions = PLAIN) -> int:
+    """Put a newer protocol in force. Run it on the founder's machine, when each machine runs the new release.
+
+    It names the members that lag, and then changes nothing. Jobs go on. Afterwards no machine can go back.
+
+    Parameters
+    ----------
+    to
+        The protocol.
+    skip_absent
+        Do not wait for members that cannot be reached. They need the new release before they work again.
+    """
+    from quorate.api import endpoints
+
+    if not 0 < to <= NEWEST:
+        fix = "leave it out, or first install a newer release"
+        raise errors.InvalidField(f"protocol {to}", field="to", limit=f"at most {NEWEST}", fix=fix)
+    foreground.on_interruption("interrupted; quorate network members shows which protocol is in force")
+    done = foreground.ask(endpoints.upgrade_network, UpgradeOrder(to, skip_absent), wait_ms=60_000)
+    if output.json:
+        render.say_json(done)
+    elif done.before == done.protocol:
+        render.say(f"protocol {done.protocol} is already in force; nothing to do")
+    else:
+        render.say(f"protocol {done.protocol} is in force from block {done.height} on")
+        if done.skipped:
+            render.say(f"absent, and to be upgraded before their next start: {', '.join(done.skipped)}")
+    return 0
+
+
+def asked_releases() -> ReleasesView | None:
+    """None for a tenant, and at a node of release 0.2.0."""
+    from quorate.api import endpoints
+
+    try:
+        return foreground.ask(endpoints.releases, None)
+    except errors.UserError:
+        return None
+
+
+def release_cells(member: MemberRelease | None) -> tuple[str, str]:
+    if member is None or not member.reachable:
+        return "-", "-"
+    return (member.release, str(member.protocol)) if member.release else ("0.2.0?", "9?")
+
+
+def say_protocol(view: ReleasesView | None) -> None:
+    if view is None:
+        render.note("this node tells no releases: it runs 0.2.0, or you do not operate it")
+        return
+    is_behind = view.protocol < min((one.protocol or 0 for one in view.members if one.reachable), default=0)
+    render.note(f"protocol {view.protocol} is in force" + ("; next: quorate network upgrade" if is_behind else ""))
+    if any(one.reachable and not one.release for one in view.members):
+        render.note("0.2.0? means that a member has not named its release, which 0.2.0 cannot do")

@@ -1,0 +1,216 @@
+"""`quorate node start`, `status` and `stop`: the processes that this machine has in a network."""
+
+from __future__ import annotations
+
+import os
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from cyclopts import App
+
+from quorate import errors
+from quorate.api.error_codes import exit_code
+from quorate.cli import render
+from quorate.cli.foreground import on_interruption
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import epilogue
+from quorate.cli.listener_options import door_json
+from quorate.cli.localnet import (
+    NONE_GIVEN,
+    KeptOptions,
+    endings,
+    plain_process,
+    process_row,
+    require_containers,
+    stop_site,
+)
+from quorate.model.unreachable import NAT_ADVICE
+from quorate.node.home import spans_machines
+
+if TYPE_CHECKING:
+    from quorate.model.views import NodeView
+
+BUCKET_SEES = "its owner sees programs, public jobs, sizes and times; private inputs and results stay sealed"
+INVITATION_VARIABLE = "QUORATE_INVITATION"
+
+start_app = App(
+    name="start",
+    help_epilogue=epilogue(
+        "quorate node start\nquorate node start --foreground   # for systemd and containers",
+        errors.NoNetwork,
+        errors.NetworkRunning,
+        errors.PortTaken,
+        errors.NotAMember,
+        errors.PolicyRefused,
+        errors.WorldError,
+    ),
+)
+status_app = App(
+    name="status",
+    help_epilogue=epilogue(
+        "quorate node status",
+        errors.NoNetwork,
+        errors.NotAMember,
+        errors.PolicyRefused,
+        errors.WorldError,
+        done="the node runs and lacks nothing",
+    ),
+)
+stop_app = App(
+    name="stop",
+    help_epilogue=epilogue("quorate node stop", errors.PolicyRefused, errors.WorldError, done="nothing is running"),
+)
+
+
+@start_app.default
+def start(*, foreground: bool = False, kept: KeptOptions = NONE_GIVEN, output: OutputOptions = PLAIN) -> int:
+    """Start the processes of this machine, with the keys and ports that they had.
+
+    They keep running when you close the terminal. If one ends, it is started again. The home of an earlier release is
+    migrated first.
+
+    Parameters
+    ----------
+    foreground
+        Stay here and print the logs. Ctrl-C or SIGTERM stops the node.
+    """
+    from quorate.node.deployment import control
+
+    if foreground and output.json:
+        raise errors.ContradictoryOptions("logs are not JSON", field="json", fix="ask quorate node status --json")
+    if kept.operators is not None:
+        fix = "quorate network invite --operator names the operator of a newcomer"
+        raise errors.ContradictoryOptions("only a new local network takes them", field="operators", fix=fix)
+    os.environ.pop(INVITATION_VARIABLE, None)
+    if kept.containers:
+        require_containers()
+    home, switches = _own_site(), kept.switches()
+    if foreground:
+        control.serve_here(home, switches, render.note)
+    on_interruption("interrupted; the processes that were started are stopped again")
+    if control.start(home, switches, render.note):
+        render.note("the node was running already")
+    on_interruption("interrupted; the node keeps trying: quorate node status")
+    say_node(home, control.await_service(home, render.note), output)
+    return 0
+
+
+@status_app.default
+def status(*, output: OutputOptions = PLAIN) -> int:
+    """Show who this machine is in its network, whether it does its work, and its processes."""
+    from quorate.node.config import load_genesis
+    from quorate.node.deployment import control
+
+    home = _own_site()
+    load_genesis(home)
+    if not control.is_up(home):
+        raise errors.NoNetwork(f"the node under {home} is not running", field="QUORATE_HOME", fix="quorate node start")
+    view, processes = control.node_view(home), control.status(home)
+    say_node(home, view, output)
+    if not output.json:
+        render.say_table(("process", "role", "state", "pid", "port", "memory"), map(process_row, processes))
+        for line in endings(processes):
+            render.say_wrapped(line)
+        if line := control.other_release_runs(home):
+            render.note(line)
+        if not control.is_supervised(home):
+            render.note("no supervisor is running, so a process that ends stays down; fix: quorate node start")
+    error = control.trouble_of(home, view)
+    if error and not output.json:
+        raise error
+    return exit_code(error) if error else 0
+
+
+@stop_app.default
+def stop(*, purge: bool = False, yes: bool = False, output: OutputOptions = PLAIN) -> int:
+    """Stop the processes of this machine. It stays a member, and keeps its keys and stores.
+
+    Parameters
+    ----------
+    purge
+        Also remove keys, stores and results. Credits, notes and stake are lost. On the founder, this ends the network.
+    yes
+        Do not ask before a purge ends the network.
+    """
+    home = _own_site()
+    if purge and not yes:
+        _confirm_end(home)
+    on_interruption("interrupted; run quorate node stop again")
+    farewell = f"removed keys and stores under {home}" if purge else "quorate node start starts it again"
+    return stop_site(home, farewell, purge=purge, as_json=output.json)
+
+
+def _own_site() -> Path:
+    from quorate.node.config import home_of_any_age
+    from quorate.node.deployment.localnet import require_no_tenant
+
+    home = home_of_any_age()  # all but `stop` then load the genesis, which refuses a home of 0.1.0
+    require_no_tenant(home)
+    return home
+
+
+def _confirm_end(home: Path) -> None:
+    """Asks if the members on other machines depend on what a purge removes."""
+    if not (home / "authority.key").exists() or not spans_machines(str(home)):
+        return
+    loss = "this is the founder: a purge ends the network for all members, with their credits and stakes"
+    if sys.stdin is not None and sys.stdin.isatty():
+        on_interruption("interrupted; nothing was stopped or removed")
+        print(f"{loss}. Type yes to go on: ", end="", file=sys.stderr, flush=True)
+        if sys.stdin.readline().strip() == "yes":
+            return
+    raise errors.PolicyRefused(loss, field="purge", fix="add --yes, or leave --purge out")
+
+
+def say_node(home: Path, view: NodeView | None, output: OutputOptions) -> None:
+    from msgspec import structs
+
+    from quorate.model.device_profiles import profile_named
+    from quorate.model.offer import RAY_WEAKENS
+    from quorate.node.config import load_config
+    from quorate.node.deployment import control
+
+    config = load_config(home / "node" / "config.json")
+    listen = config.listen
+    if output.json:
+        processes = [plain_process(process) for process in control.status(home)]
+        site = {"home": str(home), "listen": listen, "supervised": control.is_supervised(home), "processes": processes}
+        site["profile"] = config.device_profile
+        render.say_json({**(structs.asdict(view) if view else {}), **site, **door_json(home)})
+    elif view:
+        operator = f" of operator {view.operator}" if view.operator else ""
+        _say("node", f"{view.name} ({view.node[:8]}), {' and '.join(view.roles)}{operator}")
+        _say("network", view.network)
+        _say("peers", f"{view.peers}; " + (f"listens at {listen}" if listen else "only dials out"))
+        _say("state", f"{_state(view)}; {render.plural(view.jobs_open, 'job')} under way")
+        for url in door_json(home).values():
+            _say("door", url)
+        if view.copies:
+            _say("copies", view.copies)
+            render.note_field("bucket", f"{config.bucket}: {BUCKET_SEES}")
+        if profile := profile_named(config.device_profile):
+            _say("profile", profile.described)
+        if config.ray:
+            _say("guests", f"run on Ray at {config.ray}. {RAY_WEAKENS}")
+        if view.offers_missing:
+            render.note_field("missing", f"{render.plural(view.offers_missing, 'offer')}; if that stays: {NAT_ADVICE}")
+        if view.capabilities and not any(word.startswith("runtime:") for word in view.capabilities):
+            where = " on each machine of the cluster, then a restart" if config.ray else ""
+            render.note_field("next", f"quorate runtime add python{where}: until then it runs no Python scripts")
+
+
+def _state(view: NodeView) -> str:
+    if view.removed:
+        return "no member any more"
+    if view.waits_for:
+        return f"waits for {view.waits_for}"
+    if view.service != "serving":
+        return f"{view.service}, so it takes no new jobs"
+    if "requester" in view.roles:
+        return f"serving; knows {render.plural(view.offers, 'standing offer')}"
+    return "serving; its offer stands" if view.capabilities else "serving"
+
+
+def _say(name: str, text: str) -> None:
+    render.say(f"{name:<8} {text}")

@@ -1,0 +1,68 @@
+"""`quorate node install`: lets systemd start the node with the machine."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from pathlib import Path
+
+from cyclopts import App
+
+from quorate import errors
+from quorate.cli import render
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import epilogue
+
+install_app = App(
+    name="install",
+    help_epilogue=epilogue(
+        "quorate node install\nquorate node install --system --to quorate.service",
+        errors.NoNetwork,
+        errors.PolicyRefused,
+        errors.WorldError,
+        done="the unit is written",
+    ),
+)
+
+
+@install_app.default
+def install(*, to: Path | None = None, system: bool = False, output: OutputOptions = PLAIN) -> int:
+    """Write a systemd unit that runs this node as you, and print the commands that turn it on.
+
+    Parameters
+    ----------
+    to
+        The file to write (default: quorate.service among your units; for root, among those of the system).
+    system
+        Make a unit of the system although you are not root. Needs --to.
+    """
+    from quorate.node.config import home_folder, load_genesis
+    from quorate.node.deployment import control
+    from quorate.node.deployment.systemd_unit import unit_folder, unit_text
+
+    home, is_root = home_folder(), os.geteuid() == 0
+    load_genesis(home)
+    if system and not is_root and to is None:
+        raise errors.ContradictoryOptions("only root writes there", field="system", fix="add --to quorate.service")
+    path, text = (to or unit_folder() / "quorate.service").absolute(), unit_text(home, system=system or is_root)
+    if path.suffix != ".service":
+        raise errors.InvalidField(str(path), field="to", limit="NAME.service", fix="end the name with .service")
+    if path.exists() and path.read_bytes() != text.encode():
+        raise errors.PolicyRefused(f"{path} exists and differs", field="to", fix="remove it, or name another with --to")
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_bytes(text.encode())
+    steps = ["quorate node stop"] if control.is_up(home) else []
+    whole, name = shlex.quote(str(path)), shlex.quote(path.name)
+    if is_root:
+        steps += [f"systemctl enable --now {whole if to else name}"]
+    elif system:  # a copy, because whoever can edit a unit of the system can become root
+        steps += [f"sudo cp {whole} /etc/systemd/system/", f"sudo systemctl enable --now {name}"]
+    else:
+        steps += [f"systemctl --user enable --now {whole if to else name}", "loginctl enable-linger"]
+    if output.json:
+        render.say_json({"unit": str(path), "next": steps})
+        return 0
+    render.say(f"wrote {path}; to turn it on:")
+    for step in steps:
+        render.say(f"  {step}")
+    return 0

@@ -1,0 +1,185 @@
+"""`quorate node join`: makes this machine a member of a network, and starts it."""
+
+from __future__ import annotations
+
+import os
+import sys
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Annotated, Literal
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.cap_options import CapOptions
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import epilogue
+from quorate.cli.listener_options import DoorOptions
+from quorate.cli.machines.network_create import no_main_network
+from quorate.cli.machines.node_control import INVITATION_VARIABLE, say_node
+from quorate.model.offer import DeviceClass, tiers_of
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from quorate.model.admission import Welcome
+    from quorate.node.admission.invitation import Invitation
+    from quorate.node.deployment.join import Wishes
+
+LINE_BYTES_MAX = 4_096
+JOIN_REFUSALS = (
+    errors.InvitationRefused,
+    errors.WrongNetwork,
+    errors.NameTaken,
+    errors.AlreadyJoined,
+    errors.PortTaken,
+    errors.ClockSkew,
+)
+
+join_app = App(
+    name="join",
+    help_epilogue=epilogue(
+        "quorate node join 10.0.0.1:7700/HASH/SECRET\nquorate node join invitation.txt --role requester --name laptop",
+        *JOIN_REFUSALS,
+        errors.UnsupportedMachine,
+        errors.AboveCap,
+        errors.MissingExtra,
+        errors.WorldError,
+        done="this machine is a member",
+    ),
+)
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class JoinOptions(DoorOptions, CapOptions):
+    """The options that describe the newcomer."""
+
+    role: Literal["provider", "requester", "both"] = "provider"
+    """A provider runs the jobs of others. A requester's node takes your jobs. With both, your jobs run on the machine
+    that you sell, or are bought."""
+    name: str = ""
+    """Its name in the network (default: the host name and the beginning of its id)."""
+    listen: str | None = None
+    """HOST:PORT at which other members reach it, or none to only dial out (default: a free port)."""
+    hub: bool = False
+    """Carry the letters of others, in a network with hubs. Needs --listen."""
+    bucket: str = ""
+    """Copy blobs to s3://BUCKET or https://HOST/BUCKET, with the key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."""
+    ray: str = ""
+    """Run guests on the Ray cluster at HOST:PORT. Whoever can use it can read jobs and take this node's keys."""
+    sim_enclave: bool = False
+    """Offer a SIMULATED enclave. It protects nothing from you; only jobs that allow it by name use it."""
+    runs_jobs: Annotated[bool | None, Parameter(negative="--no-runs-jobs")] = None
+    """With --role requester: run your jobs on this machine, free, unless you ask for a proof (default: yes, but not
+    with a --profile)."""
+    device_class: DeviceClass = "Gateway"
+    """The class of this machine. A Minimal node buys every job."""
+    uptime: float = 0
+    """Promise to be there in so many percent of all hours, such as 99. Further missed hours cost score and stake."""
+
+    def has_own_workers(self) -> bool:
+        """A requester's node runs what it can. A small board buys, and so does a machine without a jail."""
+        from quorate.execute.machine_report import machine_report
+        from quorate.model.device_profiles import profile_named
+
+        if self.role == "both" and self.runs_jobs is not None:
+            what, fix = "with --role both, your jobs share the provider's workers", "leave it out; --away buys a job"
+            raise errors.ContradictoryOptions(what, field="runs-jobs", fix=fix)
+        if self.runs_jobs is not None:
+            return self.runs_jobs
+        is_small = not tiers_of(self.device_class) or any(map(profile_named, self.caps().profiles))
+        return self.role == "requester" and not is_small and machine_report()["can_execute"]
+
+
+USUAL = JoinOptions()
+
+
+@join_app.default
+def join(
+    invitation: Annotated[str, Parameter(allow_leading_hyphen=True)] = "",
+    /,
+    *,
+    options: JoinOptions = USUAL,
+    no_start: bool = False,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Join a network with this machine, and start its node.
+
+    All keys are made here and stay here. A provider gets its first stake, tests itself and posts its offer. If the
+    command is interrupted, run it again: that needs no second invitation.
+
+    Parameters
+    ----------
+    invitation
+        The line from the founder, a file with it, or - for standard input (default: QUORATE_INVITATION). Other users
+        of this machine can see a command line.
+    no_start
+        Only become a member. Then start it with quorate node start, or by systemd.
+    """
+    from quorate.node.config import home_folder
+    from quorate.node.deployment import configs, control, external_services
+    from quorate.node.deployment import join as joining
+
+    home, invited = home_folder(), read_invitation(invitation)
+    role, listen = "provider" if options.role == "both" else options.role, options.listen
+    wishes = joining.Wishes(
+        role, options.name, "" if listen == "none" else listen, options.hub, buys=role != options.role
+    )
+    wishes = wishes._replace(
+        extras=replace(
+            external_services.extras_of(options.bucket, options.ray, options.tcp_door()),
+            sim_enclave=options.sim_enclave,
+            caps=options.caps(),
+            runs_jobs=options.has_own_workers(),
+            device_class=options.device_class,
+            uptime_per_mille=configs.promised_per_mille(options.uptime),
+        )
+    )
+    welcome = become_member(home, invited, wishes)
+    if no_start:
+        if output.json:
+            render.say_json({"home": str(home), "name": welcome.name, "operator": welcome.operator})
+        render.note_field("next", "quorate node start, or quorate node install")
+        return 0
+    render.note_field("starting", "self-test, then the offer" if welcome.role == "provider" else "your node")
+    control.start(home)
+    say_node(home, control.await_service(home, render.note), output)
+    return 0
+
+
+def become_member(home: Path, invited: Invitation, wishes: Wishes) -> Welcome:
+    """Joins in any role, and says at each step what an interruption leaves."""
+    from quorate.node.deployment import join as joining
+
+    foreground.on_interruption("interrupted; the same command finishes the join, with the same invitation")
+    render.note_field("asking", f"{invited.address}, with keys that are made here")
+    welcome = joining.join(home, invited, wishes)
+    foreground.on_interruption("interrupted; this machine is a member: quorate node start")
+    render.note_field("admitted", f"as {welcome.name}, with a certificate and an account on the ledger")
+    return welcome
+
+
+def read_invitation(given: str) -> Invitation:
+    """Removes the variable, so that the processes of the node do not inherit the secret."""
+    from quorate.node.admission.invitation import Invitation
+
+    inherited = os.environ.pop(INVITATION_VARIABLE, "")
+    line = given or inherited
+    if line.lower() in ("main", "mainnet", "testnet"):
+        raise no_main_network()
+    if not line:
+        fix = f"give the line of quorate network invite, a file with it, or set {INVITATION_VARIABLE}"
+        raise errors.InvalidField("missing", field="invitation", fix=fix)
+    if line == "-":
+        line = sys.stdin.buffer.readline(LINE_BYTES_MAX).decode(errors="replace")
+    elif os.path.exists(line):
+        with open(line, errors="replace") as file:
+            lines = file.read(LINE_BYTES_MAX).split("\n")
+        # `network create` prints other lines first.
+        line = next((one for one in lines if one.startswith("join with:")), lines[0])
+    elif ":" not in line:
+        fix = "check the path, or paste the whole line that quorate network invite has printed"
+        raise errors.InvalidField("neither a file nor HOST:PORT/HASH/SECRET", field="invitation", fix=fix)
+    # People paste the whole command too.
+    return Invitation.parse(line.rpartition(" join ")[2].strip().strip("'"))

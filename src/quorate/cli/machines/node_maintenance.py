@@ -1,0 +1,172 @@
+"""`quorate node drain`, `resume`, `leave`, `backup` and `restore`."""
+
+from __future__ import annotations
+
+import time
+from datetime import UTC, datetime
+from pathlib import Path
+
+from cyclopts import App
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+
+LOOK_S = 0.5
+
+drain_app = App(name="drain", help_epilogue=epilogue("quorate node drain --wait", errors.PolicyRefused, *WORLD))
+resume_app = App(name="resume", help_epilogue=epilogue("quorate node resume", errors.TooFewCredits, *WORLD))
+leave_app = App(
+    name="leave", help_epilogue=epilogue("quorate node leave", errors.JobsUnderWay, errors.PolicyRefused, *WORLD)
+)
+backup_app = App(name="backup", help_epilogue=epilogue("quorate node backup node.zip", errors.PolicyRefused, *WORLD))
+restore_app = App(
+    name="restore",
+    help_epilogue=epilogue(
+        "quorate node restore node.zip",
+        errors.BadBackup,
+        errors.AlreadyJoined,
+        errors.NetworkRunning,
+        errors.PolicyRefused,
+        *WORLD,
+    ),
+)
+
+
+@drain_app.default
+def drain(*, wait: bool = False, output: OutputOptions = PLAIN) -> int:
+    """Take no new jobs, also after a restart. Jobs under way go on.
+
+    Parameters
+    ----------
+    wait
+        Return only when no job is under way any more.
+    """
+    from quorate.api import endpoints
+
+    foreground.on_interruption("interrupted; quorate node status shows whether the node is drained")
+    view = foreground.ask(endpoints.drain, None)
+    if wait and view.jobs_open:
+        render.note(f"waiting for {render.plural(view.jobs_open, 'job')}")
+    while wait and view.jobs_open:
+        time.sleep(LOOK_S)
+        view = foreground.ask(endpoints.drain, None)
+    if output.json:
+        render.say_json(view)
+        return 0
+    render.say(f"{view.service}, so it takes no new jobs; {render.plural(view.jobs_open, 'job')} under way")
+    render.note_field("next", "quorate node resume, stop or leave")
+    return 0
+
+
+@resume_app.default
+def resume(*, output: OutputOptions = PLAIN) -> int:
+    """Take jobs again after a drain."""
+    from quorate.api import endpoints
+
+    foreground.on_interruption("interrupted; quorate node status shows whether the node serves")
+    foreground.ask(endpoints.resume, None)
+    return _show_node(output)
+
+
+def _show_node(output: OutputOptions) -> int:
+    from quorate.cli.machines.node_control import say_node
+    from quorate.node.config import home_folder
+    from quorate.node.deployment import control
+
+    view = control.await_service(home_folder(), render.note)
+    say_node(home_folder(), view, output)
+    if view.service == "recovering":
+        render.note("it goes on by itself once the ledger has ended its old jobs: quorate node status")
+    return 0
+
+
+@leave_app.default
+def leave(*, output: OutputOptions = PLAIN) -> int:
+    """Leave the network: withdraw the offers, take the stake back, and stop.
+
+    A node that has money stays a member, so that you can still send it. Without money, its membership ends for ever.
+    """
+    from quorate.api import endpoints
+    from quorate.node.config import home_folder
+    from quorate.node.deployment import control
+
+    foreground.on_interruption("interrupted; run quorate node leave again")
+    view = foreground.ask(endpoints.leave, None)
+    control.down(home_folder())
+    if output.json:
+        render.say_json(view)
+    elif not view.member:
+        render.say("left and stopped; it had no money, so it is no member any more")
+        render.note_field("next", "quorate node stop --purge removes its keys and stores")
+    else:
+        render.say("left and stopped; it stays a member while it has money, so keep its keys")
+        render.say_field("free", render.money(view.free_micro))
+        if view.stake_micro:
+            due = datetime.fromtimestamp(view.due_ms / 1000, UTC).astimezone()
+            when = f"yours on {due.day} {due:%B}" if view.due_ms else "your user's: quorate stake take"
+            render.say_field("stake", f"{render.money(view.stake_micro)}, {when}")
+        render.note_field("next", "quorate node start; quorate account send AMOUNT --to ID; quorate node leave")
+    return 0
+
+
+@backup_app.default
+def backup(file: Path, /, *, output: OutputOptions = PLAIN) -> int:
+    """Write the keys and stores of this node into one file. The node may run meanwhile.
+
+    Parameters
+    ----------
+    file
+        A new file. It is not encrypted: whoever reads it has your keys and your money.
+    """
+    from quorate.node.config import home_folder
+    from quorate.node.deployment.backup import write_backup
+
+    made = write_backup(home_folder(), file)
+    if output.json:
+        render.say_json({"file": str(file), **made._asdict()})
+        return 0
+    render.say(f"wrote {file}: {render.plural(made.files, 'file')} of node {made.node[:8]}, {made.size_bytes:,} bytes")
+    render.note("it has the node's keys and is not encrypted: keep it secret")
+    if "authority.key" in made.kept_apart:
+        render.note("it lacks authority.key, which a restore needs: keep one copy of that file offline")
+    if "sequencer" in made.kept_apart:
+        render.note("it lacks the ledger, because an older one would pay twice: mirror the folder sequencer")
+    if made.has_validator:
+        render.note("it lacks the ledger: a restore needs other validators with over two thirds of the votes")
+    return 0
+
+
+@restore_app.default
+def restore(
+    file: Path, /, *, listen: str | None = None, old_node_is_gone: bool = False, output: OutputOptions = PLAIN
+) -> int:
+    """Make the node of a backup under an empty QUORATE_HOME, and start it. Stop the old node first.
+
+    It gives up the jobs that were open, lets the ledger end them, and only then takes work.
+
+    Parameters
+    ----------
+    file
+        A file that quorate node backup wrote. It is refused while the old node runs.
+    listen
+        HOST:PORT, if the node had a fixed address that this machine does not have.
+    old_node_is_gone
+        Go on although the founder cannot be asked about the old node. Two copies of a validator lose its stake.
+    """
+    from quorate.node.config import home_folder
+    from quorate.node.deployment import control
+    from quorate.node.deployment.backup import lacks_of, restore_backup
+
+    render.note("checking the file, and that the old node has stopped")
+    made = restore_backup(home_folder(), file, listen, old_node_is_gone=old_node_is_gone)
+    foreground.on_interruption("interrupted; the node is restored: quorate node start")
+    render.note(f"restored {render.plural(made.files, 'file')}; starting the node")
+    if lacks := lacks_of(file):
+        render.note(lacks)
+    render.note("its tokens and grants have ended, and its tenants are paused: quorate tenant list")
+    control.start(home_folder(), say=render.note)
+    if made.has_validator:
+        control.await_service(home_folder(), render.note, control.SEAT_S)
+    return _show_node(output)

@@ -1,0 +1,63 @@
+"""`quorate node migrate`: brings the home of an earlier release to today's format."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from cyclopts import App
+
+from quorate import errors
+from quorate.cli import render
+from quorate.cli.foreground import on_interruption
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import epilogue
+from quorate.node.home import start_command
+
+migrate_app = App(
+    name="migrate",
+    help_epilogue=epilogue(
+        "quorate node migrate",
+        errors.NoNetwork,
+        errors.NetworkRunning,
+        errors.OtherVersion,
+        errors.DiskFull,
+        done="the home has the format of this release",
+    ),
+)
+
+
+@migrate_app.default
+def migrate(*, output: OutputOptions = PLAIN) -> int:
+    """Bring the home of an earlier release to the format of this one, and keep a copy of it as it was.
+
+    A start does this by itself, but for a home of release 0.1.0. Nothing is started here.
+    """
+    from quorate.node.config import home_of_any_age
+    from quorate.node.deployment import control
+    from quorate.node.home_format import FIRST, format_of
+
+    def carry(old: Path, new: Path) -> None:
+        from quorate.legacy.home import carry_over
+
+        carry_over(old, new)
+
+    home = home_of_any_age()
+    on_interruption("interrupted; nothing is lost: run quorate node migrate again")
+    done, now = control.migrate_home(home, carry), format_of(home)
+    carried: list[str] = []
+    if done and done.was == FIRST:
+        from quorate.legacy.home import REPORT
+
+        carried = (home / REPORT).read_text(encoding="utf-8").splitlines()
+    if output.json:
+        before = {"from_release": done.was.release if done else None, "copy": str(done.copy) if done else None}
+        render.say_json({"home": str(home), "format": now.number, "migrated": bool(done), **before, "notes": carried})
+    elif done:
+        render.say(str(done))
+        for line in carried:
+            render.note(line)
+        if (home / "node").is_dir():
+            render.note_field("next", start_command(home))
+    else:
+        render.say(f"{home} has format {now.number}, so there is nothing to migrate")
+    return 0

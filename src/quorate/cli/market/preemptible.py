@@ -1,0 +1,76 @@
+"""What `quorate run` does beyond a plain job if the job can be stopped, or needs a reservation."""
+
+from __future__ import annotations
+
+import sys
+from itertools import count
+from typing import TYPE_CHECKING
+
+from quorate.cli import foreground, render
+from quorate.cli.global_options import OutputOptions
+from quorate.cli.live_log import LiveLog
+from quorate.cli.progress import passing_teller
+from quorate.cli.quote import fitted_soon
+from quorate.client.preemption import last_leg
+from quorate.market.amounts import in_credits
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from quorate.cli.progress import Teller
+    from quorate.client.client import Client
+    from quorate.client.draft import Draft
+    from quorate.client.results import Result
+    from quorate.model.preemption import ReservationView
+    from quorate.model.views import JobView
+
+    Finished = Callable[[Client, str, OutputOptions, Teller, LiveLog], Awaitable[JobView]]
+
+
+async def followed_legs(
+    client: Client, job: str, draft: Draft, key: str, output: OutputOptions, finished: Finished
+) -> JobView:
+    """Follows a stoppable job from provider to provider. Returns the view of its last leg. With a `key`, each leg has
+    one too, so the same command again pays for none of them twice."""
+    keys = (key and f"{job} leg {number}" for number in count(2))
+
+    async def wait(leg: str) -> Result:
+        shown = passing_teller(sys.stderr)
+        await finished(client, leg, output, shown, LiveLog(("stderr",), shown.note))
+        return await client.wait(leg)
+
+    async def start(following: Draft) -> str:
+        leg = await client.submit((await fitted_soon(client, following)).draft, next(keys))
+        foreground.follow(leg)
+        return leg
+
+    def stopped(leg: str, paid_micro: int | None) -> None:
+        if not output.json:
+            saved = f"after {in_credits(paid_micro or 0)}; it goes on from what it saved"
+            what = "before it had saved, so it is free and starts again" if paid_micro is None else saved
+            render.note_field("stopped", f"job {render.short(leg)}, {what}")
+
+    return await client.status(await last_leg(draft, job, wait, start, stopped))
+
+
+async def on_reserved(client: Client, draft: Draft, key: str, output: OutputOptions) -> Draft:
+    """Reserves machines if the draft needs them, and says so."""
+
+    def told(view: ReservationView, is_new: bool) -> None:
+        from quorate.cli.market.reservations import reserved_lines
+
+        foreground.on_interruption("interrupted; the reservation stays: quorate reservation list")
+        for name, text in () if output.json else reserved_lines(view, is_new):
+            render.note_field(name, text)
+
+    return await client.reservations.for_job(draft, key, told)
+
+
+def resumed_draft(draft: Draft, job: str) -> Draft:
+    from quorate.client.client import aconnect
+
+    async def asked() -> Draft:
+        async with await aconnect() as client:
+            return await client.resumed(draft, job)
+
+    return foreground.run(asked)

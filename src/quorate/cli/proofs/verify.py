@@ -1,0 +1,85 @@
+"""The part of `quorate verify` for a proof: its options, and what it prints."""
+
+from __future__ import annotations
+
+import re
+import sys
+from dataclasses import dataclass, fields
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+from cyclopts import Group, Parameter
+
+from quorate.cli import render
+from quorate.cli.global_options import OutputOptions
+from quorate.cli.proofs.arguments import named_values
+
+if TYPE_CHECKING:
+    from quorate.client.proofs.verify import ProofCheck
+
+_PROOFS = Parameter(group=Group("For a proof"))
+
+
+@Parameter(name="*")
+@dataclass(frozen=True)
+class ProofDemands:
+    program: Annotated[Path | None, _PROOFS] = None
+    """Your own copy of the program, as source or bytecode. Without it, a proof is at best unauthenticated."""
+    function: Annotated[str | None, _PROOFS] = None
+    """The function that must have run."""
+    arg: Annotated[tuple[str, ...], _PROOFS] = ()
+    """An argument that the proof must show, as NAME=VALUE or NAME=@FILE. Repeat it for each."""
+    expect: Annotated[str | None, _PROOFS, Parameter(allow_leading_hyphen=True)] = None
+    """The result, such as 1 or 3,4 or OVERFLOW. Without it, the proof of a 0 or of a trap is valid too."""
+    challenge: Annotated[str | None, _PROOFS] = None
+    """The text that you gave to the maker of the proof."""
+    clause: Annotated[str | None, _PROOFS] = None
+    """The file or the digest of the clause that the proof must be for."""
+    job: Annotated[str | None, _PROOFS] = None
+    """The whole id of the job that the proof must be for."""
+    commitment: Annotated[str | None, _PROOFS] = None
+    """The commitment that the hidden values must have, in hex."""
+    endorsement: Annotated[Path | None, _PROOFS] = None
+    """The file in which an issuer vouches for that commitment."""
+    issuer: Annotated[str | None, _PROOFS] = None
+    """The did:quorate that must have signed the endorsement. Take it from the issuer, not from the maker."""
+    about: Annotated[str | None, _PROOFS] = None
+    """Whose values they must be, in the exact words of the endorsement."""
+    verifier: Annotated[Path | None, _PROOFS] = None
+    """The stark.wasm of the version of Quorate that made the proof, if that is another one."""
+    verifier_id: Annotated[str | None, _PROOFS] = None
+    """Accept that file: its digest, from somebody you trust. A stranger's file can call anything valid."""
+
+    def given(self) -> list[str]:
+        """The names of the options that are set."""
+        return [field.name.replace("_", "-") for field in fields(self) if getattr(self, field.name) != field.default]
+
+
+NO_DEMANDS = ProofDemands()
+
+
+def check_proof(data: bytes, file: Path, demands: ProofDemands, nonce: str | None) -> ProofCheck:
+    from quorate.client.proofs.verify import Expected, check_bytes
+
+    same = {name: getattr(demands, name) for name in Expected.__struct_fields__ if hasattr(demands, name)}
+    arguments, result = named_values(demands.arg, "arg"), _result_of(demands.expect)
+    expected = Expected(**same, arguments=arguments, result=result, nonce=nonce)
+    return check_bytes(data, file, demands.program, expected)
+
+
+def _result_of(text: str | None) -> tuple[int, ...] | str | None:
+    if text is not None and re.fullmatch(r"-?[0-9]{1,19}(, ?-?[0-9]{1,19})*", text):
+        return tuple(map(int, text.split(",")))
+    return text
+
+
+def print_proof_check(check: ProofCheck, colour: str, output: OutputOptions) -> None:
+    if output.json:
+        render.say_json(check.to_dict())
+        return
+    if sys.stdout.isatty():
+        render.console().print(render.printable(check.line), style=f"bold {colour}", soft_wrap=True)
+    else:
+        render.say(render.printable(check.line))  # loading the console takes longer than checking a proof
+    for sentence in check.notes:
+        render.say(render.printable(sentence))

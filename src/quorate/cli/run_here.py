@@ -1,0 +1,152 @@
+"""`quorate run --here`. If the user's node runs jobs, it gets this one like any other. If not, or if there is no
+network, the command stands in for it: the same jail and the same output, but no job is kept."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import time
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from quorate.cli import foreground, render, summary
+from quorate.cli.bytecode_output import shown_call
+from quorate.cli.files_out import write_whole
+from quorate.cli.global_options import OutputOptions
+from quorate.cli.job_options import JobOptions
+from quorate.cli.network_options import FOR_NETWORKS
+from quorate.cli.result_output import (
+    Destination,
+    bad_end,
+    ended,
+    ends_as_data,
+    files_of,
+    saved_as_data,
+    shown_model,
+    stdout_of,
+)
+from quorate.cli.streamed_output import PassingOn
+from quorate.client.local_run import Kept, RanHere, arun_here
+from quorate.client.result_files import save_files
+from quorate.client.run_record import RunRecord
+from quorate.errors import ContradictoryOptions, UnsentFiles, UserError, WorldError
+from quorate.model.contract_call import CALL_OUTCOME
+from quorate.model.network import LIMITS_MAX
+from quorate.model.offer import tiers_of
+from quorate.model.program import TIER_LIMITS
+from quorate.node.config import home_folder, load_config
+from quorate.verify.methods import OWN
+
+if TYPE_CHECKING:
+    from quorate.client.draft import Draft
+    from quorate.execute.engine import Glimpse
+
+
+kept: Kept | None = None
+"""The workers of the warm process, in a fork of it."""
+
+
+class _Terms(NamedTuple):
+    memory_bytes_max: int
+    fuel_max: int
+    run_ms_max: int
+    output_bytes_max: int
+    output_media: str
+    job: str = ""
+
+
+def _network_options(options: JobOptions, *others: str) -> list[str]:
+    return [name for name in (*FOR_NETWORKS, *others) if getattr(options, name) != getattr(JobOptions, name)]
+
+
+def is_on_own_server(options: JobOptions, key: str) -> bool:
+    """Whether a job that asks for nothing of a network was typed on a joined provider that is no small board. Such a
+    node takes no jobs of its owner, so the command stands in for it."""
+    config = load_config(home_folder() / "node" / "config.json")
+    is_small = config.device_profile or len(tiers_of(config.device_class)) < len(TIER_LIMITS)
+    return "provider" in config.roles and not (is_small or config.ray or key or _network_options(options, "privacy"))
+
+
+def refuse_network_options(options: JobOptions, key: str, *others: str) -> None:
+    given = _network_options(options, *others)
+    if given or key:
+        field = given[0].rstrip("_").replace("_", "-") if given else "key"
+        raise ContradictoryOptions("given with --here, which asks no providers", field=field, fix="give one of them")
+
+
+def forced_here(options: JobOptions, key: str) -> JobOptions:
+    refuse_network_options(options, key, "privacy")
+    return dataclasses.replace(options, proof=OWN.method)
+
+
+def is_for_node(draft: Draft) -> bool:
+    """Whether the node on this machine is up and can run the draft."""
+
+    async def ask() -> bool:
+        from quorate.client.client import aconnect
+
+        async with await aconnect() as client:
+            return client.placer.may_ask and bool(await client.quote(draft))
+
+    try:
+        config = load_config(home_folder() / "node" / "config.json")
+        return (config.runs_jobs or "provider" in config.roles) and foreground.run(ask)
+    except (UserError, WorldError):
+        return False
+
+
+def _run_shown(draft: Draft, live: PassingOn | None) -> RanHere:
+    async def watch(seen: Glimpse) -> None:
+        if live:
+            await asyncio.to_thread(live.show, seen)  # a slow reader must not stop the pool, which keeps the time
+
+    try:
+        return foreground.run(lambda: arun_here(draft, watch=watch, kept=kept))
+    except BaseException:
+        if live:
+            live.release()
+            live.finish()
+        raise
+    finally:
+        if live:
+            live.stop()
+
+
+def passing_on(draft: Draft, where: Destination) -> PassingOn:
+    return PassingOn(with_output=where.stdout is None and draft.model is None and draft.output_media != CALL_OUTCOME)
+
+
+def stand_in(draft: Draft, where: Destination, output: OutputOptions, live: PassingOn) -> int:
+    if not output.json:
+        summary.announce_packages(draft)
+    began = time.monotonic()
+    parts, logs, fuel = _run_shown(draft, None if output.json else live)
+    elapsed_ms, log, limits = int(1000 * (time.monotonic() - began)), b"".join(logs), draft.limits
+    terms = _Terms(limits.memory_bytes, limits.fuel, limits.run_ms, limits.output_bytes, draft.output_media)
+    error, text = bad_end(terms, LIMITS_MAX, parts, log, draft.origin), log.decode(errors="replace")
+    record = RunRecord(draft.origin, parts)
+    record.require_complete(where.on_unsent)
+    if not live.fits(stdout_of(parts)):
+        said = "the output so far is that of a run that lacked files, and with them it is another"
+        raise UnsentFiles(said, fix="run it again, with --file or --dir for the files that the note above names")
+    facts: dict[str, Any] = {**record.as_data(), **(draft.origin.runtime_as_data() if draft.origin else {})}
+    if draft.model is not None:
+        parts, facts = shown_model(parts[0], draft.model.labels, where)
+    if draft.output_media == CALL_OUTCOME:
+        parts, facts, trap = shown_call(parts[0], with_notes=not output.json)
+        error = trap or error
+    saved = save_files(files_of(parts), where.folder, record.right_to_replace, record.is_expected)
+    if where.stdout is not None:
+        write_whole(where.stdout, stdout_of(parts), secret=True)
+    if output.json:
+        spent = {"elapsed_ms": elapsed_ms, "paid_micro": 0, "fuel": fuel, "log": text, "files": saved_as_data(saved)}
+        render.say_json({"state": "failed" if error else "completed", **ends_as_data(parts, None), **facts, **spent})
+        return ended(error, parts, where, output)
+    live.finish(stdout_of(parts) if where.stdout is None else b"", log)
+    for line in record.notes():
+        render.note_field("note", line)
+    if error is not None:
+        if saved:
+            render.note_field("saved", "; ".join(summary.files_parts(saved)))
+        return ended(error, parts, where, output)
+    render.note_field("done", "; ".join((summary.done_here(elapsed_ms), *summary.files_parts(saved))))
+    return 0

@@ -1,0 +1,308 @@
+"""Sends questions to the node, and turns its problem answers back into exceptions.
+
+Every question is idempotent, so it is asked once more if the connection breaks. At the door of a tenant, the courier
+signs in whenever it has no session, and slows down when the node says so.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ssl
+import time
+from collections.abc import AsyncGenerator, AsyncIterator
+from http import HTTPStatus
+from pathlib import Path
+from typing import Any, NamedTuple, TypeVar
+from urllib.parse import quote
+
+import msgspec
+
+from quorate.access.credentials import OWN_SOCKET, signed_in
+from quorate.api import endpoints
+from quorate.api.body_formats import BODY, JobChanges, Parameters, form_of
+from quorate.api.endpoints import BlobName, Verb
+from quorate.api.error_codes import error_of
+from quorate.client.connection import Broken, Connection, HttpAnswer, place_of
+from quorate.crypto.signing import Identity
+from quorate.errors import (
+    MalformedBytes,
+    NoNetwork,
+    NotSignedIn,
+    OtherVersion,
+    QuorateError,
+    TooFast,
+    UserError,
+    WorldError,
+    WrongNetwork,
+)
+from quorate.model.access import DoorAddress, SignIn, SignInOrder
+from quorate.model.monitoring_views import JobChange
+from quorate.model.units import Digest
+from quorate.model.views import JobView
+from quorate.node.config import check_socket_path
+from quorate.node.home import start_command
+
+ANSWER_S = 60.0
+"""How long the node may take to answer, beyond the time that it was asked to wait."""
+CONNECTIONS_MAX = 16
+TRIES = 8
+"""How often a question is asked that the node refuses for its rate, or because the session has ended."""
+RETURN_S, RETURN_STEP_S = 30.0, 0.2
+"""How long to wait for a node that went away, and how often to ask. A supervisor starts it again within seconds."""
+
+Q = TypeVar("Q")
+A = TypeVar("A")
+
+
+class DoorKey(NamedTuple):
+    """The keys that sign in, and where. `node` is hexadecimal, or empty for any node of the network. `url` is
+    the address that the client dials."""
+
+    identity: Identity
+    network: Digest
+    node: str
+    url: str
+
+    def answer(self, challenge: SignIn) -> SignInOrder:
+        """A door must not get a signature with which it could sign in at another one."""
+        if challenge.network != self.network or self.node not in ("", challenge.node.hex()):
+            raise WrongNetwork("another node answers than the one that invited you", field="door", fix="ask its owner")
+        return signed_in(self.identity, challenge, self.url)
+
+
+class Courier:
+    """The connections of one client to one node."""
+
+    answer_bytes_max: int | None = None
+    """Set it for a node that is not your own."""
+
+    def __init__(self, door: Path | DoorAddress, key: DoorKey | None = None) -> None:
+        self._address = door
+        self.url = OWN_SOCKET if isinstance(door, Path) else door.url
+        self._door = door if isinstance(door, Path) else place_of(door)
+        if isinstance(self._door, Path):
+            check_socket_path(self._door)
+        self.signs_in = key is not None
+        self._key = key
+        self._authorization = ""
+        self._signing = asyncio.Lock()
+        self._idle: list[Connection] = []
+        self._places = asyncio.Semaphore(CONNECTIONS_MAX)
+
+    def apart(self, key: DoorKey | None = None) -> Courier:
+        """A courier to the same door that shares no connection and no session with this one."""
+        return Courier(self._address, key)
+
+    def sign_in_with(self, identity: Identity) -> None:
+        """Asks with other keys from now on."""
+        self._key, self._authorization = self._key and self._key._replace(identity=identity), ""
+
+    def allow_at_once(self, questions: int) -> None:
+        """Call it while no question is under way."""
+        self._places = asyncio.Semaphore(questions)
+
+    async def __aenter__(self) -> Courier:
+        return self
+
+    async def __aexit__(self, *ended: object) -> None:
+        await self.close()
+
+    async def close(self) -> None:
+        self._drop_idle()
+
+    async def ask(self, verb: Verb[Q, A], question: Q, wait_ms: int = 0) -> A:
+        """The node's answer to a verb. `wait_ms` is how long the question asks the node to wait."""
+        assert verb.gives is not bool, "its answer has no body to read"
+        path, body = request_of(verb, question)
+        try:
+            answer: A = _read(verb.gives, await self.send(verb.method, path, body, wait_ms))
+        except UserError as refusal:
+            if refusal.field == "path" and refusal.message.startswith(f"{HTTPStatus.NOT_FOUND.phrase}: "):
+                fix = "on its machine: quorate node stop, install this release, quorate node start"
+                raise OtherVersion(f"runs an older release, which lacks {verb.name}", field="node", fix=fix) from None
+            raise
+        return answer
+
+    async def changes(self, verb: Verb[Q, JobChanges], question: Q) -> AsyncGenerator[JobChange, None]:
+        """Yields the events that a verb sends, until the node ends the stream."""
+        fields: dict[bytes, bytes] = {}
+        async with contextlib.aclosing(self.events(request_of(verb, question)[0])) as lines:
+            async for line in lines:
+                name, _, text = line.partition(b": ")
+                if name in (b"id", b"data"):
+                    fields[name] = text
+                elif not line and fields:
+                    cursor, data = fields.pop(b"id", b"").decode(errors="replace"), fields.pop(b"data", None)
+                    yield JobChange(cursor, _read(JobView, data) if data else None)
+
+    async def get(self, digest: Digest) -> bytes:
+        return await self.ask(endpoints.get_blob, BlobName(digest.hex()))
+
+    async def send(self, method: str, path: str, body: bytes | None = None, wait_ms: int = 0) -> bytes:
+        tries = 0
+        while True:
+            used = await self._session()
+            try:
+                return await self._send(method, path, body, used, ANSWER_S + wait_ms / 1000)
+            except (NotSignedIn, TooFast) as refusal:
+                await self._mend(refusal, used, tries := tries + 1)
+
+    async def _session(self) -> str:
+        """The header with which the next question goes."""
+        async with self._signing:
+            if self._key and not self._authorization:
+                order = self._key.answer(await self._ask_unknown(endpoints.access.challenge, None))
+                self._authorization = f"Bearer {(await self._ask_unknown(endpoints.access.sign_in, order)).token}"
+            return self._authorization
+
+    async def _ask_unknown(self, verb: Verb[Q, A], question: Q) -> A:
+        answer: A = _read(verb.gives, await self._send(verb.method, *request_of(verb, question), "", ANSWER_S))
+        return answer
+
+    async def _mend(self, refusal: NotSignedIn | TooFast, used: str, tries: int) -> None:
+        """The node has done nothing, so the question can be asked again."""
+        if self._key is None or tries == TRIES:
+            raise refusal
+        if isinstance(refusal, TooFast):
+            await asyncio.sleep(min(refusal.retry_after_s, ANSWER_S))
+        elif self._authorization == used:
+            self._authorization = ""
+
+    async def _send(self, method: str, path: str, body: bytes | None, session: str, patience_s: float) -> bytes:
+        async with self._places:
+            try:
+                answer = await self._answer(method, path, body, patience_s, session)
+            except Broken:
+                # The cause that ended this connection has most likely ended the idle ones too.
+                self._drop_idle()
+                answer = await self._again(method, path, body, patience_s, session)
+        if answer.status >= 400:
+            raise error_of(answer.body, answer.status)
+        return answer.body
+
+    async def _again(
+        self, method: str, path: str, body: bytes | None, patience_s: float, session: str = ""
+    ) -> HttpAnswer:
+        try:
+            return await self._answer(method, path, body, patience_s, session)
+        except Broken:
+            raise self._nobody() from None
+
+    async def _answer(
+        self, method: str, path: str, body: bytes | None, patience_s: float, session: str = ""
+    ) -> HttpAnswer:
+        connection = self._idle.pop() if self._idle else await self._connect()
+        connection.authorization = session
+        try:
+            answer = await connection.ask(method, path, body, patience_s, self.answer_bytes_max)
+        except TimeoutError:
+            connection.close()
+            raise _too_slow() from None
+        except BaseException:
+            connection.close()
+            raise
+        if connection.goes_on:
+            self._idle.append(connection)
+        else:
+            connection.close()
+        return answer
+
+    async def events(self, path: str) -> AsyncGenerator[bytes, None]:
+        """Yields the lines of server-sent events until the node ends the stream."""
+        tries = 0
+        while True:
+            used = await self._session()
+            try:
+                async with contextlib.aclosing(self._events(path, used)) as events:
+                    async for event in events:
+                        yield event
+                return
+            except (NotSignedIn, TooFast) as refusal:
+                await self._mend(refusal, used, tries := tries + 1)
+
+    async def _events(self, path: str, session: str) -> AsyncGenerator[bytes, None]:
+        async with self._places:
+            connection = await self._connect()
+            connection.authorization = session
+            try:
+                async for line in _lines(connection, path):
+                    yield line
+            except TimeoutError:
+                raise _too_slow() from None
+            except Broken:
+                raise self._nobody() from None
+            finally:
+                connection.close()
+
+    async def wait_for_return(self) -> None:
+        """Waits until a node that went away answers again. Raises NoNetwork if it stays away."""
+        until = time.monotonic() + RETURN_S
+        while True:
+            await asyncio.sleep(RETURN_STEP_S)
+            try:
+                await self.ask(endpoints.network, None)
+                return
+            except NoNetwork:
+                if time.monotonic() >= until:
+                    raise
+
+    async def _connect(self) -> Connection:
+        try:
+            return await Connection.open(self._door)
+        except ssl.SSLCertVerificationError as fault:
+            said = f"the certificate of {self._door} is refused: {fault.verify_message}"
+            raise WrongNetwork(said, field="door", fix="ask the node's owner, and correct door.json") from None
+        except OSError:
+            raise self._nobody() from None
+
+    def _drop_idle(self) -> None:
+        while self._idle:
+            self._idle.pop().close()
+
+    def _nobody(self) -> NoNetwork:
+        if not isinstance(self._door, Path):
+            return NoNetwork(f"no node answers on {self._door}", field="door", fix="try again, or ask its owner")
+        return NoNetwork(
+            f"no node answers on {self._door}", field="QUORATE_HOME", fix=start_command(self._door.parent.parent)
+        )
+
+
+def request_of(verb: Verb[Q, Any], question: Q) -> tuple[str, bytes | None]:
+    """The path with its query, and the body if there is one."""
+    if not isinstance(question, Parameters):
+        return verb.path, None if question is None else form_of(verb.takes).write(question)
+    fields = msgspec.structs.asdict(question)
+    body = fields.pop(BODY, b"" if verb.method == "POST" else None)
+    texts = {name: quote(str(item), safe="") for name, item in fields.items()}
+    query = "&".join(f"{name}={text}" for name, text in texts.items() if f"{{{name}}}" not in verb.path and text)
+    return verb.path.format_map(texts) + (f"?{query}" if query else ""), body
+
+
+def _read(kind: Any, body: bytes) -> Any:
+    try:
+        return form_of(kind).read(body)
+    except MalformedBytes as fault:
+        # MalformedBytes would say that the node has refused the question, but it has carried it out.
+        raise QuorateError(f"an answer that was not understood: {fault}", fix="use one version on both sides") from None
+
+
+async def _lines(connection: Connection, path: str) -> AsyncIterator[bytes]:
+    """Yields the lines of an answer as they arrive. Raises the error if the node answers with one."""
+    status, rest = 0, b""
+    async with contextlib.aclosing(connection.stream(path, ANSWER_S)) as parts:
+        async for part in parts:
+            if isinstance(part, int):
+                status = part
+                continue
+            rest += part
+            if status < 400:
+                *lines, rest = rest.split(b"\n")
+                for line in lines:
+                    yield line
+    if status >= 400:
+        raise error_of(rest, status)
+
+
+def _too_slow() -> WorldError:
+    return WorldError("the node does not answer in time", field="door", fix="try again, or see the node's log")

@@ -1,0 +1,83 @@
+"""Audits a node that has a credential of yours: it gets an ordinary job whose answer this machine knows.
+
+The job is no step of a clause, because its cause would announce it. Node and moment are drawn. A wrong answer suspends
+the node's credentials. A job that ends without an answer suspends nothing, because the fault may be the network's.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+import time
+from collections.abc import AsyncIterator, Callable
+from dataclasses import replace
+from typing import Literal
+
+import msgspec
+
+from quorate.client.client import Client
+from quorate.client.credentials.store import Cabinet
+from quorate.client.drafting.builder import Builder
+from quorate.client.drafting.lane_choice import in_webassembly
+from quorate.client.local_run import arun_here
+from quorate.client.spot_checks import difference_of
+from quorate.errors import CohortTooLarge, InvalidField, JobError
+from quorate.execute.kinds import kind_of
+from quorate.model.grant import DID, did_of
+from quorate.model.units import Millis
+
+_DICE = secrets.SystemRandom()
+
+
+class NodeAudit(msgspec.Struct, frozen=True):
+    """`suspended` has the ids of credentials. The receipt of `job` shows what the node has answered."""
+
+    node: str
+    name: str
+    job: str
+    found: Literal["right", "wrong", "no answer"]
+    detail: str
+    suspended: tuple[str, ...]
+
+
+def challenge() -> bytes:
+    """An input that no node has seen before."""
+    return b"%d\n" % secrets.randbits(63)
+
+
+async def audit_node(client: Client, cabinet: Cabinet, work: Builder, node: str = "") -> NodeAudit:
+    """`work` is the job, which must give the same bytes at each run. `node` is a did:quorate; without it one is drawn.
+    A job can only name an operator, so another node of that operator may be the one that is audited."""
+    valid = [one for one in cabinet.issued() if one.kind == "node" and not one.fault]
+    subjects = {one.subject for one in valid if node in ("", one.subject)}
+    members = {DID + one.id: one for one in await client.members() if one.operator}
+    if not (audited := sorted(subjects & members.keys())):
+        said = "no such provider has a valid credential of yours"
+        raise InvalidField(said, field="node", fix="quorate credential issue node NAME")
+    member, job = members[node := _DICE.choice(audited)], ""
+    draft = in_webassembly(work.proof("trust").operators(member.operator).away().build())
+    if not kind_of(draft.program).runs_in_client:
+        raise InvalidField("this machine cannot run it", field="program", fix="give a module or a Python script")
+    try:
+        draft = replace((await client.fit(draft)).draft, started_ms=Millis(time.time_ns() // 1_000_000))
+        known = (await arun_here(draft)).elements
+        result = await client.wait(job := await client.submit(draft))
+    except (JobError, CohortTooLarge) as fault:
+        return NodeAudit(node, member.name, job, "no answer", fault.message, ())
+    member = members.get(node := did_of(result.outcome.delivered[0].member), member)
+    if not (difference := difference_of(draft.program, result.elements(), known)):
+        return NodeAudit(node, member.name, job, "right", "", ())
+    suspended = tuple(one.id for one in cabinet.issued() if one.subject == node and not one.fault)
+    for credential in suspended:
+        cabinet.set_status(credential, "suspended")
+    return NodeAudit(node, member.name, job, "wrong", difference, suspended)
+
+
+async def audits(
+    client: Client, cabinet: Cabinet, work: Callable[[], Builder], every_s: float, node: str = ""
+) -> AsyncIterator[NodeAudit]:
+    """One audit at once, then one each `every_s` on average. The pauses are exponential, so the time since the last
+    audit says nothing about the next. It raises InvalidField when no credential is left to audit."""
+    while True:
+        yield await audit_node(client, cabinet, work(), node)
+        await asyncio.sleep(_DICE.expovariate(1 / every_s))

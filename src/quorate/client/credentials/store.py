@@ -1,0 +1,139 @@
+"""The credentials of this machine, for Python, the command line and the agent. Nothing here needs a network."""
+
+from __future__ import annotations
+
+import hashlib
+import time
+from collections.abc import Callable, Collection, Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from quorate.client.credentials.issuer import CredentialIssuer
+from quorate.client.keyring import USER, keyring_of
+from quorate.credentials import openvc
+from quorate.credentials.issue import IssuerWord, require_sound
+from quorate.credentials.tokens import TYPE_PREFIX, read_credential, subject_of_file
+from quorate.credentials.verify import TrustFiles, proved, signed_content
+from quorate.errors import BadCredential, InvalidField, RevokedCredential
+from quorate.model.credential_views import (
+    CREDENTIAL_DAYS,
+    CREDENTIAL_DAYS_MAX,
+    CredentialKind,
+    CredentialStatus,
+    CredentialView,
+    IssuerPapers,
+)
+from quorate.model.units import DAY_MS
+from quorate.node.config import home_folder
+from quorate.node.trust_store import TrustFolder
+
+ID_CHARS_MIN = 4
+
+
+def _wall_ms() -> int:
+    return time.time_ns() // 1_000_000
+
+
+class Cabinet:
+    """`user` is the folder of the keys that issue. Name a credential by its id, or by the beginning of it."""
+
+    def __init__(self, home: str | Path = "", user: str = USER, now_ms: Callable[[], int] = _wall_ms) -> None:
+        site = home_folder(str(home))
+        self.folder = TrustFolder(site)
+        self._issuer = CredentialIssuer(keyring_of(site, user), self.folder)
+        self._now_ms = now_ms
+
+    # As an issuer
+
+    def issuer(self, *, web: str = "", rotate: bool = False, revoke_key: str = "") -> IssuerPapers:
+        """Your name as an issuer, and what other machines need. `web` takes a did:web as that name."""
+        return self._issuer.papers(self._now_ms(), web, rotate, revoke_key)
+
+    def issue(
+        self, kind: CredentialKind, subject: str | bytes, claims: Mapping[str, str], days: int = CREDENTIAL_DAYS
+    ) -> CredentialView:
+        """`subject` is a did:quorate, or the content of a file. This machine keeps a copy."""
+        if not 1 <= days <= CREDENTIAL_DAYS_MAX:
+            raise InvalidField(str(days), field="days", limit=f"1 to {CREDENTIAL_DAYS_MAX:,}")
+        now_ms = self._now_ms()
+        named = subject if isinstance(subject, str) else subject_of_file(hashlib.sha256(subject).hexdigest())
+        require_sound(said := IssuerWord(kind, named, claims, now_ms, now_ms + days * DAY_MS))
+        self.folder.hold(text := self._issuer.issue(said), now_ms)
+        return self._view(text, self.folder.trust(), now_ms)
+
+    def issued(self) -> list[CredentialView]:
+        """Without their claims, which an issuer does not need."""
+        return self._views(self._issuer.issued())
+
+    def set_status(self, credential: str, status: CredentialStatus) -> IssuerPapers:
+        """Returns the new status list. `valid` lifts a suspension, and nothing lifts a revocation."""
+        text = _named(credential, self._issuer.issued(), "you have issued")
+        return self._issuer.set_status(text, status, self._now_ms())
+
+    def revoke(self, credential: str) -> IssuerPapers:
+        return self.set_status(credential, "revoked")
+
+    # As a holder
+
+    def add(self, content: bytes) -> str:
+        """Takes a credential, a status list or a DID document, and says which it was."""
+        return self.folder.add(content, self._now_ms())
+
+    def held(self) -> list[CredentialView]:
+        return self._views(self.folder.held())
+
+    def text(self, credential: str) -> str:
+        """The SD-JWT. One that is given whole is returned as it is."""
+        if "~" in credential:
+            return credential.strip()
+        return _named(credential, [*self._issuer.issued(), *self.folder.held()], "this machine has")
+
+    def present(self, credential: str, claims: Collection[str]) -> CredentialView:
+        """Shows these claims only. If the subject is a provider of this machine, its offers name the presentation."""
+        now_ms = self._now_ms()
+        return self._view(self.folder.show(self.text(credential), claims, now_ms), self.folder.trust(), now_ms)
+
+    def drop(self, credential: str) -> str:
+        """Deletes this machine's copy, and stops presenting it. It is not revoked. Returns its id."""
+        name = read_credential(_named(credential, [*self.folder.shown(), *self.folder.held()], "this machine has")).id
+        self.folder.drop(name)
+        return name
+
+    # As a reader
+
+    def check(self, credential: str, issuers: Collection[str], at_ms: int | None = None) -> CredentialView:
+        """Raises BadCredential or RevokedCredential unless one of `issuers` stands behind it, now or at `at_ms`."""
+        text, trust = self.text(credential), self.folder.trust()
+        trust, at_ms = (trust, self._now_ms()) if at_ms is None else (trust.as_of(at_ms), at_ms)
+        proved(text, trust, issuers, at_ms)
+        return self._view(text, trust, at_ms)
+
+    def _views(self, texts: Iterable[str]) -> list[CredentialView]:
+        openvc.require_library()
+        trust, now_ms = self.folder.trust(), self._now_ms()
+        return sorted((self._view(text, trust, now_ms) for text in texts), key=lambda view: view.issued_ms)
+
+    def _view(self, text: str, trust: TrustFiles, at_ms: int) -> CredentialView:
+        (name, _, fields), claims, fault = read_credential(text), dict[str, str](), ""
+        try:
+            claims = proved(text, trust, [fields.iss], at_ms).claims
+        except (BadCredential, RevokedCredential) as refusal:
+            fault = refusal.message
+            with suppress(BadCredential, RevokedCredential):
+                claims = signed_content(text, trust.documents, at_ms).claims
+        kind = fields.vct.removeprefix(TYPE_PREFIX)
+        return CredentialView(
+            name, kind, fields.sub, fields.iss, claims, 1000 * fields.iat, 1000 * fields.exp, fault, text
+        )
+
+
+def _named(name: str, texts: Iterable[str], among: str) -> str:
+    """Of two texts with one id, the later counts."""
+    by_id = {read_credential(text).id: text for text in texts}
+    found = [text for whole, text in by_id.items() if len(name) >= ID_CHARS_MIN and whole.startswith(name)]
+    if len(found) != 1:
+        said = f"{among} {len(found) or 'no'} credentials that begin with {name[:40]!a}"
+        limit = f"at least {ID_CHARS_MIN} characters" if len(name) < ID_CHARS_MIN else ""
+        fix = "quorate credential show; add --as NAME if a pseudonym has issued it"
+        raise InvalidField(said, field="credential", limit=limit, fix=fix)
+    return found[0]

@@ -1,0 +1,98 @@
+"""What stays here when a whole folder is sent: the folders of tools, and files of keys and credentials."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from quorate.client.file_formatting import printable
+
+NEVER_MISSED = frozenset({".git", ".hg", ".svn", "__pycache__"})
+CACHES = frozenset(
+    {".ipynb_checkpoints", ".mypy_cache", ".pytest_cache", ".ruff_cache", ".hypothesis", ".terraform", ".direnv"}
+    | {".venv", ".tox", ".nox", ".pixi", ".eggs", ".idea", ".vscode"}
+)
+PRIVATE_KEY = (
+    rb"-----BEGIN [A-Z ]*PRIVATE KEY( BLOCK)?-----"
+    rb"(\r?\n[ \t]*[A-Za-z0-9+/\r\n]|(\\r)?\\n[A-Za-z0-9+/]{32})"  # as a file, in YAML, or in a text of JSON
+)
+KEY_FILE_BYTES = range(100, 16_000)
+_KEY_SUFFIXES = frozenset(
+    {"", ".json", ".yaml", ".yml", ".asc", ".txt", ".toml", ".ini", ".cfg", ".conf", ".xml", ".properties"}
+    | {".priv", ".private", ".rsa", ".pk", ".crt", ".cer", ".bak", ".old"}
+)
+"""Only small files with these suffixes are opened, so that a walk stays fast."""
+_SECRET_FOLDERS = frozenset(
+    {".ssh", ".aws", ".azure", ".gnupg", ".kube", ".docker", ".kaggle", ".quorate", "gcloud", ".password-store"}
+)
+_SECRET_IN_FOLDER = frozenset({("gh", "hosts.yml"), (".m2", "settings.xml"), (".gradle", "gradle.properties")})
+_SECRET = (
+    r"(?i)(\.env([._-].*|rc)?|.*\.(env|pem|key|ppk|p8|p12|pfx|jks|keystore|kdbx|tfstate|tfvars|ovpn)"
+    r"|id_(rsa|dsa|ecdsa|ed25519)([_-][\w-]*)?|[._]netrc|\.(npmrc|pypirc|pgpass|htpasswd|git-credentials|s3cfg|boto)"
+    r"|\.my\.cnf|\.vault-token|\.\w+_history|(kaggle|auth|token)\.(json|pickle)|\.?token|\.?secrets"
+    r"|\.(flaskenv|renviron|dev\.vars|dockercfg|databrickscfg|pg_service\.conf|terraformrc)|rclone\.conf"
+    r"|(token|cookies)\.txt|(passwords|credentials|[\w-]*accesskeys)\.csv"
+    r"|\.?([\w.-]*[._-])?(credentials?|creds|secrets?|passwords?|(api|access|private)[_-]?(keys?|token)"
+    r"|client_secret[\w.-]*|service[_-]?account[\w.-]*)(\.(json|ya?ml|toml|ini|cfg|conf|txt))?)"
+    r"(~|\.(bak|backup|old|orig))?"
+)
+
+
+def is_secret(file: Path, within: Path) -> bool:
+    """Whether a file holds keys or credentials. The folders between `within` and the file count too."""
+    real = Path(os.path.realpath(file)) if os.path.islink(file) else file
+    folders = file.parts[len(within.parts) : -1] + (real.parts[-2:-1] if real is not file else ())
+    if _SECRET_FOLDERS.intersection(folders) or has_secret_name(file.name) or has_secret_name(real.name):
+        return True
+    if file.parts[-2:] in _SECRET_IN_FOLDER:
+        return True
+    try:
+        may_be_key = file.suffix.lower() in _KEY_SUFFIXES and file.stat().st_size in KEY_FILE_BYTES
+        return may_be_key and file.is_file() and bool(re.search(PRIVATE_KEY, file.read_bytes()))
+    except OSError:
+        return False
+
+
+def has_secret_name(path: str) -> bool:
+    return bool(re.fullmatch(_SECRET, path.rpartition("/")[2]))
+
+
+def is_of_tool(folder: Path, *, keeps_packages: bool = False) -> bool:
+    if folder.name in CACHES or os.path.lexists(folder / "identity.key"):
+        return True
+    marks = ("pyvenv.cfg", "conda-meta", "CACHEDIR.TAG")
+    return not keeps_packages and (folder.name == "node_modules" or any(os.path.lexists(folder / m) for m in marks))
+
+
+@dataclass
+class Sieve:
+    """Decides on each entry of a folder, and keeps account. A container runs its own interpreter, so it
+    `keeps_packages`."""
+
+    keeps_packages: bool = False
+    left_out: list[str] = field(default_factory=list)
+    folders: list[str] = field(default_factory=list)
+    """The paths in the job of the folders that have passed."""
+
+    def passes(self, source: Path, within: Path, *, is_folder: bool) -> bool:
+        if source.name in NEVER_MISSED:
+            return False
+        if is_folder and (source.name in _SECRET_FOLDERS or is_of_tool(source, keeps_packages=self.keeps_packages)):
+            self.left_out.append(f"{source}/")
+        elif not is_folder and is_secret(source, within):
+            self.left_out.append(str(source))
+        else:
+            return True
+        return False
+
+    def tell(self, note: Callable[[str], None], way: str = "name one with --file or --dir to send it") -> None:
+        if names := sorted(set(self.left_out), key=lambda name: (name.count("/"), name)):
+            note(f"left out, as keys, credentials or folders of tools: {some(names, 8)}; {way}")
+
+
+def some(names: Sequence[str], most: int = 5) -> str:
+    more = f" and {len(names) - most:,} more" if names[most:] else ""
+    return printable(", ".join(names[:most])) + more

@@ -1,0 +1,181 @@
+"""Finds the packages behind the imports of a native script.
+
+An installed pure package that is not well known travels among the job's files, as it does for WebAssembly. It may be
+private, or changed by hand, and an index may have a stranger's package of its name.
+"""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from dataclasses import replace
+from difflib import SequenceMatcher
+from pathlib import Path
+
+import msgspec
+from packaging.requirements import Requirement
+
+from quorate.client.drafting.python.import_paths import advice_on_own
+from quorate.client.drafting.python.native.declared_packages import DeclaredPackages
+from quorate.client.drafting.python.native.lock_files import holds
+from quorate.client.drafting.python.packages.environments import Environment, text_of
+from quorate.client.drafting.python.packages.installed import files_below, installed, owners_of, with_files
+from quorate.client.drafting.python.packages.known import EDITIONS, HEADLESS, PACKAGE_OF, WELL_KNOWN
+from quorate.client.drafting.python.packages.package import Package, name_of
+from quorate.client.drafting.python.packages.project import normalised
+from quorate.client.drafting.python.source_analysis import Reach
+from quorate.errors import MissingPackage
+from quorate.model.units import MIB
+
+CARRIED_BYTES_MAX = 8 * MIB
+"""Files travel with each job, and a wheel only once."""
+GUESSES_MAX = 8
+
+
+class WantedPackages:
+    """`extras` has each package to lock; the script can do without the `optional` ones. Those in `carried` travel as
+    files. `preferred` has the versions of the user's Python."""
+
+    def __init__(self, declared: DeclaredPackages, environments: list[Environment]) -> None:
+        self.declared = declared
+        self.extras: dict[str, set[str]] = {}
+        self.optional: set[str] = set()
+        self.carried: dict[str, Package] = {}
+        self.preferred: dict[str, str] = {}
+        self.named = list(declared.block)
+        """Those that the script itself declares or surely imports."""
+        self._environments = environments
+
+    def add_import(self, module: str, reach: Reach) -> bool:
+        """Returns whether a package for it is known. Raises MissingPackage."""
+        environment, place = self._place_of(module, reach)
+        owners = owners_of(place, environment) if environment and place else []
+        owners = [HEADLESS.get(name, name) for name in owners]
+        usual = [PACKAGE_OF[module]] if module in PACKAGE_OF else []
+        alike = [form.format(normalised(module)) for form in ("{}", "py{}", "python-{}")]
+        named = [name for name in (*EDITIONS.get(module, ()), *owners, *(usual or alike)) if self._is_named(name)]
+        if place and not (owners or named or usual):
+            loose = with_files(Package(normalised(module)), place.parent, list(files_below(place)))
+            self.carried[loose.name] = loose
+            return True
+        if environment and not self.declared.is_closed:
+            self.preferred = _versions(environment) | self.preferred
+        names = named or owners or usual
+        for name in names[:1] if module in EDITIONS else names:
+            self.add(name, environment, is_optional=reach is not Reach.SURELY)
+            self.named += [name] if reach is Reach.SURELY else []
+        return bool(names)
+
+    def add_mentioned(self, code: str) -> None:
+        """A text may name a listed package for a library to load, as an engine, a format or a driver."""
+        words = set(map(normalised, re.findall(r"""["'+]([a-z]\w{3,})(?:["']|://)""", code)))
+        for name in self.declared.project.lines if self.declared.project else ():
+            if words & {name, name.removeprefix("python-"), name.removesuffix("py"), name.removesuffix("-engine")}:
+                with suppress(MissingPackage):
+                    self.add(name, is_optional=True)
+
+    def add_if_used_here(self, name: str) -> None:
+        """For a package whose mere presence changes what another one computes."""
+        if self._is_named(name) or name in self.preferred:
+            self.add(name, is_optional=True)
+
+    def guess(self, module: str) -> bool:
+        """Adds the listed packages that may have a module whose package is not known. Returns whether there is one."""
+        project = self.declared.project
+        if project and advice_on_own(module, [project.folder]):
+            return False
+        word = normalised(module)
+        names = [name for name in self.declared.names if name not in WELL_KNOWN and self._is_named(name)]
+        names = [name for name in names if word in name] or names
+        names.sort(key=lambda name: -SequenceMatcher(None, word, name).ratio())
+        for name in names[:GUESSES_MAX]:
+            with suppress(MissingPackage):
+                self.add(name, is_optional=True)
+        return bool(names)
+
+    def add(self, name: str, environment: Environment | None = None, *, is_optional: bool = False) -> None:
+        """`environment` is the Python in which the user has it."""
+        if name in self.carried or name == "quorate":
+            return
+        if name not in self.extras:
+            record = environment.records.get(name) if environment and name not in self.declared.block else None
+            if record and environment and self._takes_installed(name, record, environment):
+                return
+            if not is_wheel(self.declared.addresses.get(name, ".whl")):
+                self._carry_source(name)
+                return
+            self.optional.add(name)
+        self.extras[name] = self._extras_of(name)
+        if not is_optional:
+            self.optional.discard(name)
+
+    def carry(self, name: str) -> bool:
+        """Lets the user's pure copy travel in place of a wheel, if there is one."""
+        return name not in self.carried and any(self._carry_from(name, each) for each in self._environments)
+
+    def _is_named(self, name: str) -> bool:
+        project = self.declared.project
+        return name in self.declared.names and not (project and name == project.name)
+
+    def _extras_of(self, name: str) -> set[str]:
+        return {extra for need in self.declared.bounds.get(name, ()) for extra in need.extras}
+
+    def _place_of(self, module: str, reach: Reach) -> tuple[Environment | None, Path | None]:
+        """An import that may fail counts only in the likeliest Python: there the user sees what the script does."""
+        for environment in self._environments[: None if reach else 1]:
+            if place := environment.place_of(module):
+                return environment, place
+        return None, None
+
+    def _takes_installed(self, name: str, record: Path, environment: Environment) -> bool:
+        if name in WELL_KNOWN:
+            return False
+        listed = text_of(record / "RECORD")
+        is_small = sum(map(int, re.findall(r"(?m),(\d+)$", listed))) <= CARRIED_BYTES_MAX
+        if is_small and ".so," not in listed and self._carry_from(name, environment):
+            return True
+        if name not in self.declared.bounds:  # another version may be another author's
+            with suppress(ValueError):
+                self.declared.bounds[name] = [Requirement(f"{name}=={_version(record)}")]
+            with suppress(msgspec.DecodeError, LookupError, TypeError):
+                if text_of(record / "INSTALLER").strip() != "conda":  # conda leaves the folder of its build there
+                    self.declared.addresses[name] = msgspec.json.decode(text_of(record / "direct_url.json"))["url"]
+        return False
+
+    def _carry_source(self, name: str) -> None:
+        if not self.carry(name):
+            what = f"{name} comes from a folder or a repository, and a job builds nothing"
+            fix = f"build it with `pip wheel`, and name that: {name} @ file:PATH.whl"
+            raise MissingPackage(what, field="dependencies", fix=fix)
+
+    def _carry_from(self, name: str, environment: Environment) -> bool:
+        try:
+            package = installed(name, environment)
+        except MissingPackage:
+            return False
+        if package is None or not self.declared.allows(name, package.version):
+            return False
+        self.carried[name] = package = replace(package, extras=frozenset(self._extras_of(name)))
+        self.extras.pop(name, None)
+        for need in package.needs:
+            other = name_of(need)
+            if holds(need.marker, package.extras) and other in environment.records:  # Python goes on without, too
+                if need.extras:
+                    self.declared.bounds.setdefault(other, []).append(need)
+                self.add(HEADLESS.get(other, other), environment)
+        return True
+
+
+def is_wheel(address: str) -> bool:
+    return re.split("[#?]", address)[0].endswith(".whl") and not address.startswith("git+")
+
+
+def _versions(environment: Environment) -> dict[str, str]:
+    versions = {HEADLESS.get(name, name): _version(record) for name, record in environment.records.items()}
+    return {name: version for name, version in versions.items() if version and re.fullmatch(r"\w[\w-]*", name)}
+
+
+def _version(record: Path) -> str:
+    """Without the mark of a local build. Empty if the folder's name has no standard one."""
+    found = re.search(r"-(\d+(\.\d+)*((a|b|rc|\.post|\.dev)\d+)*)($|[-+])", record.stem)
+    return found[1] if found else ""

@@ -1,0 +1,71 @@
+"""What follows if a run has looked in vain for files that are here: the script runs again with them, or its result is
+refused."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from quorate.client.draft_origin import Origin, Unsent
+from quorate.client.drafting.files import listed, named_as, placed
+from quorate.client.drafting.needed_files import Need, with_needs
+from quorate.client.drafting.python.host_settings import own_code
+from quorate.client.job_paths import name_of
+from quorate.model.workspace import PACKAGES, Workspace
+
+if TYPE_CHECKING:
+    from quorate.client.drafting.request import RunRequest
+
+
+class RunAgain(Exception):
+    """`request` has the files that the last run lacked."""
+
+    def __init__(self, request: RunRequest) -> None:
+        self.request = request
+
+
+def origin_of(request: RunRequest, workspace: Workspace, script: str, read_ns: int) -> Origin:
+    """`script` is empty for other programs."""
+    own = [file for file in workspace.files if not file.path.startswith(PACKAGES)]
+    given = map(placed, request.files)
+    elsewhere = [path for path, source in given if os.path.abspath(source) != os.path.abspath(name_of(path))]
+    elsewhere += [file.path for file in own if not os.path.lexists(name_of(file.path))]
+    beside = Path(request.program).resolve().parent
+    is_apart = not beside.is_relative_to(Path.cwd()) and b"__file__" in own_code(script, own)
+    return Origin(
+        folder=b"" if request.is_uploaded else os.getcwdb(),
+        sent=(*(file.path for file in own), *(file.path for data in workspace.data for file in data.files)),
+        read_ns=read_ns,
+        renamed=tuple(elsewhere),
+        script=script,
+        script_folder=os.fsencode(beside) if is_apart else b"",
+        seed="" if request.seed is None else str(request.seed),
+        skips_missing=request.needed == "skip",
+    )
+
+
+def send_unsent(request: RunRequest, workspace: Workspace, script: str, unsent: Sequence[Unsent]) -> None:
+    """Returns if the result may stand. Raises RunAgain, or UnsentFiles if nobody can be asked."""
+    sent = {file.path for file in workspace.files}
+    texts = [own_code(script, workspace.files), *map(os.fsencode, (script, *request.arguments))]
+    own_words = b"\n".join(texts).decode(errors="replace")
+    needs = []
+    for each in unsent:
+        option, named = "dir" if os.path.isdir(each.source) else "file", named_as(each.path, Path(each.source))
+        found = listed((), [named]) if option == "dir" else listed([named])
+        if (files := [file for file in found if file.path not in sent]) or not (found or named in request.folders):
+            is_hearsay = bool(request.readers) and not _is_hinted(each.source, own_words)
+            needs.append(Need(each.source, files, [(option, named)], is_hearsay=is_hearsay))
+    more = with_needs(request, script, needs)
+    if (len(more.files), len(more.folders)) != (len(request.files), len(request.folders)):
+        raise RunAgain(more)
+
+
+def _is_hinted(source: str, own_words: str) -> bool:
+    """Whether a text in the user's own code, or an argument, names the file or the folder that it lies in."""
+    path = Path(source)
+    names = (re.escape(name) for name in (path.name, path.stem, *path.parts[:-1][:1]) if name.strip("./"))
+    return any(re.search(rf"""(?m)(^|["'/]){name}($|["'/.])""", own_words) for name in names)

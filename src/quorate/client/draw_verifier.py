@@ -1,0 +1,244 @@
+"""Verifies who was drawn, before the client wraps the input key for anyone (protocol messages 3 and 4).
+
+The requester's node must not read the input, so it must not decide who reads it either. The client checks the draw in
+this order. If one check fails, the draw is refused and no key is wrapped:
+
+1. the agreement is for this job, on its terms, and signed by the node that the job names;
+2. the escrow of this agreement is open: a ledger event, proven under a checkpoint that the ledger of the genesis
+   signed; neither requester nor node is a key of that ledger;
+3. the roster is the one the agreement commits to, and both keep to the job's tier and its choice of operators;
+4. the order follows from agreement and beacon; it is computed here. Rounds and reserves are no more than the roster
+   allows;
+5. each member's offer is the one in the roster, signed by that member, of the agreed engine, alive when the escrow
+   opened, and within the requester's demands.
+
+If a channel pays, nobody is drawn. The only member is then the provider to which the user's own key opened it.
+Nobody has checked its operator, so a job that names or shuns operators is refused.
+
+Draws in one answer share rosters, offers, keys and signatures. `DrawEvidence` checks these once for each answer.
+Nothing is carried over to the next answer.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import lru_cache
+from threading import Lock
+from typing import NamedTuple
+
+from quorate.cohort.selection import agreed_order, draw_seed, reserves_for, rounds_allowed, wrapped_members
+from quorate.crypto.batch import draw_salts, sign_bodies
+from quorate.crypto.checkpoints import Lineage, trust_of
+from quorate.crypto.digests import body_digest, value_digest
+from quorate.crypto.signing import Identity, node_id
+from quorate.errors import BadCommitment, BadSignature, PolicyRefused
+from quorate.execute.kinds import agreed_engine
+from quorate.market.channel_dues import check_channel, needs_proven_operator
+from quorate.market.offer_fit import broken_terms, misfit
+from quorate.messaging.batch_signatures import StampBook
+from quorate.messaging.envelopes import Directory, Postbox
+from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
+from quorate.model.channel import ChannelOpened, Funding
+from quorate.model.codec import decode
+from quorate.model.demands import OWN_SEQUENCER, Demands
+from quorate.model.enclave import MemberEvidence
+from quorate.model.evidence import Signed
+from quorate.model.job import Job
+from quorate.model.network import Genesis
+from quorate.model.offer import Offer
+from quorate.model.signature import Stamp
+from quorate.model.submission import Draw, Draws
+from quorate.model.ticket import TicketSales, TicketsSold
+from quorate.model.units import Digest, JobId, NodeId
+from quorate.verify.methods import method_of
+
+
+class Drawn(NamedTuple):
+    """A verified draw: the agreement's digest, and the offers of the members who may get the key of the job, in draw
+    order. So many are `needed` for a result. `evidence` is that of their enclaves, once it is verified. Nobody has
+    checked the `operators` if the job `is_by_channel`."""
+
+    agreement: Digest
+    offers: tuple[Offer, ...]
+    operators: tuple[str, ...] = ()
+    needed: int = 1
+    evidence: tuple[MemberEvidence, ...] = ()
+    is_by_channel: bool = False
+
+
+class DrawEvidence(NamedTuple):
+    """The evidence for the draws of one answer, by digest, and the offers that have been checked already."""
+
+    rosters: dict[Digest, Roster]
+    offers: dict[Digest, Signed]
+    members: dict[RosterEntry, Offer]
+
+
+class Notary:
+    """Signs for the client and verifies the signatures of others, on one network. It remembers verified stamps. Several
+    threads may use it."""
+
+    def __init__(self, identity: Identity, genesis: Genesis, draw: Callable[[int], bytes]) -> None:
+        self.genesis = genesis
+        self.network = value_digest(genesis)
+        self.identity = identity
+        accounts = [account.bundle for account in genesis.accounts]
+        directory = Directory([*genesis.ledger, *accounts, identity.bundle])
+        self._lineage = Lineage(genesis)
+        self._lock = Lock()
+        self._draw = draw
+        self._postbox = Postbox(identity, self.network, directory, StampBook(_no_stamp), draw)
+
+    def sign_jobs(self, jobs: Sequence[tuple[JobId, bytes]]) -> tuple[list[Signed], Stamp]:
+        """Signs all `jobs` with one stamp. Each job is its id and its bytes; the id is their digest."""
+        return self.sign("job", [(Digest(job_id), body) for job_id, body in jobs])
+
+    def sign(self, noun: str, bodies: Sequence[tuple[Digest, bytes]]) -> tuple[list[Signed], Stamp]:
+        """Signs all `bodies` with one stamp. Each comes with its digest under `noun`."""
+        named = [(noun, key, body) for key, body in bodies]
+        return sign_bodies(self.identity, self.network, named, draw_salts(self._draw, len(bodies)))
+
+    def evidence(self, answer: Draws) -> DrawEvidence:
+        """The evidence in `answer`. Only its handovers are verified yet; a wrong one raises PeerError."""
+        with self._lock:
+            for handover in answer.handovers[self._lineage.newest.era :]:
+                self._lineage.add(handover)
+            for bundle in answer.bundles:
+                if node_id(bundle) not in self._postbox.directory:
+                    self._postbox.directory.add(bundle)
+            for stamp in answer.stamps:
+                self._postbox.stamps.add(stamp)
+        return DrawEvidence(
+            {value_digest(roster): roster for roster in answer.rosters},
+            {body_digest("offer", signed.body): signed for signed in answer.offers},
+            {},
+        )
+
+    def sales(self, answer: TicketSales) -> list[TicketsSold]:
+        """The issuer's keys, as the ledger has proven them. Raises PeerError."""
+        self.evidence(Draws((), answer.handovers, (), (), (), answer.stamps))
+        with self._lock:
+            for bundle in self._lineage.keys.values():
+                self._postbox.directory.add(bundle)
+            for proven in answer.events:
+                self._postbox.check_proven(proven, self._lineage)
+        found = [decode(proven.event, TicketsSold) for proven in answer.events]
+        if any(one.key.issuer != answer.issuer for one in found):
+            raise BadCommitment("a key of another node", field="tickets", fix="check your node")
+        return found
+
+    def check(self, draw: Draw, evidence: DrawEvidence, job: Job, job_id: JobId) -> Drawn:
+        """The members of `draw`. If it raises PeerError or PolicyRefused, do not wrap the key."""
+        with self._lock:
+            terms = self._terms(draw, job, job_id)
+            agreement = body_digest("agreement", draw.agreement.body)
+            opened = self._opened(draw, terms, agreement, job.core.demands)
+            roster = evidence.rosters.get(Digest(terms.roster))
+            if roster is None:
+                raise BadCommitment("this is not the roster that the agreement commits to", field="roster")
+            if found := broken_terms(job, terms, roster):
+                raise PolicyRefused(found.sentence, field=found.field, fix="check your node: it broke the job's terms")
+            if isinstance(opened, ChannelOpened):
+                check_channel(job, terms, roster, opened)
+                if needs_proven_operator(job.core):
+                    said, fix = "a channel does not prove who runs its provider", "check your node: it needs an escrow"
+                    raise PolicyRefused(said, field="operators", fix=fix)
+            members = _members(roster, terms, agreement, opened)
+            offers = tuple(self._offer(entry, evidence, (terms, opened, job)) for entry in members)
+            operators = tuple(entry.operator for entry in members)
+            return Drawn(agreement, offers, operators, method_of(terms.proof).least, (), bool(terms.channel))
+
+    def _terms(self, draw: Draw, job: Job, job_id: JobId) -> Agreement:
+        signed, core = draw.agreement, job.core
+        if signed.noun != "agreement" or signed.signer != core.node:
+            raise BadSignature("not signed by the node that the job names", field="agreement")
+        self._postbox.verify(signed)
+        terms = decode(signed.body, Agreement)
+        named = (terms.network, terms.job, terms.requester, terms.node)
+        if draw.job != job_id or named != (core.network, job_id, core.requester, core.node):
+            raise BadCommitment("it is for another job", field="agreement")
+        if terms.proof != method_of(core.proof).agreed(self.genesis) or terms.timeouts != core.timeouts:
+            raise BadCommitment("its terms are not those of the job", field="agreement")
+        return terms
+
+    def _opened(self, draw: Draw, terms: Agreement, agreement: Digest, demands: Demands) -> Funding:
+        trust = trust_of(self.genesis)
+        if terms.ledger_trust != trust:
+            raise BadSignature("the agreement trusts another ledger than its network", field="ledger_trust")
+        if {terms.requester, terms.node} & set(trust.signers) and OWN_SEQUENCER not in demands.allow:
+            raise PolicyRefused(
+                "the requester's side orders the ledger itself",
+                field="ledger_trust",
+                fix=f"use an independent sequencer, or allow {OWN_SEQUENCER} by name",
+            )
+        self._postbox.check_proven(draw.escrow, self._lineage)
+        if terms.channel:
+            return decode(draw.escrow.event, ChannelOpened)
+        opened = decode(draw.escrow.event, EscrowOpened)
+        if (opened.network, opened.agreement, opened.job) != (self.network, agreement, terms.job):
+            raise BadCommitment("it belongs to another agreement", field="escrow")
+        return opened
+
+    def _offer(self, entry: RosterEntry, evidence: DrawEvidence, context: tuple[Agreement, Funding, Job]) -> Offer:
+        offer = evidence.members.get(entry)
+        if offer is None:
+            offer = evidence.members[entry] = self._promised(entry, evidence.offers)
+        terms, opened, job = context
+        engine = agreed_engine(job.core.program.kind, offer.engine_for(job.core.program))
+        if engine != terms.engine or offer.expires_ms < opened.time_ms:
+            name = entry.provider.hex()[:8]
+            raise BadCommitment(f"the offer of member {name} does not serve this agreement", field="offer")
+        self._refuse_by_demands(offer, job)
+        return offer
+
+    def _promised(self, entry: RosterEntry, offers: dict[Digest, Signed]) -> Offer:
+        """The offer that a roster entry names, as its member signed it. This check does not depend on the job."""
+        signed, name = offers.get(Digest(entry.offer)), entry.provider.hex()[:8]
+        if signed is None or signed.noun != "offer" or signed.signer != entry.provider:
+            raise BadSignature(f"no offer signed by member {name}", field="offer")
+        self._postbox.verify(signed)
+        offer = offer_of(signed.body)
+        if (offer.network, offer.provider) != (self.network, entry.provider):
+            raise BadCommitment(f"the offer of member {name} is not what the roster says", field="offer")
+        return offer
+
+    def _refuse_by_demands(self, offer: Offer, job: Job) -> None:
+        """Checks the requester's demands again, because the client does not trust the node to have done so."""
+        demands, name = job.core.demands, offer.provider.hex()[:8]
+        if found := misfit(job.core, offer):
+            fix = "check your node: it chose a provider that the job excludes"
+            raise PolicyRefused(f"member {name} {found.sentence}", field=found.field, fix=fix)
+        bundle = self._postbox.directory[offer.provider]
+        if bundle.suite not in self.genesis.suites:
+            raise PolicyRefused(
+                f"member {name} signs with {bundle.suite}", field="suite", limit=", ".join(self.genesis.suites)
+            )
+        if demands.require_post_quantum and not bundle.suite.post_quantum:
+            raise PolicyRefused(f"member {name} signs with {bundle.suite}", field="suite", limit="post-quantum suites")
+
+
+def _members(roster: Roster, terms: Agreement, agreement: Digest, opened: Funding) -> tuple[RosterEntry, ...]:
+    """The roster entries of the members who get the key. Refuses more rounds or reserves than the roster allows,
+    because more members could then read the input."""
+    size = method_of(terms.proof).places
+    providers = [entry.provider for entry in roster.entries]
+    if providers != sorted(set(providers)):
+        raise BadCommitment("it is not sorted, or names a provider twice", field="roster")
+    if terms.rounds > rounds_allowed(roster, size) or terms.reserves > reserves_for(roster, size, terms.rounds):
+        raise BadCommitment(
+            f"{terms.rounds} rounds and {terms.reserves} reserves", field="rounds", limit="what the roster allows"
+        )
+    beacon = opened.beacon if isinstance(opened, EscrowOpened) else b""
+    order = agreed_order(roster, terms, draw_seed(agreement, beacon))
+    entries = {entry.provider: entry for entry in order}
+    return tuple(entries[NodeId(member)] for member in wrapped_members(order, size, terms.rounds, terms.reserves))
+
+
+@lru_cache(maxsize=1024)
+def offer_of(body: bytes) -> Offer:
+    return decode(body, Offer)
+
+
+def _no_stamp(key: Digest) -> Stamp | None:
+    """Looks nothing up: an answer must bring all of its stamps."""
+    return None

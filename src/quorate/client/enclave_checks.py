@@ -1,0 +1,54 @@
+"""Asks the enclaves of the drawn members for evidence, and verifies it, before the client wraps a key for any of them.
+
+The node only carries the nonce and the answers. It can hold back an answer, so that a member gets no key. It cannot
+make the client wrap for a key of its own choice.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from quorate.attestation.policy import EvidencePolicy
+from quorate.client.draw_verifier import Drawn
+from quorate.errors import EvidenceRefused, NoEvidence, OtherNonce
+from quorate.model.enclave import GatheredEvidence, MemberEvidence
+from quorate.model.job import Job
+from quorate.model.outcome import Delivered, Outcome
+from quorate.node.enclave_rules import with_rules_of
+from quorate.privacy.enclave_evidence import verified
+
+EVIDENCE_WAIT_MS = 30_000
+
+
+def attested(job: Job, drawn: Drawn, nonce: bytes, answer: GatheredEvidence, home: Path) -> Drawn:
+    """The draw with the evidence that holds. If that is too little for a result, raises EvidenceRefused for the first
+    wrong answer, or else NoEvidence."""
+    answers = {found.member: found for found in answer.evidence if found.agreement == drawn.agreement}
+    rules = with_rules_of(home, EvidencePolicy())
+    good: list[MemberEvidence] = []
+    faults: list[EvidenceRefused] = []
+    for found in filter(None, (answers.get(offer.provider) for offer in drawn.offers)):
+        try:
+            if found.nonce != nonce:
+                raise OtherNonce("the evidence answers another nonce, so it may be a replay", fix="check your node")
+            verified(job.core, drawn.agreement, found.member, found, rules)
+            good.append(found)
+        except EvidenceRefused as fault:
+            fault.field = f"member {found.member.hex()[:8]}"
+            faults.append(fault)
+    if len(good) >= drawn.needed:
+        return drawn._replace(evidence=tuple(good))
+    if faults:
+        raise faults[0]
+    said = f"{len(good)} of {len(drawn.offers)} drawn enclaves answered, so no key was given out"
+    raise NoEvidence(said, field="providers", limit=f"at least {drawn.needed}", fix="run the job again")
+
+
+def require_final_evidence(job: Job, outcome: Outcome, copy: Delivered) -> None:
+    """Raises EvidenceRefused unless the enclave of this member vouched for vote and copy at the end of its run."""
+    said = (copy.member, outcome.vote, copy.result_digest, copy.log_digest)
+    for found in outcome.evidence:
+        if found.claim and (found.member, found.claim.vote, found.claim.result_digest, found.claim.log_digest) == said:
+            verified(job.core, outcome.agreement, copy.member, found)
+            return
+    raise EvidenceRefused(f"no enclave vouches for the copy of member {copy.member.hex()[:8]}", fix="check your node")

@@ -1,0 +1,189 @@
+"""Verifies the report of an enclave that somebody handed over as files. No node is asked."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from os import PathLike
+
+import msgspec
+
+from quorate.attestation import families
+from quorate.attestation.cca import anchor_of
+from quorate.attestation.chains import moment, unwrapped
+from quorate.attestation.known_attacks import AS_OF, breaks_of
+from quorate.attestation.policy import DEBUG, SIMULATED, WEAK_STATUSES, EvidencePolicy, Measured
+from quorate.errors import EvidenceRefused, InvalidField, MalformedEvidence, TooLarge, UnreadableFile
+from quorate.model.attestation import (
+    CERTIFICATE_BYTES_MAX,
+    CERTIFICATES_MAX,
+    COLLATERAL_BYTES_MAX,
+    REPORT_BYTES_MAX,
+    Attestation,
+    HardwareFamily,
+)
+from quorate.node.config import home_folder
+from quorate.node.enclave_rules import with_rules_of
+
+EvidenceFile = bytes | str | PathLike[str]
+"""The content of a file, or its path."""
+FILE_BYTES_MAX = COLLATERAL_BYTES_MAX
+WEAKNESSES = (SIMULATED, DEBUG, *WEAK_STATUSES)
+_HEX = re.compile(rb"(?:[0-9a-fA-F]{2})+")
+
+
+def verify_evidence(
+    report: EvidenceFile,
+    certificates: Sequence[EvidenceFile] = (),
+    *,
+    collateral: EvidenceFile = b"",
+    policy: EvidencePolicy | None = None,
+    at: datetime | str = "",
+) -> Measured:
+    """What the report of an enclave says, if it is genuine now, or at the time `at`. Raises a kind of EvidenceRefused.
+    The rules of `enclaves.toml` under QUORATE_HOME hold beside `policy`."""
+    evidence = _evidence(report, certificates, collateral)
+    return families.verify(evidence, with_rules_of(home_folder(), policy or EvidencePolicy()), _time_ms(at))
+
+
+def family_in(data: bytes) -> HardwareFamily | None:
+    """The family of the report in this file, or None if it has no report."""
+    return None if len(data) > FILE_BYTES_MAX or data.startswith(b"{") else families.family_of(_binary(data))
+
+
+class EvidenceCheck(msgspec.Struct, frozen=True):
+    """The outcome for people, with the words that a receipt has. `error` names the class of a refusal."""
+
+    outcome: str
+    line: str
+    error: str = ""
+    at: str = ""
+    measured: Measured | None = None
+
+    def facts(self) -> dict[str, str]:
+        if (found := self.measured) is None:
+            return {}
+        firmware = ", ".join(f"{part} {version}" for part, version in found.firmware.items())
+        facts = {
+            "root": found.root,
+            "status": found.facts.get("status", ""),
+            "measurement": found.measurement.hex(),
+            "report data": found.report_data.hex(),
+            "firmware": firmware,
+            "checked": "; ".join(found.checked),
+            "not checked": "; ".join(found.unchecked),
+            "advisories": "" if found.simulated else f"{', '.join(found.advisories) or 'none listed'} (as of {AS_OF})",
+        }
+        return {name: text for name, text in facts.items() if text}
+
+    def breaks(self) -> list[str]:
+        known = breaks_of(self.measured.family) if self.measured else ()
+        return [f"{one.name}: {one.what} ({one.source})" for one in known]
+
+
+@dataclass(frozen=True)
+class EvidenceQuestion:
+    """What a command or a form says beside the report. Nonce and measurements are hex; `firmware` has PART=VERSION."""
+
+    certificates: Sequence[EvidenceFile] = ()
+    collateral: EvidenceFile = b""
+    anchors: Sequence[EvidenceFile] = ()
+    at: str = ""
+    nonce: str = ""
+    measurements: Sequence[str] = ()
+    firmware: Sequence[str] = ()
+    allow: Sequence[str] = ()
+
+    def check(self, report: bytes) -> EvidenceCheck:
+        """A refusal is an outcome. A wrong option or a missing file raises."""
+        at = moment(_time_ms(self.at))
+        try:
+            policy = self._policy(_family(report))
+            found = verify_evidence(report, self.certificates, collateral=self.collateral, policy=policy, at=at)
+        except EvidenceRefused as refusal:
+            name = type(refusal).__name__
+            return EvidenceCheck("invalid", f"refused ({name}): {refusal}", name, at)
+        if found.simulated:
+            line = "valid, but SIMULATED enclave: its operator can read everything"
+            return EvidenceCheck("valid_simulated", line, "", at, found)
+        line = f"valid: {families.FAMILIES[found.family].title}" + (f", at {at}" if self.at else "")
+        return EvidenceCheck("valid", line + ", in DEBUG mode: its host can read it" * found.debug, "", at, found)
+
+    def _policy(self, family: HardwareFamily) -> EvidencePolicy:
+        if unknown := [name for name in self.allow if name not in WEAKNESSES]:
+            raise InvalidField(f"{unknown[0][:40]!r} is unknown", field="allow", limit=", ".join(WEAKNESSES))
+        if self.anchors and family != "arm-cca":
+            raise InvalidField(f"the root of {family} is pinned", field="anchor", fix="leave it out")
+        policy = EvidencePolicy(
+            allow=frozenset(self.allow),
+            measurements=frozenset(_from_hex(text, "measurement") for text in self.measurements),
+            firmware_min={family: dict(map(_least_version, self.firmware))},
+            anchors=tuple(anchor_of(_content(anchor, "anchor")) for anchor in self.anchors),
+        )
+        return replace(policy, nonce=_from_hex(self.nonce, "nonce")) if self.nonce else policy
+
+
+def _evidence(report: EvidenceFile, certificates: Sequence[EvidenceFile], collateral: EvidenceFile) -> Attestation:
+    data = _content(report, "report")
+    found = dict.fromkeys(one for file in certificates for one in unwrapped(_content(file, "certificates")))
+    if len(_binary(data)) > REPORT_BYTES_MAX:
+        raise MalformedEvidence("the report is too large", limit=f"{REPORT_BYTES_MAX} bytes")
+    if len(found) > CERTIFICATES_MAX or any(len(one) > CERTIFICATE_BYTES_MAX for one in found):
+        limit = f"{CERTIFICATES_MAX} of {CERTIFICATE_BYTES_MAX} bytes"
+        raise MalformedEvidence("the certificates are too many or too large", limit=limit, fix="give only this chain")
+    said = _content(collateral, "collateral")
+    return Attestation(
+        _family(data), _binary(data), tuple(found), said if said.lstrip()[:1] == b"{" else unwrapped(said)[0]
+    )
+
+
+def _family(report: bytes) -> HardwareFamily:
+    if family := family_in(report):
+        return family
+    known = ", ".join(one.title for one in families.FAMILIES.values())
+    raise MalformedEvidence("the file is no report of an enclave", limit=known, fix="give the report as it was made")
+
+
+def _binary(data: bytes) -> bytes:
+    """Some tools write a report in hex."""
+    return bytes.fromhex(data.decode()) if _HEX.fullmatch(data.strip()) else data
+
+
+def _content(file: EvidenceFile, field: str) -> bytes:
+    if not isinstance(file, bytes):
+        try:
+            with open(file, "rb") as opened:
+                file = opened.read(FILE_BYTES_MAX + 1)
+        except OSError as fault:
+            raise UnreadableFile(f"{file!s}: {fault.strerror}", field=field) from None
+    if len(file) > FILE_BYTES_MAX:
+        raise TooLarge("the file is too large", field=field, limit=f"{FILE_BYTES_MAX} bytes")
+    return file
+
+
+def _from_hex(text: str, field: str) -> bytes:
+    if not (text.isascii() and _HEX.fullmatch(text.encode())):
+        raise InvalidField(f"{text[:40]!r} is not hex", field=field, fix="give two hexadecimal digits for each byte")
+    return bytes.fromhex(text)
+
+
+def _least_version(text: str) -> tuple[str, int]:
+    if not (found := re.fullmatch(r"([a-z-]+)=([0-9]{1,5})", text)):
+        raise InvalidField(f"{text[:40]!r} is not PART=VERSION", field="firmware", fix="write it like microcode=219")
+    return found[1], int(found[2])
+
+
+def _time_ms(at: datetime | str) -> int:
+    """A time without a zone is in UTC."""
+    if not at:
+        return time.time_ns() // 1_000_000
+    try:
+        when = datetime.fromisoformat(at) if isinstance(at, str) else at
+        if 1970 < when.year < 9999:
+            return int(when.replace(tzinfo=when.tzinfo or UTC).timestamp() * 1000)
+    except ValueError:
+        pass
+    raise InvalidField(f"{str(at)[:40]!r} is no time", field="at", fix="write it like 2025-07-01 or 2025-07-01T12:00Z")

@@ -1,0 +1,166 @@
+"""Explains to a user how a program ended: which limit it reached, and which option raises it."""
+
+from __future__ import annotations
+
+import math
+import re
+from typing import TYPE_CHECKING, Protocol
+
+from quorate import errors
+from quorate.client.formatting.units import printable, short, size
+from quorate.model.units import DAY_MS, HOUR_MS, KIB, MIB
+
+if TYPE_CHECKING:
+    from quorate.model.job import JobLimits
+    from quorate.model.views import JobView
+
+MORE, MORE_MEMORY = 10, 2
+"""The advice names a limit this many times as high as the one that was too low."""
+REMARK, REASON_MAX = "quorate: ", 240
+SUBJECT = "the program "
+IN_A_FOLDER = ", and open it by a relative path; a new file needs os.makedirs for its folder"
+CRASH = "a compiled library or program has a fault; try another version of it, or a smaller input"
+SIGNALS = {
+    4: ("SIGILL", "build it for the level x86-64-v3, without -march=native"),
+    6: ("SIGABRT", ""),
+    7: ("SIGBUS", CRASH),
+    8: ("SIGFPE", "look for a division of whole numbers by zero"),
+    9: ("SIGKILL", ""),
+    11: ("SIGSEGV", CRASH),
+    15: ("SIGTERM", ""),
+    31: ("SIGSYS", "build it for 64 bits"),
+}
+"""By their numbers in Linux. A jail reports 128 and that number, as a shell does. Without a fix, the log may help."""
+AT_THE_CAP = "do the work in parts: this network allows no more"
+
+
+class RunTerms(Protocol):
+    """What a run was allowed, as a `JobView` says it. A run on this machine has an empty `job`."""
+
+    @property
+    def job(self) -> str: ...
+    @property
+    def output_media(self) -> str: ...
+    @property
+    def memory_bytes_max(self) -> int: ...
+    @property
+    def fuel_max(self) -> int: ...
+    @property
+    def run_ms_max(self) -> int: ...
+    @property
+    def output_bytes_max(self) -> int: ...
+
+
+def stopped(job: str) -> errors.JobStopped:
+    fix = f"run it again with --resume {short(job)}"
+    return errors.JobStopped("the provider has stopped the job, and it has saved", field="job", fix=fix)
+
+
+def too_long() -> errors.ProofTooLong:
+    said = "the run does not fit the largest table; the run is paid, the proof is not"
+    return errors.ProofTooLong(said, field="job", fix="prove a shorter run, or choose --proof quorum")
+
+
+def failed(view: JobView, caps: JobLimits) -> errors.JobError | None:
+    """The error of a job whose program failed, as its members agreed; None for any other job."""
+    if view.outcome == "stopped":
+        return stopped(view.job)
+    if view.outcome == "proof_too_long":
+        return too_long()
+    return program_error(view, caps, view.outcome) if view.program_failed else None
+
+
+def program_error(
+    view: RunTerms, caps: JobLimits, outcome: str, exit_code: int = 0, log: bytes = b"", *, is_native: bool = False
+) -> errors.JobFailed:
+    """The error for a program that failed. `outcome` is a word of `quorate.model.trap`."""
+    ended = f"exit code {exit_code}" if exit_code else outcome.replace("_", " ")
+    name, usual_fix = SIGNALS.get(exit_code - 128, ("", ""))
+    if name:
+        ended += f", which stands for the signal {name}"
+    said, fix = limit_reached(view, caps, outcome, is_native) or _from_log(f"ended with {ended}", log, is_native)
+    return errors.JobFailed(
+        f"the program {said}", field="job", fix=fix or usual_fix or (view.job and f"quorate logs {short(view.job)}")
+    )
+
+
+def _from_log(ended: str, log: bytes, is_native: bool) -> tuple[str, str]:
+    """Adds the reason and the fix that the log gives: a remark of the engine, or the error of a script."""
+    from quorate.client.drafting.python.unsupported_calls import advice_for
+
+    last = printable(log.decode(errors="replace").rstrip().rpartition("\n")[2])[:REASON_MAX]
+    if last.startswith(REMARK):
+        reason, _, fix = last.removeprefix(REMARK).partition("; ")
+        return reason.removeprefix(SUBJECT) if reason.startswith(SUBJECT) else f"was stopped: {reason}", fix
+    reason, _, fix = advice_for(log, is_native=is_native).partition(": ")
+    if not reason and re.match(r"[\w.]*(Error|Exception)\b", last):
+        reason = last
+        if last.startswith("FileNotFoundError"):
+            fix = "send the file with --file or --dir" + (IN_A_FOLDER if "/" in last else "")
+    return f"{ended}: {reason}" if reason else ended, fix
+
+
+def limit_reached(view: RunTerms, caps: JobLimits, outcome: str, is_native: bool = False) -> tuple[str, str] | None:
+    """What happened and the option that mends it, if `outcome` means a limit. The advice stays within `caps`."""
+    if is_native and outcome == "out_of_fuel":
+        return "used up its processor time", f"{more_time(view)}, or a higher --budget"
+    memory, output = view.memory_bytes_max, view.output_bytes_max
+    return {
+        "out_of_fuel": (f"used up its instruction limit of {view.fuel_max:,}", _more_fuel(view, caps)),
+        "memory_limit": (
+            f"needed more than its {size(memory)} of memory, files included",
+            _more_bytes("--memory-mib", MIB, memory, min(MORE_MEMORY * memory, caps.memory_bytes)),
+        ),
+        "disk_limit": ("wrote more files than fit into the storage that its job asked for", "a higher --storage-mib"),
+        "output_limit": (
+            f"wrote more than its {size(output)} of output and files",
+            _more_bytes("--output-kib", KIB, output, min(MORE * output, caps.output_bytes)),
+        ),
+    }.get(outcome)
+
+
+def _more_bytes(option: str, unit: int, before: int, more: int) -> str:
+    return f"{option} {math.ceil(more / unit)}" if more > before else AT_THE_CAP
+
+
+def _more_fuel(view: RunTerms, caps: JobLimits) -> str:
+    """Raises the time too if that would be the next error."""
+    from quorate.client.drafting.defaults import FUEL_PER_MS_SLOW
+
+    fuel = min(MORE * view.fuel_max, caps.fuel)
+    if fuel <= view.fuel_max:
+        return AT_THE_CAP
+    needed_ms = min(fuel // FUEL_PER_MS_SLOW, caps.run_ms)
+    time = f" {_time_option(needed_ms)}" if needed_ms > view.run_ms_max else ""
+    return f"--fuel {_brief(fuel)}{time}" + (", the most that this network allows" if fuel == caps.fuel else "")
+
+
+def blame_hold(error: errors.JobFailed, budget: str) -> None:
+    """For a program that ran out of the fuel of a shrunken hold. `budget` is how its user names one."""
+    from quorate.jobs.ledger_refusals import more_credits
+
+    error.message += ": that limit was lowered to fit your free credits"
+    error.fix = f"name a {budget} that they cover, or {more_credits('YOUR_NAME')}"
+
+
+def out_of_stack() -> errors.JobFailed:
+    fix = "end its recursion, or use a loop: no option gives it more"
+    return errors.JobFailed("the program ran out of stack", field="job", fix=fix)
+
+
+def more_time(view: RunTerms) -> str:
+    """The option for a program that ran longer than it may."""
+    return _time_option(min(MORE * view.run_ms_max, DAY_MS)) if view.run_ms_max < DAY_MS else AT_THE_CAP
+
+
+def _time_option(run_ms: int) -> str:
+    if run_ms >= HOUR_MS:
+        return f"--hours {math.ceil(run_ms / HOUR_MS)}"
+    return f"--run-seconds {math.ceil(run_ms / 1000)}"
+
+
+def _brief(number: int) -> str:
+    """25000000 as 25e6."""
+    digits = str(number).rstrip("0")
+    zeros = len(str(number)) - len(digits)
+    return f"{digits}e{zeros}" if zeros > 3 else str(number)

@@ -1,0 +1,204 @@
+"""Runs a draft on this machine, as a provider would: the same task in the same jail. Nothing is sent, voted on or
+paid."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Coroutine
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AsyncExitStack
+from functools import partial
+from pathlib import Path
+from typing import Any, NamedTuple, TypeAlias, TypeVar
+
+from quorate.client.address import courier_for
+from quorate.client.array_elements import Element, element_of
+from quorate.client.datasets import blocks_at_node
+from quorate.client.draft import Draft
+from quorate.client.drafting.lane_choice import LaneChoice, LanePlace, open_lanes, prepare_machine
+from quorate.client.sealing import Parties, quoted_core
+from quorate.errors import AboveCap, InvalidField, JobFailed, RunTimeout
+from quorate.execute.arrays import Arrays
+from quorate.execute.containers.engine import Containers, temporary_place
+from quorate.execute.containers.task import ContainerTask
+from quorate.execute.engine import Engine, Execution, Glimpse, Module, RunEnd, Task
+from quorate.execute.functions.task import FunctionTask
+from quorate.execute.functions.worker import FunctionWorker
+from quorate.execute.kind import guest_of
+from quorate.execute.kinds import kind_of
+from quorate.execute.models.task import ModelTask
+from quorate.execute.models.workers import ModelWorker
+from quorate.execute.native.engine import NativeScripts
+from quorate.execute.native.program import lock_of
+from quorate.execute.native.store import NativeStore
+from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.pool.pool import WorkerPool
+from quorate.execute.pool.slots import slots_default
+from quorate.execute.runtimes.published import runtime_of
+from quorate.execute.runtimes.store import RuntimeShelf
+from quorate.execute.sandbox.engine import WithSandbox
+from quorate.execute.warm_workers.engine import WithResidents
+from quorate.model.network import LIMITS_MAX
+from quorate.model.trap import RunStatus, is_votable
+from quorate.model.units import DIGEST_BYTES, Digest, Millis, NodeId
+from quorate.node.config import home_folder
+
+_ZEROS = Digest(bytes(DIGEST_BYTES))
+_NOBODY = Parties(_ZEROS, NodeId(_ZEROS), NodeId(_ZEROS))
+LOOK_S = 0.05
+SLOW_WHEELS_S = 1.5
+_Done = TypeVar("_Done")
+
+Watch: TypeAlias = Callable[[Glimpse], Awaitable[None]]
+"""Is told what a guest has written so far."""
+Kept: TypeAlias = Callable[[Task, Watch], Awaitable[Execution | None]]
+"""Runs a task on a worker that is there already, or returns None."""
+
+
+class RanHere(NamedTuple):
+    """How each element ended and what it logged, and the fuel of all."""
+
+    elements: tuple[Element, ...]
+    logs: tuple[bytes, ...]
+    fuel_used: int
+
+
+def run_here(draft: Draft, home: str | None = None) -> RanHere:
+    """`arun_here` without asyncio."""
+    return _blocking(arun_here(draft, home))
+
+
+def in_lane_here(draft: Draft) -> Draft:
+    """The draft of a script in the lane that this machine gives it. Raises a UserError or a WorldError."""
+    return _blocking(_in_lane(draft)) if open_lanes(draft) else draft
+
+
+async def _in_lane(draft: Draft) -> Draft:
+    async def operators(variant: Draft) -> set[str]:
+        runtime = runtime_of(variant.program.digest)
+        return {"here"} if runtime is None or RuntimeShelf().has(runtime) else set()
+
+    if not (lanes := open_lanes(draft)):
+        return draft
+    choice = LaneChoice(draft, lanes, LanePlace(operators, partial(prepare_machine, lanes.note)))
+    return choice.chosen(await choice.packing())
+
+
+def _blocking(coroutine: Coroutine[Any, Any, _Done]) -> _Done:
+    """It has a thread of its own, because a notebook already runs a loop in this one."""
+    loop = asyncio.new_event_loop()
+    work = loop.create_task(coroutine)
+    try:
+        with ThreadPoolExecutor(1) as thread:
+            try:
+                return thread.submit(loop.run_until_complete, work).result()
+            finally:
+                loop.call_soon_threadsafe(work.cancel)  # after Ctrl-C, this ends the guest
+    finally:
+        loop.close()
+
+
+async def _unwatched(seen: Glimpse) -> None:
+    return None
+
+
+async def arun_here(
+    draft: Draft, home: str | None = None, watch: Watch = _unwatched, kept: Kept | None = None
+) -> RanHere:
+    """Raises a UserError, or a JobError for an end that would be no vote. Only data sets need a node: the one under
+    `home` keeps their chunks."""
+    draft = _runnable_here(await _in_lane(draft))
+    core, kind = quoted_core(draft, _NOBODY, Millis(time.time_ns() // 1_000_000)), kind_of(draft.program)
+    kind.admit(core)
+    guest = guest_of(core, draft.input, tuple(Module(*module) for module in draft.modules.items()), {})
+    slots = min(draft.elements, slots_default())
+    async with AsyncExitStack() as stack:
+        if guest.workspace.data:
+            courier = courier_for(home_folder(home or ""))
+            stack.push_async_callback(courier.close)
+            guest = guest._replace(blocks=blocks_at_node(courier, guest.workspace.data))
+        task = kind.task(b"here", core, guest)
+        if kept and not kind.has_wheels and (execution := await kept(task, watch)):
+            return _ran(execution, core.run_ms_most)
+        engine = _engine(task, slots, stack)
+        stack.push_async_callback(engine.close)
+        await engine.start()
+        if isinstance(engine, NativeScripts):
+            await _hold_wheels(engine, draft, stack)
+        arrays = Arrays(engine, slots)
+        execution = await watched(arrays.run(task, core.run_ms_most), lambda: arrays.glimpse(task.id), watch)
+        return _ran(execution, core.run_ms_most)
+
+
+async def _hold_wheels(engine: NativeScripts, draft: Draft, stack: AsyncExitStack) -> None:
+    """Before the clock of the run starts."""
+    lock = lock_of(draft.module)
+    size_mb = max(1, sum(wheel.size_bytes for wheel in lock.wheels) / 1e6)
+    note = draft.lanes.note if draft.lanes else lambda line: None
+    slow = asyncio.get_running_loop().call_later(SLOW_WHEELS_S, note, f"preparing its wheels ({size_mb:,.0f} MB), once")
+    try:
+        await stack.enter_async_context(engine.store.environment(lock, engine.wardens))
+    finally:
+        slow.cancel()
+
+
+async def watched(running: Awaitable[Execution], glimpse: Callable[[], Glimpse | None], watch: Watch) -> Execution:
+    """Awaits a run, and calls `watch` whenever its guest has written more."""
+    work, shown = asyncio.ensure_future(running), (0, 0)
+    try:
+        while not (await asyncio.wait([work], timeout=LOOK_S))[0]:
+            if (seen := glimpse()) and (ends := (seen.stdout.end, seen.stderr.end)) != shown:
+                shown = ends
+                await watch(seen)
+        return work.result()
+    finally:
+        work.cancel()
+        await asyncio.gather(work, return_exceptions=True)
+
+
+def _runnable_here(draft: Draft) -> Draft:
+    if draft.call is not None:
+        raise InvalidField("a call of a contract needs its ledger", field="here", fix="submit it to the network")
+    for name in LIMITS_MAX.__struct_fields__:
+        asked, most = getattr(draft.limits, name), getattr(LIMITS_MAX, name)
+        if asked > most:
+            raise AboveCap(str(asked), field=name, limit=str(most), fix="lower it")
+    for variant in draft.variants:
+        runtime = runtime_of(variant.program.digest)
+        if runtime is None or RuntimeShelf().has(runtime):
+            return variant
+    assert runtime is not None
+    fix = f"quorate runtime add {runtime.name}"
+    raise InvalidField(f"the runtime {runtime.name} is not installed on this machine", field="here", fix=fix)
+
+
+def pool_settings(slots: int, memory_bytes: int) -> PoolSettings:
+    return PoolSettings(slots=slots, memory_bytes_max=max(memory_bytes, PoolSettings().memory_bytes_max), niceness=0)
+
+
+def _engine(task: Task, slots: int, stack: AsyncExitStack) -> Engine:
+    if (native := NativeScripts(NativeStore(), slots)).takes(task):
+        return native
+    settings = pool_settings(slots, task.limits.memory_bytes)
+    pool = WorkerPool(settings, installed=RuntimeShelf().files)
+    if isinstance(task, ModelTask | FunctionTask):
+        return WithResidents(pool, settings, ModelWorker, FunctionWorker)
+    if not isinstance(task, ContainerTask):
+        return pool
+    return WithSandbox(pool, Containers(Path(stack.enter_context(temporary_place())) / "roots", slots))
+
+
+def _ran(execution: Execution, run_ms: int) -> RanHere:
+    if execution.status is RunStatus.WALL_CLOCK:
+        raise RunTimeout("the program ran out of time", field="here", limit=f"{run_ms / 1000:g} s", fix="more --hours")
+    if execution.status is RunStatus.CPU_SHARE:
+        said, fix = "the program ran out of time within its CPU share", "more --hours or --cpu-cores"
+        raise RunTimeout(said, field="here", limit=f"{run_ms / 1000:g} s", fix=fix)
+    if not is_votable(execution.status):
+        raise JobFailed(f"the run ended with {execution.status.replace('_', ' ')}", field="here")
+    ends: tuple[RunEnd | Execution, ...] = execution.ends or (execution,)
+    elements = tuple(
+        element_of(place, str(end.status), end.exit_code, end.output, end.files) for place, end in enumerate(ends)
+    )
+    return RanHere(elements, tuple(end.log for end in ends), execution.fuel_used)

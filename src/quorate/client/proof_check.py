@@ -1,0 +1,46 @@
+"""Checks the proof of a job with proof `stark` on the client's machine, before its result is shown.
+
+The check is that of a receipt, so client, ledger and any reader judge the same bytes with the same file.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+from quorate.client.api_client import Courier
+from quorate.client.formatting.run_endings import too_long
+from quorate.client.results import Result
+from quorate.errors import BadProof, InvalidField
+from quorate.model.outcome import Receipt
+from quorate.model.trap import RunStatus
+from quorate.model.units import Digest
+from quorate.receipt.proofs import SEAL, proof_digest
+from quorate.receipt.verify import ProofAtHand, check, check_result
+from quorate.verify.stark.network_system import system_named
+
+CHECK_LINE = "its proof was checked here"
+
+
+async def proof_of(courier: Courier, receipt: Receipt) -> bytes:
+    """The file that the receipt names. Raises InvalidField if it names none, or UnknownBlob."""
+    if (digest := proof_digest(receipt)) is None:
+        raise InvalidField("the job has no proof of its run", field="job", fix="run a function with proof stark")
+    return await courier.get(digest)
+
+
+async def proved_result(found: Result, receipt: Receipt, courier: Courier, network: Digest) -> Result:
+    """`found` with its statement. Raises BadProof unless the proof holds for this very job and output, or OtherVersion
+    if the network has another proof system."""
+    if found.status == RunStatus.PROOF_TOO_LONG:
+        raise too_long()
+    if proof_digest(receipt) is None:
+        raise BadProof("your node shows a result without its proof", field="proof", fix="check your node")
+    file = await proof_of(courier, receipt)
+    report = await asyncio.to_thread(check, receipt, network=network, proof=ProofAtHand(file))
+    if report.outcome != "invalid" and report.steps:
+        system_named(receipt.genesis.verifier)
+    if report.seal != SEAL or report.job != found.job:
+        raise BadProof(report.line, field="proof", fix="check your node")
+    check_result(receipt, found.canonical())
+    found.proved, found.is_checked, found.check_line = receipt.proved, True, CHECK_LINE
+    return found

@@ -1,0 +1,37 @@
+"""Checks that keys belong to an account, without believing the node."""
+
+from __future__ import annotations
+
+from quorate.api import endpoints
+from quorate.client.api_client import Courier
+from quorate.crypto.checkpoints import Lineage
+from quorate.crypto.digests import value_digest
+from quorate.crypto.signing import node_id
+from quorate.errors import BadSignature
+from quorate.model.identity import KeyBundle
+from quorate.model.network import Genesis
+from quorate.model.recovery import AccountKeys, KeysProof, KeysReplaced
+from quorate.model.units import Digest, NodeId
+from quorate.receipt.events import event_in
+
+
+async def keys_at(courier: Courier, account: NodeId) -> AccountKeys:
+    """What the node says. `check_keys_of` checks its bundle."""
+    return await courier.ask(endpoints.keys.account_keys, endpoints.keys.KeysName(account.hex()))
+
+
+def check_keys_of(account: NodeId, bundle: KeyBundle, proof: KeysProof | None, genesis: Genesis) -> None:
+    """Raises a PeerError unless `bundle` are the first keys of `account`, or the ledger has given them to it."""
+    if node_id(bundle) == account:
+        return
+    event = event_in(proof.replaced, KeysReplaced, Lineage(genesis, proof.handovers), proof.stamps) if proof else None
+    if event is None or (event.account, event.bundle) != (account, bundle):
+        raise BadSignature("the node answered with the key of somebody else", field="keys", fix="check your node")
+
+
+async def require_keys_of(courier: Courier, network: Digest, account: NodeId, bundle: KeyBundle) -> None:
+    """Like `check_keys_of`. It asks the node for proof and genesis only if they are needed."""
+    if node_id(bundle) != account:
+        genesis = await courier.ask(endpoints.genesis, None)
+        proof = (await keys_at(courier, account)).proof if value_digest(genesis) == network else None
+        check_keys_of(account, bundle, proof, genesis)

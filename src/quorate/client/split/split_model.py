@@ -1,0 +1,267 @@
+"""Cuts a model, tests the cut, and makes the drafts of its middle.
+
+model = quorate.Split("topics.onnx", epsilon=64)
+compute.run(model.draft("my fever is back")).value()
+"""
+
+from __future__ import annotations
+
+import math
+import os
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+from importlib.resources import files
+from pathlib import Path
+from typing import Any, Literal, TypeVar
+from weakref import WeakSet
+
+import msgspec
+
+from quorate.client import gaussian_noise
+from quorate.client.draft import Draft, SplitEnds
+from quorate.client.drafting.builder import Builder
+from quorate.client.drafting.models import TOKENIZER, ModelStart, form_of, model_program, model_terms, read_model
+from quorate.client.drafting.sources import Source, content_of
+from quorate.client.model_worker import MEMORY_BYTES, with_worker
+from quorate.client.models import split_files
+from quorate.client.results import Result
+from quorate.client.split.wording import WORDS_OF, found_line
+from quorate.crypto.digests import blob_digest, digest
+from quorate.errors import BadCut, BadEpsilon, ContradictoryOptions, NotAModel, ReadableActivations, WideBottleneck
+from quorate.execute.frames import Frame
+from quorate.execute.models.outline import ModelOutline
+from quorate.execute.models.split import messages
+from quorate.execute.models.task import InputRead, ReadInput
+from quorate.execute.models.workers import ModelWorker
+from quorate.execute.warm_workers.workers import WorkerStopped
+from quorate.model.codec import encode
+from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.program import Program
+from quorate.model.split import BOTTLENECK_VALUES_MAX, READABLE, RECOVERED_PERCENT_MAX, SplitTerms, epsilon_text
+from quorate.model.tensors import Tensor, Tensors
+from quorate.model.units import DIGEST_BYTES, Digest
+from quorate.node.config import home_folder
+from quorate.privacy.tiers import tier_called
+
+ORDER_S = 1800.0
+COPIES = 12
+"""While it cuts and tests, a worker has about so many copies of the weights."""
+TEST_VERSION = b"1"
+"""Raise it when the attack changes, so that its figures are measured again."""
+_Answer = TypeVar("_Answer", bound=Frame)
+
+
+@dataclass(frozen=True)
+class Split:
+    """A model whose ends stay on this machine. It is cut at once, and makes drafts for any number of inputs.
+
+    `cut` has two depths or names of tensors (default: one layer at each end). With `epsilon` the first is a bottleneck,
+    and gets noise. `samples` is a file for the inversion test. `privacy` may add `enclave` or `shares`. `home` keeps
+    the test's figures. `one_in` is as for `Builder.model`. Raises a UserError.
+    """
+
+    model: Source = field(repr=False)
+    cut: messages.CutPlaces | None = None
+    epsilon: float | None = None
+    samples: Source | None = field(default=None, repr=False)
+    privacy: str = "split"
+    allow: Sequence[str] = ()
+    one_in: int | None = None
+    home: str | os.PathLike[str] | None = None
+    memory_bytes: int = 0
+    companions: Mapping[str, bytes] = field(default_factory=dict, repr=False)
+    note: Callable[[str], None] = field(default=lambda line: None, repr=False)
+    _ready: WeakSet[ModelWorker] = field(default_factory=WeakSet, init=False, repr=False, compare=False)
+    _answers: dict[type, Any] = field(default_factory=dict, init=False, repr=False, compare=False)
+
+    def __post_init__(self) -> None:
+        if not (tier := tier_called(self.privacy)).is_split:
+            raise ContradictoryOptions(f"{self.privacy} is no split", field="privacy", fix="name split in it")
+        if tier.follows_shares and self.epsilon is None:
+            fix = "give --epsilon: without noise, the provider could undo what the shares hide"
+            raise ContradictoryOptions("shares hand over only a bottleneck", field="privacy", fix=fix)
+        if self.cut is not None and (len(self.cut) != 2 or not all(map(_is_place, self.cut))):
+            raise BadCut(repr(self.cut)[:80], field="cut", limit="two depths or names of tensors", fix="such as 1,5")
+        self._work(lambda worker: None)
+
+    # The cut
+
+    @property
+    def found(self) -> messages.ModelCut:
+        """Where the model is cut, and how much work each part has."""
+        found: messages.ModelCut = self._answers[messages.ModelCut]
+        return found
+
+    @cached_property
+    def epsilon_milli(self) -> int:
+        """Rounded down, which adds noise."""
+        if self.epsilon is None:
+            return 0
+        if not isinstance(self.epsilon, int | float) or not 0.001 <= self.epsilon <= split_files.BUDGET_MILLI / 1000:
+            limit = f"0.001 to {epsilon_text(split_files.BUDGET_MILLI)}"
+            raise BadEpsilon(str(self.epsilon)[:40], field="epsilon", limit=limit, fix="a smaller one adds more noise")
+        return math.floor(self.epsilon * 1000 + 1e-6)
+
+    @cached_property
+    def _read(self) -> tuple[bytes, dict[str, bytes]]:
+        return read_model(self.model, self.companions)
+
+    @cached_property
+    def digest(self) -> Digest:
+        """Of the whole model. Its jobs share one budget, wherever they cut it."""
+        return blob_digest(self._read[0])
+
+    @cached_property
+    def _order(self) -> messages.CutModelAt:
+        deviation = gaussian_noise.deviation(self.epsilon_milli) / gaussian_noise.GRID if self.epsilon_milli else 0.0
+        given = Path(self.samples) if isinstance(self.samples, str) else self.samples
+        samples = b"" if given is None else content_of(given, "samples", INPUT_BYTES_MAX) or b"\n"
+        own, (model, beside) = files(__package__).joinpath("samples.txt").read_bytes(), self._read
+        return messages.CutModelAt(model, self.cut, deviation, samples, own, beside.get(TOKENIZER, b""))
+
+    @cached_property
+    def _key(self) -> Digest:
+        return digest("split", self.digest, msgspec.msgpack.encode(msgspec.structs.replace(self._order, model=b"")))
+
+    def _work(self, work: Callable[[ModelWorker], Any]) -> Any:
+        """A worker that has ended meanwhile is replaced, and the model is cut again."""
+        order = self._order
+
+        def when_cut(worker: ModelWorker) -> Any:
+            if worker not in self._ready:
+                self._answers[ModelOutline] = worker.loaded(order.model)
+                self._answers[messages.ModelCut] = worker.ask(order, messages.ModelCut, ORDER_S)
+                self._ready.add(worker)
+            return work(worker)
+
+        answer = with_worker(self._key, max(self.memory_bytes, MEMORY_BYTES + COPIES * len(order.model)), when_cut)
+        try:
+            return answer.result()
+        except WorkerStopped as stop:
+            said = f"its worker ended with {stop.status.replace('_', ' ')}"
+            raise NotAModel(said, field="model", fix="raise --memory-mib, or give fewer samples") from None
+        finally:
+            answer.cancel()  # after Ctrl-C
+
+    def _ask(self, order: Frame, answers: type[_Answer]) -> _Answer:
+        answer: _Answer = self._work(lambda worker: worker.ask(order, answers, ORDER_S))
+        return answer
+
+    def _part(self, name: Literal["middle", "tail"]) -> tuple[Program, bytes]:
+        data = b""
+        while len(data) % messages.PIECE_BYTES == 0 and len(data) <= 2 * len(self._order.model):
+            data += (piece := self._ask(messages.GivePiece(name, len(data)), messages.Piece).data)
+            if not piece:
+                break
+        return model_program(data), data
+
+    @cached_property
+    def _parts(self) -> tuple[tuple[Program, bytes], tuple[Program, bytes]]:
+        return self._part("middle"), self._part("tail")
+
+    # The test
+
+    @cached_property
+    def recovery(self) -> messages.Recovery:
+        """The highest figure that any samples have given for this cut. Samples that are new are tested first."""
+        home, order = home_folder(str(self.home or "")), self._order
+        terms = msgspec.msgpack.encode((TEST_VERSION, self.found.names, self.epsilon_milli, order.tokenizer))
+        cut, samples = digest("split", self.digest, terms), blob_digest(order.samples)
+        if samples.hex() not in (known := split_files.recoveries(home, cut)):
+            self.note("trying to recover inputs from this cut; that is done once")
+            known[samples.hex()] = self._ask(messages.TryInversion(), messages.Recovery)
+            split_files.keep_recovery(home, cut, samples, known[samples.hex()])
+        return max(known.values(), key=lambda one: (bool(one.samples), one.percent, one.samples))
+
+    def kept_percent(self) -> int:
+        """How much of the variance of the model's output survives the noise of this epsilon. Without an epsilon, it is
+        the least noise that defeats the attack."""
+        return self._ask(messages.TryNoise(), messages.NoiseTried).kept_percent
+
+    def _require_allowed(self) -> None:
+        if self.recovery.percent > RECOVERED_PERCENT_MAX and READABLE not in self.allow:
+            said, limit = found_line(self.recovery, WORDS_OF[self.found.is_text]), f"{RECOVERED_PERCENT_MAX} %"
+            fix = f"--allow {READABLE} accepts that; a bottleneck with --epsilon tells less"
+            raise ReadableActivations(said, field="privacy", limit=limit, fix=fix)
+
+    # Jobs
+
+    def draft(self, given: Any, after: Result | None = None) -> Draft:
+        """The job for one input, which is as for `Builder.model`. With shares, `after` is the result of `on_shares`.
+        Each draft has fresh noise. The budget is spent when it is submitted."""
+        return self.builder(given, after).build()
+
+    def builder(self, given: Any, after: Result | None = None) -> Builder:
+        """The same, to add limits or demands."""
+        if tier_called(self.privacy).follows_shares != (after is not None):
+            fix = "with privacy shares,split: draft(input, after=compute.run(model.on_shares(input)))"
+            raise ContradictoryOptions("needed after shares, and only then", field="after", fix=fix)
+        from quorate.execute.models.numpy_arrays import packed_arrays
+
+        self._require_allowed()
+        head = messages.RunHead(self._tensors(given), packed_arrays(after.value()) if after else b"")
+        return self._builder(self._ask(head, messages.HeadRan), bytes.fromhex(after.job) if after else b"")
+
+    def on_shares(self, given: Any, **options: Any) -> Draft:
+        """The first of two jobs: three operators run the layers up to the bottleneck. `options` are those of
+        `qs.program`."""
+        from quorate.client.split.on_shares import draft_on_shares
+
+        if not tier_called(self.privacy).follows_shares:
+            raise ContradictoryOptions(f"{self.privacy} has no shares", field="privacy", fix="choose shares,split")
+        self._require_allowed()
+        tensors = self._tensors(given)
+        return draft_on_shares(self._ask(messages.GiveFirstLayers(), messages.FirstLayers), tensors, options)
+
+    def second_job(self) -> Builder:
+        """What the job after shares will be like, for its quote. Its input is zeros."""
+        name, shape = self.found.names[0], self.found.shape
+        zeros = encode(Tensors((Tensor(name, "float32", shape, bytes(4 * math.prod(shape))),)))
+        return self._builder(messages.HeadRan(zeros, messages.TailNeeds(b"", 0)), bytes(DIGEST_BYTES))
+
+    def _tensors(self, given: Any) -> bytes:
+        read = self._ask(ReadInput(*form_of(given), self._order.tokenizer), InputRead)
+        if read.is_cut:
+            self.note("the text is longer than the model takes, so its end is left out")
+        return read.tensors
+
+    def _builder(self, ran: messages.HeadRan, follows: bytes) -> Builder:
+        (middle, tail), outline, found = self._parts, self._answers[ModelOutline], self.found
+        terms = SplitTerms(
+            mode="bottleneck" if self.epsilon_milli else "obfuscate",
+            first=found.depths[0],
+            second=found.depths[1],
+            layers=found.layers,
+            samples=self.recovery.samples,
+            recovered_percent=self.recovery.percent,
+            epsilon_milli=self.epsilon_milli,
+            delta_ppb=gaussian_noise.DELTA_PPB if self.epsilon_milli else 0,
+            follows=follows,
+        )
+        clean = digest("split", self._key, ran.sent, ran.needs.sides, msgspec.msgpack.encode(ran.needs.length))
+        ends = SplitEnds(
+            terms=terms, model=self.digest, tail=tail[1], tail_digest=tail[0].digest, needs=ran.needs, fingerprint=clean
+        )
+        sent = self._noised(ran.sent) if self.epsilon_milli else ran.sent
+        start = ModelStart(*middle, outline, sent, False, model_terms(outline, self._read[1], self.one_in))
+        builder = Builder().started_model(start, public=False).privacy(*tier_called(self.privacy).privacy).ends(ends)
+        return builder.allow(*self.allow)
+
+    def _noised(self, clean: bytes) -> bytes:
+        """Name, shape and type are sent as they are, so they must not depend on the input."""
+        import numpy as np
+
+        from quorate.execute.models.numpy_arrays import packed_arrays, unpacked_arrays
+
+        name, shape = self.found.names[0], self.found.shape
+        values = unpacked_arrays(clean)[name]
+        if values.shape != shape or values.size > BOTTLENECK_VALUES_MAX or values.dtype.kind != "f":
+            said, limit = f"this input gives {values.dtype} {list(values.shape)}", f"floats {list(shape)}"
+            raise WideBottleneck(said, field="input", limit=limit, fix="send one row in each job")
+        noisy = gaussian_noise.noised(values.ravel().tolist(), self.epsilon_milli)
+        return packed_arrays({name: np.array(noisy, values.dtype).reshape(shape)})
+
+
+def _is_place(place: object) -> bool:
+    return isinstance(place, str) or (type(place) is int and 0 <= place < 2**31)

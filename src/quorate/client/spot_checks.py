@@ -1,0 +1,210 @@
+"""Proof `spot`: the client learns the answer to one job in N in another way, and compares.
+
+The checked jobs are real ones, and the draw needs a secret of the client. So nothing that a provider gets shows whether
+its job will be checked. The check happens when the result is first opened. The known answer comes from the user's node,
+else from this process, else from other operators. A model is run again in `models/results.py`, after the same draw.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import NamedTuple, Protocol
+
+import msgspec
+
+from quorate.api import endpoints
+from quorate.api.error_codes import error_named
+from quorate.client.api_client import Courier
+from quorate.client.array_elements import Element
+from quorate.client.draft import PROTECTIONS, Draft
+from quorate.client.drafting.defaults import TRUST
+from quorate.client.job_keys import KeyFinder
+from quorate.client.placement import Placer
+from quorate.client.results import Result
+from quorate.crypto.digests import blob_digest, body_digest, digest
+from quorate.crypto.signing import Identity
+from quorate.errors import BadCommitment, JobError, JobFailed, QuorateError, WrongResult
+from quorate.execute.kinds import kind_of
+from quorate.market.placement import beyond_class, hindrance
+from quorate.model.codec import decode
+from quorate.model.demands import OPERATORS_MAX
+from quorate.model.job import Job
+from quorate.model.output import ElementOutcome
+from quorate.model.program import Program
+from quorate.model.units import Digest, JobId, Millis
+from quorate.model.views import JobView, Quote
+from quorate.model.workspace import RunFile
+from quorate.privacy.tiers import tier_of
+from quorate.verify.methods import OWN, method_named
+
+DOUBTED = "DOUBTED: {operator} has given a wrong answer since its last right one; run this job again"
+FAILED_CHECKS_MAX = 3
+"""Each try can cost attempt fees, and only the node says that one has failed."""
+SAME = (
+    *("program", "elements", "arguments", "input_media", "output_media", "limits", "resources", "data"),
+    *("budget_micro", "timeouts", "regions", "demands", "started_ms", "labels"),
+)
+"""What the second run takes from the job."""
+
+
+class Buyer(Protocol):
+    async def quote(self, draft: Draft) -> Quote: ...
+
+    async def submit(self, draft: Draft, key: str = "") -> str: ...
+
+    async def knows(self, key: str, draft: Draft) -> bool: ...
+
+    async def wait(self, job: str, *, final: bool = True) -> Result: ...
+
+    async def status(self, job: str) -> JobView: ...
+
+
+class _Finding(NamedTuple):
+    """`by` names who knew the answer. `difference` is empty if the result is right."""
+
+    by: str
+    difference: str
+
+
+def is_drawn(identity: Identity, job: JobId, one_in: int) -> bool:
+    return one_in > 0 and int.from_bytes(digest("spot draw", identity.to_bytes(), job)) % one_in == 0
+
+
+class SpotChecks:
+    def __init__(self, buyer: Buyer, identity: Identity, courier: Courier, placer: Placer, keys: KeyFinder) -> None:
+        self._buyer = buyer
+        self._identity = identity
+        self._courier = courier
+        self._placer = placer
+        self._keys = keys
+
+    async def checked(self, view: JobView, result: Result) -> Result:
+        """The same result with what is known about it. A wrong one raises WrongResult when it is read."""
+        if not method_named(view.proof).is_checked_by_owner:
+            return result
+        if view.check == "wrong":
+            is_harmless = not result.opens or (result.checks_itself and not result.ok)  # it shows no numbers
+            return result if is_harmless else _refused(view, result, "a spot check has found another one")
+        if not (view.check == "right" or result.is_checked or result.is_wrong or result.checks_itself):
+            result = await self._if_drawn(view, result)
+        if view.check != "right" and (result.is_checked or result.is_wrong):
+            with contextlib.suppress(QuorateError):  # the check is then made and reported again
+                await self._courier.ask(endpoints.spot_checked, endpoints.SpotFinding(view.job, not result.is_wrong))
+        elif view.check == "right" and not result.checks_itself:
+            result.is_checked, result.check_line = True, "checked before"
+        elif view.check == "doubted":
+            result.is_doubted, result.check_line = True, DOUBTED.format(operator=view.operator)
+        return result
+
+    async def _if_drawn(self, view: JobView, result: Result) -> Result:
+        job_id = JobId(result.outcome.job)
+        job = await self._job(job_id)
+        if job.core.requester != self._identity.node_id or not is_drawn(self._identity, job_id, job.core.proof.one_in):
+            return result
+        try:
+            given = result.elements()
+            found = await self._compared(await self._draft_of(job_id, job), view, given)
+        except QuorateError as fault:
+            result.check_line = f"not checked, because no known answer could be had ({fault.message})"
+            return result
+        if found.difference:
+            return _refused(view, result, f"{found.by} ran the job again, and {found.difference}")
+        result.is_checked, result.check_line = True, f"checked by a second run of {found.by}"
+        return result
+
+    async def _job(self, job_id: JobId) -> Job:
+        keys = await self._keys.unless_public(job_id)
+        body = (
+            keys.body
+            if keys
+            else (await self._courier.ask(endpoints.job_secrets, endpoints.JobName(job_id.hex()))).body
+        )
+        if JobId(body_digest("job", body)) != job_id:
+            raise BadCommitment("the node answered with another job", field="job", fix="check your node")
+        return decode(body, Job)
+
+    async def _compared(self, draft: Draft, view: JobView, given: Sequence[Element]) -> _Finding:
+        machine, core, program = await self._placer.machine(), self._placer.core(draft), draft.program
+        if not hindrance(core, machine):
+            _, known = await self._answer(replace(draft, proof=OWN), f"spot {view.job} here")
+            difference = difference_of(program, given, known)
+            if not (difference and program.may_split):  # else the program itself may be the cause
+                return _Finding("your node", difference)
+        if kind_of(program).runs_in_client and not beyond_class(core, machine.device_class) and not draft.data:
+            from quorate.client.local_run import arun_here
+
+            with contextlib.suppress(QuorateError):  # this machine may lack the runtime, or be too slow
+                return _Finding("this machine", difference_of(program, given, (await arun_here(draft)).elements))
+        return await self._by_others(draft, view, given)
+
+    async def _by_others(self, draft: Draft, view: JobView, given: Sequence[Element]) -> _Finding:
+        """One more operator can confirm a result. To refute it, two must agree."""
+        second, known = await self._answer(_without(draft, view.operator), f"spot {view.job} 2")
+        if not (difference := difference_of(draft.program, given, known)):
+            return _Finding(second, "")
+        third, last = await self._answer(_without(draft, view.operator, second), f"spot {view.job} 3")
+        if not difference_of(draft.program, given, last):
+            return _Finding(third, "")
+        if difference_of(draft.program, known, last):
+            raise WrongResult(f"{view.operator}, {second} and {third} gave three different answers")
+        return _Finding(f"{second} and {third}", difference)
+
+    async def _answer(self, draft: Draft, key: str) -> tuple[str, Sequence[Element]]:
+        """The key makes sure that an interrupted check is not paid for twice."""
+        if (quote := await self._buyer.quote(draft)).error:
+            raise error_named(quote.error, quote.detail)
+        for _ in range(FAILED_CHECKS_MAX):
+            if not await self._buyer.knows(key, draft):
+                return await self._bought(draft, key)
+            with contextlib.suppress(JobError):  # a check that has failed must not keep the job unchecked for ever
+                return await self._bought(draft, key)
+            key = digest("spot again", key.encode()).hex()
+        raise JobFailed(f"{FAILED_CHECKS_MAX} checks have failed", field="proof", fix="run the job again")
+
+    async def _bought(self, draft: Draft, key: str) -> tuple[str, Sequence[Element]]:
+        job = await self._buyer.submit(draft, key)
+        elements = (await self._buyer.wait(job, final=False)).elements()
+        return (await self._buyer.status(job)).operator, elements
+
+    async def _draft_of(self, job_id: JobId, job: Job) -> Draft:
+        """The same work, down to the guest's clock."""
+        core, keys = job.core, await self._keys.unless_public(job_id)
+        module, *dependencies = [await self._blob(one) for one in (core.program.digest, *core.program.dependencies)]
+        return Draft(
+            module=module,
+            dependencies=tuple(dependencies),
+            input=tier_of(core).owner.input_in(job, keys, await self._blob(job.input_digest)),
+            private=job.private,
+            protections=frozenset(PROTECTIONS[: job.private * len(PROTECTIONS)]),
+            proof=TRUST,
+            expires_in_ms=Millis(core.expires_ms - core.started_ms),
+            listed_name=f"check of {job_id.hex()[:8]}",
+            **{name: getattr(core, name) for name in SAME},
+        )
+
+    async def _blob(self, name: Digest) -> bytes:
+        if blob_digest(data := await self._courier.get(name)) != name:
+            raise BadCommitment("the node has sent other bytes for the check", field="blob", fix="check your node")
+        return data
+
+
+def _without(draft: Draft, *operators: str) -> Draft:
+    shunned = (*operators, *draft.demands.shunned)[:OPERATORS_MAX]
+    return replace(draft, demands=msgspec.structs.replace(draft.demands, shunned=shunned))
+
+
+def difference_of(program: Program, given: Sequence[Element], known: Sequence[Element]) -> str:
+    pairs = zip(map(_outcome, given), map(_outcome, known), strict=True)
+    return next(filter(None, (kind_of(program).difference(program, *pair) for pair in pairs)), "")
+
+
+def _outcome(run: Element) -> ElementOutcome:
+    files = tuple(RunFile(path, content) for path, content in sorted(run.files.items()))
+    return ElementOutcome(run.status, run.exit_code, run.written, files)
+
+
+def _refused(view: JobView, result: Result, why: str) -> Result:
+    fix = f"run it again; quorate list marks the other results of {view.operator} that are in doubt"
+    return Result(result.outcome, WrongResult(why, field="result", fix=fix))

@@ -1,0 +1,49 @@
+"""One file with all that the check of a credential needs: the presentation, its status list, and the issuer's document.
+
+A decision in the log names its dossiers, so an export can be checked on a machine that knows no issuer. A DID document
+has no signature. For a did:web, the reader therefore takes the document on the word of whoever wrote the dossier.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+import msgspec
+
+from quorate.credentials.dids import document_bytes, documents_of
+from quorate.credentials.tokens import read_credential, read_list
+from quorate.credentials.verify import ProvedClaims, TrustFiles, proved
+from quorate.errors import BadCredential
+
+DOSSIER_BYTES_MAX = 160 * 1024
+
+
+class Dossier(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """`document` is empty for a did:key."""
+
+    presentation: str
+    status_list: str
+    document: str
+
+
+def dossier_of(presentation: str, trust: TrustFiles, at_ms: int) -> bytes:
+    """For a presentation that holds."""
+    fields = read_credential(presentation).fields
+    document = document_bytes(trust.documents[fields.iss]).decode() if fields.iss in trust.documents else ""
+    return msgspec.json.encode(Dossier(presentation, trust.lists_for(fields, at_ms)[-1][0].token, document))
+
+
+def read_dossier(data: bytes) -> Dossier:
+    if len(data) > DOSSIER_BYTES_MAX:
+        raise BadCredential(f"{len(data):,} bytes", field="dossier", limit=f"{DOSSIER_BYTES_MAX:,} bytes")
+    try:
+        return msgspec.json.decode(data, type=Dossier)
+    except (msgspec.DecodeError, UnicodeDecodeError) as fault:
+        raise BadCredential(f"cannot be read: {str(fault)[:120]}", field="dossier") from None
+
+
+def proved_by(data: bytes, issuers: Collection[str], at_ms: int) -> ProvedClaims:
+    """What the dossier proves at that time."""
+    dossier = read_dossier(data)
+    documents = documents_of([dossier.document.encode()] if dossier.document else [])
+    return proved(dossier.presentation, TrustFiles(documents, (read_list(dossier.status_list),)), issuers, at_ms)

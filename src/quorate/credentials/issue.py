@@ -1,0 +1,79 @@
+"""Makes credentials and status lists. Every claim can be hidden; issuer, subject, kind and dates always show."""
+
+from __future__ import annotations
+
+import re
+from typing import NamedTuple
+
+from quorate.credentials import openvc
+from quorate.credentials.openvc import IssuerKey
+from quorate.credentials.tokens import CREDENTIAL_BYTES_MAX, FILE_PREFIX, KINDS, RESERVED, TYPE_PREFIX
+from quorate.credentials.verify import STATUSES, Claims
+from quorate.errors import InvalidField, RevokedCredential, TooLarge
+from quorate.model.credential_views import CredentialStatus
+from quorate.model.grant import DID
+
+PLACES = 65_536
+"""So many credentials fit into the status list of one issuer."""
+ALL_VALID = bytes(PLACES // 4)
+CLAIMS_MAX = 16
+_CLAIM = re.compile(r"[a-z][a-z0-9_]{0,31}")
+
+
+class IssuerWord(NamedTuple):
+    """What an issuer says."""
+
+    kind: str
+    subject: str
+    claims: Claims
+    issued_ms: int
+    expires_ms: int
+
+
+def list_name(issuer: str) -> str:
+    return f"{issuer}/status/1"
+
+
+def require_sound(said: IssuerWord) -> None:
+    if said.kind not in KINDS:
+        raise InvalidField(repr(said.kind[:32]), field="kind", limit=", ".join(KINDS))
+    prefix = DID if said.kind in ("node", "person") else FILE_PREFIX
+    if not re.fullmatch(f"{prefix}[0-9a-f]{{64}}", said.subject):
+        raise InvalidField(repr(said.subject[:90]), field="subject", limit=f"{prefix} and 64 characters of 0-9a-f")
+    if len(said.claims) > CLAIMS_MAX:
+        raise InvalidField(f"{len(said.claims)} claims", field="claim", limit=str(CLAIMS_MAX), fix="issue two")
+    for name, value in said.claims.items():
+        if not _CLAIM.fullmatch(name) or name in RESERVED:
+            limit = f"1 to 32 of a-z, 0-9 and _, and none of {', '.join(sorted(RESERVED))}"
+            raise InvalidField(f"{name[:40]!r} cannot name a claim", field="claim", limit=limit)
+        if not (isinstance(value, str) and value.isprintable()):
+            raise InvalidField("cannot be a value", field=name, limit="one line of text")
+
+
+def credential(said: IssuerWord, issuer: str, key: IssuerKey, place: int) -> str:
+    require_sound(said)
+    fields = {
+        **said.claims,
+        "iss": issuer,
+        "sub": said.subject,
+        "vct": TYPE_PREFIX + said.kind,
+        "iat": said.issued_ms // 1000,
+        "exp": said.expires_ms // 1000,
+        "status": {"status_list": {"idx": place, "uri": list_name(issuer)}},
+    }
+    text = openvc.signed_credential(fields, said.claims, key)
+    if len(text) > CREDENTIAL_BYTES_MAX:
+        limit = f"{CREDENTIAL_BYTES_MAX:,} bytes"
+        raise TooLarge(f"{len(text):,} bytes", field="credential", limit=limit, fix="give fewer or shorter claims")
+    return text
+
+
+def changed(statuses: bytes, place: int, status: CredentialStatus) -> bytes:
+    if STATUSES[openvc.status_at(statuses, place, 2)] == "revoked" and status != "revoked":
+        raise RevokedCredential("is revoked, and that is final", field="credential", fix="issue a new one")
+    return openvc.with_status(statuses, place, STATUSES.index(status))
+
+
+def status_list(statuses: bytes, issuer: str, key: IssuerKey, at_ms: int) -> str:
+    fields = {"iss": issuer, "sub": list_name(issuer), "iat": at_ms // 1000, "iat_ms": at_ms}
+    return openvc.signed_statuses(fields, statuses, key)

@@ -1,0 +1,190 @@
+"""A threshold coin: one value for each name, which enough holders can show and fewer cannot guess (docs/adr/0084).
+
+The coin is that of Cachin, Kursawe and Shoup (2000). Nobody has its key, which is the sum of several dealings
+(Pedersen, 1991). A holder has one share of it for each lot. All forms are rows of 32-byte points and scalars:
+
+    dealing     a one-time key, a commitment to each coefficient, a masked share for each lot, three proofs
+    toss        for each lot of the holder: the name's point times its share, and a proof
+    complaint   the secret that holder and dealer have in common, and a proof; it unmasks a wrong share
+
+Bad bytes raise PeerError. libsodium does all arithmetic with secrets.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cache, reduce
+from math import prod
+from typing import NamedTuple
+
+from quorate.crypto import ristretto
+from quorate.crypto.digests import digest
+from quorate.crypto.dleq import GENERATOR, PROOF_BYTES, check_logs, prove_logs
+from quorate.crypto.ristretto import ORDER, POINT_BYTES, Point, Scalar, scalar, scalar_add, scalar_times
+from quorate.errors import BadSignature
+
+_PROVED_BYTES = POINT_BYTES + PROOF_BYTES
+_DEALING_PROOFS = 3
+
+
+def public_key(seed: bytes) -> Point:
+    return ristretto.base_times(_secret(seed))
+
+
+class _Dealing(NamedTuple):
+    one_time: Point
+    commitments: list[Point]
+    masked: list[Scalar]
+
+
+class Holders(NamedTuple):
+    """Who shares a coin: their public keys, and how many lots each has. `threshold` lots show the coin. `context`
+    must differ whenever one of the other fields does."""
+
+    context: bytes
+    keys: tuple[Point, ...]
+    lots: tuple[int, ...]
+    threshold: int
+
+    def lots_of(self, holder: int) -> range:
+        """Lots count from 1, because the key is the value at 0."""
+        first = 1 + sum(self.lots[:holder])
+        return range(first, first + self.lots[holder])
+
+    def deal(self, seed: bytes) -> bytes:
+        """Always the same bytes, so a dealer has nothing to remember."""
+        one_time, *coefficients = self._dealt(seed)
+        words = [ristretto.base_times(secret) for secret in (one_time, *coefficients)]
+        for holder, key in enumerate(self.keys):
+            common = ristretto.times(one_time, key)
+            words += (scalar_add(_share_at(coefficients, at), self._mask(common, at)) for at in self.lots_of(holder))
+        return self.signed(seed, b"".join(words))
+
+    def signed(self, seed: bytes, body: bytes) -> bytes:
+        """The dealer also proves that it knows its first two points. Otherwise it could have a complaint unmask the
+        shares of another dealer, or cancel that dealer's part of the key."""
+        context = self._signed_text(public_key(seed), body)
+        known = (_secret(seed), *self._dealt(seed)[:2])
+        return body + b"".join(prove_logs(secret, [GENERATOR], context) for secret in known)
+
+    def check_dealing(self, dealer: int, data: bytes) -> None:
+        """Checks all but the shares. Only their holders can do that."""
+        dealing, end = self.read(data), -_DEALING_PROOFS * PROOF_BYTES
+        for point in dealing.commitments:
+            ristretto.check_point(point, "dealing")
+        for share in dealing.masked:
+            ristretto.check_scalar(share, "dealing")
+        context = self._signed_text(self.keys[dealer], data[:end])
+        known = (self.keys[dealer], dealing.one_time, dealing.commitments[0])
+        for point, proof in zip(known, _cut(data[end:], PROOF_BYTES, _DEALING_PROOFS), strict=True):
+            check_logs(proof, [GENERATOR], [point], context)
+
+    def read(self, dealing: bytes) -> _Dealing:
+        words = _cut(dealing[: -_DEALING_PROOFS * PROOF_BYTES], POINT_BYTES, 1 + self.threshold + sum(self.lots))
+        return _Dealing(words[0], words[1 : 1 + self.threshold], words[1 + self.threshold :])
+
+    def unmasked(self, dealing: _Dealing, holder: int, common: Point) -> list[Scalar] | None:
+        """The holder's shares of one dealing, or None if one is wrong."""
+        shares = {
+            at: scalar_add(dealing.masked[at - 1], scalar_times(scalar(-1), self._mask(common, at)))
+            for at in self.lots_of(holder)
+        }
+        fit = all(ristretto.base_times(share) == _point_at(dealing.commitments, at) for at, share in shares.items())
+        return list(shares.values()) if fit else None
+
+    def _dealt(self, seed: bytes) -> list[Scalar]:
+        numbers = map(scalar, range(1 + self.threshold))
+        return [ristretto.hash_to_scalar("coin dealing", seed, self.context, number) for number in numbers]
+
+    def _mask(self, common: Point, lot: int) -> Scalar:
+        return ristretto.hash_to_scalar("coin mask", self.context, common, scalar(lot))
+
+    def _signed_text(self, dealer: Point, body: bytes) -> bytes:
+        return digest("coin dealing signed", self.context, dealer, body)
+
+
+class Complaint(NamedTuple):
+    dealer: int
+    proof: bytes
+
+
+class Coin:
+    """The sum of checked dealings, which come with the numbers of their dealers."""
+
+    def __init__(self, holders: Holders, dealings: Iterable[tuple[int, bytes]]) -> None:
+        self._holders = holders
+        self._dealings = {dealer: holders.read(data) for dealer, data in dealings}
+        columns = zip(*(dealing.commitments for dealing in self._dealings.values()), strict=True)
+        summed = [reduce(ristretto.add, column) for column in columns]
+        self._key_of = cache(lambda lot: _point_at(summed, lot))
+        self._shares_of = cache(self._received)
+
+    def _received(self, seed: bytes) -> list[Scalar] | Complaint:
+        holders, secret, rows = self._holders, _secret(seed), []
+        holder = holders.keys.index(public_key(seed))
+        for dealer, dealing in self._dealings.items():
+            common = ristretto.times(secret, dealing.one_time)
+            shares = holders.unmasked(dealing, holder, common)
+            if shares is None:
+                return Complaint(dealer, common + prove_logs(secret, [GENERATOR, dealing.one_time], holders.context))
+            rows.append(shares)
+        return [reduce(scalar_add, column) for column in zip(*rows, strict=True)]
+
+    def toss(self, seed: bytes, name: bytes) -> bytes | Complaint:
+        """What the holder of `seed` shows for `name`. It can only complain if a dealer has cheated it."""
+        shares, base = self._shares_of(seed), self._base(name)
+        if isinstance(shares, Complaint):
+            return shares
+        return b"".join(ristretto.times(share, base) + prove_logs(share, [GENERATOR, base], name) for share in shares)
+
+    def check_toss(self, holder: int, name: bytes, toss: bytes) -> None:
+        bases = [GENERATOR, self._base(name)]
+        for lot, part in self._parts(holder, toss):
+            check_logs(part[POINT_BYTES:], bases, [self._key_of(lot), part[:POINT_BYTES]], name)
+
+    def check_complaint(self, holder: int, complaint: Complaint) -> None:
+        holders, dealing = self._holders, self._dealings.get(complaint.dealer)
+        if dealing is None:
+            raise BadSignature("names no dealer", field="complaint")
+        common, proof = complaint.proof[:POINT_BYTES], complaint.proof[POINT_BYTES:]
+        check_logs(proof, [GENERATOR, dealing.one_time], [holders.keys[holder], common], holders.context)
+        if holders.unmasked(dealing, holder, common) is not None:
+            raise BadSignature("the shares are right", field="complaint")
+
+    def value(self, tosses: Mapping[int, bytes]) -> Point | None:
+        """The same for any checked tosses of one name, by their holders. None if they have too few lots."""
+        parts = [part for holder, toss in tosses.items() for part in self._parts(holder, toss)]
+        if len(parts) < self._holders.threshold:
+            return None
+        points = {lot: part[:POINT_BYTES] for lot, part in parts[: self._holders.threshold]}
+        return reduce(ristretto.add, (ristretto.times(_lagrange(at, points), point) for at, point in points.items()))
+
+    def _parts(self, holder: int, toss: bytes) -> Iterable[tuple[int, bytes]]:
+        lots = self._holders.lots_of(holder)
+        return zip(lots, _cut(toss, _PROVED_BYTES, len(lots)), strict=True)
+
+    def _base(self, name: bytes) -> Point:
+        return ristretto.hash_to_point("coin name", self._holders.context, name)
+
+
+def _secret(seed: bytes) -> Scalar:
+    return ristretto.hash_to_scalar("coin holder", seed)
+
+
+def _cut(data: bytes, size: int, count: int) -> list[bytes]:
+    if len(data) != size * count:
+        raise BadSignature(f"{len(data)} bytes", field="coin", limit=f"{size * count} bytes")
+    return [data[at : at + size] for at in range(0, len(data), size)]
+
+
+def _share_at(coefficients: Sequence[Scalar], lot: int) -> Scalar:
+    return reduce(lambda high, low: scalar_add(scalar_times(scalar(lot), high), low), reversed(coefficients))
+
+
+def _point_at(commitments: Sequence[Point], lot: int) -> Point:
+    return reduce(lambda high, low: ristretto.add(ristretto.times(scalar(lot), high), low), reversed(commitments))
+
+
+def _lagrange(lot: int, lots: Iterable[int]) -> Scalar:
+    others = [other for other in lots if other != lot]
+    return scalar(prod(others) * pow(prod(other - lot for other in others), -1, ORDER))

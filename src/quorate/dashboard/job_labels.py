@@ -1,0 +1,154 @@
+"""What the pages say about a job: its name, its state, and who could read what."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from quorate.client.client import Client
+from quorate.client.formatting.run_endings import limit_reached, more_time
+from quorate.client.formatting.units import duration, money, short
+from quorate.dashboard.page import Care, Headline, Tone, sentence
+from quorate.model.job import JobLimits
+from quorate.model.monitoring_views import StepView, Timeline
+from quorate.model.mpc_owners import OWNERS_MEDIA
+from quorate.model.views import JobView
+from quorate.privacy.tiers import tier_called
+from quorate.verify.methods import method_named
+
+KEY_LATE_MS = 5_000
+"""The client that sent a job hands out its key at once. After this time, it has probably gone."""
+WENT_WRONG = {"failed": "The job failed", "timed_out": "The job ran out of time", "rejected": "The job was refused"}
+STEPS_OF_BUYING = ("match", "distribute", "verify", "settle")
+LIMITS = {
+    "out_of_fuel": "Ran out of fuel",
+    "memory_limit": "Ran out of memory",
+    "disk_limit": "Ran out of storage",
+    "output_limit": "Wrote too much",
+}
+SPOT_MARKS = {
+    "": "One provider ran it, and nobody checked it",
+    "right": "One provider ran it, and a second run has confirmed it",
+    "wrong": "A second run has refuted it",
+    "doubted": "It is in doubt: its provider has since given a wrong answer",
+}
+
+
+def name(client: Client, job: JobView) -> str:
+    return job.name or client.name_of(job.job) or f"job {short(job.job)}"
+
+
+def waits_for_key(job: JobView) -> bool:
+    return job.needs_wraps and job.elapsed_ms > KEY_LATE_MS and job.input_media != OWNERS_MEDIA
+
+
+def tone(job: JobView) -> Tone:
+    if not job.ended:
+        return "warn" if waits_for_key(job) else "busy"
+    if job.refuted_by:
+        return "bad"
+    if job.check in ("wrong", "doubted"):
+        return "warn"
+    return "bad" if job.state in WENT_WRONG else "good" if job.state == "completed" else "plain"
+
+
+def state(job: JobView) -> str:
+    return "refuted" if job.refuted_by else job.doing
+
+
+def headline(job: JobView, caps: JobLimits) -> Headline:
+    return Headline(tone(job), *(_ended(job, caps) if job.ended else _open(job)))
+
+
+def care(client: Client, job: JobView) -> Care:
+    said = headline(job, client.genesis.caps.limits)
+    return Care(said.tone, name(client, job), f"{said.sentence}. {said.more}", f"/jobs/{job.job}")
+
+
+def _open(job: JobView) -> tuple[str, str]:
+    since = f"It was sent {duration(job.elapsed_ms)} ago."
+    if waits_for_key(job):
+        return "The job waits for your key", "The program that sent it has not given the key to the providers."
+    if not job.round:
+        return f"Starting: {job.doing}", since
+    return f"Running: {job.replied} of {job.replicas} {'has' if job.replied == 1 else 'have'} answered", since
+
+
+def _ended(job: JobView, caps: JobLimits) -> tuple[str, str]:
+    cost = f"cost {money(job.paid_micro)}" if job.settled else "is not paid yet"
+    if job.state == "completed":
+        alone = SPOT_MARKS[job.check] if method_named(job.proof).is_bought else "Your own node ran it"
+        alone = "One provider ran it, and proved the run" if method_named(job.proof).is_proved else alone
+        vote = job.vote_line if job.agreed > 1 else alone
+        return "The result is ready", f"{vote}. It took {duration(job.elapsed_ms)} and {cost}."
+    if job.state == "cancelled":
+        return "The job was cancelled", f"It {cost}."
+    if reached := limit_reached(job, caps, job.outcome):
+        return f"{LIMITS[job.outcome]}: raise the limit", f"The program {reached[0]}. Fix: {reached[1]}."
+    if job.outcome == "proof_too_long":
+        return "The run is too long for a proof", f"Only the run is paid for: it {cost}. Fix: choose the proof quorum."
+    if job.program_failed:
+        return "The program failed", f"It ended with {job.outcome.replace('_', ' ')} and {cost}. Its log may say why."
+    fix = f" Fix: {more_time(job)}." if job.error == "RunTimeout" else ""
+    return WENT_WRONG[job.state], sentence(job.detail or job.error) + fix
+
+
+def steps(timeline: Timeline, *, proving: bool = False) -> list[StepView]:
+    """For the node, a program that fails has been executed well. Its user sees that step fail."""
+    job = timeline.job
+    tier = tier_called(job.privacy)
+    sent = "split into shares" if tier.is_joint else "sealed" if tier.wraps_keys else "public"
+    details = {"submit": sent, "settle": f"{job.paid_micro:,} paid" if job.settled else ""}
+    is_here = not method_named(job.proof).is_bought
+    proved = {("execute", "under_way"): "proving" if proving else "running", ("execute", "done"): "ran, and proved"}
+    has_proof = method_named(job.proof).is_proved and job.outcome != "proof_too_long"
+    proved = proved | {("verify", "done"): "the proof holds"} if has_proof else {}
+    return [
+        replace(step, state="skipped", detail="")
+        if is_here and step.name in STEPS_OF_BUYING
+        else replace(step, state="failed", detail=job.outcome.replace("_", " "))
+        if step.name == "execute" and job.program_failed
+        else replace(step, detail=proved[step.name, step.state])
+        if (step.name, step.state) in proved and (job.has_result or not job.ended)
+        else replace(step, detail=step.detail or details.get(step.name, ""))
+        for step in timeline.steps
+    ]
+
+
+def with_names(note: str, timeline: Timeline) -> str:
+    """The node's notes name providers by eight digits of their ids."""
+    for place in timeline.places:
+        note = note.replace(place.node[:8], place.name or place.node[:8])
+    return note
+
+
+class Sight(NamedTuple):
+    """What somebody gets of the program, and of input and result: own, read, could, share or sealed."""
+
+    who: str
+    program: str
+    data: str
+    result: str = ""
+
+
+def sights(timeline: Timeline, *, own: bool) -> list[Sight]:
+    """Every provider that was asked counts, also one that lost its place."""
+    tier = tier_called(timeline.job.privacy)
+    asked = len({place.node for place in timeline.places if place.round})
+    providers = f"The {asked} providers asked to run it" if asked > 1 else "A provider asked to run it"
+    rows = [Sight("You" if own else "Who sent it", "own", "own")]
+    if not method_named(timeline.job.proof).is_bought:
+        return [*rows, Sight("Your node", "read", "read"), Sight("Others on the network", "sealed", "sealed")]
+    if timeline.job.input_media == OWNERS_MEDIA:
+        rows = [Sight("You, the proposer" if own else "The proposer", "own", "part", "own")]
+        rows.append(Sight("Each other owner", "read", "part", "sealed"))
+    if tier.is_joint:
+        rows += [Sight("One operator alone", "read", "share"), Sight("Any two operators together", "read", "could")]
+    else:
+        rows.append(Sight(providers, "read", "could" if tier.is_split else "read"))
+    if tier.wraps_keys and not tier.is_joint and any(not place.round for place in timeline.places):
+        rows.append(Sight("A reserve, if your node helps it", "could", "could"))
+    if tier.wraps_keys:
+        return [*rows, Sight("Your node", "read", "sealed"), Sight("Others on the network", "could", "sealed")]
+    return [*rows, Sight("Your node", "read", "read"), Sight("Others on the network", "could", "could")]

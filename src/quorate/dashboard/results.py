@@ -1,0 +1,167 @@
+"""Opens the result of a job and checks its receipt, in this process. A page shows only a part of what is long."""
+
+from __future__ import annotations
+
+import asyncio
+import codecs
+import contextlib
+from dataclasses import dataclass, field
+from itertools import islice
+from typing import NamedTuple
+
+import msgspec
+
+from quorate.client.array_elements import Element
+from quorate.client.client import Client
+from quorate.client.formatting.units import file_size, readable
+from quorate.client.formatting.values import plain_value, value_lines
+from quorate.client.models.formatting import shown_outputs
+from quorate.client.models.results import ModelResult
+from quorate.client.results import Result
+from quorate.client.run_record import RunRecord
+from quorate.dashboard.page import Asking
+from quorate.errors import BadCommitment, JobError, MissingExtra, PeerError, UnknownBlob, UserError, WrongResult
+from quorate.model.claim import Vote
+from quorate.model.codec import decode
+from quorate.model.contract_call import CALL_OUTCOME, CallOutcome
+from quorate.model.views import JobView
+from quorate.privacy.tiers import tier_called
+from quorate.receipt.verify import ProofAtHand, ReceiptCheck, check
+from quorate.verify.stark.statements import line_of
+
+TEXT_BYTES_MAX = 8_000
+INDENTED_BYTES_MAX = 300
+HEX_BYTES_MAX = 96
+FILES_MAX = 20
+JOBS_KEPT = 32
+FAULTS = (UserError, PeerError, JobError, MissingExtra)
+"""These spoil one card of the page. A node that is gone spoils the whole page."""
+
+
+class Preview(NamedTuple):
+    """`remark` says what is left out."""
+
+    text: str = ""
+    remark: str = ""
+
+
+@dataclass
+class OpenedJob:
+    """A fault says why the result or the receipt is missing. `lacked` has the files that a script looked for in vain.
+    `wrong` are operators whose shares did not fit.
+    `check_line` and `is_wrong` tell of this machine's own run of a model. `proved` is what a proof has shown here."""
+
+    output: Preview | None = None
+    log: Preview = field(default_factory=Preview)
+    files: dict[str, int] = field(default_factory=dict)
+    files_left_out: int = 0
+    runs_failed: int = 0
+    lacked: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    wrong: tuple[str, ...] = ()
+    check_line: str = ""
+    is_wrong: bool = False
+    proved: str = ""
+    vote: Vote | None = None
+    result_fault: str = ""
+    report: ReceiptCheck | None = None
+    receipt_fault: str = ""
+
+
+async def opened(asking: Asking, job: JobView) -> OpenedJob:
+    found: OpenedJob | None = asking.opened.get(job.job)
+    if found:
+        return found
+    found = OpenedJob()
+    try:
+        if job.has_result:
+            await _open_result(asking.client, job, found)
+    except FAULTS as fault:
+        found.result_fault, found.is_wrong = str(fault), isinstance(fault, WrongResult)
+    try:
+        if job.settled and job.rounds_max:
+            found.report = await checked(asking.client, job.job, found.vote)
+    except FAULTS as fault:
+        found.receipt_fault = str(fault)
+    if job.settled and not found.result_fault and not found.receipt_fault:
+        asking.opened[job.job] = found
+        if len(asking.opened) > JOBS_KEPT:
+            asking.opened.popitem(last=False)
+    return found
+
+
+async def checked(client: Client, job: str, vote: Vote | None = None) -> ReceiptCheck:
+    """The report on the receipt of a job. A node must not get a false result called valid with a true receipt."""
+    receipt = await client.receipt(job)
+    proof = None
+    with contextlib.suppress(UnknownBlob):  # the report then says that it is not at hand
+        proof = await client.proof(job) if receipt.proved else None
+    report = await asyncio.to_thread(check, receipt, network=client.parties.network, proof=ProofAtHand(proof))
+    claims = report.outcome != "invalid" and report.steps  # that of a job that ran here claims nothing
+    if claims and (report.job != job or vote not in (None, receipt.verdict.vote)):
+        raise BadCommitment("it is that of another job or result", field="receipt", fix="do not trust this node")
+    return report
+
+
+async def _open_result(client: Client, job: JobView, found: OpenedJob) -> None:
+    result = await client.result(job.job)
+    found.output = excerpt(await asyncio.to_thread(output_of, job, result))
+    found.vote, found.wrong = result.outcome.accepted, result.wrong
+    found.proved = line_of(result.proved) if result.proved else ""
+    found.check_line = result.check_line if isinstance(result, ModelResult) else ""
+    if not tier_called(job.privacy).is_joint:
+        files = files_of(result)
+        found.files = {path: len(files[path]) for path in islice(files, FILES_MAX)}
+        found.files_left_out = len(files) - len(found.files)
+        found.runs_failed = sum(not run.ok for run in result.elements())
+        record = RunRecord(client.origin_of(job.job), result.elements())
+        found.lacked, found.notes = await asyncio.to_thread(record.lacked), record.notes()
+        found.log = end_of(await client.logs(job.job))
+
+
+def output_of(job: JobView, result: Result) -> bytes:
+    """What the program wrote. The runs of an array follow one another, each from a new line."""
+    if tier_called(job.privacy).is_joint:
+        return "".join(f"{line}\n" for line in value_lines(plain_value(result.value()))).encode()
+    if job.output_media == CALL_OUTCOME and result.ok:
+        return "".join(f"{one}\n" for one in result.call().results).encode()
+    if job.elements > 1:
+        return b"".join(run.written.removesuffix(b"\n") + b"\n" for run in result.elements())
+    return _runs(result)[0].written if isinstance(result, ModelResult) else result.decrypt()
+
+
+def _runs(result: Result) -> tuple[Element, ...]:
+    """A model's outputs become lines, and a file each."""
+    runs = result.elements()
+    return (shown_outputs(runs[0], result.labels, save_all=True).element,) if isinstance(result, ModelResult) else runs
+
+
+def files_of(result: Result) -> dict[str, bytes]:
+    runs = _runs(result)
+    return {f"{run.place}/{path}" if len(runs) > 1 else path: data for run in runs for path, data in run.files.items()}
+
+
+def excerpt(data: bytes) -> Preview:
+    if len(data) <= INDENTED_BYTES_MAX and data.startswith(b"{") and b"[" not in data:
+        with contextlib.suppress(msgspec.DecodeError):
+            data = msgspec.json.format(data)  # changes only white space
+    whole = len(data) <= TEXT_BYTES_MAX
+    try:
+        text = codecs.getincrementaldecoder("utf-8")().decode(data[:TEXT_BYTES_MAX], final=whole)
+    except UnicodeDecodeError:
+        return _binary(data)
+    return Preview(text, "" if whole else f"The beginning of {file_size(len(data))}.")
+
+
+def _binary(data: bytes) -> Preview:
+    try:
+        call = decode(data, CallOutcome)
+    except FAULTS:
+        return Preview(data[:HEX_BYTES_MAX].hex(" "), f"No text: the first of {file_size(len(data))}, in hexadecimal.")
+    lines = (f"{call.trap or call.status}, {call.cycles:,} cycles", *map(str, call.results), *map(readable, call.logs))
+    return Preview("\n".join(lines)[:TEXT_BYTES_MAX], "Read as the outcome of a call of a contract.")
+
+
+def end_of(log: bytes) -> Preview:
+    remark = f"The end of {file_size(len(log))}." if len(log) > TEXT_BYTES_MAX else ""
+    return Preview(log[-TEXT_BYTES_MAX:].decode(errors="backslashreplace"), remark)

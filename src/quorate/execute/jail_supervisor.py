@@ -1,0 +1,107 @@
+"""A warden is the process that unpacks one image, or runs one command in a jail. It has no key, and it is never root
+when it reads its order.
+
+This program forks one for each message on its standard input. A message brings two descriptors: a socket to the
+provider, and the base folder of the order. A third is the list of processes of a control group.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import gc
+import os
+import resource
+import signal
+import socket
+from pathlib import Path
+
+from quorate.errors import InvalidField, UserError, WorldError
+from quorate.execute import frames, jail
+from quorate.execute.containers.archive import FIELD, PIECE_BYTES, PROCESSORS, read_image
+from quorate.execute.containers.unpack import unpack
+from quorate.execute.sandbox import messages, namespaces, syscall_filter
+from quorate.execute.sandbox import run as running
+from quorate.model.units import MIB
+
+ORDER_BYTES_MAX = 256 * MIB
+UNPACKING_MEMORY_BYTES = 1024 * MIB
+_reader = frames.FrameReader(messages.ToWarden, ORDER_BYTES_MAX)
+"""Made before the fork, because it takes milliseconds."""
+
+
+def main() -> None:
+    control = socket.socket(fileno=0)
+    signal.signal(signal.SIGCHLD, _reap)
+    signal.signal(signal.SIGINT, lambda *_: None)  # Ctrl-C reaches the provider too, which ends its runs
+    syscall_filter.jail_filter(jail.machine_name())  # once for all wardens
+    gc.freeze()
+    while descriptors := socket.recv_fds(control, 1, 3)[1]:
+        with contextlib.suppress(OSError):  # the provider sees a line that closes without an answer
+            if not os.fork():
+                _become_warden(*descriptors)
+        for descriptor in descriptors:
+            os.close(descriptor)
+
+
+def _reap(*_: object) -> None:
+    with contextlib.suppress(ChildProcessError):
+        while os.waitpid(-1, os.WNOHANG)[0]:
+            pass
+
+
+def _become_warden(line: int, folder: int, group: int | None = None) -> None:
+    try:
+        if group is not None:
+            os.write(group, b"0")
+            os.close(group)
+        signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+        os.dup2(line, 0)  # it must not hear of other wardens' lines
+        os.fchdir(folder)
+        os.close(folder)
+        _answer(socket.socket(fileno=line))
+    finally:
+        os._exit(0)
+
+
+def _answer(line: socket.socket) -> None:
+    try:
+        answer = _work(line)
+    except UserError as fault:
+        answer = frames.RefusedTask(0, type(fault).__name__, fault.message, fault.field, fault.limit, fault.fix)
+    except WorldError as fault:
+        answer = messages.WardenBroke(str(fault))
+    except OSError as fault:
+        answer = messages.WardenBroke(os.strerror(fault.errno or 0))  # its own text may name a file of the job
+    line.sendall(frames.encode(answer))
+
+
+def _work(line: socket.socket) -> frames.Frame:
+    orders: list[frames.Frame] = []
+    os.umask(0o022)
+    namespaces.enter(line.fileno())
+    while not orders and (data := line.recv(PIECE_BYTES)):
+        orders += _reader.feed(data)
+    match orders:
+        case [messages.UnpackImage() as order]:
+            return _unpacked(order)
+        case [messages.RunCommand() as run]:
+            return messages.CommandEnded(running.run(run, lambda news: line.sendall(frames.encode(news))))
+    raise WorldError("the warden got no order")
+
+
+def _unpacked(order: messages.UnpackImage) -> messages.ImageUnpacked:
+    """Even a mistake in the handling of paths could not write outside: the folder is the root of this process."""
+    here = PROCESSORS[jail.machine_name()]
+    os.chroot(".")
+    jail.drop_privileges()
+    jail.lower_limits({resource.RLIMIT_DATA: UNPACKING_MEMORY_BYTES})
+    os.nice(jail.JailPolicy().niceness)
+    image = read_image(order.archive)
+    if image.processor != here:
+        fix = f"docker build --platform linux/{here}"
+        raise InvalidField(f"the image is for {image.processor}", field=FIELD, limit=here, fix=fix)
+    return unpack(image, Path("/"), order.room_bytes, is_pinned=order.is_pinned)
+
+
+if __name__ == "__main__":
+    main()

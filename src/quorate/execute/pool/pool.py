@@ -1,0 +1,472 @@
+"""The worker pool runs tasks in jailed processes, in order, each with its own time limit. It stays responsive whatever
+the guests do.
+
+* Each job has one clock. The pool starts it when the guest starts, and kills the worker when it runs out. Compilation
+  has a separate clock, for all modules of the program together.
+* Tasks start in the order of `run`. A worker gets more than one task only if the tasks before it have been quick so
+  far. If a guest turns out to be slow, the tasks behind it go to the next free worker.
+* The pool has `warm` to `slots` workers. It starts one when the queue is worth it, and ends one that was idle for
+  `idle_s`. So it grows at once and shrinks late.
+* A worker that ends is replaced, unless it was idle. A failure is reported only after the process is gone.
+* If a worker is halted from outside, it is killed, and its task is started once more.
+* A task with a large program joins the queue once that is prepared. It runs on a worker that was started with the
+  program's files. If all slots are taken, an idle worker ends to make room for such a one.
+* A worker that got a task of one requester never gets a task of another. Room is made in the same way.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import signal
+from collections import deque
+from collections.abc import Iterable
+from functools import partial
+from itertools import islice
+
+from quorate.errors import AboveCap, InvalidField, UnsupportedMachine, WorldError
+from quorate.execute import frames, jail
+from quorate.execute.engine import Execution, Glimpse, Module, Task
+from quorate.execute.pool import answers
+from quorate.execute.pool.child import Booking, Child, ChildSettings, WorkerStep
+from quorate.execute.pool.compiler import CompileFailed
+from quorate.execute.pool.data_feed import feed
+from quorate.execute.pool.module_loader import ModuleLoading
+from quorate.execute.pool.placement import (
+    PoolSettings,
+    Speeds,
+    pick,
+    shortfall,
+)
+from quorate.execute.pool.prepare import Installed, Preparations
+from quorate.execute.pool.slots import slots_default
+from quorate.execute.pool.timeouts import WorkerClocks
+from quorate.execute.wasm.artefacts import ArtefactStore
+from quorate.model.trap import RunStatus
+from quorate.model.units import MIB
+
+log = logging.getLogger("quorate.node")
+
+COMPILE_DATA_BYTES = 512 * MIB
+SLOW_AFTER_S = 0.02
+START_FAILURES_MAX = 3
+
+
+class WorkerPool:
+    """Implements `Engine`. The pool belongs to the event loop that starts it, and the thread of this loop must live as
+    long as the pool.
+    """
+
+    def __init__(
+        self,
+        settings: PoolSettings | None = None,
+        artefacts: ArtefactStore | None = None,
+        installed: Installed | None = None,
+    ) -> None:
+        self._settings = settings or PoolSettings()
+        self._loading = ModuleLoading(self._settings, artefacts, self._next)
+        self._preparations = Preparations(self._settings, artefacts, installed)
+        self.slots = self._settings.slots or slots_default()
+        self._warm = max(1, min(self._settings.warm, self.slots))
+        self.layers: tuple[str, ...] = ()
+        self.engine_version = ""
+        self._queue: deque[Booking] = deque()
+        self._bookings: dict[bytes, Booking] = {}
+        self._children: list[Child] = []
+        self._speeds = Speeds(self._settings.quick_us)
+        self._number = 0
+        self._nudge: asyncio.TimerHandle | None = None
+        self._clocks = WorkerClocks(self._settings, self._children, self._warm)
+        self._start_failures = 0
+        self._started: asyncio.Future[None] | None = None
+        self._closed = False
+
+    # ---- the Engine interface
+
+    async def start(self) -> None:
+        """Starts the pool. Raises UnsupportedMachine, with the missing layers, if this machine cannot jail workers.
+        Nothing is left running then.
+        """
+        jail.require(jail.layers(), self._settings.minimum)
+        if not jail.machine_name():
+            raise UnsupportedMachine("workers need Linux on x86-64 or aarch64", field="jail")
+        self._started = asyncio.get_running_loop().create_future()
+        for _ in range(self._warm):
+            self._spawn()
+        try:
+            await self._started
+        except BaseException:
+            await self.close()
+            raise
+        self._clocks.look_for_halted()
+
+    async def run(self, task: Task) -> Execution:
+        """Runs `task` when its turn comes. Raises a UserError if the task can never run. Failures are returned as an
+        Execution.
+        """
+        large = self._preparations.needed_by(task)
+        self._admit(task, large)
+        booking = Booking(task, self._next(), asyncio.get_running_loop().create_future())
+        self._bookings[task.id] = booking
+        if large:
+            booking.preparing = asyncio.create_task(self._prepare(booking, large))
+            booking.preparing.add_done_callback(partial(self._prepared, booking))
+        else:
+            self._queue.append(booking)
+            self._dispatch()
+        try:
+            return await asyncio.shield(booking.outcome)
+        except asyncio.CancelledError:
+            await self.cancel(task.id)
+            raise
+        finally:
+            self._bookings.pop(task.id, None)
+
+    def is_running(self, task_id: bytes) -> bool:
+        """Whether the guest has started. False while the task waits for a slot or for its module."""
+        booking = self._bookings.get(task_id)
+        heads = (child.steps[0] for child in self._children if child.steps)
+        return booking is not None and any(step.booking is booking and not step.loads for step in heads)
+
+    def glimpse(self, task_id: bytes) -> Glimpse | None:
+        holder = self._holder_of(self._bookings[task_id]) if self.is_running(task_id) else None
+        return holder.glimpse() if holder else None
+
+    def is_preparing(self, task_id: bytes) -> bool:
+        """Whether the task waits for the machine code of a large program."""
+        booking = self._bookings.get(task_id)
+        return booking is not None and booking.preparing is not None
+
+    async def cancel(self, task_id: bytes) -> bool:
+        """Ends a task, and returns once its guest is gone. Returns False if there is no such task."""
+        booking = self._bookings.get(task_id)
+        if booking is None or booking.outcome.done():
+            return False
+        booking.has_another_try = False
+        while not booking.outcome.done():
+            holder = self._holder_of(booking)
+            if booking.preparing is not None:
+                if not booking.preparing.cancelling():
+                    booking.preparing.cancel()
+                await asyncio.wait([booking.preparing])
+            elif booking in self._queue:
+                self._queue.remove(booking)
+                self._fail(booking, RunStatus.CANCELLED)
+            elif holder is None or holder.steps[0].booking is booking:
+                if holder is not None:
+                    holder.kill(RunStatus.CANCELLED)
+                await asyncio.wait([booking.outcome])
+            else:
+                # The task waits behind a quick guest. Within SLOW_AFTER_S it runs, is back in the queue, or is done.
+                await asyncio.sleep(SLOW_AFTER_S / 4)
+        return True
+
+    async def close(self) -> None:
+        """Ends all tasks and workers, and waits until the processes are gone. It may be called twice."""
+        self._closed = True
+        self._clocks.close()
+        if self._nudge is not None:
+            self._nudge.cancel()
+        await asyncio.gather(*(self.cancel(name) for name in self._bookings if self.is_preparing(name)))
+        self._preparations.close()
+        while self._queue:
+            self._fail(self._queue.popleft(), RunStatus.CANCELLED)
+        children = list(self._children)
+        for child in children:
+            child.kill(RunStatus.CANCELLED)
+        for child in children:
+            await child.gone.wait()
+
+    # ---- beyond the interface
+
+    @property
+    def waiting(self) -> int:
+        """How many tasks wait for a worker."""
+        return len(self._queue)
+
+    @property
+    def _is_started(self) -> bool:
+        return self._started is not None and self._started.done() and self._started.exception() is None
+
+    @property
+    def pids(self) -> tuple[int, ...]:
+        return tuple(child.pid for child in self._children)
+
+    # ---- from the queue to the workers
+
+    def _admit(self, task: Task, large: list[Module]) -> None:
+        if self._closed or not self._is_started:
+            raise WorldError("the worker pool is not running", field="worker")
+        if task.id in self._bookings:
+            raise InvalidField("a task with this id is already running", field="id")
+        memory_bytes_max = self._settings.memory_bytes_max
+        if task.limits.memory_bytes > memory_bytes_max:
+            raise AboveCap(f"{task.limits.memory_bytes} bytes", field="memory_bytes", limit=f"{memory_bytes_max} bytes")
+        for module in task.modules:
+            if module not in large:
+                self._loading.verify(module, "module" if module.digest == task.digest else "dependencies")
+
+    async def _prepare(self, booking: Booking, large: list[Module]) -> None:
+        for module in large:
+            booking.prepared[module.digest] = await self._preparations.files_of(module, booking.task.cache_key(module))
+
+    def _prepared(self, booking: Booking, preparing: asyncio.Task[None]) -> None:
+        booking.preparing = None
+        if preparing.cancelled():
+            return self._fail(booking, RunStatus.CANCELLED)
+        fault = preparing.exception()
+        if isinstance(fault, CompileFailed | OSError | WorldError):
+            log.warning("program %s is not prepared: %s", booking.task.digest.hex()[:8], fault)
+            return self._fail(booking, fault.status if isinstance(fault, CompileFailed) else RunStatus.WORKER_DEATH)
+        if fault is not None:
+            return booking.outcome.set_exception(fault)
+        self._queue.append(booking)
+        return self._dispatch()
+
+    def _dispatch(self) -> None:
+        while self._queue and not self._closed:
+            able = [child for child in self._children if child.can_run(self._queue[0])]
+            child = pick(able, self._queue[0].task, self._speeds, self._settings)
+            if child is None:
+                break
+            self._assign(child, self._queue.popleft())
+        if not self._queue or self._closed:
+            return
+        if self._worth_a_spawn():
+            self._start_workers()
+        else:
+            self._look_again_soon()
+
+    def _look_again_soon(self) -> None:
+        if self._nudge is None:
+            self._nudge = asyncio.get_running_loop().call_later(SLOW_AFTER_S, self._take_back_from_slow)
+
+    def _start_workers(self) -> None:
+        busy = sum(child.ready and not child.idle for child in self._children)
+        unserved, spare = shortfall(self._children, islice(self._queue, self.slots - busy), self.slots)
+        for booking in unserved:
+            self._spawn(booking)
+        for child in spare:
+            child.kill(RunStatus.CANCELLED)
+
+    def _worth_a_spawn(self) -> bool:
+        """Whether to start another worker. It costs about 100 ms of processor time, which is too much for a queue that
+        will be empty sooner. But a guest that has run for as long already may go on for hours."""
+        long_ago = asyncio.get_running_loop().time() - self._settings.spawn_worth_us / 10**6
+        if all(
+            child.steps and child.head_since <= long_ago for child in self._children if child.can_run(self._queue[0])
+        ):
+            return True
+        each_us = self._speeds.expected_us(self._queue[0].task, self._settings.spawn_worth_us)
+        return each_us * len(self._queue) >= self._settings.spawn_worth_us
+
+    def _assign(self, child: Child, booking: Booking) -> None:
+        task = booking.task
+        if child.requester != task.requester:
+            self._dedicate(child, task.requester)
+        behind = bool(child.steps)
+        orders = self._loading.orders(child, booking)
+        step = WorkerStep(self._next(), booking, task.digest, answers.limit_s(task))
+        child.steps.append(step)
+        child.runs_sent += 1
+        if task.saves is not None:
+            task.saves.on_notice = partial(child.give_notice, step)
+        child.send(*orders, answers.order(step.number, task))
+        if not behind:
+            self._clocks.start(child)
+        else:
+            self._look_again_soon()
+
+    def _dedicate(self, child: Child, requester: bytes) -> None:
+        child.requester = requester
+        for other in self._children:
+            if other.idle and other.requester not in (b"", requester):
+                self._clocks.arm(other)  # or the warm worker would stay that of the first requester for ever
+
+    def _take_back_from_slow(self) -> None:
+        """If a guest turns out to be slow, withdraws the tasks behind it, so that other workers can take them."""
+        self._nudge = None
+        now = asyncio.get_running_loop().time()
+        taken: list[Booking] = []
+        for child in self._children:
+            if len(child.steps) > 1 and not child.steps[0].loads and now - child.head_since >= SLOW_AFTER_S:
+                taken += self._void_waiting(child)
+        self._requeue(taken)
+        if any(step.booking for child in self._children for step in list(child.steps)[1:]):
+            self._look_again_soon()
+        self._dispatch()
+
+    def _void_waiting(self, child: Child) -> list[Booking]:
+        taken = []
+        for step in list(child.steps)[1:]:
+            if step.booking is not None:
+                if not step.loads:
+                    child.send(frames.Withdraw(step.number))
+                    taken.append(step.booking)
+                step.booking = None
+        return taken
+
+    def _requeue(self, bookings: Iterable[Booking]) -> None:
+        """Puts tasks back at the front of the queue, in their original order."""
+        for booking in sorted(bookings, key=lambda item: item.serial, reverse=True):
+            self._queue.appendleft(booking)
+
+    def _holder_of(self, booking: Booking) -> Child | None:
+        for child in self._children:
+            if any(step.booking is booking for step in child.steps):
+                return child
+        return None
+
+    # ---- what workers say, and their end
+
+    def _spawn(self, booking: Booking | None = None) -> Child:
+        settings, prepared = self._settings, booking.prepared if booking is not None else {}
+        data_bytes = settings.memory_bytes_max + COMPILE_DATA_BYTES
+        child = Child(
+            ChildSettings(
+                data_bytes,
+                settings.niceness,
+                settings.contract_engine,
+                dict(settings.environment),
+                settings.command,
+                prepared,
+            ),
+            self._heard,
+            self._lost,
+        )
+        self._children.append(child)
+        settings.govern(child.pid)
+        self._clocks.start(child)
+        return child
+
+    def _heard(self, child: Child, frame: frames.Frame) -> None:
+        if isinstance(frame, frames.WorkerReady) and not child.ever_ready:
+            self._welcome(child, frame)
+        elif isinstance(frame, frames.Unfit) and not child.ever_ready:
+            child.fault = UnsupportedMachine(frame.message, field="worker")
+            child.kill(RunStatus.WORKER_DEATH)
+        elif isinstance(frame, frames.AskBlock):
+            feed(child, frame)
+        elif isinstance(frame, frames.Saved):
+            answers.keep_save(child, frame)
+        elif isinstance(frame, frames.Withdrawn):
+            self._drop_void(child, frame.number)
+        elif isinstance(frame, (*answers.ENDS, frames.Loaded)) and child.steps:
+            self._step_ended(child, frame)
+        else:
+            child.kill(RunStatus.WORKER_DEATH)
+
+    def _welcome(self, child: Child, frame: frames.WorkerReady) -> None:
+        try:
+            jail.require(frame.layers, self._settings.minimum)
+        except UnsupportedMachine as fault:
+            child.fault = fault
+            return child.kill(RunStatus.WORKER_DEATH)
+        child.ready = child.ever_ready = True
+        child.layers, child.engine_version = frame.layers, frame.engine_version
+        child.artefact_kind = frame.artefact_kind
+        self.layers, self.engine_version = frame.layers, frame.engine_version
+        self._start_failures = 0
+        self._clocks.start(child)
+        if self._started is not None and not self._started.done():
+            self._started.set_result(None)
+        return self._dispatch()
+
+    def _drop_void(self, child: Child, number: int) -> None:
+        for step in child.steps:
+            if step.number == number and step.booking is None and not step.loads:
+                was_head = child.steps[0] is step
+                child.steps.remove(step)
+                if was_head:
+                    self._next_step(child)
+                return
+        child.kill(RunStatus.WORKER_DEATH)
+
+    def _step_ended(self, child: Child, frame: answers.WorkerAnswer | frames.Loaded) -> None:
+        step = child.steps[0]
+        if frame.number != step.number or isinstance(frame, frames.Loaded) != step.loads or _false(step, frame):
+            return child.kill(RunStatus.WORKER_DEATH)
+        child.steps.popleft()
+        if isinstance(frame, frames.Loaded):
+            self._loading.loaded(child, step, frame)
+        elif step.booking is not None and not step.booking.outcome.done():
+            if isinstance(frame, frames.RefusedTask):
+                step.booking.outcome.set_exception(answers.refusal(frame))
+            else:
+                self._speeds.record(step.digest, answers.each_us(frame))
+                step.booking.outcome.set_result(answers.execution(frame, child, step.booking.task))
+        return self._next_step(child)
+
+    def _next_step(self, child: Child) -> None:
+        self._clocks.start(child)
+        self._dispatch()
+
+    def _lost(self, child: Child) -> None:
+        """Handles the end of a process. Its present task has failed, and its waiting tasks go back to the queue."""
+        self._children.remove(child)
+        self._count_failed_start(child)
+        if child.steps:
+            ended = child.steps[0].booking
+            if ended is not None and child.halted and ended.has_another_try:
+                ended.has_another_try, ended = False, None
+            if ended is not None:
+                self._fail(ended, self._verdict_of(child), child)
+            waiting = {step.booking.serial: step.booking for step in child.steps if step.booking not in (None, ended)}
+            if self._closed:
+                for booking in waiting.values():
+                    self._fail(booking, RunStatus.CANCELLED)
+            else:
+                self._requeue(waiting.values())
+        if self._closed or not self._is_started:
+            return
+        if self._start_failures >= START_FAILURES_MAX:
+            while self._queue:
+                self._fail(self._queue.popleft(), RunStatus.WORKER_DEATH)
+            return
+        self._dispatch()
+        if len(self._children) < self._warm:
+            self._spawn()
+
+    def _verdict_of(self, child: Child) -> RunStatus:
+        if child.verdict is not None:
+            return child.verdict
+        return self._settings.late if child.exit_status == -signal.SIGALRM else RunStatus.WORKER_DEATH
+
+    def _count_failed_start(self, child: Child) -> None:
+        if child.ever_ready or child.verdict is RunStatus.CANCELLED:
+            return
+        if child.prepared:
+            self._give_up_program(child)
+            return
+        self._start_failures += 1
+        if self._started is not None and not self._started.done():
+            ended = f"a worker process ended with {child.exit_status} before it was ready"
+            self._started.set_exception(child.fault or WorldError(ended, field="worker", fix="run quorate doctor"))
+
+    def _give_up_program(self, child: Child) -> None:
+        """Fails the tasks that wait for a prepared worker which did not start. Other tasks do not suffer from it."""
+        log.warning("a prepared worker did not start: %s", child.fault or f"status {child.exit_status}")
+        if isinstance(child.fault, UnsupportedMachine):
+            self._preparations.discard(child.prepared)
+        for booking in [booking for booking in self._queue if child.prepared.issubset(booking.prepared)]:
+            self._queue.remove(booking)
+            self._fail(booking, RunStatus.WORKER_DEATH)
+
+    def _fail(self, booking: Booking, status: RunStatus, child: Child | None = None) -> None:
+        if booking.outcome.done():
+            return
+        if booking.fault is not None and status is RunStatus.WORKER_DEATH:
+            booking.outcome.set_exception(booking.fault)
+            return
+        ran_s = asyncio.get_running_loop().time() - child.head_since if child is not None else 0.0
+        booking.outcome.set_result(
+            Execution(status=status, wall_ms=int(ran_s * 1000), engine_version=self.engine_version, layers=self.layers)
+        )
+
+    def _next(self) -> int:
+        self._number += 1
+        return self._number
+
+
+def _false(step: WorkerStep, frame: frames.Frame) -> bool:
+    return step.booking is not None and not answers.is_answer(step.booking.task, frame)

@@ -1,0 +1,203 @@
+"""One run of a jail, inside its warden: starts it, holds it to its limits, and collects what it made."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import re
+import select
+import signal
+import time
+from collections.abc import Callable
+
+import msgspec
+
+from quorate.errors import UnsupportedMachine
+from quorate.execute import linux_calls
+from quorate.execute.engine import Execution, Glimpse, Limits, Tail
+from quorate.execute.frames import READ_BYTES
+from quorate.execute.sandbox import bubblewrap, scratch
+from quorate.execute.sandbox.cpu_share import JailShare, signal_all
+from quorate.execute.sandbox.messages import JailNews, RunCommand
+from quorate.execute.sandbox.usage import JailUsage, threads_started
+from quorate.model.claim import FUEL_PER_CPU_MS
+from quorate.model.live_log import PROGRESS_MAX, TAIL_BYTES
+from quorate.model.trap import RunStatus
+
+LOOK_S = 0.05
+NEWS_S = 0.5
+PROGRESS_BYTES = 32
+NOT_STARTED_CODE = 127
+"""As in a shell."""
+LEFT_OUT = b"left out of the result: %d links, pipes, or names that a result cannot have\n"
+KILLED_CODE = 128 + signal.SIGKILL
+WARDEN_THREADS = 2
+"""They may count towards the kernel's limit, and a look does not see them."""
+NO_PROCESS = re.compile(rb"(?s)fork.{,500}Resource temporarily unavailable|can't start new thread|Cannot fork")
+NO_SPACE = re.compile(rb"(?m)^OSError: \[Errno 28\] .*\n\Z")
+"""The end of a traceback. A script may also quote such words from its input."""
+TOO_MANY_PROCESSES = b"quorate: the program wanted more than %d processes and threads; start fewer at once, in a pool\n"
+TOO_MANY_FILES = b"quorate: the program made more than %d files and folders; remove some, or write larger ones\n"
+
+
+def run(order: RunCommand, tell: Callable[[JailNews], None]) -> Execution:
+    limits = order.command.limits
+    try:
+        scratch.fill(order.command, min(limits.disk_bytes or limits.memory_bytes, limits.memory_bytes))
+    except OSError as fault:
+        if fault.errno != errno.ENOSPC:
+            raise
+        return Execution(status=_when_full(limits))
+    jail = _Jail(order)
+    jail.watch(tell)
+    jail.end()
+    usage = jail.usage
+    return msgspec.structs.replace(jail.outcome(), cpu_ms=usage.cpu_ms, memory_peak_bytes=usage.memory_bytes)
+
+
+def _when_full(limits: Limits) -> RunStatus:
+    return RunStatus.DISK_LIMIT if 0 < limits.disk_bytes < limits.memory_bytes else RunStatus.MEMORY_LIMIT
+
+
+def _killed(remark: bytes) -> Execution:
+    return Execution(status=RunStatus.NONZERO_EXIT, exit_code=KILLED_CODE, log=remark)
+
+
+class _Written:
+    """A stream. If it is longer than `size_max`, its beginning and its end are kept."""
+
+    def __init__(self, size_max: int) -> None:
+        self.size = 0
+        self.kept = bytearray()
+        self._first, self._last = size_max // 2, size_max - size_max // 2
+
+    def add(self, data: bytes) -> None:
+        self.size += len(data)
+        self.kept += data
+        del self.kept[self._first : max(0, len(self.kept) - self._last)]
+
+    def tail(self) -> Tail:
+        return Tail(self.size, bytes(self.kept[-min(TAIL_BYTES, self._last) :]))
+
+
+class _Jail:
+    def __init__(self, order: RunCommand) -> None:
+        self._command, self._limits = order.command, order.command.limits
+        self.usage = JailUsage(self._limits.memory_bytes)
+        self._share = JailShare(self._limits.cpu_cores * order.cpu_per_mille)
+        status, theirs = os.pipe()
+        try:
+            self._process = bubblewrap.start(order.bubblewrap, order.command, theirs)
+        except (FileNotFoundError, PermissionError) as fault:
+            fix = "install it outside /tmp, where every user can run it"
+            raise UnsupportedMachine(f"bubblewrap does not start: {fault.strerror}", fix=fix) from None
+        os.close(theirs)
+        assert self._process.stdout is not None
+        assert self._process.stderr is not None
+        self._output, self._log = _Written(self._limits.output_bytes), _Written(self._limits.log_bytes)
+        self._status = _Written(READ_BYTES)
+        self._progress = _Written(PROGRESS_BYTES)
+        self._streams = {
+            self._process.stdout.fileno(): self._output,
+            self._process.stderr.fileno(): self._log,
+            status: self._status,
+            os.open(scratch.PROGRESS, os.O_RDWR): self._progress,
+        }
+        for stream in self._streams:
+            os.set_blocking(stream, False)
+
+    def watch(self, tell: Callable[[JailNews], None]) -> None:
+        """Returns when the command has ended, or is above a limit."""
+        ended = linux_calls.pidfd_open(self._process.pid)
+        look_at = news_at = time.monotonic() + LOOK_S
+        while self._process.poll() is None and self._exceeded() is None and not self._is_crowded(self.usage.threads):
+            ready, _, _ = select.select([ended, *self._streams], [], [], max(0, look_at - time.monotonic()))
+            for stream in self._streams.keys() & ready:
+                self._read(stream)
+            if time.monotonic() >= look_at:
+                self.usage.look()
+                self._share.look(self.usage.cpu_ms)
+                look_at = time.monotonic() + LOOK_S
+            if time.monotonic() >= news_at:
+                seen = Glimpse(self.usage.cpu_ms, self._reported(), self._output.tail(), self._log.tail())
+                tell(JailNews(seen, self._share.was_held))
+                news_at = time.monotonic() + NEWS_S
+
+    def end(self) -> None:
+        """Ends what is still running. The first process of the jail takes any new ones with it."""
+        signal_all(signal.SIGKILL)
+        self._process.wait()
+        with contextlib.suppress(ChildProcessError):
+            while True:
+                os.wait()
+        while ready := select.select(list(self._streams), [], [], 0)[0]:
+            self._read(ready[0])
+        self.usage.look()
+
+    def outcome(self) -> Execution:
+        """A run above a limit leaves nothing. Each provider stops it at another moment, and they still have to
+        agree."""
+        if refused := self._refused():
+            return refused
+        if limit := self._exceeded():
+            return Execution(status=limit)
+        code = self._exit_code()
+        left = scratch.collected(self._command, self._limits.output_bytes - self._output.size)
+        if left is None:
+            return Execution(status=RunStatus.OUTPUT_LIMIT)
+        if left.left_out:
+            self._log.add(LEFT_OUT % left.left_out)
+        return Execution(
+            status=RunStatus.NONZERO_EXIT if code else RunStatus.SUCCESS,
+            exit_code=code,
+            output=bytes(self._output.kept),
+            log=bytes(self._log.kept),
+            files=left.files,
+        )
+
+    def _refused(self) -> Execution | None:
+        """The outcome of a run that failed because the kernel gave it no more. It may have ended between two looks, so
+        its log is asked too. Runs that are not pinned keep their logs: older members vote on those."""
+        if not (self._command.is_pinned and self._process.returncode):
+            return None
+        if self._is_crowded(threads_started() if NO_PROCESS.search(self._log.kept) else self.usage.threads):
+            return _killed(TOO_MANY_PROCESSES % self._command.processes_max)
+        if scratch.has_all_entries():
+            return _killed(TOO_MANY_FILES % scratch.ENTRIES_MAX)
+        return Execution(status=_when_full(self._limits)) if NO_SPACE.search(self._log.kept) else None
+
+    def _is_crowded(self, threads: int) -> bool:
+        return self._command.is_pinned and threads + WARDEN_THREADS >= self._command.processes_max
+
+    def _reported(self) -> int | None:
+        last = b"".join(self._progress.tail().data.split()[-1:])
+        return int(last) if last.isdigit() and int(last) <= PROGRESS_MAX else None
+
+    def _exit_code(self) -> int:
+        if b'"exit-code"' in self._status.kept:
+            return self._process.returncode
+        if self._log.kept.startswith(bubblewrap.NOT_STARTED):
+            return NOT_STARTED_CODE
+        # If bubblewrap was killed, the log may be the guest's.
+        said = self._log.kept[:200].decode(errors="replace") if self._process.returncode == 1 else "it was killed"
+        fix = "install bubblewrap 0.8 or newer, and allow user namespaces"
+        raise UnsupportedMachine(f"bubblewrap failed: {said.strip()}", fix=fix)
+
+    def _exceeded(self) -> RunStatus | None:
+        if self.usage.memory_bytes > self._limits.memory_bytes:
+            return RunStatus.MEMORY_LIMIT
+        if 0 < self._limits.disk_bytes < self.usage.disk_bytes:
+            return RunStatus.DISK_LIMIT
+        if self._share.is_defied:
+            return RunStatus.CPU_SHARE
+        if self._output.size > self._limits.output_bytes:
+            return RunStatus.OUTPUT_LIMIT
+        return RunStatus.OUT_OF_FUEL if self.usage.cpu_ms * FUEL_PER_CPU_MS > self._limits.fuel else None
+
+    def _read(self, stream: int) -> None:
+        with contextlib.suppress(BlockingIOError):  # a guest can read its own pipes
+            if data := os.read(stream, READ_BYTES):
+                self._streams[stream].add(data)
+            else:
+                del self._streams[stream]

@@ -1,0 +1,172 @@
+"""Hands each order to a new warden, and returns its answer once all of its processes are gone."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import os
+import shutil
+import socket
+import subprocess
+import sys
+from collections.abc import Callable
+from functools import cached_property
+from pathlib import Path
+from typing import Self, TypeVar
+
+import msgspec
+
+from quorate.errors import UnsupportedMachine, WorldError
+from quorate.execute import frames
+from quorate.execute.cpu_share import WHOLE_CORE
+from quorate.execute.engine import Execution, Glimpse
+from quorate.execute.pool import answers
+from quorate.execute.pool.child import ENVIRONMENT_DEFAULT
+from quorate.execute.sandbox import cgroups
+from quorate.execute.sandbox.command import JailCommand
+from quorate.execute.sandbox.messages import CommandEnded, FromWarden, JailNews, RunCommand, ToWarden, WardenBroke
+from quorate.model.trap import RunStatus
+
+COMMAND = (sys.executable, "-I", "-B", "-X", "utf8", "-m", "quorate.execute.jail_supervisor")
+LEAVING_S = 5.0
+
+Expected = TypeVar("Expected", bound=frames.Frame)
+Hearer = Callable[[JailNews], None]
+
+
+class Wardens:
+    """A new Python would cost a short run a tenth of a second. So a fork server, which starts with the first order and
+    never sees one, makes the wardens. It ends with `close`, or with this process."""
+
+    def __init__(self, cpu_per_mille: int = WHOLE_CORE) -> None:
+        self.layers: tuple[str, ...] = ()
+        """The walls that the probe has seen."""
+        self._cpu_per_mille = cpu_per_mille
+        self._server: tuple[subprocess.Popen[bytes], socket.socket] | None = None
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    async def run(
+        self, base: Path, command: JailCommand, watch: Callable[[Glimpse], None] = lambda seen: None
+    ) -> Execution:
+        """Raises as `ask` does."""
+        if self._delegated is None:
+            return msgspec.structs.replace(await self._run(base, command, watch, None), layers=self.layers)
+        with cgroups.run_group(self._delegated, command) as group:
+            try:
+                done = await self._run(base, command, watch, group)
+            except (WorldError, OSError):
+                if not cgroups.ran_out_of_memory(group):
+                    raise
+            if cgroups.ran_out_of_memory(group):
+                done = Execution(status=RunStatus.MEMORY_LIMIT, cpu_ms=cgroups.cpu_ms(group))
+        return msgspec.structs.replace(done, layers=(*self.layers, "cgroup"))
+
+    @cached_property
+    def _delegated(self) -> Path | None:
+        try:
+            return cgroups.delegated_group()
+        except (UnsupportedMachine, OSError) as fault:
+            logging.getLogger("quorate.node").warning("jails get no control group: %s", fault)
+            return None
+
+    async def _run(
+        self, base: Path, command: JailCommand, watch: Callable[[Glimpse], None], group: Path | None
+    ) -> Execution:
+        """The wall clock is kept here, because it must also hold if the warden hangs."""
+        was_held = False
+
+        def hear(news: JailNews) -> None:
+            nonlocal was_held
+            was_held = news.was_held
+            watch(news.glimpse)
+
+        order = RunCommand(command, shutil.which("bwrap") or "bwrap", self._cpu_per_mille)
+        try:
+            async with asyncio.timeout(command.limits.run_ms / 1000):
+                return (await self.ask(base, order, CommandEnded, hear, group)).execution
+        except TimeoutError:
+            return Execution(status=RunStatus.CPU_SHARE if was_held else RunStatus.WALL_CLOCK)
+
+    async def ask(
+        self,
+        base: Path,
+        order: ToWarden,
+        form: type[Expected],
+        hear: Hearer = lambda news: None,
+        group: Path | None = None,
+    ) -> Expected:
+        """Raises a UserError for a refused order, and WorldError or OSError if this machine fails."""
+        ours, theirs = socket.socketpair()
+        with ours:
+            with theirs:
+                self._fork(base, theirs, group)
+            ours.setblocking(False)
+            try:
+                answer = await _exchange(ours, order, hear)
+            finally:
+                await _end(ours)
+        if isinstance(answer, form):
+            return answer
+        if isinstance(answer, frames.RefusedTask):
+            raise answers.refusal(answer)
+        raise WorldError(answer.reason if isinstance(answer, WardenBroke) else "the warden ended without an answer")
+
+    def close(self) -> None:
+        """Wardens that are at work go on."""
+        if self._server is not None:
+            process, control = self._server
+            self._server = None
+            control.close()
+            process.kill()
+            process.wait()
+
+    def _fork(self, base: Path, line: socket.socket, group: Path | None) -> None:
+        if self._server is None or self._server[0].poll() is not None:
+            self.close()
+            self._server = _start_server()
+        opened = [os.open(base, os.O_RDONLY | os.O_DIRECTORY)]
+        try:
+            if group is not None:
+                opened.append(os.open(group / "cgroup.procs", os.O_WRONLY))
+            socket.send_fds(self._server[1], [b"."], [line.fileno(), *opened])
+        finally:
+            for descriptor in opened:
+                os.close(descriptor)
+
+
+def _start_server() -> tuple[subprocess.Popen[bytes], socket.socket]:
+    ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
+    ours.setblocking(False)
+    quiet = subprocess.DEVNULL
+    with theirs:
+        process = subprocess.Popen(
+            COMMAND, stdin=theirs.fileno(), stdout=quiet, stderr=quiet, env=ENVIRONMENT_DEFAULT, cwd="/"
+        )
+    return process, ours
+
+
+async def _exchange(line: socket.socket, order: ToWarden, hear: Hearer) -> frames.Frame | None:
+    loop, reader = asyncio.get_running_loop(), frames.FrameReader(FromWarden)
+    with contextlib.suppress(ConnectionError):  # a warden that cannot work says why, without reading its order
+        await loop.sock_sendall(line, frames.encode(order))
+    while data := await loop.sock_recv(line, frames.READ_BYTES):
+        for frame in reader.feed(data):
+            if not isinstance(frame, JailNews):
+                return frame
+            hear(frame)
+    return None
+
+
+async def _end(line: socket.socket) -> None:
+    """The process that outlives a jail holds the other end, so the line closes when nothing of the jail is left."""
+    with contextlib.suppress(OSError):
+        line.shutdown(socket.SHUT_WR)
+        async with asyncio.timeout(LEAVING_S):
+            while await asyncio.get_running_loop().sock_recv(line, frames.READ_BYTES):
+                pass

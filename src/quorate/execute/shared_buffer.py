@@ -1,0 +1,103 @@
+"""A porthole is a little shared memory through which the pool sees what the guest of one worker does.
+
+The worker copies the guest's output into two rings, and sends no message for it. The pool looks when it wants to. So a
+guest that prints without end costs the provider nothing more, a short run is never looked at, and the last line before
+a long silence is there at once. The pool does not trust what it sees: any numbers lead to at most two rings of bytes.
+"""
+
+from __future__ import annotations
+
+import mmap
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from quorate.errors import WorldError
+from quorate.execute import linux_calls
+from quorate.execute.engine import Glimpse, Tail
+from quorate.model.live_log import PROGRESS_MAX, STREAMS, TAIL_BYTES
+from quorate.model.units import AMOUNT_MAX
+
+_STEP, _CPU_MS, _PROGRESS, _BEGUN, _DONE, _NOTICE, _WORDS = 0, 1, 2, 3, 5, 7, 8
+"""The words at the start. `_BEGUN` and `_DONE` have one for each stream: its length after the write that is under way,
+and after the last whole write. Only the pool writes `_NOTICE`: the step whose guest will be stopped."""
+_HEAD_BYTES = 8 * _WORDS
+PORTHOLE_BYTES = _HEAD_BYTES + len(STREAMS) * TAIL_BYTES
+_NO_STEP, _NO_PROGRESS = 0, PROGRESS_MAX + 1
+
+
+@contextmanager
+def new_porthole() -> Iterator[int]:
+    """The descriptor of new memory for a porthole. Nobody can change its size, so that reading it never faults."""
+    try:
+        with open(linux_calls.memfd_create("porthole"), "wb", buffering=0) as memory:
+            memory.truncate(PORTHOLE_BYTES)
+            seals = linux_calls.SEAL_SHRINK | linux_calls.SEAL_GROW | linux_calls.SEAL_SEAL
+            linux_calls.add_seals(memory.fileno(), seals)
+            yield memory.fileno()
+    except OSError as fault:
+        raise WorldError(f"a worker process cannot be started: {fault}", field="worker") from None
+
+
+class Porthole:
+    """One side of a porthole. The caller may close the descriptor afterwards."""
+
+    def __init__(self, descriptor: int) -> None:
+        memory = memoryview(mmap.mmap(descriptor, PORTHOLE_BYTES))
+        self._words = memory[:_HEAD_BYTES].cast("Q")
+        self._rings = [memory[at : at + TAIL_BYTES] for at in range(_HEAD_BYTES, PORTHOLE_BYTES, TAIL_BYTES)]
+
+    # The worker's side
+
+    def begin(self, step: int) -> None:
+        self._words[_CPU_MS] = time.process_time_ns() // 1_000_000
+        self._words[_PROGRESS] = _NO_PROGRESS
+        self._words[_STEP] = step
+
+    def wrote(self, descriptor: int, data: bytes) -> None:
+        """The guest has written to standard output (1) or standard error (2)."""
+        stream = descriptor - 1
+        end = self._words[_BEGUN + stream] = self._words[_DONE + stream] + len(data)
+        ring, kept = self._rings[stream], data[-TAIL_BYTES:]
+        at = (end - len(kept)) % TAIL_BYTES
+        first = min(len(kept), TAIL_BYTES - at)
+        ring[at : at + first] = kept[:first]
+        ring[: len(kept) - first] = kept[first:]
+        self._words[_DONE + stream] = end
+
+    def progressed(self, per_mille: int) -> None:
+        self._words[_PROGRESS] = per_mille
+
+    def has_notice(self, step: int) -> bool:
+        return self._words[_NOTICE] == step
+
+    def end(self) -> None:
+        """Wipes what the guest wrote, because the next guest may be somebody else's."""
+        self._words[_STEP] = _NO_STEP
+        for stream, ring in enumerate(self._rings):
+            if used := min(self._words[_BEGUN + stream], TAIL_BYTES):
+                ring[:used] = bytes(used)
+                self._words[_BEGUN + stream] = self._words[_DONE + stream] = 0
+
+    # The pool's side
+
+    def give_notice(self, step: int) -> None:
+        self._words[_NOTICE] = step
+
+    def glimpse(self, step: int, worker_cpu_ms: int) -> Glimpse:
+        """What the guest of `step` has done so far. The worker goes on meanwhile, so the words are read before and
+        after the rings: bytes that it may have overwritten in between are left out."""
+        before = self._words.tolist()
+        rings = [bytes(ring) for ring in self._rings]
+        after = self._words.tolist()
+        if not before[_STEP] == after[_STEP] == step:
+            return Glimpse()
+        stdout, stderr = (_tail(ring, before[_DONE + at], after[_BEGUN + at]) for at, ring in enumerate(rings))
+        progress = before[_PROGRESS] if before[_PROGRESS] <= PROGRESS_MAX else None
+        return Glimpse(max(0, worker_cpu_ms - before[_CPU_MS]), progress, stdout, stderr)
+
+
+def _tail(ring: bytes, done: int, begun: int) -> Tail:
+    size = max(0, min(done, TAIL_BYTES - max(0, begun - done)))
+    at = done % TAIL_BYTES
+    return Tail(min(done, AMOUNT_MAX), (ring[at:] + ring[:at])[TAIL_BYTES - size :])

@@ -1,0 +1,113 @@
+"""The engine for residents. It passes all other tasks on. No worker exists before the first job that needs one."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from concurrent.futures import ThreadPoolExecutor
+
+import msgspec
+
+from quorate.errors import InvalidField, UnsupportedMachine
+from quorate.execute.engine import Engine, Execution, Glimpse, Task
+from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.pool.slots import slots_default
+from quorate.execute.warm_workers.workers import Resident, WarmWorkers, WorkerKey
+from quorate.model.claim import FUEL_PER_CPU_MS
+from quorate.model.trap import RunStatus
+
+log = logging.getLogger("quorate.node")
+
+LOOK_S = 0.1
+
+
+class WithResidents:
+    """An `Engine`. It has as many workers of all `kinds` together as `settings` has slots."""
+
+    def __init__(self, others: Engine, settings: PoolSettings, *kinds: type[Resident]) -> None:
+        slots = settings.slots or slots_default()
+        self.workers = WarmWorkers(settings, slots)
+        self._others = others
+        self._kinds = {kind.runs: kind for kind in kinds}
+        self._slots = asyncio.Semaphore(slots)
+        self._threads = ThreadPoolExecutor(slots, "resident")
+        self._runs: dict[bytes, asyncio.Task[Execution]] = {}
+        self._busy: dict[bytes, Resident] = {}
+
+    async def start(self) -> None:
+        await self._others.start()
+
+    async def run(self, task: Task) -> Execution:
+        if type(task) not in self._kinds:
+            return await self._others.run(task)
+        if task.id in self._runs:
+            raise InvalidField("a task with this id is already running", field="id")
+        running = self._runs[task.id] = asyncio.create_task(self._run(task))
+        try:
+            await asyncio.wait([running])
+            return Execution(status=RunStatus.CANCELLED) if running.cancelled() else running.result()
+        except (UnsupportedMachine, OSError) as fault:
+            log.error("no worker for %s: %s", task.id.hex()[:8], fault)
+            return Execution(status=RunStatus.WORKER_DEATH)
+        finally:
+            await _stop(self._runs.pop(task.id))
+
+    def is_running(self, task_id: bytes) -> bool:
+        """Loading counts as compiling does: the clock of the run starts after it."""
+        worker = self._busy.get(task_id)
+        return worker.is_loaded if worker else self._others.is_running(task_id)
+
+    def glimpse(self, task_id: bytes) -> Glimpse | None:
+        if (worker := self._busy.get(task_id)) is None:
+            return self._others.glimpse(task_id)
+        return Glimpse(worker.cpu_ms) if worker.is_loaded else None
+
+    async def cancel(self, task_id: bytes) -> bool:
+        if task_id not in self._runs:
+            return await self._others.cancel(task_id)
+        await _stop(self._runs[task_id])
+        return True
+
+    async def close(self) -> None:
+        await asyncio.gather(*map(_stop, self._runs.values()))
+        self.workers.close()
+        self._threads.shutdown()
+        await self._others.close()
+
+    async def _run(self, task: Task) -> Execution:
+        async with self._slots:
+            key = WorkerKey(task.requester, task.digest, task.limits.memory_bytes)
+            worker = self._busy[task.id] = self.workers.take(self._kinds[type(task)], key, len(self._busy))
+            work = asyncio.get_running_loop().run_in_executor(self._threads, worker.execution_of, task)
+            try:
+                return await _within_fuel(work, worker, task.limits.fuel // FUEL_PER_CPU_MS)
+            finally:
+                if not work.done():
+                    worker.kill()
+                    await asyncio.gather(work, return_exceptions=True)
+                    worker.end()
+                del self._busy[task.id]
+                self.workers.give_back(worker)
+
+
+async def _within_fuel(work: asyncio.Future[Execution], worker: Resident, paid_ms: int) -> Execution:
+    """The fuel of a job bounds its bill. So a run that needs more processor time is stopped, and gives no result."""
+    is_stopped = False
+    while not work.done():
+        await asyncio.wait([work], timeout=LOOK_S)
+        if not work.done() and worker.is_loaded and worker.cpu_ms > paid_ms:
+            is_stopped = True
+            worker.kill()
+    ran = work.result()
+    if not is_stopped and ran.cpu_ms <= paid_ms:
+        return ran
+    worker.end()  # loading computes all that is constant, and a warm worker would give it to the next job unpaid
+    return msgspec.structs.replace(
+        ran, status=RunStatus.OUT_OF_FUEL, exit_code=0, output=b"", log=b"", cpu_ms=max(paid_ms, ran.cpu_ms)
+    )
+
+
+async def _stop(running: asyncio.Task[Execution]) -> None:
+    if not running.cancelling():  # a second time would interrupt the wait for its process
+        running.cancel()
+    await asyncio.wait([running])

@@ -1,0 +1,106 @@
+"""Files with secrets. They are written once, and only their owner can read them.
+
+A secret is written to a new file first, synced, and then linked to its name. So the name never has an incomplete file.
+A link, unlike a rename, never replaces an existing file.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import stat
+from collections.abc import Mapping
+from pathlib import Path
+
+from quorate.errors import InvalidField, MissingKey, PolicyRefused, TooLarge, UnreadableFile
+from quorate.files.private import create_private_file, make_private_folder, sync_folder, world_error, write_all
+
+SECRET_BYTES_MAX = 64 * 1024
+_OPEN_AT_ONCE = 64
+_OTHERS = stat.S_IRWXG | stat.S_IRWXO
+# With O_NONBLOCK, opening does not wait for ever if somebody has put a FIFO in the place of a key.
+_READ = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK
+
+
+def write_secret(path: Path, secret: bytes, bytes_max: int = SECRET_BYTES_MAX) -> None:
+    """Writes `secret` to a new file of mode 0600. Raises PolicyRefused if the file exists, DiskFull or WorldError."""
+    write_secrets(path.parent, {path.name: secret}, bytes_max)
+
+
+def write_secrets(folder: Path, secrets: Mapping[str, bytes], bytes_max: int = SECRET_BYTES_MAX) -> None:
+    """Like `write_secret`, for several files of one folder, with one sync of the folder. After an error, some of them
+    may exist."""
+    names = list(secrets)
+    try:
+        make_private_folder(folder)
+        for at in range(0, len(names), _OPEN_AT_ONCE):
+            _place({name: secrets[name] for name in names[at : at + _OPEN_AT_ONCE]}, folder, bytes_max)
+        sync_folder(folder)
+    except OSError as fault:
+        raise world_error(fault, folder, "writing") from None
+
+
+def _place(secrets: Mapping[str, bytes], folder: Path, bytes_max: int) -> None:
+    """Writes all files before it syncs the first, so that the file system can do most of its work for all of them
+    together."""
+    written: list[tuple[Path, Path, int]] = []
+    try:
+        for name, secret in secrets.items():
+            if not 0 < len(secret) <= bytes_max:
+                raise InvalidField(f"{len(secret)} bytes", field="secret", limit=f"1 to {bytes_max} bytes")
+            beside = folder / f".{name}.{os.urandom(8).hex()}"
+            written.append((folder / name, beside, create_private_file(beside)))
+            write_all(written[-1][2], secret)
+        for path, beside, descriptor in written:
+            os.fsync(descriptor)
+            _name(beside, path)
+    finally:
+        for _, beside, descriptor in written:
+            os.close(descriptor)
+            with contextlib.suppress(OSError):
+                beside.unlink()
+
+
+def _name(beside: Path, path: Path) -> None:
+    try:
+        os.link(beside, path, follow_symlinks=False)
+    except FileExistsError:
+        raise PolicyRefused(
+            f"{path} exists and a key is never overwritten",
+            field="key",
+            fix="move the old key away, or choose a new name",
+        ) from None
+
+
+def read_secret(path: Path, bytes_max: int = SECRET_BYTES_MAX) -> bytes:
+    """The content of a secret file. Raises MissingKey, or UnreadableFile if others can read the file."""
+    try:
+        descriptor = os.open(path, _READ)
+    except FileNotFoundError:
+        raise MissingKey(f"{path} does not exist", field="key", fix="put it back from a copy") from None
+    except OSError as fault:
+        raise UnreadableFile(f"{path}: {fault.strerror}", field="key", fix="make it a plain file of yours") from None
+    try:
+        _refuse_exposed(path, os.fstat(descriptor))
+        with os.fdopen(descriptor, "rb", closefd=False) as file:
+            secret = file.read(bytes_max + 1)
+    finally:
+        os.close(descriptor)
+    if len(secret) > bytes_max:
+        raise TooLarge(f"{path} is too long for a key", field="key", limit=f"{bytes_max} bytes")
+    return secret
+
+
+def _refuse_exposed(path: Path, facts: os.stat_result) -> None:
+    # Check the open file, because somebody could replace the name between a check and the reading.
+    if not stat.S_ISREG(facts.st_mode):
+        raise UnreadableFile(f"{path} is not a plain file", field="key", fix="put the key in a plain file")
+    if facts.st_uid != os.geteuid():
+        raise UnreadableFile(f"{path} belongs to another user", field="key", fix=f"chown it to user {os.geteuid()}")
+    if facts.st_mode & _OTHERS:
+        raise UnreadableFile(
+            f"{path} is open to other users (mode {stat.S_IMODE(facts.st_mode):04o})",
+            field="key",
+            limit="mode 0600",
+            fix=f"chmod 600 {path}",
+        )

@@ -1,0 +1,73 @@
+"""Reads the entries that a consensus engine orders. Every validator must reach the same result, so it depends only on
+the bytes and on the keys in the ledger's state, never on what a node has heard."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from quorate.crypto.digests import blob_digest, value_digest
+from quorate.errors import BadSignature, MalformedBytes
+from quorate.ledger.rule import AuthenticatedTx, read_transaction
+from quorate.ledger.signers import Signers
+from quorate.ledger.state import State
+from quorate.model.codec import decode, encode, reading_as
+from quorate.model.evidence import Signed, quoted
+from quorate.model.identity import KeyBundle
+from quorate.model.signature import Stamp
+from quorate.model.units import MIB, Digest, NodeId
+from quorate.model.upgrade import Upgrade
+from quorate.model.validators import BlockEntry
+
+REMEMBERED_BYTES_MAX = 8 * MIB
+
+
+class CheckedEntry(NamedTuple):
+    courier: NodeId
+    transactions: tuple[AuthenticatedTx, ...]
+    stamps: dict[bytes, Stamp]
+    size_bytes: int
+    signers: dict[NodeId, KeyBundle | None]
+
+
+def entry_of(courier: NodeId, transactions: Iterable[Signed], stamps: Iterable[Stamp]) -> bytes:
+    """Raises MalformedBytes if the entry is too large."""
+    return encode(BlockEntry(courier=courier, transactions=tuple(transactions), stamps=tuple(stamps)))
+
+
+class EntryReader:
+    """Remembers good entries until their block. They stay good while their signers keep their keys."""
+
+    def __init__(self, network: Digest) -> None:
+        self.signers = Signers(network)
+        self._good: OrderedDict[Digest, CheckedEntry] = OrderedDict()
+        self._bytes = 0
+
+    def check(self, state: State, data: bytes) -> None:
+        """Raises PeerError for an entry that `take` would refuse."""
+        self._good[blob_digest(data)] = self.take(state, data)
+        self._bytes += len(data)
+        while self._bytes > REMEMBERED_BYTES_MAX:
+            self._bytes -= self._good.popitem(last=False)[1].size_bytes
+
+    def take(self, state: State, data: bytes) -> CheckedEntry:
+        """Raises PeerError unless all transactions are signed and have the stamps of what they quote. Otherwise a
+        proposer could take a stamp away, and so make the ledger refuse the transaction."""
+        known = self._good.pop(blob_digest(data), None)
+        if known:
+            self._bytes -= known.size_bytes
+            if all(state.bundle(signer) == bundle for signer, bundle in known.signers.items()):
+                return known
+        with reading_as(state.protocol):
+            entry = decode(data, BlockEntry)
+            self.signers.check(state, entry.transactions, entry.stamps)
+            transactions = tuple(map(read_transaction, entry.transactions))
+        if len(transactions) > 1 and any(isinstance(tx.value, Upgrade) for tx in transactions):
+            # Validators of release 0.2.0 drop such an entry whole, so the others must not apply the rest of it.
+            raise MalformedBytes("an upgrade is not alone in its entry", field="transactions")
+        stamps: dict[bytes, Stamp] = {value_digest(stamp): stamp for stamp in entry.stamps}
+        if any(signed.stamp not in stamps for tx in transactions for signed in quoted(tx.value)):
+            raise BadSignature("the stamp of a quoted statement is missing", field="stamp")
+        signers = {tx.signer: state.bundle(tx.signer) for tx in transactions}
+        return CheckedEntry(entry.courier, transactions, stamps, len(data), signers)

@@ -1,0 +1,143 @@
+"""Lets a member force a round on the ledger if the requester's side stalls or cheats: members commit, then open, then
+the round is settled (protocol R7).
+
+    ForceRound ──▶ commit window ──▶ reveal window ──▶ CloseForced
+                   ForceCommit       ForceReveal
+
+A member posts its assignment and commitment, and the RoundClose if it has one. All other members of the agreement may
+commit until the window ends. If a member or the requester's node posts a RoundClose in this window, it fixes whose
+claims count. The commit window lasts `windows.commit_ms`. If the commitments are not fixed yet, it also lasts until the
+transfer and run clocks of the round have run out, so that one member cannot end a job that others still run. Openings
+are accepted only after all commitments, so nobody can copy a vote. A member that posted its commitment itself loses its
+bond if it does not open before the end of the reveal window.
+
+If the ledger cannot pay for a result after the windows, the agreement stays open (`closing.may_go_on`), and members of
+other rounds may force theirs.
+
+A posted result replaces a DeliveryAck. It has at most 256 KiB. For a larger result, a member can enforce only the
+attempt fee.
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from quorate.crypto.digests import blob_digest
+from quorate.ledger.ballots import NOTHING, Ballot, Ballots, Seat, gathered, merged, opened, short
+from quorate.ledger.escrow_close import may_go_on, open_escrow_of
+from quorate.ledger.rule import Done, Incoming
+from quorate.ledger.state import Escrow, OpenWindows, State, with_escrow
+from quorate.ledger.status import Refusal, Status, refuse_if
+from quorate.model.ledger_events import WindowsOpened
+from quorate.model.transaction import ForceCommit, ForceReveal, ForceRound
+from quorate.model.units import ROUNDS_MAX, Millis, NodeId
+
+UNSTAKED_MAX = ROUNDS_MAX
+"""How often one signer may add evidence in a window without staking a bond: enough for the closing of each round."""
+
+
+def force_round(state: State, call: Incoming[ForceRound]) -> Done:
+    """Opens the windows. If a Cancel or an undecided Settle has a window open, or if another round was forced before,
+    that evidence is kept."""
+    escrow = open_escrow_of(state, call.value.agreement)
+    before = escrow.pending
+    refuse_if(before is not None and before.forced and not may_go_on(escrow, call.block), Status.WINDOW_OPEN)
+    base = before.ballots if before else NOTHING
+    own = gathered(escrow.terms, call.value.evidence, (), call.verify)
+    ballots = _at_stake(merged(escrow.terms, base, own), call.value, call.signer)
+    commit_by = _commit_by(state, escrow, ballots, call)
+    reveal_by = commit_by + state.genesis.windows.reveal_ms
+    pending = OpenWindows(before.cause if before else "force", True, commit_by, reveal_by, ballots)
+    event = WindowsOpened(
+        network=state.network,
+        agreement=escrow.terms.agreement_id,
+        cause="force",
+        round=call.value.round,
+        commit_by_ms=Millis(commit_by),
+        reveal_by_ms=Millis(reveal_by),
+        height=call.block.height,
+        time_ms=Millis(call.block.time_ms),
+    )
+    return Done(with_escrow(state, msgspec.structs.replace(escrow, pending=pending)), (event,))
+
+
+def _commit_by(state: State, escrow: Escrow, ballots: Ballots, call: Incoming[ForceRound]) -> int:
+    soonest = call.block.time_ms + state.genesis.windows.commit_ms
+    ballot = ballots.round(call.value.round)
+    is_over = escrow.pending is not None and escrow.pending.cause != "force"
+    if is_over or (ballot and ballot.close):
+        return soonest
+    clocks = escrow.agreement.timeouts
+    return max(soonest, escrow.opened.time_ms + call.value.round * clocks.until_commit_ms)
+
+
+def _at_stake(ballots: Ballots, posted: ForceRound | ForceCommit, member: NodeId) -> Ballots:
+    """Puts the bond of the member at stake. Raises Refusal if it did not post its assignment and commitment, or did so
+    before."""
+    ballot = ballots.round(posted.round)
+    seat = ballot.seat(member) if ballot else None
+    assigned = ballot is not None and member in dict(ballot.assigned)
+    if ballot is None or seat is None or not seat.signed or not assigned:
+        raise Refusal(Status.NOT_COMMITTED)
+    refuse_if(seat.at_stake, Status.ALREADY_COMMITTED)
+    return _with_seat(
+        ballots, ballot, msgspec.structs.replace(seat, at_stake=True, sealed_opening=posted.sealed_opening)
+    )
+
+
+def _with_seat(ballots: Ballots, ballot: Ballot, changed_seat: Seat) -> Ballots:
+    seats = tuple(changed_seat if seat.member == changed_seat.member else seat for seat in ballot.seats)
+    changed = msgspec.structs.replace(ballot, seats=seats)
+    rounds = tuple(changed if item.number == ballot.number else item for item in ballots.rounds)
+    return msgspec.structs.replace(ballots, rounds=rounds)
+
+
+def force_commit(state: State, call: Incoming[ForceCommit]) -> Done:
+    """Takes a member's commitment while a window is open, or a RoundClose with which the requester's node fixes whose
+    claims count."""
+    escrow = open_escrow_of(state, call.value.agreement)
+    pending = escrow.pending
+    if pending is None:
+        raise Refusal(Status.NO_WINDOW)
+    refuse_if(call.block.time_ms > pending.commit_by_ms, Status.TOO_LATE)
+    own = gathered(escrow.terms, call.value.evidence, (), call.verify)
+    ballots = merged(escrow.terms, pending.ballots, own)
+    # The caller's node may be on the panel of a contract. With its own commitment, it speaks as a member.
+    commits = any(seat.signed and seat.member == call.signer for ballot in own.rounds for seat in ballot.seats)
+    as_member = commits or call.signer != escrow.agreement.node
+    if as_member:
+        staked = _at_stake(ballots, call.value, call.signer)
+        # During a Cancel, a commitment earns the attempt fee. No bond is at stake, because there is no reveal window.
+        ballots = staked if pending.forced else ballots
+    if not (as_member and pending.forced):
+        is_used_up = pending.unstaked.count(call.signer) >= UNSTAKED_MAX
+        refuse_if(is_used_up, Status.ALREADY_COMMITTED, f"{UNSTAKED_MAX} times in one window")
+        pending = msgspec.structs.replace(pending, unstaked=(*pending.unstaked, call.signer))
+    pending = msgspec.structs.replace(pending, ballots=ballots)
+    return Done(with_escrow(state, msgspec.structs.replace(escrow, pending=pending)))
+
+
+def force_reveal(state: State, call: Incoming[ForceReveal]) -> Done:
+    """Takes a member's opening in the reveal window, with its result if that is small enough."""
+    value, escrow = call.value, open_escrow_of(state, call.value.agreement)
+    refuse_if(call.signer != value.opening.member, Status.NOT_AUTHORISED)
+    pending = escrow.pending
+    if pending is None or not pending.forced:
+        raise Refusal(Status.NO_WINDOW)
+    refuse_if(call.block.time_ms <= pending.commit_by_ms, Status.TOO_EARLY)
+    refuse_if(call.block.time_ms > pending.reveal_by_ms, Status.TOO_LATE)
+    opening = value.opening
+    placed = (value.network, value.agreement, value.round) == (opening.network, opening.agreement, opening.round)
+    refuse_if(not placed, Status.WRONG_AGREEMENT)
+    ballot = pending.ballots.round(value.round)
+    seat = ballot.seat(call.signer) if ballot else None
+    if ballot is None or seat is None:
+        raise Refusal(Status.OPENING_UNLISTED, short(call.signer))
+    seat = opened(seat, opening, escrow.agreement)
+    posted = blob_digest(value.result) == value.opening.body.result_digest
+    refuse_if(bool(value.result) and not posted, Status.RESULT_MISMATCH)
+    seat = msgspec.structs.replace(seat, signed=True, delivered=seat.delivered or posted)
+    ballots = _with_seat(pending.ballots, ballot, seat)
+    fresh = (value.result,) if escrow.call and posted and value.result not in pending.outputs else ()
+    pending = msgspec.structs.replace(pending, ballots=ballots, outputs=(*pending.outputs, *fresh))
+    return Done(with_escrow(state, msgspec.structs.replace(escrow, pending=pending)))

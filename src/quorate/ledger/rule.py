@@ -1,0 +1,157 @@
+"""The input and the answer of a ledger rule. The input is a transaction with a verified signer, the block, and a
+function that checks quoted signatures."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Generic, NamedTuple, TypeAlias, TypeVar
+
+from quorate.crypto.digests import body_digest
+from quorate.errors import InvalidField, MalformedBytes
+from quorate.ledger.ballots import Verify
+from quorate.ledger.state import State
+from quorate.ledger.status import Refusal, Status
+from quorate.model.anchor import Anchor
+from quorate.model.channel import DrawChannel, OpenChannel
+from quorate.model.codec import Value, decode, noun
+from quorate.model.demands import Proof
+from quorate.model.evidence import Signed
+from quorate.model.note import AddNote, SpendNote
+from quorate.model.recovery import HoldShares, NameRecovery, ReplaceKeys
+from quorate.model.service import ChangeService, NameLeader, OpenService
+from quorate.model.service_bill import PostBill
+from quorate.model.ticket import BuyTicket, RedeemTicket, SignTicket, TicketKey
+from quorate.model.transaction import (
+    CallRoll,
+    Cancel,
+    CheckProof,
+    CloseForced,
+    Deploy,
+    DepositStake,
+    DrawPanel,
+    Equivocation,
+    Expire,
+    ForceCommit,
+    ForceReveal,
+    ForceRound,
+    OpenEscrow,
+    PostOffer,
+    Present,
+    Register,
+    Remove,
+    Settle,
+    TakeStake,
+    TransferCredits,
+    WithdrawOffer,
+)
+from quorate.model.units import Digest, NodeId
+from quorate.model.upgrade import Upgrade
+from quorate.model.validators import Endorse, TakeSeat
+from quorate.verify.method import Method
+from quorate.verify.methods import method_of
+
+Transaction: TypeAlias = (
+    Register
+    | Remove
+    | HoldShares
+    | NameRecovery
+    | ReplaceKeys
+    | TransferCredits
+    | TakeStake
+    | DepositStake
+    | Deploy
+    | PostOffer
+    | WithdrawOffer
+    | OpenEscrow
+    | Settle
+    | Cancel
+    | Expire
+    | ForceRound
+    | ForceCommit
+    | ForceReveal
+    | CloseForced
+    | CheckProof
+    | Equivocation
+    | DrawPanel
+    | CallRoll
+    | Present
+    | TakeSeat
+    | Endorse
+    | TicketKey
+    | BuyTicket
+    | SignTicket
+    | RedeemTicket
+    | AddNote
+    | SpendNote
+    | OpenChannel
+    | DrawChannel
+    | Anchor
+    | OpenService
+    | ChangeService
+    | NameLeader
+    | PostBill
+    | Upgrade
+)
+KINDS: dict[str, type[Transaction]] = {noun(kind): kind for kind in Transaction.__args__}
+
+
+class AuthenticatedTx(NamedTuple):
+    """A transaction whose signature has been checked. `id` is the digest of its body, so that it stays the same
+    transaction if it is signed again."""
+
+    id: Digest
+    signed: Signed
+    value: Transaction
+
+    @property
+    def signer(self) -> NodeId:
+        return NodeId(self.signed.signer)
+
+
+def read_transaction(signed: Signed) -> AuthenticatedTx:
+    """The transaction in a signed statement. Raises MalformedBytes if it is not one."""
+    kind = KINDS.get(signed.noun)
+    if kind is None:
+        raise MalformedBytes("not a transaction", field="noun", evidence=signed.body[:256])
+    return AuthenticatedTx(body_digest(signed.noun, signed.body), signed, decode(signed.body, kind))
+
+
+class BlockContext(NamedTuple):
+    """The block of a transaction. `entropy32` was drawn when the block was made, so nobody knew it before.
+    `offenders` are validators against which there is new evidence."""
+
+    height: int
+    time_ms: int
+    entropy32: bytes
+    offenders: tuple[NodeId, ...] = ()
+
+
+T = TypeVar("T", bound=Transaction)
+
+
+class Incoming(NamedTuple, Generic[T]):
+    """The input of a rule: one transaction and its block."""
+
+    value: T
+    id: Digest
+    signer: NodeId
+    block: BlockContext
+    verify: Verify
+
+
+class Done(NamedTuple):
+    """The answer of a rule that accepts: the new state, and the events to log."""
+
+    state: State
+    events: tuple[Value, ...] = ()
+
+
+Rule: TypeAlias = Callable[[State, Incoming[T]], Done]
+
+
+def checked_method(proof: Proof) -> Method:
+    """The method of a proof that a transaction brings. Refuses numbers that the method does not work with."""
+    try:
+        return method_of(proof)
+    except InvalidField as fault:
+        raise Refusal(Status.MALFORMED, fault.field) from None

@@ -1,0 +1,153 @@
+"""Makes the roster of one job from the offers that have answered its ask.
+
+These offers pass the same rules as standing ones. In an auction the price then chooses: the winners get the greatest
+weight that a roster can have, and the next bidders the least, so that they are the reserves. Otherwise the draw chooses
+among all who have answered.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from quorate.crypto.digests import body_digest, remembered_digest
+from quorate.market.asks.auction import Tender, next_best, teams
+from quorate.market.asks.buyer import AskState
+from quorate.market.matching import Match, MatchRequest, NoMatch, Removal, Scores, match, terms_among
+from quorate.market.offer_book import Listing
+from quorate.market.pricing import job_price_at_most, priced, prices_for
+from quorate.model.ask import Ask
+from quorate.model.buying import WAYS
+from quorate.model.codec import decode
+from quorate.model.offer import Offer
+from quorate.model.units import AMOUNT_MAX, ROUNDS_MAX, MicroCredits
+from quorate.privacy.tiers import tier_of
+from quorate.verify.methods import method_of
+
+WINNER_WEIGHT, RESERVE_WEIGHT = 1_000_000, 1
+
+
+def at_any_price(request: MatchRequest) -> MatchRequest:
+    """The request without a budget, which says nothing until the providers have named their prices."""
+    core = replace(request.job.core, budget_micro=MicroCredits(AMOUNT_MAX))
+    return request._replace(job=replace(request.job, core=core))
+
+
+def foreseen(request: MatchRequest, listings: Sequence[Listing], scores: Scores) -> Match | NoMatch:
+    """The terms for a quote. A job that names a price pays no more, whatever the standing offers say."""
+    core = request.job.core
+    most = core.buy.price_micro if core.buy else 0
+    if not most or most * method_of(core.proof).places > core.budget_micro:
+        return match(request, listings, scores)
+    found = match(at_any_price(request), listings, scores)
+    if isinstance(found, NoMatch):
+        return found
+    return found._replace(
+        agreement=replace(found.agreement, price_max_micro=min(most, found.agreement.price_max_micro))
+    )
+
+
+def award(request: MatchRequest, asking: AskState, scores: Scores) -> Match | NoMatch:
+    """The terms of a job that has a seat in `asking`. It gives the same terms after a restart."""
+    scores = scores._replace(
+        reputation={one.provider: one.reputation for one in asking.bidders}, absence=lambda provider: "", unheard=()
+    )
+    listings, lost = _counting(request, asking)
+    fit = match(_among(at_any_price(request), listings), listings, scores)
+    lost += fit.removed
+    if isinstance(fit, NoMatch):
+        return _no_deal(asking, len(listings), lost)
+    fitting = {entry.provider for entry in fit.roster.entries}
+    listings = [
+        one._replace(offer=priced(request.job.core, one.offer)) for one in listings if one.offer.provider in fitting
+    ]
+    if not asking.ask.is_sealed:
+        return terms_among(request, listings, scores, lost)
+    return _auctioned(request, asking, listings, scores, lost)
+
+
+def highest_winning(request: MatchRequest, asking: AskState, found: Match) -> int:
+    """The most that a run costs at a winner of this job."""
+    winners = {entry.provider for entry in found.roster.entries if entry.weight == WINNER_WEIGHT}
+    offers = (decode(one.offer.body, Offer) for one in asking.bidders if one.offer and one.provider in winners)
+    return max(job_price_at_most(prices_for(request.job.core, offer), request.job) for offer in offers)
+
+
+def _among(request: MatchRequest, listings: Sequence[Listing]) -> MatchRequest:
+    """An operator that the job names may decline. Only those who have not are still named."""
+    core, there = request.job.core, {one.operator for one in listings}
+    demands = replace(core.demands, operators=tuple(name for name in core.demands.operators if name in there))
+    return request._replace(job=replace(request.job, core=replace(core, demands=demands)))
+
+
+def _counting(request: MatchRequest, asking: AskState) -> tuple[list[Listing], list[Removal]]:
+    listings, lost, most = list[Listing](), list[Removal](), asking.ask.price_micro
+    for one in sorted(asking.bidders, key=lambda one: one.provider):
+        if one.loss or one.offer is None:
+            lost.append(Removal(one.provider, one.loss, one.why))
+            continue
+        offer = decode(one.offer.body, Offer)
+        cost = job_price_at_most(prices_for(request.job.core, offer), request.job)
+        if WAYS[asking.ask.way].is_free and (cost or offer.prices.attempt_micro):
+            lost.append(Removal(one.provider, "price", f"asks money for a job that buys {asking.ask.way}"))
+        elif most and cost > most:
+            lost.append(Removal(one.provider, "price", f"asks {cost:,} micro-credits a run, the limit is {most:,}"))
+        else:
+            listings.append(
+                Listing(body_digest("offer", one.offer.body), offer, one.offer, one.operator, one.neighbourhood)
+            )
+    return listings, lost
+
+
+def _auctioned(
+    request: MatchRequest, asking: AskState, listings: Sequence[Listing], scores: Scores, lost: list[Removal]
+) -> Match | NoMatch:
+    ask, tenders = asking.ask, [_tender(request, one) for one in listings]
+    dealt = teams(tenders, ask.jobs, ask.places, asking.secret)
+    if dealt is None:
+        return _no_deal(asking, len(listings), lost)
+    team = dealt[asking.jobs.index(request.job_id)]
+    reserves = next_best(tenders, team, (ROUNDS_MAX - 1) * ask.places, asking.secret)
+    weights = {one.provider: WINNER_WEIGHT for one in team} | {one.provider: RESERVE_WEIGHT for one in reserves}
+    highest = max(one.cost_micro for one in team)
+    for one in tenders:
+        if one.provider not in weights:
+            why = f"bid {one.cost_micro:,} micro-credits, and the winners at most {highest:,}"
+            lost.append(Removal(one.provider, "outbid", why))
+    found = terms_among(request, [one for one in listings if one.offer.provider in weights], scores, lost)
+    if isinstance(found, NoMatch):
+        return found
+    roster = replace(
+        found.roster, entries=tuple(replace(one, weight=weights[one.provider]) for one in found.roster.entries)
+    )
+    return Match(replace(found.agreement, roster=remembered_digest(roster)), roster, found.removed)
+
+
+def _tender(request: MatchRequest, listing: Listing) -> Tender:
+    """A bid counts with the most that it can cost, because nobody knows yet how much the job will use."""
+    offer, is_joint = listing.offer, tier_of(request.job.core).is_joint
+    cost = job_price_at_most(offer.prices, request.job) + offer.prices.attempt_micro
+    return Tender(offer.provider, listing.neighbourhood if is_joint else listing.operator, cost, offer.slots)
+
+
+def _no_deal(asking: AskState, offers: int, lost: Sequence[Removal]) -> NoMatch:
+    ask = asking.ask
+    needs = "the job needs" if ask.jobs == 1 else f"each of {ask.jobs} jobs needs"
+    rules = ", ".join(f"{count} {rule}" for rule, count in sorted(Counter(one.rule for one in lost).items()))
+    said = next((f" (one {one.sentence})" for one in lost if one.rule == "declined"), "")
+    needs += f" {ask.places} operator{'s' * (ask.places > 1)}"
+    detail = f"{needs}; {offers} of {len(asking.bidders)} providers made an offer that counts"
+    return NoMatch("NoDeal", f"{detail}{'; ' if lost else ''}{rules}{said}; fix: {_advice(ask, lost)}", tuple(lost))
+
+
+def _advice(ask: Ask, lost: Sequence[Removal]) -> str:
+    rules = {one.rule for one in lost}
+    if rules & {"late bid", "silent"}:
+        return "raise --bid-seconds, or leave --buy out"
+    if ask.way == "friend":
+        return "ask your friend for more, or first for: quorate friend add YOUR-NODE"
+    if ask.price_micro and rules & {"declined", "price"}:
+        return "raise --price, lower the limits of the job, or leave --buy out"
+    return "lower --batch" if ask.jobs > 1 and not rules else "try again, or leave --buy out"

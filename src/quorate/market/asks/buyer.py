@@ -1,0 +1,229 @@
+"""The buyer's side of an `Ask`, as a pure machine (ADR 0115).
+
+    asking ──closing──▶ opening ──all opened, or the time is over──▶ answered ──the offers end──▶ done
+       └── no auction: the replies are the offers ──────────────────────▲
+
+The machine only collects offers. `award.py` makes rosters of them. Every letter is sent after the save, so a
+restarted node repeats the same ask and the same closing.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Literal, TypeAlias
+
+import msgspec
+
+from quorate.crypto.digests import body_digest, digest, value_digest
+from quorate.model.ask import BIDS_MAX, Ask, AskedWork, AskReply, Bid, BidsClosed
+from quorate.model.codec import decode
+from quorate.model.effects import Send
+from quorate.model.evidence import Signed
+from quorate.model.job import JobCore
+from quorate.model.offer import Offer
+from quorate.model.units import Digest, JobId, Millis, NodeId
+
+AGAIN_MS = 1_000
+"""How often a letter without an answer is sent again."""
+PATIENCE_MS = 1_500
+"""Outside an auction, the last providers get so long once the others have made enough offers."""
+OPENING_MS = 10_000
+"""How long bidders have to open their bids. A provider that has just died is back by then."""
+DECLINED = "declined: "
+
+Loss = Literal["", "declined", "silent", "late bid", "unlisted bid", "unopened bid", "changed bid", "offer", "ledger"]
+"""Why a provider that was asked has no offer that counts. `explain` prints it as the rule."""
+
+
+class Bidder(msgspec.Struct, frozen=True):
+    """A provider that was asked, as the ledger described it then. `why` continues "the provider ..."."""
+
+    provider: NodeId
+    operator: str
+    neighbourhood: str
+    reputation: int
+    commitment: bytes = b""
+    offer: Signed | None = None
+    loss: Loss = ""
+    why: str = ""
+
+
+class AskState(msgspec.Struct, frozen=True, kw_only=True):
+    """`jobs` have a seat in this ask, and all have the same `shape`. An auction that `is_public` stays open until its
+    closing, because further providers may turn up. `secret` decides ties. `due_ms` ends the present stage."""
+
+    ask: Ask
+    shape: bytes
+    is_public: bool
+    secret: bytes
+    jobs: tuple[JobId, ...]
+    bidders: tuple[Bidder, ...] = ()
+    stage: Literal["asking", "opening", "answered", "done"] = "asking"
+    due_ms: Millis
+    sent_ms: Millis
+
+    @property
+    def closing(self) -> BidsClosed:
+        listed = sorted(Digest(one.commitment) for one in self.bidders if one.commitment)
+        return BidsClosed(network=self.ask.network, ask=value_digest(self.ask), commitments=tuple(listed))
+
+    @property
+    def awaited(self) -> list[NodeId]:
+        """Who still has to answer in this stage."""
+        is_bidding = self.stage == "asking"
+        return [one.provider for one in self.bidders if not (one.offer or one.loss or (is_bidding and one.commitment))]
+
+
+class Invited(msgspec.Struct, frozen=True):
+    bidders: tuple[Bidder, ...]
+
+
+class Seated(msgspec.Struct, frozen=True):
+    job: JobId
+
+
+class Spoken(msgspec.Struct, frozen=True):
+    """A letter of a provider. The signature of an offer in it is verified."""
+
+    sender: NodeId
+    value: Bid | AskReply
+
+
+class Struck(msgspec.Struct, frozen=True):
+    """The ledger does not take the offer of this provider."""
+
+    provider: NodeId
+    why: str
+
+
+AskEvent: TypeAlias = Invited | Seated | Spoken | Struck | Literal["tick", "restarted", "abandoned"]
+AskStep: TypeAlias = tuple[AskState, tuple[Send, ...]]
+
+
+def wanted_of(core: JobCore) -> AskedWork:
+    return AskedWork(
+        core.program.capabilities, core.privacy, core.limits.memory_bytes, core.fuel_most, core.run_ms_most
+    )
+
+
+def commitment_to(offer: Digest, salt: bytes) -> Digest:
+    """Prices are easy to guess, so the commitment needs a salt."""
+    return digest("bid-commitment", offer, salt)
+
+
+def step(state: AskState, event: AskEvent, now: Millis) -> AskStep:
+    if state.stage == "done":
+        return state, ()
+    if isinstance(event, Invited):
+        return _invited(state, event.bidders)
+    if isinstance(event, Seated):
+        return _with(state, jobs=(*state.jobs, event.job)), ()
+    if isinstance(event, Struck):
+        return _changed(state, event.provider, loss="ledger", why=event.why), ()
+    if isinstance(event, Spoken):
+        state, closing = _on_time(state, now)
+        state, letters = _on_time(_said(state, event, now), now)
+        return state, (*closing, *letters)
+    if event == "abandoned" or (event == "restarted" and _has_missed_its_bids(state, now)):
+        return _with(state, stage="done"), ()
+    if event == "restarted" and state.stage == "opening":
+        state = _with(state, due_ms=now + OPENING_MS)  # no bidder loses because the buyer was away
+    state, letters = _on_time(state, now)
+    if state.stage in ("asking", "opening") and not letters and now >= state.sent_ms + AGAIN_MS:
+        return _with(state, sent_ms=now), _letters(state)
+    return state, letters
+
+
+def deadline(state: AskState) -> Millis | None:
+    if state.stage == "done":
+        return None
+    return state.due_ms if state.stage == "answered" else Millis(min(state.due_ms, state.sent_ms + AGAIN_MS))
+
+
+def must_save(before: AskState, after: AskState) -> bool:
+    return (before.stage, before.jobs, before.bidders) != (after.stage, after.jobs, after.bidders)
+
+
+def _with(state: AskState, **changes: Any) -> AskState:
+    return msgspec.structs.replace(state, **changes)
+
+
+def _changed(state: AskState, provider: NodeId, **changes: Any) -> AskState:
+    each = (msgspec.structs.replace(one, **changes) if one.provider == provider else one for one in state.bidders)
+    return _with(state, bidders=tuple(each))
+
+
+def _letters(state: AskState) -> tuple[Send, ...]:
+    value = state.ask if state.stage == "asking" else state.closing
+    return tuple(Send(provider, value) for provider in state.awaited)
+
+
+def _has_missed_its_bids(state: AskState, now: Millis) -> bool:
+    """The node was away while the providers answered. Its jobs ask anew."""
+    return state.stage == "asking" and now >= state.due_ms and bool(state.awaited)
+
+
+def _invited(state: AskState, bidders: tuple[Bidder, ...]) -> AskStep:
+    known = {one.provider for one in state.bidders}
+    new = [one for one in bidders if one.provider not in known][: BIDS_MAX - len(known)]
+    if state.stage != "asking" or not new:
+        return state, ()
+    return _with(state, bidders=(*state.bidders, *new)), tuple(Send(one.provider, state.ask) for one in new)
+
+
+def _said(state: AskState, said: Spoken, now: Millis) -> AskState:
+    """The first word of each bidder counts."""
+    bidder, value = next((one for one in state.bidders if one.provider == said.sender), None), said.value
+    if bidder is None or bidder.offer or state.stage == "answered":
+        return state
+    if isinstance(value, Bid):
+        counts = state.stage == "asking" and state.ask.is_sealed and not (bidder.commitment or bidder.loss)
+        return _changed(state, said.sender, commitment=value.commitment) if counts else state
+    is_listed = state.stage == "opening" and bidder.commitment
+    if value.offer and state.ask.is_sealed and not is_listed and bidder.loss in ("", "late bid"):
+        return _changed(state, said.sender, loss="unlisted bid", why="showed an offer that no closing lists")
+    if bidder.loss:
+        return state
+    if value.offer is None:
+        words = "".join(letter for letter in value.refusal if letter.isprintable())
+        return _changed(state, said.sender, loss="declined", why=DECLINED + words)
+    loss, why = _fault(state.ask, bidder, value.offer, value.salt)
+    return _changed(state, said.sender, loss=loss, why=why) if loss else _offered(state, bidder, value.offer, now)
+
+
+def _fault(ask: Ask, bidder: Bidder, signed: Signed, salt: bytes) -> tuple[Loss, str]:
+    if ask.is_sealed and commitment_to(body_digest("offer", signed.body), salt) != bidder.commitment:
+        return "changed bid", "opened another offer than the one that it had sealed"
+    offer = decode(signed.body, Offer)
+    named = (signed.noun, signed.signer, offer.provider, offer.network, offer.answers, offer.hold, offer.expires_ms)
+    due = ("offer", bidder.provider, bidder.provider, ask.network, value_digest(ask), ask.hold, ask.holds_until_ms)
+    return ("", "") if named == due and offer.slots else ("offer", "made an offer that does not answer this ask")
+
+
+def _offered(state: AskState, bidder: Bidder, offer: Signed, now: Millis) -> AskState:
+    state = _changed(state, bidder.provider, offer=offer)
+    operators = {one.operator for one in state.bidders if one.offer}
+    if state.ask.is_sealed or len(operators) < max(state.ask.places, state.ask.hold.machines):
+        return state
+    return _with(state, due_ms=min(state.due_ms, now + PATIENCE_MS))
+
+
+def _on_time(state: AskState, now: Millis) -> AskStep:
+    """Ends the stage if its time is over, or if nobody is awaited any more."""
+    is_timed = state.stage == "answered" or (state.stage == "asking" and state.is_public)
+    if state.stage == "done" or (now < state.due_ms and (is_timed or state.awaited)):
+        return state, ()
+    if state.stage == "answered":
+        return _with(state, stage="done"), ()
+    loss, why = _missed(state)
+    for provider in state.awaited:
+        state = _changed(state, provider, loss=loss, why=why)
+    if state.stage == "asking" and any(one.commitment and not one.loss for one in state.bidders):
+        state = _with(state, stage="opening", due_ms=now + OPENING_MS, sent_ms=now)
+        return state, _letters(state)
+    return _with(state, stage="answered", due_ms=state.ask.holds_until_ms), ()
+
+
+def _missed(state: AskState) -> tuple[Loss, str]:
+    if state.stage == "opening":
+        return "unopened bid", f"did not open its bid within {OPENING_MS // 1000} s of the closing"
+    return ("late bid", "had not bid at the closing") if state.ask.is_sealed else ("silent", "did not answer in time")

@@ -1,0 +1,81 @@
+"""Here or away: whether the requester's own node runs a job, or the job is bought.
+
+This comes before matching, which rightly leaves out the requester's node. The client asks `place` before it seals a
+job, because only the client may decide who reads the input. The node asks `hindrance` again before it takes the job.
+"""
+
+from __future__ import annotations
+
+from quorate.errors import CannotRunHere
+from quorate.market.offer_fit import misfit
+from quorate.model.job import JobCore
+from quorate.model.offer import ON_RAY, Offer, tiers_of
+from quorate.model.own_machine import OwnMachine
+from quorate.model.program import TIER_LIMITS
+
+SOON_MS = 1_000
+"""A job waits about so long for a slot here. Buying it would take as long."""
+NO_WORKERS = "runs no jobs for you"
+
+
+def place(core: JobCore, machine: OwnMachine) -> str:
+    """Why a job without a named proof is bought, or an empty text if it runs here. The text continues "your node
+    ..."."""
+    if why := hindrance(core, machine):
+        return why
+    assert machine.offer is not None
+    ahead = machine.busy + 1 - machine.offer.slots
+    return "has no slot free soon" if ahead * machine.usual_ms > SOON_MS * machine.offer.slots else ""
+
+
+def hindrance(core: JobCore, machine: OwnMachine) -> str:
+    """Why the node cannot run the job, however long the job waits."""
+    if why := beyond_class(core, machine.device_class):
+        return why
+    if machine.offer is None:
+        return NO_WORKERS
+    if ON_RAY in machine.offer.capabilities:
+        return "runs its guests on a Ray cluster"
+    if others := _needs_others(core):
+        return f"cannot serve {others} alone"
+    found = misfit(core, machine.offer)
+    return found.sentence if found else ""
+
+
+def require_here(core: JobCore, machine: OwnMachine) -> None:
+    if why := hindrance(core, machine):
+        fix = (
+            "buy the job, or start a node of your own with --runs-jobs"
+            if why == NO_WORKERS
+            else "ask for less, or buy the job"
+        )
+        raise CannotRunHere(f"your node {why}", field="here", fix=fix)
+
+
+def beyond_class(core: JobCore, device_class: str) -> str:
+    """A Minimal device runs no guests, and a Community device only those within the light tier."""
+    tiers = tiers_of(device_class)
+    if len(tiers) == len(TIER_LIMITS):
+        return ""
+    if not tiers:
+        return f"is of class {device_class}, which runs no jobs"
+    memory, fuel, _ = TIER_LIMITS[tiers[-1]]
+    if core.limits.memory_bytes <= memory and core.limits.fuel <= fuel:
+        return ""
+    return f"is of class {device_class}, which runs at most {memory:,} bytes of memory and {fuel:,} fuel"
+
+
+def everyday_memory_bytes(offer: Offer) -> int:
+    """To how much an open limit of memory is lowered for a run here. It never goes below the full tier: a program
+    must not fail on a small machine if it could be bought."""
+    return max(offer.memory_bytes_max, TIER_LIMITS["full"][0])
+
+
+def _needs_others(core: JobCore) -> str:
+    asked = {
+        "a call of a contract": core.call,
+        f"privacy {','.join(core.privacy)}": core.privacy,
+        "a choice of operators": core.demands.operators,
+        "a way to buy": core.buy,
+    }
+    return next((what for what, given in asked.items() if given), "")

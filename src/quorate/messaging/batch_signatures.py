@@ -1,0 +1,84 @@
+"""Keeps the stamps that a node needs, so that others can verify the statements that it quotes.
+
+Strangers cannot push out a stamp that is needed. The node's own stamps are kept apart. A stamp that arrives with a
+letter is forgotten at the end of the turn unless it has verified a statement. Then it counts towards the share of the
+node that sent it, since a node can make many keys but has only one certificate. Stamps that a saved state quotes are in
+the store.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Callable, Iterable
+
+from quorate.crypto.digests import value_digest
+from quorate.errors import BadSignature
+from quorate.messaging.fair_share_cache import Shares
+from quorate.model.evidence import Signed
+from quorate.model.signature import Stamp
+from quorate.model.units import Digest, NodeId
+
+OWN_MAX = 512
+VERIFIED_MAX = 2_048
+"""About 4 KB each."""
+
+
+class StampBook:
+    """Stamps by digest. `fetch` finds saved ones."""
+
+    def __init__(self, fetch: Callable[[Digest], Stamp | None]) -> None:
+        self._fetch = fetch
+        self._own: OrderedDict[Digest, Stamp] = OrderedDict()
+        self._verified: Shares[NodeId, Digest, Stamp] = Shares(VERIFIED_MAX)
+        self._brought: dict[Digest, tuple[NodeId, Stamp]] = {}
+
+    def add_own(self, stamp: Stamp) -> Digest:
+        """Adds a stamp that this node has just made."""
+        key = value_digest(stamp)
+        self._own[key] = stamp
+        if len(self._own) > OWN_MAX:
+            self._own.popitem(last=False)
+        return key
+
+    def add(self, stamp: Stamp, sender: NodeId | None = None) -> Digest:
+        """Adds a stamp that has verified something, or that comes from a trusted sender."""
+        key = value_digest(stamp)
+        self._verified.put(sender or stamp.signer, key, stamp)
+        return key
+
+    def bring(self, stamps: Iterable[Stamp], sender: NodeId) -> None:
+        """Adds stamps that arrived with letters. They are not verified yet."""
+        for stamp in stamps:
+            self._brought[value_digest(stamp)] = sender, stamp
+
+    def proved(self, key: Digest) -> None:
+        """Keeps a stamp, because it has verified a statement."""
+        brought = self._brought.pop(key, None)
+        if brought is not None:
+            self._verified.put(brought[0], key, brought[1])
+
+    def drop_brought(self) -> None:
+        """Call this at the end of a turn. It forgets the stamps that arrived and verified nothing."""
+        if self._brought:
+            self._brought = {}
+
+    def find(self, key: Digest) -> Stamp | None:
+        brought = self._brought.get(key)
+        return self._own.get(key) or self._verified.get(key) or (brought[1] if brought else self._fetch(key))
+
+    def get(self, key: Digest) -> Stamp:
+        """The stamp with this digest. Raises BadSignature if it is not here."""
+        stamp = self.find(key)
+        if stamp is None:
+            raise BadSignature("its stamp is missing", field="stamp")
+        return stamp
+
+    def of(self, signed: Iterable[Signed]) -> tuple[Stamp, ...]:
+        """The stamps of these statements. Raises BadSignature if one is missing."""
+        return tuple(self.get(key) for key in dict.fromkeys(item.stamp for item in signed))
+
+    def known_of(self, signed: Iterable[Signed]) -> tuple[Stamp, ...]:
+        """The stamps of these statements, as far as they are here. A reader refuses only the statements whose stamps
+        are missing."""
+        found = (self.find(key) for key in dict.fromkeys(item.stamp for item in signed))
+        return tuple(stamp for stamp in found if stamp is not None)

@@ -1,0 +1,355 @@
+"""Packs outgoing statements into envelopes, and opens and checks incoming ones (protocol R8).
+
+Outgoing: one signature covers all evidence of one turn of the node's loop. A statement for three members is one leaf.
+Statements that only their receiver has to believe are not signed (`nouns.PLAIN`): the connection shows who sent them.
+Incoming: the size is limited and decoding is strict. Each stamp is verified once, and each leaf by its path. A key
+bundle proves itself, because its digest is the NodeId of the signer. The reader of a statement decides what its signer
+may do. Anybody may bring a transaction, since it is signed. An event of the ledger needs a proof.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import lru_cache
+from typing import NamedTuple, TypeAlias, TypeVar
+
+from quorate.crypto.batch import Verifier, draw_salts, sign_bodies
+from quorate.crypto.checkpoints import Lineage, agreed_checkpoint
+from quorate.crypto.digests import body_digest
+from quorate.crypto.merkle import KnownNodes, top, verify_known
+from quorate.crypto.signing import Identity, check_bundle, node_id
+from quorate.errors import BadSignature, WrongKey
+from quorate.ledger.journal import event_leaf
+from quorate.messaging.batch_signatures import StampBook
+from quorate.messaging.registry import PLAIN, TRANSACTIONS
+from quorate.model.assignment import Brief
+from quorate.model.codec import Value, decode, encode, noun
+from quorate.model.evidence import Envelope, Hello, Leaf, Plain, Proven, Signed, quoted
+from quorate.model.identity import KeyBundle
+from quorate.model.network import Checkpoint
+from quorate.model.signature import BATCH_MAX, Signature, Stamp
+from quorate.model.transaction import Register
+from quorate.model.units import Digest, NodeId
+
+BUNDLES_MAX = 20_000
+CHECKPOINTS_MAX = 64
+LEAVES_MAX = 4_000
+ENVELOPE_BYTES_AIM = 512 << 10
+"""The approximate size of a full envelope: large enough that many statements share a stamp, small enough not to block
+the connection."""
+LEAF_OVERHEAD_BYTES = 700
+PLAIN_OVERHEAD_BYTES = 64
+_KEYS = noun(KeyBundle)
+EncodedValue: TypeAlias = tuple[str, Digest, bytes]
+
+
+class Letter(NamedTuple):
+    """An incoming statement: its sender, its noun and its bytes, and the signed form if it was signed. Only a
+    transaction may have a signer other than its sender."""
+
+    sender: NodeId
+    noun: str
+    body: bytes
+    signed: Signed | None = None
+
+    @property
+    def evidence(self) -> Signed:
+        """The signed form. Raises BadSignature if the statement was not signed."""
+        if self.signed is None:
+            raise BadSignature("not signed", field="signature")
+        return self.signed
+
+
+class Outgoing(NamedTuple):
+    """An outgoing letter. `body` is set if the value is encoded already. `signed` is set if anybody has signed it
+    already; its stamp is then in the book."""
+
+    to: NodeId
+    value: Value
+    body: bytes = b""
+    signed: Signed | None = None
+
+
+class Mail(NamedTuple):
+    """An opened envelope. Parcels are not signed, because their digests identify them."""
+
+    letters: list[Letter]
+    parcels: tuple[bytes, ...]
+
+
+class Directory(Mapping[NodeId, KeyBundle]):
+    """The present keys of each account, by its id. Every signature is checked with them. The number of keys is limited:
+    new strangers replace the oldest strangers, but never accounts that the ledger named. `fetch` finds saved keys."""
+
+    def __init__(
+        self, pinned: Iterable[KeyBundle], fetch: Callable[[NodeId], KeyBundle | None] = lambda signer: None
+    ) -> None:
+        self._pinned = {node_id(bundle): bundle for bundle in pinned}
+        self.known_to_all = set(self._pinned)
+        """Members and their users. A node that orders the ledger also holds the keys of other accounts."""
+        self._fetch = fetch
+        self._met: OrderedDict[NodeId, KeyBundle] = OrderedDict()
+        self._accounts: dict[NodeId, NodeId] = {}
+        """The account of each bundle that has replaced another or was replaced, by the digest of the bundle."""
+
+    def hold(self, account: NodeId, bundle: KeyBundle) -> None:
+        """Sets the keys of `account`, as the ledger reported them. They replace older ones."""
+        check_bundle(bundle)
+        self._pinned[account] = bundle
+
+    def replace(self, account: NodeId, former: KeyBundle, bundle: KeyBundle) -> None:
+        """Every node hears of a replacement, so these keys need not travel with briefs."""
+        self.hold(account, bundle)
+        self.known_to_all.add(account)
+        self._accounts |= {node_id(former): account, node_id(bundle): account}
+
+    def account_of(self, bundle: KeyBundle) -> NodeId:
+        """The account for which these keys sign. Raises WrongKey if they were replaced."""
+        account = self._accounts.get(node_id(bundle))
+        if account is not None and self[account] != bundle:
+            fix = "use the device on which quorate key recover ran"
+            raise WrongKey(f"these keys of {account.hex()[:16]} were replaced", field="key", fix=fix)
+        return account or node_id(bundle)
+
+    def bring(self, bundle: KeyBundle) -> None:
+        """Like `add`, for the keys that a client shows at the door. Raises WrongKey if they were replaced."""
+        if not self.is_pinned(self.account_of(bundle)):
+            self.add(bundle)
+
+    def add(self, bundle: KeyBundle) -> NodeId:
+        """Adds the first keys of an account. They prove themselves, because the id is their digest. An account that the
+        ledger named keeps the keys it has."""
+        check_bundle(bundle)
+        key = node_id(bundle)
+        if key not in self._pinned:
+            self._met[key] = bundle
+            if len(self._met) > BUNDLES_MAX:
+                self._met.popitem(last=False)
+        return key
+
+    def is_pinned(self, key: NodeId) -> bool:
+        return key in self._pinned
+
+    def __getitem__(self, key: NodeId) -> KeyBundle:
+        bundle = self._pinned.get(key) or self._met.get(key) or self._fetch(key)
+        if bundle is None:
+            raise KeyError(key)
+        return bundle
+
+    def __iter__(self):  # type: ignore[no-untyped-def]
+        yield from self._pinned
+        yield from self._met
+
+    def __len__(self) -> int:
+        return len(self._pinned) + len(self._met)
+
+
+def body_of(value: Value) -> EncodedValue:
+    name, body = noun(value), encode(value)
+    return name, body_digest(name, body), body
+
+
+def evidence_among(values: Iterable[Value]) -> dict[int, Value]:
+    """The values that need a signature, by their `id()`."""
+    return {id(value): value for value in values if noun(value) not in PLAIN}
+
+
+class Postbox:
+    """Signs for one identity, and verifies on one network."""
+
+    def __init__(
+        self,
+        identity: Identity,
+        network: Digest,
+        directory: Directory,
+        stamps: StampBook,
+        draw: Callable[[int], bytes],
+    ) -> None:
+        self.identity = identity
+        self.network = network
+        self.directory = directory
+        self.stamps = stamps
+        self._draw = draw
+        self._verifier = Verifier(directory, network)
+        self._checkpoints: OrderedDict[tuple[Signed, ...], Checkpoint] = OrderedDict()
+
+    def sign(self, values: Sequence[Value]) -> list[Signed]:
+        """Signs `values`, as many as possible with one stamp. Each is evidence on its own."""
+        return self.keep_stamps(self.signing([body_of(value) for value in values])())
+
+    def signing(self, bodies: Sequence[EncodedValue]) -> Callable[[], list[tuple[list[Signed], Stamp]]]:
+        """The work of signing. It changes nothing, so any thread may do it. Pass its answer to `keep_stamps`."""
+        parts = [bodies[start : start + BATCH_MAX] for start in range(0, len(bodies), BATCH_MAX)]
+        salted = [(part, draw_salts(self._draw, len(part))) for part in parts]
+        return lambda: [sign_bodies(self.identity, self.network, part, salts) for part, salts in salted]
+
+    def keep_stamps(self, batches: Sequence[tuple[list[Signed], Stamp]]) -> list[Signed]:
+        for _, stamp in batches:
+            self.stamps.add_own(stamp)
+        return [signed for batch, _ in batches for signed in batch]
+
+    def sign_evidence(self, values: Iterable[Value]) -> dict[int, Signed]:
+        """Signs those of `values` that are evidence, with one signature. The keys of the answer are the `id()` of the
+        values."""
+        distinct = evidence_among(values)
+        return dict(zip(distinct, self.sign(tuple(distinct.values())), strict=True))
+
+    def seal(
+        self,
+        letters: Iterable[Outgoing],
+        signed: Mapping[int, Signed],
+        parcels: Mapping[NodeId, Sequence[bytes]] | None = None,
+    ) -> list[tuple[NodeId, bytes]]:
+        """The envelopes for all receivers. `signed` is the answer of `sign_evidence` for these letters. Letters that
+        were signed earlier need one more envelope for each of their stamps. Parcels are sent before the letters that
+        need them."""
+        spoken: dict[int, Plain] = {}
+        covers: dict[tuple[NodeId, bytes], list[_Said]] = {}
+        for peer, value, body, before in letters:
+            key = id(value)
+            if before is None and key not in signed and key not in spoken:
+                spoken[key] = Plain(noun=noun(value), body=body or encode(value))
+            said = _Said(value, spoken.get(key), before or signed.get(key))
+            covers.setdefault((peer, before.stamp if before else b""), []).append(said)
+        envelopes = []
+        for peer in dict.fromkeys(peer for peer, _ in covers):
+            for parcel in _in_parts((parcels or {}).get(peer, ()), len):
+                cover = Envelope(stamp=None, plain=(), leaves=(), stamps=(), parcels=tuple(parcel))
+                envelopes.append((peer, encode(cover)))
+        for (peer, _), letters_of_one_stamp in covers.items():
+            envelopes.extend((peer, self._envelope(part)) for part in _in_parts(letters_of_one_stamp, _Said.size))
+        return envelopes
+
+    def _envelope(self, said: Sequence[_Said]) -> bytes:
+        signed = [item.signed for item in said if item.signed is not None]
+        leaves = tuple(
+            Leaf(noun=item.noun, body=item.body, index=item.index, salt=item.salt, path=item.path) for item in signed
+        )
+        evidence = [item for one in said for item in quoted(one.value)]
+        plain = (*self._requesters_keys(said), *(item.plain for item in said if item.plain is not None))
+        return encode(
+            Envelope(
+                stamp=self.stamps.get(signed[0].stamp) if signed else None,
+                plain=plain,
+                leaves=leaves,
+                stamps=self.stamps.known_of(evidence),
+                parcels=(),
+            )
+        )
+
+    def _requesters_keys(self, said: Sequence[_Said]) -> Iterator[Plain]:
+        """A provider knows the keys of members and their users. Those of other requesters travel with their briefs."""
+        for signer in dict.fromkeys(one.value.job.signer for one in said if isinstance(one.value, Brief)):
+            if signer not in self.directory.known_to_all and signer in self.directory:
+                yield Plain(noun=_KEYS, body=encode(self.directory[signer]))
+
+    def open(self, sender: NodeId, message: bytes) -> Mail:
+        """Opens an envelope. The connection has proved who `sender` is. If this raises MalformedBytes or BadSignature,
+        use nothing of the envelope."""
+        envelope = decode(message, Envelope)
+        self.stamps.bring(envelope.stamps, sender)
+        letters = [self._said(sender, plain) for plain in envelope.plain if plain.noun != _KEYS]
+        for keys in [plain for plain in envelope.plain if plain.noun == _KEYS][: len(envelope.stamps)]:
+            self.directory.add(decode(keys.body, KeyBundle))
+        if envelope.stamp is not None:
+            letters.extend(self._signed(sender, envelope.stamp, envelope.leaves))
+        elif envelope.leaves:
+            raise BadSignature("leaves without a stamp", field="stamp")
+        return Mail(letters, envelope.parcels)
+
+    def _said(self, sender: NodeId, plain: Plain) -> Letter:
+        if plain.noun not in PLAIN:
+            raise BadSignature(f"a {plain.noun} that is not signed", field="signature")
+        if plain.noun == "hello" and sender not in self.directory:
+            # The first envelope of a sender brings its keys. They prove themselves, because the NodeId is their digest.
+            bundle = decode(plain.body, Hello).bundle
+            if node_id(bundle) != sender:
+                raise BadSignature("the bundle is not the sender's", field="sender")
+            self.directory.add(bundle)
+        return Letter(sender, plain.noun, plain.body)
+
+    def _signed(self, sender: NodeId, stamp: Stamp, leaves: Iterable[Leaf]) -> Iterator[Letter]:
+        leaves = tuple(leaves)
+        if stamp.signer != sender and any(leaf.noun not in TRANSACTIONS for leaf in leaves):
+            raise BadSignature("signed by another than its sender", field="signer")
+        if stamp.signer not in self.directory:
+            self._introduce(stamp.signer, leaves)
+        self._verifier.check_stamp(stamp)
+        key = self.stamps.add(stamp, sender)
+        for leaf in leaves:
+            signature = Signature(stamp=stamp, index=leaf.index, salt=leaf.salt, path=leaf.path)
+            self._verifier.check(signature, leaf.noun, body_digest(leaf.noun, leaf.body))
+            signed = Signed(
+                noun=leaf.noun,
+                body=leaf.body,
+                signer=stamp.signer,
+                stamp=key,
+                index=leaf.index,
+                salt=leaf.salt,
+                path=leaf.path,
+            )
+            yield Letter(sender, leaf.noun, leaf.body, signed)
+
+    def _introduce(self, signer: NodeId, leaves: Iterable[Leaf]) -> None:
+        """Takes the keys of an unknown signer from its registration."""
+        for leaf in leaves:
+            if leaf.noun == "register":
+                bundle = decode(leaf.body, Register).bundle
+                if node_id(bundle) == signer:
+                    self.directory.add(bundle)
+
+    def verify(self, signed: Signed) -> None:
+        """Checks the signature of a quoted statement. Raises BadSignature."""
+        self._verifier.check_signed(signed, self.stamps.get(signed.stamp))
+        self.stamps.proved(signed.stamp)
+
+    def check_proven(self, proven: Proven, lineage: Lineage) -> Checkpoint:
+        """Returns the checkpoint that proves the event. Raises BadSignature unless the event is in a log that the
+        ledger of `lineage` has signed. Events of one block share a checkpoint, so valid ones are remembered."""
+        checkpoint = self._checkpoints.get(proven.checkpoints)
+        if checkpoint is None:
+            checkpoint = agreed_checkpoint(proven.checkpoints, lineage, self.verify)
+            self._checkpoints[proven.checkpoints] = checkpoint
+            if len(self._checkpoints) > CHECKPOINTS_MAX:
+                self._checkpoints.popitem(last=False)
+        known = _known(checkpoint.root, checkpoint.size)
+        verify_known(known, event_leaf(proven.event), proven.index, checkpoint.size, proven.path)
+        return checkpoint
+
+
+@lru_cache(maxsize=16)
+def _known(root: Digest, size: int) -> KnownNodes:
+    """The known part of the log under one checkpoint. Its events share most of their paths."""
+    return {top(size): root}
+
+
+class _Said(NamedTuple):
+    """One outgoing letter, plain or signed."""
+
+    value: Value
+    plain: Plain | None
+    signed: Signed | None
+
+    def size(self) -> int:
+        if self.plain is not None:
+            return len(self.plain.body) + PLAIN_OVERHEAD_BYTES
+        assert self.signed is not None
+        return len(self.signed.body) + LEAF_OVERHEAD_BYTES
+
+
+Item = TypeVar("Item")
+
+
+def _in_parts(items: Sequence[Item], size: Callable[[Item], int]) -> Iterator[list[Item]]:
+    """Splits `items`, in order, so that no envelope becomes too large."""
+    part: list[Item] = []
+    total = 0
+    for item in items:
+        if part and (total + size(item) > ENVELOPE_BYTES_AIM or len(part) == LEAVES_MAX):
+            yield part
+            part, total = [], 0
+        part.append(item)
+        total += size(item)
+    if part:
+        yield part

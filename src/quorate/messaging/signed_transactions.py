@@ -1,0 +1,27 @@
+"""Signs the transactions of an account that has no node of its own. Any node can bring them to the ledger."""
+
+from __future__ import annotations
+
+from quorate.crypto.batch import draw_salts, sign_bodies
+from quorate.crypto.digests import value_digest
+from quorate.crypto.signing import Identity, RandomBytes
+from quorate.ledger.rule import Transaction
+from quorate.model.codec import encode, noun
+from quorate.model.money import MoneyOrder
+from quorate.model.transaction import Register
+from quorate.model.units import Digest
+
+
+def signed_order(keys: Identity, network: Digest, value: Transaction, draw: RandomBytes) -> MoneyOrder:
+    body = (noun(value), value_digest(value), encode(value))
+    (signed,), stamp = sign_bodies(keys, network, [body], draw_salts(draw, 1))
+    return MoneyOrder(transaction=signed, stamp=stamp, bundle=keys.bundle)
+
+
+def own_registration(keys: Identity, network: Digest, draw: RandomBytes) -> MoneyOrder:
+    return signed_order(keys, network, nameless_account(keys, network), draw)
+
+
+def nameless_account(keys: Identity, network: Digest) -> Register:
+    """Opens an account that can hold money and pay for jobs. It has no name, and is no member."""
+    return Register(network, keys.bundle, role="requester", name="", operator="", neighbourhood="", user=None)

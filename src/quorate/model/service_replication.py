@@ -1,0 +1,104 @@
+"""The letters between the members of a service, and between them and a gateway. The connection shows who sent them."""
+
+from __future__ import annotations
+
+from quorate.model.codec import Value
+from quorate.model.service_slot import (
+    AgreedSlot,
+    Ed25519Signature,
+    LeafProof,
+    MessageAnswered,
+    MessageSlot,
+    SeatSignatures,
+    ServiceLetter,
+    ServiceMessage,
+    SignedLead,
+    SignedVow,
+    SlotResult,
+)
+from quorate.model.units import Bytes32, Count, Hash, Node
+from quorate.model.web import WebReply
+
+
+class SlotOpened(Value, frozen=True, tag="slot_opened"):
+    """A slot with its leader's signature. `agreed` proves the place that it follows, unless the term starts there."""
+
+    signed: SignedLead
+    slot: MessageSlot
+    agreed: AgreedSlot | None
+
+
+class SlotRan(Value, frozen=True, tag="slot_ran"):
+    """The sender's signature over a result. The lead comes along, so that members notice if they got different ones."""
+
+    signed: SignedLead
+    result: SlotResult
+    signature: Ed25519Signature
+
+
+class SeatBeat(Value, frozen=True, tag="seat_beat"):
+    """The sender is there, and this is the last slot that it saw agreed. A member that knows more answers."""
+
+    service: Hash
+    term: Count
+    agreed: AgreedSlot | None
+
+
+class LeaderDoubted(Value, frozen=True, tag="leader_doubted"):
+    """The sender wishes for the next term, and for one `without` this member."""
+
+    service: Hash
+    term: Count
+    without: Node | None
+
+
+class VowGiven(Value, frozen=True, tag="vow_given"):
+    """A vow, for the other members. Each of them brings enough vows to the ledger."""
+
+    signed: SignedVow
+
+
+class MessageSent(Value, frozen=True, tag="message_sent"):
+    """A gateway sends a message to the leader. Without an answer it sends it to all members, who pass it on."""
+
+    service: Hash
+    message: ServiceMessage
+
+
+class MessageServed(Value, frozen=True, tag="message_served"):
+    """The agreed reply to a message. A gateway believes it by its proof, or if more members say it than can lie."""
+
+    answered: MessageAnswered
+    reply: WebReply
+    proof: LeafProof | None
+
+
+class MessageRefused(Value, frozen=True, tag="message_refused"):
+    """The sender does not take the message with this id now, and `reply` says why. Another member may have taken it."""
+
+    service: Hash
+    message: Hash
+    reply: WebReply
+
+
+class NamedLetter(Value, frozen=True, tag="named_letter"):
+    """What each member of a service signs for a letter that it saw agreed. The receiver knows it by `name`."""
+
+    letter: ServiceLetter
+    name: Bytes32
+
+
+class LetterSent(Value, frozen=True, tag="letter_sent"):
+    """A member's signature, for the members of the service `to`. They answer with `MessageServed`."""
+
+    to: Hash
+    named: NamedLetter
+    signature: Ed25519Signature
+
+
+class LetterWarrant(Value, frozen=True, tag="letter_warrant"):
+    """The warrant of a message that message `number` of `service` has sent as a letter."""
+
+    service: Hash
+    number: Count
+    signatures: SeatSignatures

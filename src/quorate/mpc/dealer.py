@@ -1,0 +1,99 @@
+"""The client's arithmetic: it deals its inputs into three parts, and joins shares of the result.
+
+The client also deals a random key. The parties return tags: inner products of the key with blocks of the outputs.
+Whoever changes its share of an output must know the key to mend the tag, so any two honest shares are enough.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from hmac import compare_digest
+from itertools import combinations
+from typing import NamedTuple
+
+import numpy as np
+
+from quorate.crypto.digests import KEY_BYTES, keyed
+from quorate.model.mpc_plan import Plan
+from quorate.mpc import field
+from quorate.mpc.faults import Abort, NoHonestPair
+from quorate.mpc.field import Residues
+from quorate.mpc.plans.arrays import require_inputs
+from quorate.mpc.plans.checker import check
+from quorate.mpc.plans.circuit import Circuit
+from quorate.mpc.plans.schedule import order_of
+from quorate.mpc.sharing import Noise, value_at
+
+
+class JoinedOutputs(NamedTuple):
+    """`outputs` are int64, or Python integers where a range needs more. `wrong` are the places of false shares."""
+
+    outputs: tuple[np.ndarray, ...]
+    wrong: tuple[int, ...]
+
+
+def deal(plan: Plan, inputs: Sequence[np.ndarray], seed: bytes) -> tuple[bytes, bytes, bytes]:
+    """The parts of places 1, 2 and 3. `seed` is 32 secret random bytes, new for each job."""
+    circuit = check(plan)
+    require_inputs(plan, inputs)
+    order, lanes = order_of(circuit), circuit.primes
+    key = _result_key(seed, lanes, order.key_elements)
+    values = field.of_integers(np.concatenate([np.asarray(array, np.int64).ravel() for array in inputs]), lanes)
+    secret = field.joined([values, key, field.times(values, key)] if order.silent else [values, key])
+    first = keyed(seed, "first part")
+    line = {0: secret, 1: read_part(1, first, *secret.shape)}
+    return first, field.to_bytes(value_at(line, 2)), field.to_bytes(value_at(line, 3))
+
+
+def deal_key(plan: Plan, seed: bytes) -> tuple[bytes, ...]:
+    """What the proposer of several owners deals: only the key of the tags."""
+    circuit = check(plan)
+    return _all_three(_result_key(seed, circuit.primes, order_of(circuit).key_elements), seed)
+
+
+def deal_own(inputs: Sequence[np.ndarray], lanes: int, seed: bytes) -> tuple[bytes, ...]:
+    """What one of several owners deals."""
+    return _all_three(field.of_integers(np.concatenate([array.ravel() for array in inputs]), lanes), seed)
+
+
+def _all_three(secret: Residues, seed: bytes) -> tuple[bytes, ...]:
+    """Place 1 gets its shares too, and no seed. So a provider can join the parts of all owners without numpy."""
+    line = {0: secret, 1: Noise(seed, "first shares").residues(*secret.shape)}
+    return field.to_bytes(line[1]), field.to_bytes(value_at(line, 2)), field.to_bytes(value_at(line, 3))
+
+
+def read_part(place: int, part: bytes, lanes: int, count: int) -> Residues:
+    """The shares of place 1 are random anyway, so a single owner sends only their seed."""
+    is_seed = place == 1 and len(part) == KEY_BYTES
+    shares = Noise(part, "part").residues(lanes, count) if is_seed else field.of_bytes(part, lanes, count)
+    if shares is None:
+        raise Abort("part")
+    return shares
+
+
+def join(plan: Plan, seed: bytes, results: Mapping[int, bytes]) -> JoinedOutputs:
+    """The outputs, from the results of two or three places. Raises NoHonestPair if no two are right."""
+    circuit = check(plan)
+    order, lanes = order_of(circuit), circuit.primes
+    key, count = _result_key(seed, lanes, order.key_elements), order.output_elements
+    read = {place: field.of_bytes(results[place], lanes, count + order.tag_elements) for place in sorted(results)}
+    for line in map(dict, combinations([each for each in read.items() if each[1] is not None], 2)):
+        outputs, tags = np.split(value_at(line, 0), [count], axis=1)
+        if compare_digest(field.to_bytes(field.dots(outputs, key)), field.to_bytes(tags)):
+            others = [place for place in read if place not in line]
+            wrong = tuple(place for place in others if results[place] != field.to_bytes(value_at(line, place)))
+            return JoinedOutputs(_arrays(circuit, outputs), wrong)
+    fix = "run the job again with other operators"
+    raise NoHonestPair(f"no two of its {len(results)} shares fit together", field="result", fix=fix)
+
+
+def _result_key(seed: bytes, lanes: int, count: int) -> Residues:
+    return Noise(seed, "result key").residues(lanes, count)
+
+
+def _arrays(circuit: Circuit, outputs: Residues) -> tuple[np.ndarray, ...]:
+    gates = [circuit.gates[at] for at in circuit.outputs]
+    return tuple(
+        field.to_integers(piece).astype(np.int64 if gate.bits <= 64 else object, copy=False).reshape(gate.shape)
+        for gate, piece in zip(gates, field.cut(outputs, [(gate.size,) for gate in gates]), strict=True)
+    )

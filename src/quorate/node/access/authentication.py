@@ -1,0 +1,161 @@
+"""Knows who calls. Every door asks `identify`, and `Verb.call` asks the rest."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import Counter, OrderedDict, defaultdict
+from collections.abc import AsyncGenerator, Callable
+from hmac import compare_digest
+from typing import Any, NamedTuple
+
+from quorate.access.caller import OWNER, SIGN_IN, Caller, stranger
+from quorate.access.credentials import bearer_in
+from quorate.access.limits import RateBucket, require_within
+from quorate.access.tenants import Tenant
+from quorate.errors import NotSignedIn, QuorateError, TooFast
+from quorate.model.access import DoorAddress
+from quorate.model.access_views import Quotas, QuotaUse
+from quorate.model.units import MIB
+from quorate.node.access.log import AccessLog
+from quorate.node.node import Shell
+
+BUCKETS_MAX = 10_000
+WITHOUT_TENANT = Quotas(streams=2_000)
+"""The rate and the streams of the owner's tokens, and the rate of strangers at one address."""
+OF_A_TICKET = Quotas(jobs_open=16, upload_day_bytes=256 * MIB, streams=8)
+OF_ALL_TICKETS = Quotas()
+"""Each holder has quotas of its own, but one credit can make holders without end."""
+
+OF_A_BATCH = frozenset({"network", "node_state", "missing_blobs", "submit", "draws", "wrap", "wait"})
+"""The verbs with which the owner starts a node and runs jobs. They gain nothing if the node gives way."""
+
+
+class Pass(NamedTuple):
+    """A session or token that the node accepts."""
+
+    caller: Caller
+    check: bytes
+    expires_ms: int
+
+
+class Gatekeeper:
+    """Belongs to one node. `Registry` fills `tenants` and `passes`. `refusals` counts errors by their names.
+    `aliases` are further addresses under which callers reach the door."""
+
+    def __init__(self, node: Shell) -> None:
+        self.address = DoorAddress("")
+        self.aliases: list[str] = []
+        self.log = AccessLog(node)
+        self.tenants: dict[bytes, Tenant] = {}
+        self.passes: dict[str, Pass] = {}
+        self.streams = Counter[bytes]()
+        self.refusals = Counter[str]()
+        self._clock, self._pacing = node.ports.clock, node.pacing
+        self._buckets = defaultdict[str, OrderedDict[str, RateBucket]](OrderedDict)
+        self._waiting: dict[asyncio.Timeout, Caller] = {}
+
+    def identify(self, authorization: str, address: str | None) -> Caller:
+        """Who has sent this header from this address. The address is None at the node's socket. Raises NotSignedIn,
+        in the same words whatever is wrong."""
+        if not authorization:
+            return OWNER if address is None else stranger(address)
+        bearer = bearer_in(authorization)
+        known = self.passes.get(bearer.id) if bearer else None
+        if bearer and known and compare_digest(known.check, bearer.check) and known.expires_ms > self._clock.now_ms():
+            return known.caller
+        raise self.turn_away(stranger(address or "socket"), "", _ended())
+
+    def require_valid(self, caller: Caller) -> None:
+        if caller.credential and self._left_ms(caller) <= 0:
+            raise _ended()
+
+    def _left_ms(self, caller: Caller) -> int:
+        known = self.passes.get(caller.credential)
+        return known.expires_ms - self._clock.now_ms() if known else 0
+
+    def end(self, is_meant: Callable[[Pass], bool]) -> None:
+        """Ends sessions and tokens, and their streams."""
+        self.passes = {name: known for name, known in self.passes.items() if not is_meant(known)}
+        for patience, caller in self._waiting.items():
+            if caller.credential not in self.passes and not patience.expired():
+                patience.reschedule(0)
+
+    def quotas_of(self, caller: Caller) -> Quotas:
+        return self.quotas_in(caller.space) if caller.space else WITHOUT_TENANT
+
+    def quotas_in(self, space: bytes) -> Quotas:
+        return tenant.quotas if (tenant := self.tenants.get(space)) else OF_A_TICKET
+
+    # Rate and log
+
+    def charge(self, caller: Caller, verb: str, weight: int) -> None:
+        """Raises TooFast. A flood gets one line a second in the log."""
+        if caller is not OWNER or verb not in OF_A_BATCH:
+            self._pacing.watched()
+        if caller is OWNER:
+            return
+        buckets, holder, now_ms = self._buckets[caller.via], caller.holder, self._clock.monotonic_ms()
+        if (bucket := buckets.get(holder)) is None:
+            bucket = buckets[holder] = RateBucket()
+            if len(buckets) > BUCKETS_MAX:
+                buckets.popitem(last=False)
+        try:
+            bucket.take(weight, self.quotas_of(caller).rate, now_ms)
+        except TooFast:
+            self.refusals[TooFast.__name__] += 1
+            if bucket.refused_ms is None or now_ms - bucket.refused_ms >= 1_000:
+                bucket.refused_ms = now_ms
+                self.log.write(caller, verb, "", TooFast.__name__)
+            raise
+
+    def turn_away(self, caller: Caller, verb: str, refusal: QuorateError) -> QuorateError:
+        """Notes a refusal that comes before the rate is checked. It takes a point too, so it cannot flood the log."""
+        with contextlib.suppress(TooFast):
+            self.charge(caller, verb, 1)
+            self.failed(caller, verb, "", refusal)
+        return refusal
+
+    def failed(self, caller: Caller, verb: str, about: str, fault: BaseException) -> None:
+        if isinstance(fault, QuorateError):
+            self.refusals[type(fault).__name__] += 1
+        self.log.write(caller, verb, about, type(fault).__name__)
+
+    # Streams
+
+    async def watched(self, caller: Caller, items: AsyncGenerator[Any, None]) -> AsyncGenerator[Any, None]:
+        """The same stream, which ends with the caller's session or token. Raises QuotaReached."""
+        stream = self._while_valid(caller, items)
+        await anext(stream)  # only a generator that has begun gives its place back when nobody ever reads it
+        return stream
+
+    async def _while_valid(self, caller: Caller, items: AsyncGenerator[Any, None]) -> AsyncGenerator[Any, None]:
+        quotas = {caller.party: OF_ALL_TICKETS, caller.space: self.quotas_of(caller)}  # only a holder has two
+        self.streams.update(quotas.keys())
+        try:
+            for name, most in quotas.items():
+                used = QuotaUse(streams=self.streams[name] - 1)
+                require_within(most, used, QuotaUse(streams=1), self._clock.now_ms())
+            item = None
+            while True:
+                yield item
+                item = await self._next(caller, items)
+                self.require_valid(caller)
+        except (StopAsyncIteration, TimeoutError, NotSignedIn):
+            return
+        finally:
+            self.streams.subtract(quotas.keys())
+            await items.aclose()
+
+    async def _next(self, caller: Caller, items: AsyncGenerator[Any, None]) -> Any:
+        async with asyncio.timeout(self._left_ms(caller) / 1000) as patience:
+            self._waiting[patience] = caller
+            try:
+                return await anext(items)
+            finally:
+                del self._waiting[patience]
+
+
+def _ended() -> NotSignedIn:
+    said, limit = "unknown, expired or revoked", "a token or session of this node"
+    return NotSignedIn(said, field="Authorization", limit=limit, fix=SIGN_IN)

@@ -1,0 +1,193 @@
+"""Does what the verbs of tenants ask. After each wait it reads the tenant again, because it may have changed."""
+
+from __future__ import annotations
+
+from functools import cache, cached_property, partial
+
+from msgspec.structs import replace
+
+from quorate.access import tenants as rules
+from quorate.access.caller import GIVEN, ROLES, Caller, Scope
+from quorate.access.credentials import OWN_SOCKET, Challenges
+from quorate.access.invitations import InvitationLine
+from quorate.access.tenants import SavedInvitation, Tenant
+from quorate.crypto.digests import digest
+from quorate.errors import AlreadyJoined, InvalidField, NameTaken, NotAllowed, TooFewCredits, UnknownAccess
+from quorate.model.access import JoinTenant, SignIn, SignInOrder
+from quorate.model.access_views import (
+    CallerView,
+    PersonView,
+    SessionView,
+    TenantInvitation,
+    TenantInvitationOrder,
+    TenantOrder,
+    TenantView,
+)
+from quorate.model.members import ID_DIGITS_MIN, check_name
+from quorate.model.money import MoneyOrder
+from quorate.model.units import DAY_MS, DIGEST_BYTES, NodeId
+from quorate.node.access.tenant_funds import TenantPool
+from quorate.node.access.tenant_registry import Registry
+from quorate.node.access.tenant_usage import Belongings
+from quorate.node.ledger_client import Purse
+from quorate.node.roles.requester.role import Requester
+
+
+class TenantDesk:
+    def __init__(self, requester: Requester, registry: Registry, purse: Purse) -> None:
+        self.belongings = Belongings(requester, registry.gate)
+        self._node = requester.node
+        self._registry = registry
+        self._gate = registry.gate
+        self._purse = purse
+        self._now_ms = registry.now_ms
+        self._pool = cache(partial(TenantPool, self._node, purse))
+
+    # Sessions
+
+    @cached_property
+    def _challenges(self) -> Challenges:
+        node = self._node
+        return Challenges(node.network, node.node_id, node.ports.entropy.draw, node.postbox.directory.account_of)
+
+    def challenge(self) -> SignIn:
+        return self._challenges.new(self._now_ms())
+
+    def sign_in(self, order: SignInOrder) -> SessionView:
+        return self._registry.new_session(self._signer(order))
+
+    def _signer(self, order: SignInOrder) -> NodeId:
+        return self._challenges.answered_by(
+            order, [self._gate.address.url, *self._gate.aliases, OWN_SOCKET], self._now_ms()
+        )
+
+    def caller_view(self, caller: Caller) -> CallerView:
+        tenant, scopes = self._gate.tenants.get(caller.space), tuple(one for one in GIVEN if one in caller.scopes)
+        if tenant is None:
+            return CallerView("", caller.name, caller.via, None, scopes, None, None)
+        role, used = tenant.people[caller.account] if caller.account else None, self.belongings.used(tenant.space)
+        return CallerView(tenant.name, caller.name, caller.via, role, scopes, tenant.quotas, used)
+
+    # Tenants
+
+    def views(self, caller: Caller) -> list[TenantView]:
+        return [self._view(tenant) for tenant in self._registry.tenants(caller)]
+
+    async def add(self, caller: Caller, order: TenantOrder) -> TenantView:
+        _require_above_tenants(caller)
+        self._require_free(caller, order.name)
+        space = self._node.ports.entropy.draw(DIGEST_BYTES)
+        await self._pool(space).open()
+        self._require_free(caller, order.name)
+        return await self._save(Tenant(space, order.name, order.quotas, order.credits_micro))
+
+    def _require_free(self, caller: Caller, name: str) -> None:
+        check_name(name, "name")
+        if any(one.name == name for one in self._registry.tenants(caller)):
+            raise NameTaken(f"a tenant is called {name}", field="name", fix="quorate tenant set changes its quotas")
+
+    async def change(self, caller: Caller, order: TenantOrder) -> TenantView:
+        _require_above_tenants(caller)
+        tenant = self._registry.named(caller, order.name)
+        return await self._save(replace(tenant, quotas=order.quotas, credits_micro=order.credits_micro))
+
+    async def resume(self, caller: Caller, name: str) -> TenantView:
+        _require_above_tenants(caller)
+        return await self._save(replace(self._registry.named(caller, name), paused=False))
+
+    async def remove(self, caller: Caller, name: str, refund: NodeId | None) -> None:
+        """Access ends first, also if the ledger is away. The tenant stays in the list until its pool is empty."""
+        _require_above_tenants(caller)
+        if refund:
+            caller.require(Scope.OWNER, "choose who gets the pool")
+        space = self._registry.named(caller, name).space
+        await self._shut(space, removed=False)
+        await self._pool(space).pay_all(refund or self._node.node_id)
+        await self._shut(space, removed=True)
+
+    async def _shut(self, space: bytes, *, removed: bool) -> None:
+        self._registry.end_tokens(lambda token: token.space == space)
+        tenant = self._gate.tenants[space]
+        await self._save(replace(tenant, people=dict.fromkeys(tenant.people), invitations=(), removed=removed))
+
+    async def _save(self, tenant: Tenant) -> TenantView:
+        self._registry.put(tenant)
+        await self._registry.saved()
+        return self._view(tenant)
+
+    def _view(self, tenant: Tenant) -> TenantView:
+        return TenantView(
+            name=tenant.name,
+            quotas=tenant.quotas,
+            used=self.belongings.used(tenant.space),
+            people=tuple(PersonView(key.hex(), role) for key, role in sorted(tenant.people.items()) if role),
+            invitations_open=sum(not one.used_by for one in tenant.valid(self._now_ms())),
+            credits_micro=tenant.credits_micro,
+            pool=self._pool(tenant.space).account.hex(),
+            promised_micro=tenant.promised_micro(self._now_ms()),
+            paused=tenant.paused,
+        )
+
+    # People
+
+    async def invite(self, caller: Caller, order: TenantInvitationOrder) -> TenantInvitation:
+        tenant = self._registry.named(caller, order.tenant)
+        caller.require_all(ROLES[order.role], "give a role above your own")
+        rules.require_active(tenant)
+        pool, owed_micro = self._pool(tenant.space), tenant.credits_micro * rules.is_paid(order.role)
+        has_micro = await pool.balance_micro() if owed_micro else 0
+        self._gate.require_valid(caller)
+        tenant, now_ms = self._registry.named(caller, order.tenant), self._now_ms()
+        if owed_micro and (lacks := tenant.promised_micro(now_ms) + owed_micro - has_micro) > 0:
+            limit = f"{owed_micro:,} micro-credits for each"
+            fix = f"quorate account send {lacks} --to {pool.account.hex()}"
+            raise TooFewCredits("cannot pay one more newcomer", field="pool", limit=limit, fix=fix)
+        node, door = self._node, self._gate.address
+        secret, expires_ms = node.ports.entropy.draw(DIGEST_BYTES), now_ms + order.days * DAY_MS
+        welcome = SavedInvitation(rules.invitation_check(secret), order.role, caller.holder, owed_micro, expires_ms)
+        await self._save(rules.with_invitation(tenant, welcome, now_ms))
+        line = InvitationLine(node.network, node.node_id, secret, door.url, door.authority, door.server_name)
+        return TenantInvitation(line.text, tenant.name, order.role, door.url, owed_micro, expires_ms)
+
+    async def join(self, order: JoinTenant) -> SessionView:
+        account, check = self._signer(order.proof), rules.invitation_check(order.secret)
+        self._joined(check, account)  # only somebody who is invited reaches the ledger
+        if order.registration.signer != account:
+            raise InvalidField("is for another key", field="registration", fix="sign it with the key that joins")
+        await self._purse.register(MoneyOrder(order.registration, order.stamp, order.proof.bundle))
+        tenant, welcome = self._joined(check, account)
+        await self._save(tenant)
+        if welcome.owed_micro:
+            nonce = digest("tenant payment", check)
+            await self._pool(tenant.space).pay(account, welcome.owed_micro, welcome.expires_ms, nonce)
+            tenant, welcome = self._joined(check, account)
+            await self._save(rules.with_invitation(tenant, replace(welcome, owed_micro=0), self._now_ms()))
+        return self._registry.new_session(account)
+
+    def _joined(self, check: bytes, account: NodeId) -> tuple[Tenant, SavedInvitation]:
+        tenant = next((one for one in self._gate.tenants.values() if one.welcome(check)), None)
+        if tenant is None:
+            raise rules.no_invitation()
+        if (self._registry.tenant_of(account) or tenant) is not tenant:
+            limit, fix = (
+                "one tenant for each key, for ever",
+                "quorate key new NAME --for-tenant, then join with --as NAME",
+            )
+            raise AlreadyJoined("has joined another tenant", field="key", limit=limit, fix=fix)
+        return rules.joined(tenant, check, account, self._now_ms())
+
+    async def remove_person(self, caller: Caller, name: str, beginning: str) -> TenantView:
+        tenant = self._registry.named(caller, name)
+        found = [(key, role) for key, role in tenant.people.items() if role and key.hex().startswith(beginning)]
+        if len(found) != 1 or len(beginning) < ID_DIGITS_MIN:
+            limit = f"at least {ID_DIGITS_MIN} digits of one id"
+            raise UnknownAccess("no such person here", field="account", limit=limit, fix="quorate tenant list NAME")
+        account, role = found[0]
+        caller.require_all(ROLES[role], "take away a role above your own")
+        return await self._save(rules.with_role(tenant, account, None))
+
+
+def _require_above_tenants(caller: Caller) -> None:
+    if caller.identities is not None:
+        limit = "the owner of the node, or a token of no tenant"
+        raise NotAllowed("a tenant cannot add, change or remove one", field="caller", limit=limit, fix="ask the owner")

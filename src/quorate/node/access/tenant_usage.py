@@ -1,0 +1,155 @@
+"""Which blobs and contracts each tenant may name, and how much of its quotas it uses.
+
+These are side rows. They are written before the work that they count, so they reach the disk with it at the latest.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from functools import lru_cache
+
+import msgspec
+
+from quorate.access.caller import ALL_HOLDERS
+from quorate.access.limits import require_within
+from quorate.crypto.digests import EMPTY_BLOB
+from quorate.errors import QuotaReached, UnknownJob
+from quorate.market.pricing import spend_at_most
+from quorate.model.access_views import QuotaUse
+from quorate.model.job import Job
+from quorate.model.units import AMOUNT_MAX, DAY_MS, DIGEST_BYTES, NodeId
+from quorate.node.access.authentication import OF_ALL_TICKETS, Gatekeeper
+from quorate.node.roles.requester.role import Requester
+from quorate.node.rows import pack, unpack
+
+_BLOB, _CONTRACT, _JOB, _DAY = "tenant_blob", "tenant_contract", "tenant_job", "tenant_day"
+
+
+class _Day(msgspec.Struct, frozen=True):
+    number: int
+    paid_micro: int = 0
+    sent_bytes: int = 0
+
+
+class Belongings:
+    def __init__(self, requester: Requester, gate: Gatekeeper) -> None:
+        self._requester = requester
+        self._gate = gate
+        self._calendar = requester.node.calendar
+        self._rows = self._calendar.rows
+        self._clock = requester.node.ports.clock
+        self._arriving = Counter[bytes]()
+        self._unsettled = defaultdict[bytes, dict[bytes, int]](dict)
+        self._signer = lru_cache(maxsize=4_096)(self._load_signer)
+        for key, row in self._rows.store.scan(_JOB):
+            self._unsettled[key[:DIGEST_BYTES]][key[DIGEST_BYTES:]] = int.from_bytes(row)
+        requester.is_of_tenant = lambda job: any(job in jobs for jobs in self._unsettled.values())
+
+    # Whose
+
+    def signer_of(self, job: bytes) -> NodeId | None:
+        try:
+            return self._signer(job)
+        except UnknownJob:
+            return None
+
+    def _load_signer(self, job: bytes) -> NodeId:
+        if (state := self._requester.history.get(job)) is None:
+            raise UnknownJob("an error is not cached, and the job may still come")
+        return state.job.signer
+
+    def jobs_beginning(self, text: str) -> list[bytes]:
+        return self._requester.jobs.keys_beginning(text)
+
+    def has_blob(self, space: bytes, digest: bytes) -> bool:
+        return digest == EMPTY_BLOB or self._rows.load(_BLOB, space + digest) is not None
+
+    def add_blobs(self, space: bytes, digests: Iterable[bytes]) -> None:
+        for digest in digests:
+            self._rows.put(_BLOB, space + digest, b"")
+            self._calendar.use([(_BLOB, space + digest)], self._calendar.usual_days)
+
+    def has_contract(self, space: bytes, contract: bytes) -> bool:
+        return self._rows.load(_CONTRACT, space + contract) is not None
+
+    def add_contract(self, space: bytes, contract: bytes) -> None:
+        self._rows.put(_CONTRACT, space + contract, b"")
+
+    # How much
+
+    def used(self, space: bytes) -> QuotaUse:
+        jobs_open = held_micro = 0
+        for job, price_micro in list(self._unsettled[space].items()):
+            if state := self._requester.jobs.live.get(job):
+                jobs_open += not state.ended_ms
+                held_micro += price_micro
+            elif job in self._arriving and not self._requester.jobs.knows(job):
+                jobs_open, held_micro = jobs_open + 1, held_micro + price_micro
+            else:
+                self._close(space, job)
+        today = self._today(space)
+        spend_micro = min(AMOUNT_MAX, today.paid_micro + held_micro)
+        return QuotaUse(jobs_open, spend_micro, today.sent_bytes, self._gate.streams[space])
+
+    def forget_holders(self) -> None:
+        """Only the next question of a space closes its settled jobs, and the holder of a ticket seldom asks again."""
+        for space in self._unsettled.keys() - self._gate.tenants.keys():
+            self.used(space)
+            if not self._unsettled[space]:
+                del self._unsettled[space]
+
+    def _close(self, space: bytes, job: bytes) -> None:
+        """The job is settled, or the node has refused it."""
+        del self._unsettled[space][job]
+        self._rows.put(_JOB, space + job, None)
+        state = self._requester.history.get(job)
+        if state and state.settled_ms // DAY_MS >= self._today(space).number and (settled := state.settled):
+            self._count(space, paid_micro=settled.paid_micro)
+
+    def price_micro(self, job: Job) -> int:
+        """The most that the job can cost at the present offers. Its budget, if no offer fits."""
+        if job.core.disputes:
+            return job.core.budget_micro
+        panel = self._requester.contracts.panel_prices(job.core.call.contract) if job.core.call else None
+        terms = self._requester.trade.terms_for(
+            job, self._requester.jobs.live.values(), self._clock.now_ms(), panel or ()
+        )
+        return spend_at_most(terms) if terms else job.core.budget_micro
+
+    @contextlib.contextmanager
+    def taking(self, space: bytes, size_bytes: int, prices: Mapping[bytes, int]) -> Iterator[None]:
+        """Counts bytes and jobs before the node takes them, so that two questions cannot get the same room. Raises
+        QuotaReached, and then counts nothing. Jobs that come again are free."""
+        used, unsettled, knows = self.used(space), self._unsettled[space], self._requester.jobs.knows
+        new = {job: price for job, price in prices.items() if job not in unsettled and not knows(job)}
+        more = QuotaUse(len(new), sum(new.values()), size_bytes)
+        require_within(self._gate.quotas_in(space), used, more, self._clock.now_ms())
+        if space and space not in self._gate.tenants:
+            self._count_for_all_holders(size_bytes)
+        self._count(space, sent_bytes=size_bytes)
+        for job, price in new.items():
+            unsettled[job] = price
+            self._rows.put(_JOB, space + job, price.to_bytes(8))
+        self._arriving.update(prices.keys())
+        try:
+            yield
+        finally:
+            self._arriving -= Counter(prices.keys())
+
+    def _count_for_all_holders(self, size_bytes: int) -> None:
+        if self._today(ALL_HOLDERS).sent_bytes + size_bytes > (most := OF_ALL_TICKETS.upload_day_bytes):
+            said, limit = "the holders of tickets have sent too much", f"{most:,} bytes a day (UTC) for all of them"
+            refusal = QuotaReached(said, field="upload_day_bytes", limit=limit, fix="send less, or wait")
+            raise refusal.after((DAY_MS - self._clock.now_ms() % DAY_MS) // 1000 + 1)
+        self._count(ALL_HOLDERS, sent_bytes=size_bytes)
+
+    def _today(self, space: bytes) -> _Day:
+        row, number = self._rows.load(_DAY, space), self._clock.now_ms() // DAY_MS
+        return day if row and (day := unpack(row, _Day)).number >= number else _Day(number)
+
+    def _count(self, space: bytes, paid_micro: int = 0, sent_bytes: int = 0) -> None:
+        day = self._today(space)
+        self._rows.put(_DAY, space, pack(_Day(day.number, day.paid_micro + paid_micro, day.sent_bytes + sent_bytes)))
+        self._calendar.use([(_DAY, space)], self._calendar.usual_days)

@@ -1,0 +1,87 @@
+"""Calls the authority's desk: one TLS 1.3 connection, one question, one answer, each after four bytes with its length.
+
+The desk shows the authority's own certificate, and the handshake proves that it has the key. The caller compares the
+hash of this certificate before it sends a byte. It follows no chain, so a member's certificate is of no use here.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import os
+import ssl
+from collections.abc import Awaitable, Callable
+from hmac import compare_digest
+from typing import TypeAlias
+
+from quorate.errors import MalformedBytes, NoNetwork, WrongNetwork
+from quorate.model.addresses import parse_endpoint
+from quorate.model.admission import Welcome
+
+AskDesk: TypeAlias = Callable[[bytes], Awaitable[bytes]]
+"""Takes a question to the desk, and returns its answer. Raises WorldError if the question may be asked again."""
+
+CONNECT_S = 15
+ANSWER_S = 60
+PAUSES_S = (0.2, 1, 3)
+"""Before each further attempt, if the desk has hung up. It does that when it has too many callers."""
+_LENGTH_BYTES = 4
+
+
+def framed(data: bytes) -> bytes:
+    return len(data).to_bytes(_LENGTH_BYTES, "big") + data
+
+
+async def read_framed(reader: asyncio.StreamReader, bytes_max: int) -> bytes:
+    size = int.from_bytes(await reader.readexactly(_LENGTH_BYTES), "big")
+    if size > bytes_max:
+        raise MalformedBytes(f"{size} bytes", field="size", limit=f"{bytes_max} bytes")
+    return await reader.readexactly(size)
+
+
+async def call_desk(address: str, fingerprint: bytes, question: bytes) -> bytes:
+    """Raises WrongNetwork if somebody else answers at `address`, and NoNetwork if nobody does."""
+    try:
+        for pause_s in PAUSES_S:
+            try:
+                return await _call_once(address, fingerprint, question)
+            except (EOFError, ConnectionResetError, BrokenPipeError):
+                await asyncio.sleep(pause_s)
+        return await _call_once(address, fingerprint, question)
+    except (OSError, EOFError) as fault:
+        fix = "check that the founder's machine runs (quorate node status) and that this port is open, then try again"
+        raise NoNetwork(f"no answer from {address}: {_reason(fault)}", field="authority", fix=fix) from None
+
+
+async def _call_once(address: str, fingerprint: bytes, question: bytes) -> bytes:
+    endpoint = parse_endpoint(address, "desk")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE  # the fingerprint decides
+    async with asyncio.timeout(CONNECT_S):
+        reader, writer = await asyncio.open_connection(endpoint.host, endpoint.port, ssl=context)
+    try:
+        session = writer.get_extra_info("ssl_object")
+        if session is None:
+            raise ConnectionResetError
+        if not compare_digest(hashlib.sha256(session.getpeercert(binary_form=True) or b"").digest(), fingerprint):
+            raise WrongNetwork(
+                f"{address} shows another certificate than that of the network's authority, so nothing was sent",
+                field="hash",
+                fix="ask the founder whether address and hash are right: quorate network invite prints both",
+            )
+        writer.write(framed(question))
+        async with asyncio.timeout(ANSWER_S):
+            return await read_framed(reader, Welcome.size_max)
+    finally:
+        writer.transport.abort()
+
+
+def _reason(fault: OSError | EOFError) -> str:
+    if isinstance(fault, TimeoutError):
+        return "timed out"
+    if isinstance(fault, ssl.SSLError):
+        return "another kind of service listens there"
+    if isinstance(fault, (EOFError, ConnectionResetError)):
+        return "it hung up"
+    return os.strerror(fault.errno) if fault.errno and fault.errno > 0 else fault.strerror or "it cannot be reached"

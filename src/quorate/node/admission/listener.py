@@ -1,0 +1,107 @@
+"""The socket of the authority's desk; `client.py` is its other end. Anybody may connect, so everything has a bound."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import socket
+import ssl
+from collections import Counter
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.errors import MalformedBytes, PortTaken
+from quorate.model.addresses import parse_endpoint
+from quorate.model.admission import DeskRequest
+from quorate.node.admission.client import ANSWER_S, AskDesk, framed, read_framed
+
+ACCEPT_PAUSE_S = 0.005
+"""Handshakes run on the node's event loop. With this pause, a flood leaves most of its time to jobs."""
+
+
+class DeskBounds(NamedTuple):
+    """`question_s` is the time for the handshake and the whole question."""
+
+    connections: int = 128
+    question_s: float = 15
+
+
+USUAL_BOUNDS = DeskBounds()
+
+
+class DeskListener:
+    """Takes the port when it is made, and raises PortTaken. `home` has the authority's certificate and key."""
+
+    def __init__(self, listen: str, home: Path, answer: AskDesk, bounds: DeskBounds = USUAL_BOUNDS) -> None:
+        self._answer = answer
+        self._bounds = bounds
+        self._callers: dict[asyncio.Task[None], bytes] = {}
+        self._context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        self._context.minimum_version, self._context.num_tickets = ssl.TLSVersion.TLSv1_3, 0
+        self._context.load_cert_chain(home / "authority.pem", home / "authority.key")
+        self._socket = _bound(listen)
+
+    async def serve(self) -> None:
+        """Answers until it is cancelled."""
+        try:
+            while True:
+                with contextlib.suppress(OSError):  # the caller has left, or descriptors are short
+                    connection, peer = await asyncio.get_running_loop().sock_accept(self._socket)
+                    self._take(connection, _origin(peer[0]))
+                await asyncio.sleep(ACCEPT_PAUSE_S)
+        finally:
+            self._socket.close()
+            for caller in self._callers:
+                caller.cancel()
+            await asyncio.gather(*self._callers, return_exceptions=True)
+
+    def _take(self, connection: socket.socket, origin: bytes) -> None:
+        """If the desk is full, the origin with most connections loses its oldest. So idlers lock nobody out."""
+        if len(self._callers) >= self._bounds.connections:
+            ((busiest, _),) = Counter(self._callers.values()).most_common(1)
+            oldest = next(caller for caller, its_origin in self._callers.items() if its_origin == busiest)
+            del self._callers[oldest]
+            oldest.cancel()
+        caller = asyncio.create_task(self._talk(connection))
+        self._callers[caller] = origin
+        caller.add_done_callback(lambda done: self._callers.pop(done, None))
+
+    async def _talk(self, connection: socket.socket) -> None:
+        reader, transport = asyncio.StreamReader(), None
+        try:
+            async with asyncio.timeout(self._bounds.question_s):
+                transport, _ = await asyncio.get_running_loop().connect_accepted_socket(
+                    lambda: asyncio.StreamReaderProtocol(reader), connection, ssl=self._context
+                )
+                question = await read_framed(reader, DeskRequest.size_max)
+            async with asyncio.timeout(ANSWER_S):
+                answer = await self._answer(question)
+                if not transport.is_closing():
+                    transport.write(framed(answer))
+                    await reader.read(1)  # the caller hangs up when it has everything
+        except (OSError, EOFError, MalformedBytes):
+            pass
+        finally:
+            if transport is not None:
+                transport.abort()
+
+
+def _origin(host: str) -> bytes:
+    """Whoever has one IPv6 address usually has all that share its first 64 bits."""
+    if "." in host:
+        return host.encode()
+    return socket.inet_pton(socket.AF_INET6, host.partition("%")[0])[:8]
+
+
+def _bound(listen: str) -> socket.socket:
+    endpoint = parse_endpoint(listen, "desk")
+    try:
+        family, *_, address = socket.getaddrinfo(*endpoint, type=socket.SOCK_STREAM)[0]
+        bound = socket.create_server(address, family=family, backlog=512, dualstack_ipv6=endpoint.host == "::")
+    except OSError as fault:
+        reason = os.strerror(fault.errno) if fault.errno and fault.errno > 0 else fault.strerror
+        fix = "stop the program that has this port, and check that the address belongs to this machine"
+        raise PortTaken(f"cannot listen on {listen}: {reason}", field="desk", fix=fix) from None
+    bound.setblocking(False)
+    return bound

@@ -1,0 +1,127 @@
+"""Signs and checks requests to the desk, and carries its errors to the caller."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import NamedTuple, TypeVar
+
+from quorate import errors
+from quorate.crypto.digests import value_digest
+from quorate.crypto.signing import Identity, node_id, verify
+from quorate.crypto.tls_certificates import TlsKey
+from quorate.model.admission import (
+    DeskQuestion,
+    DeskRefusal,
+    DeskRequest,
+    DeskTerms,
+    JoinRequest,
+    MemberRole,
+    PresenceRequest,
+    RenewRequest,
+)
+from quorate.model.codec import Value, decode, encode, entry_in, noun, noun_in
+from quorate.model.identity import KeyBundle
+from quorate.model.protocols import NEWEST, OLDEST
+from quorate.model.units import Digest, Millis
+
+V = TypeVar("V", bound=Value)
+
+_TOLD: tuple[type[errors.QuorateError], ...] = (
+    errors.InvitationRefused,
+    errors.NameTaken,
+    errors.AlreadyJoined,
+    errors.WrongNetwork,
+    errors.NotAMember,
+    errors.OtherVersion,
+    errors.PolicyRefused,
+    errors.InvalidField,
+    errors.ClockSkew,
+    errors.MalformedBytes,
+    errors.BadSignature,
+    errors.NoNetwork,
+    errors.LedgerHalted,
+)
+"""The errors whose text a stranger may read. Others may name paths of the founder's machine."""
+
+
+class Newcomer(NamedTuple):
+    """A machine that wants to join, with the keys that it has made. A node that buys has a `user`, who signs jobs.
+    `check_terms` raises if the network does not suit it. Nothing is spent by then."""
+
+    name: str
+    role: MemberRole
+    identity: Identity
+    tls_key: TlsKey
+    user: Identity | None = None
+    check_terms: Callable[[DeskTerms], None] | None = None
+
+    def question(self, network: Digest, secret: bytes, solution: int, now_ms: Millis) -> bytes:
+        """Its signed request to join."""
+        request = JoinRequest(
+            network=network,
+            name=self.name,
+            role=self.role,
+            bundle=self.identity.bundle,
+            user=self.user.bundle if self.user else None,
+            tls_key=self.tls_key.public_pem,
+            secret=secret,
+            solution=solution,
+            now_ms=now_ms,
+        )
+        return signed_request(request, [signer for signer in (self.identity, self.user) if signer])
+
+
+def signed_request(request: DeskQuestion, signers: Sequence[Identity]) -> bytes:
+    signatures = tuple(signer.sign(noun(request), request.network, value_digest(request)) for signer in signers)
+    # The form has not changed since. A newcomer learns from the desk's terms which protocol is in force.
+    return encode(DeskRequest(version=OLDEST, body=encode(request), signatures=signatures))
+
+
+def read_request(question: bytes) -> tuple[DeskQuestion, tuple[bytes, ...]]:
+    if len(question) > DeskRequest.size_max:
+        raise errors.MalformedBytes(f"{len(question)} bytes", field="size", limit=f"{DeskRequest.size_max} bytes")
+    version = entry_in(question, "version")
+    if isinstance(version, int) and not OLDEST <= version <= NEWEST:
+        message = f"the founder speaks versions {OLDEST} to {NEWEST}, this program version {version}"
+        raise errors.OtherVersion(message, field="version", fix=f"install a Quorate that speaks version {NEWEST}")
+    signed = decode(question, DeskRequest)
+    if noun_in(signed.body) == noun(RenewRequest):
+        return decode(signed.body, RenewRequest), signed.signatures
+    if noun_in(signed.body) == noun(PresenceRequest):
+        return decode(signed.body, PresenceRequest), signed.signatures
+    return decode(signed.body, JoinRequest), signed.signatures
+
+
+def check_signed(request: DeskQuestion, signers: Sequence[KeyBundle], signatures: Sequence[bytes]) -> None:
+    """Raises BadSignature unless each of `signers` has signed the whole request, and so its TLS key."""
+    if len(signatures) != len(signers):
+        raise errors.BadSignature(str(len(signatures)), field="signatures", limit=f"exactly {len(signers)}")
+    for bundle, signature in zip(signers, signatures, strict=True):
+        verify(node_id(bundle), bundle, noun(request), request.network, value_digest(request), signature)
+
+
+def refusal_of(fault: Exception) -> DeskRefusal:
+    if not isinstance(fault, _TOLD):
+        fix = "try again later; the founder finds the reason in the log of the node"
+        fault = errors.WorldError("cannot answer now", field="authority", fix=fix)
+    return DeskRefusal(
+        error=type(fault).__name__,
+        message=_plain(fault.message, 512),
+        field=_plain(fault.field, 128),
+        limit=_plain(fault.limit, 512),
+        fix=_plain(fault.fix, 512),
+    )
+
+
+def read_answer(data: bytes, kind: type[V]) -> V:
+    """The answer of the desk. Raises its error, if it is a refusal."""
+    if len(data) > DeskRefusal.size_max or noun_in(data) != noun(DeskRefusal):
+        return decode(data, kind)
+    told = decode(data, DeskRefusal)
+    error = next((known for known in _TOLD if known.__name__ == told.error), errors.WorldError)
+    raise error(_plain(told.message), field=_plain(told.field), limit=_plain(told.limit), fix=_plain(told.fix))
+
+
+def _plain(text: str, length_max: int | None = None) -> str:
+    """Without characters that give orders to a terminal."""
+    return "".join(letter if " " <= letter <= "~" else "?" for letter in text[:length_max])

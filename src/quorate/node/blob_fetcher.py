@@ -1,0 +1,319 @@
+"""Fetches missing blobs in ranges, from several holders at once (ADR 0076).
+
+A download begins with the peers that announced the blob. It looks for other holders if the blob is long, or if it does
+not come. The fastest holder with a free hand gets the next range, and a late range is asked of another holder too.
+Ranges go to the disk in order, so an interrupted download continues where it stopped.
+
+Only a whole blob can be checked. After a wrong digest the holders are asked one at a time, which shows who lied.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from typing import Any, NamedTuple, Protocol
+
+from quorate.errors import QuorateError
+from quorate.model.units import Digest, NodeId
+from quorate.node.bandwidth import Bandwidth, pay
+from quorate.node.range_requests import PAUSE_S, PLACES, DownloadPlaces, PeerRanges
+from quorate.ports import Blobs, Downloads, Transport
+
+RANGE_BYTES = 1 << 20
+RANGES_AHEAD = 16
+"""How many ranges may be asked for beyond those on the disk. They wait in memory, so all downloads share this."""
+HOLDERS_ENOUGH = 4
+PROBES_AT_ONCE = 8
+LATE_S = 1.0
+"""When a range is late, as long as nothing is known about the speed of other holders."""
+ABSENCE_S_MAX = 60.0
+"""A holder that gives no answer for this long is not asked again. That is enough for a restart or a short cut."""
+DISK_TRIES = 12
+
+
+class Shelf(Blobs, Downloads, Protocol):
+    """A blob store that also accepts blobs in parts."""
+
+
+class Allowance(NamedTuple):
+    """The blobs of one wish together come no faster than `cap`. One above `size_max` does not come."""
+
+    cap: Bandwidth | None = None
+    size_max: int | None = None
+
+
+_ALL = Allowance()
+
+
+class Fetcher:
+    """Downloads for one node. Jobs that need the same blob share one. Holders that nobody named have places of their
+    own, so that strangers cannot hold up a job. `line` is the bandwidth of the whole node, if its operator has
+    capped it."""
+
+    def __init__(self, shelf: Shelf, transport: Transport, size_max: int) -> None:
+        self.shelf = shelf
+        self.size_max = size_max
+        self.line: Bandwidth | None = None
+        self.ranges = PeerRanges(transport)
+        self.places_of_sources, self.places_of_others = DownloadPlaces(PLACES), DownloadPlaces(PLACES)
+        self.under_way: dict[Digest, tuple[_Download, asyncio.Future[bool]]] = {}
+
+    async def bring(
+        self,
+        digests: Sequence[Digest],
+        sources: Sequence[NodeId],
+        others: Iterable[NodeId] = (),
+        wanted: Callable[[], bool] = lambda: True,
+        absence_s: float = ABSENCE_S_MAX,
+        allowed: Allowance = _ALL,
+    ) -> tuple[Digest, ...]:
+        """Fetches all missing blobs. The `sources` have announced them, and `others` may have them too. Returns the
+        digests of those that did not come. Gives up when `wanted` returns False, and on a source that has been
+        away for `absence_s`."""
+        lacking = [digest for digest in dict.fromkeys(digests) if not await self.shelf.has(digest)]
+        size_max = min(allowed.size_max or self.size_max, self.size_max)
+        in_order, waiter = sorted(others), _Waiter(wanted, allowed.cap, size_max)
+        came = await asyncio.gather(*(self._shared(digest, sources, in_order, waiter, absence_s) for digest in lacking))
+        return tuple(digest for digest, here in zip(lacking, came, strict=True) if not here)
+
+    async def bring_into(
+        self, shelf: Downloads, digest: Digest, size_max: int, sources: Sequence[NodeId], others: Sequence[NodeId]
+    ) -> bool:
+        """As `bring`, for one file that is no blob. `shelf` takes it and checks its digest."""
+        download = _Download(self, shelf, digest, list(others))
+        download.join(sources, _Waiter(lambda: True, None, size_max), ABSENCE_S_MAX if sources else 0.0)
+        try:
+            return await download.run()
+        finally:
+            download.close()
+
+    async def is_sent_by(self, digest: Digest, source: NodeId) -> bool:
+        """Whether the source sends all bytes of a blob that is already here."""
+        if (data := await self.shelf.get(digest)) is None:
+            return False
+        for offset in range(0, len(data), RANGE_BYTES):
+            if await self._range_of(source, digest, offset) != data[offset : offset + RANGE_BYTES]:
+                return False
+        return True
+
+    async def _range_of(self, source: NodeId, digest: Digest, offset: int) -> bytes | None:
+        now = asyncio.get_running_loop().time
+        ends = now() + ABSENCE_S_MAX
+        while now() < ends:
+            try:
+                async with self.places_of_sources.of(source):
+                    return await self.ranges.fetch(source, digest, offset, RANGE_BYTES)
+            except QuorateError:
+                await asyncio.sleep(PAUSE_S)
+        return None
+
+    async def _shared(
+        self,
+        digest: Digest,
+        sources: Sequence[NodeId],
+        others: Sequence[NodeId],
+        waiter: _Waiter,
+        absence_s: float,
+    ) -> bool:
+        if digest not in self.under_way:
+            begun = _Download(self, self.shelf, digest, [peer for peer in others if peer not in sources])
+            self.under_way[digest] = begun, asyncio.ensure_future(self._run(digest, begun))
+        download, task = self.under_way[digest]
+        download.join(sources, waiter, absence_s)
+        return await asyncio.shield(task)
+
+    async def _run(self, digest: Digest, download: _Download) -> bool:
+        try:
+            for _ in range(DISK_TRIES):
+                try:
+                    return await download.run()
+                except QuorateError:  # of this node's own disk
+                    await asyncio.sleep(PAUSE_S)
+            return False
+        finally:
+            download.close()
+            del self.under_way[digest]
+
+
+@dataclass(slots=True)
+class _Holder:
+    places: DownloadPlaces
+    absent_since: float | None = None
+    rests_until: float = 0.0
+
+
+class _Waiter(NamedTuple):
+    is_wanted: Callable[[], bool]
+    cap: Bandwidth | None
+    size_max: int
+
+
+class _Question(NamedTuple):
+    holder: NodeId
+    offset: int
+    began: float
+
+
+class _Download:
+    """One blob on its way. `_authors` sent what is on the disk; None stands for those of an earlier download."""
+
+    def __init__(self, fetcher: Fetcher, shelf: Downloads, digest: Digest, others: list[NodeId]) -> None:
+        self._fetcher, self._shelf, self._ranges = fetcher, shelf, fetcher.ranges
+        self._digest = digest
+        self._others = others
+        self._now = asyncio.get_running_loop().time
+        self._began = self._now()
+        self._waiters: list[_Waiter] = []
+        self._holders: dict[NodeId, _Holder] = {}
+        self._probes: dict[asyncio.Future[bool], NodeId] = {}
+        self._asked: dict[asyncio.Future[bytes | QuorateError | None], _Question] = {}
+        self._parts: dict[int, tuple[NodeId, bytes]] = {}
+        self._offset = 0
+        self._absence_s = 0.0
+        self._authors: set[NodeId | None] = set()
+        self._one_at_a_time = False
+
+    def join(self, sources: Sequence[NodeId], waiter: _Waiter, absence_s: float) -> None:
+        """One more job waits for the blob."""
+        self._waiters.append(waiter)
+        self._absence_s = max(self._absence_s, absence_s)
+        for source in sources:
+            self._holders.setdefault(source, _Holder(self._fetcher.places_of_sources))
+
+    async def run(self) -> bool:
+        self._go_on_from_disk()
+        while self._is_wanted():
+            self._look_for_holders()
+            if not self._holders and not self._probes:
+                return False
+            self._ask()
+            if awaited := self._tasks():
+                await asyncio.wait(awaited, timeout=PAUSE_S, return_when=asyncio.FIRST_COMPLETED)
+            else:
+                await asyncio.sleep(PAUSE_S)
+            self._take_answers()
+            if await self._store():
+                return True
+        await self._shelf.discard(self._digest)
+        return False
+
+    def _is_wanted(self) -> bool:
+        return any(waiter.is_wanted() for waiter in self._waiters)
+
+    def _cap(self) -> Bandwidth | None:
+        """That of the fastest job that waits, so that no job can slow down another."""
+        caps = [waiter.cap for waiter in self._waiters if waiter.is_wanted()]
+        return max(caps, key=lambda cap: cap.bytes_per_s if cap else float("inf"), default=None)
+
+    async def _pay(self, size: int) -> None:
+        await pay(self._fetcher.line, size, self._is_wanted)
+        cap = self._cap()
+        await pay(cap, size, lambda: self._cap() is cap)
+
+    def _tasks(self) -> list[asyncio.Future[Any]]:
+        return [*self._asked, *self._probes]
+
+    def close(self) -> None:
+        for task in self._tasks():
+            task.cancel()
+
+    def _go_on_from_disk(self) -> None:
+        for task in self._asked:
+            task.cancel()
+        self._asked, self._parts = {}, {}
+        self._offset = self._shelf.received(self._digest)
+        self._authors = {None} if self._offset else set()
+
+    # Questions
+
+    def _look_for_holders(self) -> None:
+        if self._holders and not self._offset and self._now() < self._began + LATE_S:
+            return
+        present = sum(holder.absent_since is None for holder in self._holders.values())
+        while self._others and present < HOLDERS_ENOUGH and len(self._probes) < PROBES_AT_ONCE:
+            peer = self._others.pop(0)
+            self._probes[asyncio.ensure_future(self._ranges.holds(peer, self._digest))] = peer
+
+    def _ask(self) -> None:
+        """Nobody says how long a blob is. So the first range is asked for alone, and a short range is the last."""
+        may_hurry = self._offset and not (self._fetcher.line or self._cap())
+        ahead = max(1, RANGES_AHEAD // max(1, len(self._fetcher.under_way))) if may_hurry else 1
+        holders = list(self._holders)[: 1 if self._one_at_a_time else None]
+        holders.sort(key=lambda peer: self._ranges.took_s.get(peer, LATE_S))
+        for offset in range(self._offset, self._offset + ahead * RANGE_BYTES, RANGE_BYTES):
+            if offset in self._parts:
+                if len(self._parts[offset][1]) < RANGE_BYTES:
+                    return
+            elif peer := next((peer for peer in holders if self._may_ask(peer, offset)), None):
+                asked = self._range(peer, self._holders[peer].places, offset)
+                self._asked[asyncio.ensure_future(asked)] = _Question(peer, offset, self._now())
+
+    def _may_ask(self, peer: NodeId, offset: int) -> bool:
+        """Whether the holder has a free hand, and all others that were asked for this range are late."""
+        now, asked = self._now(), self._asked.values()
+        in_hand = sum(one.holder == peer for one in asked)
+        if now < self._holders[peer].rests_until or in_hand >= self._ranges.depth(peer):
+            return False
+        late_s = max(PAUSE_S, 2 * self._ranges.took_s.get(peer, LATE_S / 2))
+        return all(one.holder != peer and now >= one.began + late_s for one in asked if one.offset == offset)
+
+    async def _range(self, peer: NodeId, places: DownloadPlaces, offset: int) -> bytes | QuorateError | None:
+        try:
+            async with places.of(peer):
+                return await self._ranges.fetch(peer, self._digest, offset, RANGE_BYTES)
+        except QuorateError as fault:
+            return fault
+
+    # Answers
+
+    def _take_answers(self) -> None:
+        for probe in [probe for probe in self._probes if probe.done()]:
+            peer = self._probes.pop(probe)
+            if probe.result():
+                self._holders.setdefault(peer, _Holder(self._fetcher.places_of_others))
+        for task in [task for task in self._asked if task.done()]:
+            question, part = self._asked.pop(task), task.result()
+            if part is None or question.holder not in self._holders:
+                self._holders.pop(question.holder, None)
+            elif isinstance(part, QuorateError):
+                self._unanswered(question)
+            else:
+                self._holders[question.holder].absent_since = None
+                if question.offset >= self._offset:
+                    self._parts.setdefault(question.offset, (question.holder, part))
+
+    def _unanswered(self, question: _Question) -> None:
+        """The link may be cut, or the peer may be restarting. It goes to the end of the line."""
+        holder = self._holders.pop(question.holder)
+        if holder.absent_since is None:
+            holder.absent_since = self._now()
+        if self._now() < holder.absent_since + self._absence_s:
+            holder.rests_until = self._now() + PAUSE_S
+            self._holders[question.holder] = holder
+
+    async def _store(self) -> bool:
+        """Writes the ranges whose turn it is. Returns True once the blob is whole and right."""
+        while self._offset in self._parts:
+            author, part = self._parts.pop(self._offset)
+            self._authors.add(author)
+            await self._pay(len(part))
+            end = self._offset + len(part)
+            fits = any(end <= waiter.size_max for waiter in self._waiters)
+            if fits and await self._shelf.append(self._digest, self._offset, part) != end:
+                self._go_on_from_disk()  # the blob was removed meanwhile
+            elif fits and len(part) == RANGE_BYTES:
+                self._offset = end
+            elif fits and await self._shelf.finish(self._digest):
+                return True
+            else:
+                await self._spoiled(author)
+        return False
+
+    async def _spoiled(self, last: NodeId) -> None:
+        if self._authors == {last}:
+            self._holders.pop(last, None)
+        else:
+            self._one_at_a_time = True
+        await self._shelf.discard(self._digest)
+        self._go_on_from_disk()

@@ -1,0 +1,168 @@
+"""The desk for channels, which every node has. A requester's node opens them, and either side lists and closes them."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+
+from quorate import errors
+from quorate.access.caller import Caller
+from quorate.ledger.channels import channel_id
+from quorate.ledger.rule import read_transaction
+from quorate.ledger.status import Status
+from quorate.market import channel
+from quorate.market.channel import AGAIN_MS, ChannelState
+from quorate.model.channel import CHANNELS_MAX, ChannelList, ChannelOpened, ChannelView, OpenChannel
+from quorate.model.money import Holdings, MoneyOrder
+from quorate.model.transaction import Answer
+from quorate.model.units import Digest
+from quorate.node.channels import ChannelSide
+from quorate.node.ledger_client import Purse, refusal_of_move
+from quorate.node.loop_turn import Turn, in_turn
+from quorate.node.node import Shell
+
+LOOK_S = 0.05
+WAIT_S = 2 * AGAIN_MS / 1000
+"""Long enough for a payer to give up on its payee, and for the ledger to answer then."""
+CLOSING_S = 30.0
+"""After an outage, each side needs some seconds of its own to find the ledger again."""
+
+
+class ChannelDesk:
+    """`sides` has one entry for each role of the node that uses channels."""
+
+    def __init__(self, node: Shell, purse: Purse, sides: Sequence[ChannelSide]) -> None:
+        self._node = node
+        self._purse = purse
+        self._sides = sides
+        self._is_searching = False
+
+    async def open(self, order: MoneyOrder) -> ChannelView:
+        """Returns once the channel can pay for jobs. The same order again opens no second one."""
+        node, tx = self._node, read_transaction(order.transaction)
+        if not isinstance(wish := tx.value, OpenChannel):
+            raise errors.InvalidField(tx.signed.noun, field="transaction", limit="open_channel")
+        side = next((one for one in self._sides if one.side == "payer"), None)
+        if side is None or wish.node != node.node_id:
+            fix = "open it at the node that takes your jobs"
+            raise errors.InvalidField("this node cannot sign the vouchers", field="node", fix=fix)
+        self._purse.verify(order)
+        key = channel_id(tx.signer, tx.id)
+        if not side.machines.knows(key):
+            node.require_room()
+            self._require_provider(wish)
+        before = await self._purse.holdings(tx.signer)  # so that nothing is left in doubt if the ledger is away
+        terms = ChannelOpened(
+            node.network, key, tx.signer, wish.node, wish.payee, wish.amount_micro, 0, wish.expires_ms
+        )
+        await in_turn(node.put, partial(self._begin, side, terms))
+        answer = await self._purse.post(order)
+        if answer is not None and answer.status != Status.OK:
+            await in_turn(node.put, partial(side.machines.step, key, channel.Dropped()))
+            raise self._refusal(answer, wish, before)
+        state = await self._until(side, key, lambda state: state.stage != "opening")
+        if state.stage == "opening":
+            said = "the ledger does not answer; the channel may still open"
+            raise errors.NoNetwork(said, field="ledger", fix="look at quorate channel list before you try again")
+        return self._view(side, state)
+
+    def _require_provider(self, wish: OpenChannel) -> None:
+        member = self._node.members.get(wish.payee)
+        if member is None or member.removed_ms or member.is_user or not member.operator:
+            said, fix = f"{wish.payee.hex()[:12]} is no provider of this network", "quorate network members lists them"
+            raise errors.UnknownAccount(said, field="provider", fix=fix)
+
+    def _begin(self, side: ChannelSide, terms: ChannelOpened, turn: Turn) -> None:
+        if not side.machines.knows(terms.channel):
+            first = channel.ordered(terms, self._node.genesis.channel_window_ms, self._node.now())
+            side.machines.begin(terms.channel, first, (), turn)
+
+    def _refusal(self, answer: Answer, wish: OpenChannel, has: Holdings) -> errors.QuorateError:
+        if answer.status == Status.TOO_MANY_CHANNELS:
+            limit, fix = f"{CHANNELS_MAX} for each account", "quorate channel close"
+            return errors.TooManyChannels("no further channel can be opened", field="channel", limit=limit, fix=fix)
+        return refusal_of_move(answer, wish, has, self._node.genesis.bond_micro)
+
+    def listing(self, caller: Caller) -> ChannelList:
+        if caller.identities is None and not self._is_searching:
+            self._is_searching = True
+            self._node.errand(self._node.node_id, self._search())
+        found = sorted(self._live(caller), key=lambda pair: (pair[1].opened.time_ms, pair[1].opened.channel))
+        return ChannelList(tuple(self._view(side, state) for side, state in found))
+
+    async def _search(self) -> None:
+        """Finds the channels that were opened while this node was away, or that it has lost with its store."""
+        try:
+            with contextlib.suppress(errors.NoNetwork):
+                found = await self._node.service.obligations()
+                for side in self._sides:
+                    self._node.put(partial(side.wind_up, found))
+        finally:
+            self._is_searching = False
+
+    def _live(self, caller: Caller) -> Iterator[tuple[ChannelSide, ChannelState]]:
+        for side in self._sides:
+            yield from ((side, state) for state in side.machines.live.values() if _is_of(caller, state))
+
+    async def close(self, caller: Caller, name: str) -> ChannelView:
+        """Returns when the channel has ended, or only its window can end it, or else after a while. Closing goes on."""
+        found = [
+            (side, state)
+            for side in self._sides
+            for key in side.machines.keys_beginning(name)
+            if (state := side.machines.get(key)) and _is_of(caller, state)
+        ]
+        if len(found) != 1:
+            said = "more than one channel begins so" if found else "no such channel here"
+            raise errors.UnknownChannel(said, field="channel", fix="quorate channel list")
+        ((side, state),) = found
+        key = state.opened.channel
+        await in_turn(self._node.put, partial(side.machines.step, key, channel.Close()))
+        return self._view(side, await self._until(side, key, self._is_closed, CLOSING_S))
+
+    def _is_closed(self, state: ChannelState) -> bool:
+        """An open window is not the end while the payee is there: it ends the channel as soon as it hears of it."""
+        return state.stage == "ended" or bool(state.ends_ms and self._node.presence.absence(state.opened.payee))
+
+    async def close_all(self) -> None:
+        """For a node that leaves."""
+        keys = [(side, Digest(key)) for side in self._sides for key in side.machines.live]
+        for side, key in keys:
+            await in_turn(self._node.put, partial(side.machines.step, key, channel.Close()))
+        await asyncio.gather(*(self._until(side, key, lambda now: now.stage == "ended") for side, key in keys))
+
+    async def _until(
+        self, side: ChannelSide, key: Digest, is_reached: Callable[[ChannelState], bool], wait_s: float = WAIT_S
+    ) -> ChannelState:
+        for _ in range(int(wait_s / LOOK_S)):
+            if (state := side.machines.get(key)) and is_reached(state):
+                break
+            await asyncio.sleep(LOOK_S)
+        state = await in_turn(self._node.put, lambda turn: side.machines.get(key))
+        assert state is not None
+        return state
+
+    def _view(self, side: ChannelSide, state: ChannelState) -> ChannelView:
+        opened, payee = state.opened, self._node.members.get(state.opened.payee)
+        return ChannelView(
+            channel=opened.channel.hex(),
+            side=state.side,
+            stage=state.stage,
+            payer=opened.payer.hex(),
+            payee=opened.payee.hex(),
+            payee_name=payee.name if payee else "",
+            amount_micro=opened.amount_micro,
+            paid_micro=state.paid_micro,
+            drawn_micro=state.drawn_micro,
+            left_micro=state.left_micro,
+            owed_micro=state.owed_micro,
+            jobs_open=len(side.jobs.get(opened.channel, ())),
+            ends_ms=state.ends_ms,
+        )
+
+
+def _is_of(caller: Caller, state: ChannelState) -> bool:
+    """A tenant sees only the channels that its own keys pay."""
+    return caller.sees(state.opened.payer if state.side == "payer" else state.opened.payee)

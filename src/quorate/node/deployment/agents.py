@@ -1,0 +1,71 @@
+"""Starts, finds and stops the agents of a site.
+
+Each has the record of its process in its own folder. While that record exists the agent is wanted: the supervisor
+starts it again after a crash, and when the site starts.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+from quorate.errors import InvalidField, NoNetwork
+from quorate.node.deployment.processes import RECORD, Process, is_alive, last_error, record, recorded, spawn, stop
+from quorate.node.home import AGENTS, has_door
+
+ENTRY = ("-P", "-m", "quorate.products.clauses.agent.process")
+
+
+def agent_folder(home: Path, name: str) -> Path:
+    if not re.fullmatch(r"[a-z0-9][a-z0-9_-]{0,23}", name):
+        raise InvalidField(ascii(name[:40]), field="agent", limit="1 to 24 of a-z, 0-9, `_` or `-`", fix="such as main")
+    return home / AGENTS / name
+
+
+@contextlib.contextmanager
+def in_charge_of(folder: Path, *, waits: bool = True) -> Iterator[None]:
+    """Only one process at a time starts or stops an agent. Without `waits`, it raises OSError if another one does."""
+    import fcntl  # not at the top: every client imports this file, also on a system without the module
+
+    with (folder / "start.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX | (0 if waits else fcntl.LOCK_NB))
+        yield
+
+
+def spawn_agent(folder: Path) -> Process:
+    process, child = spawn(folder.parent, Process(folder.name, "agent", 0), ENTRY)
+    try:
+        record(folder, [process])
+    except OSError:
+        child.kill()  # nobody could find it to stop it
+        raise
+    return process
+
+
+def running_agents(home: Path, name: str = "") -> list[Process]:
+    """The agent of this name, or all."""
+    folders = [agent_folder(home, name)] if name else sorted((home / AGENTS).glob("*"))
+    return [process for folder in folders for process in recorded(folder) if is_alive(process)]
+
+
+def stop_agents(home: Path, name: str = "") -> list[str]:
+    """A named agent stays down. Without a name all of them stop, and come back with the site."""
+    with contextlib.ExitStack() as held:
+        if name and (folder := agent_folder(home, name)).is_dir():
+            held.enter_context(in_charge_of(folder))
+            held.callback((folder / RECORD).unlink, missing_ok=True)
+        stop(running := running_agents(home, name))
+    return [process.name for process in running]
+
+
+def revive_agents(home: Path) -> list[str]:
+    """Starts the wanted agents that do not run. One that has given up with an error needs its owner."""
+    revived = []
+    for path in (home / AGENTS).glob(f"*/{RECORD}") if has_door(str(home)) else ():
+        with contextlib.suppress(OSError), in_charge_of(folder := path.parent, waits=False):
+            error = last_error(folder)
+            if any(not is_alive(one) for one in recorded(folder)) and (not error or error.kind == NoNetwork.__name__):
+                revived.append(spawn_agent(folder).name)
+    return revived

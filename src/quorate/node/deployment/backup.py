@@ -1,0 +1,299 @@
+"""Writes the site of a member into one file while it runs, and makes a site from such a file (docs/adr/0073).
+
+The store in a backup is marked. A node that starts from it recovers first (`node/drain_state.py`), however it was unpacked.
+No backup has a ledger, the record of a vote, or the authority's key (docs/adr/0085).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import re
+import tempfile
+import zipfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import IO, NamedTuple
+
+from msgspec.structs import replace
+
+from quorate.errors import (
+    AlreadyJoined,
+    InvalidField,
+    OtherVersion,
+    PeerError,
+    PolicyRefused,
+    UnreadableFile,
+    UserError,
+    WorldError,
+)
+from quorate.files.private import create_private_file, sync_folder, world_error
+from quorate.model.departure import bad_backup
+from quorate.node.addresses import in_a_row, require_free
+from quorate.node.config import load_config, load_genesis
+from quorate.node.deployment.backup_files import KEPT, is_database, kept_files
+from quorate.node.deployment.configs import save_config
+from quorate.node.deployment.control import alone, is_up
+from quorate.node.deployment.duplicate_check import identity_under, require_stopped
+from quorate.node.deployment.migration import convert
+from quorate.node.deployment.staged_restore import stage
+from quorate.node.deployment.validator_keys import engine_for
+from quorate.node.drain_state import BACKUP_MARKS
+from quorate.node.home import AGENTS, FORMAT_FILE, is_local
+from quorate.node.home_format import FORMAT_BYTES_MAX, SECOND, format_in, format_of
+from quorate.node.wiring import backup_tools
+
+STORE, CONFIG, GENESIS = "node/store.db", "node/config.json", "network.cbor"
+_ANCHOR = re.compile(r"agents/[^/]+/anchors/.*")
+_PAPERS, _SEAT = ("config.json", "identity.key", "tls.pem", "tls.key"), ("consensus.key", "draw.key")
+_NEEDED = (GENESIS, "authority.pem", *(f"node/{name}" for name in _PAPERS))
+_OF_NETWORK = (GENESIS, "authority.pem", "artefact.key", "validator")
+_NEEDED_BY = {
+    "provider": (STORE, "node/seal.key", "artefact.key"),
+    "requester": (STORE, "client/identity.key"),
+    "authority": (STORE,),
+    "validator": tuple(f"node/{name}" for name in _SEAT),
+}
+
+
+class Backup(NamedTuple):
+    """A restore also needs the files `kept_apart`. With `has_validator` it needs others that still make blocks."""
+
+    node: str
+    network: str
+    files: int
+    size_bytes: int
+    kept_apart: tuple[str, ...]
+    has_validator: bool
+
+
+def write_backup(home: Path, target: Path) -> Backup:
+    """Writes a file of mode 0600 that has the node's keys. It never replaces a file, and never leaves half of one."""
+    load_genesis(home)
+    roles, tools = _roles(home), backup_tools()
+    if "validator" not in roles and not (home / STORE).exists():
+        raise WorldError(f"{home / STORE} is missing", field="store", fix="quorate node start, then the backup again")
+    if os.path.lexists(target):
+        raise InvalidField(f"{target} exists", field="file", fix="name a new file")
+    try:
+        with tempfile.TemporaryDirectory(prefix=".backup-", dir=target.parent) as folder:
+            whole = Path(folder, "backup")
+            with os.fdopen(create_private_file(whole), "wb") as out:
+                files = tools.write_archive(out, _files(home, Path(folder, "copy"), has_ledger="validator" in roles))
+                out.flush()
+                os.fsync(out.fileno())
+            whole.rename(target)
+        sync_folder(target.parent)
+    except OSError as fault:
+        raise world_error(fault, target, "writing") from None
+    return _described(home, files, target)
+
+
+def _files(home: Path, copy: Path, *, has_ledger: bool) -> Iterator[tuple[str, Path]]:
+    """The order fits them together while processes write: an agent's anchors tell of entries in its store, these tell
+    of jobs in the node's store, and blobs and keys are on disk before the rows that name them. `copy` is used again
+    for each file that is made here."""
+    copy.write_bytes(format_of(home).text())
+    yield FORMAT_FILE, copy
+    yield from ((name, home / name) for name in kept_files(home, f"{AGENTS}/") if _ANCHOR.fullmatch(name))
+    for name in sorted(name for name in kept_files(home) if is_database(home, name)):
+        if not (name == STORE and has_ledger):
+            backup_tools().copy_store(home / name, copy)
+            if name == STORE:
+                asyncio.run(_mark(copy))
+            yield name, copy
+    for name in kept_files(home):
+        if not (name == FORMAT_FILE or _ANCHOR.fullmatch(name) or is_database(home, name)):
+            yield name, home / name
+
+
+def _roles(home: Path) -> tuple[str, ...]:
+    """Those of the process `node`. Raises PolicyRefused if no backup can restore it safely."""
+    roles = load_config(home / CONFIG).roles
+    if is_local(str(home)):
+        fix = "quorate localnet down, then move the whole QUORATE_HOME"
+        raise PolicyRefused("a local network has no backup", field="node", fix=fix)
+    if not _NEEDED_BY.keys() >= set(roles) or ("validator" in roles and len(roles) > 1):
+        why = f"a {'+'.join(roles)} has no backup: with an older ledger it would sign twice"
+        raise PolicyRefused(why, field="roles", fix="give the ledger a process of its own")
+    return roles
+
+
+def kept_apart(home: Path) -> tuple[str, ...]:
+    """What a restore needs and no backup has."""
+    if "authority" not in _roles(home):
+        return ()
+    return ("authority.key",) if load_genesis(home).validators else ("authority.key", "sequencer")
+
+
+def _described(home: Path, files: int, file: Path) -> Backup:
+    node, network = identity_under(home).node_id.hex(), load_genesis(home).name
+    return Backup(node, network, files, file.stat().st_size, kept_apart(home), any(home.glob("*/consensus.key")))
+
+
+async def _mark(path: Path) -> None:
+    store = backup_tools().open_store(path)
+    try:
+        await store.save(BACKUP_MARKS)
+    finally:
+        await store.close()
+
+
+def restore_backup(home: Path, source: Path, listen: str | None = None, *, old_node_is_gone: bool = False) -> Backup:
+    """Makes a site under `home`, which must have none, and does not start it. After an error, nothing is left.
+    `listen` replaces the address in the backup. `old_node_is_gone` counts only if the founder cannot be asked."""
+    if not source.is_file():
+        raise UnreadableFile(f"{source} is no file", field="backup", fix="name a file that quorate node backup wrote")
+    is_new = not home.exists()
+    try:
+        with (
+            alone(home),
+            source.open("rb") as file,
+            tempfile.TemporaryDirectory(prefix=".restore-", dir=home) as folder,
+        ):
+            _require_no_node(home)
+            files = _unpack(file, Path(folder))
+            require_stopped(Path(folder), is_promised=old_node_is_gone)
+            _require_rest(Path(folder), home)
+            _place(Path(folder), listen)
+            _move_in(Path(folder), home)
+    except OSError as fault:
+        raise world_error(fault, source, "restoring") from None
+    finally:
+        if is_new:
+            with contextlib.suppress(OSError):
+                home.rmdir()
+    return _described(home, files, source)
+
+
+def _unpack(file: IO[bytes], folder: Path) -> int:
+    """Leaves a home of today's format in `folder`, and returns the number of files. The format is read first, because a
+    later release may keep other files."""
+    if (text := _format_entry(file)) is not None:
+        format_in(text, "the backup", "backup")
+    files = backup_tools().read_archive(file, folder, KEPT)
+    _require_files(folder, _NEEDED)
+    convert(folder)
+    _check(folder)
+    return files
+
+
+def _format_entry(file: IO[bytes]) -> bytes | None:
+    """None if there is none. Damage is left to the reading of the whole file, which names it."""
+    with contextlib.suppress(Exception), zipfile.ZipFile(file) as archive, archive.open(FORMAT_FILE) as entry:
+        return entry.read(FORMAT_BYTES_MAX)
+    return None
+
+
+def lacks_of(source: Path) -> str:
+    """What the release that wrote this backup has left out of it. Empty if nothing."""
+    with source.open("rb") as file:
+        if _format_entry(file) is not None:
+            return ""
+    return (
+        f"release {SECOND.release} wrote this backup, so it lacks agents (cases, log, key), policies.jsonl, "
+        "credentials and their issuer's keys, witnesses, covers and client/contracts; copy them from the old home"
+    )
+
+
+def rehearse_restore(source: Path) -> None:
+    """Raises what a restore would raise about this file. Nothing is left afterwards."""
+    with source.open("rb") as file, tempfile.TemporaryDirectory(prefix=".restore-", dir=source.parent) as folder:
+        _unpack(file, Path(folder))
+
+
+def stage_restore(home: Path, source: Path) -> None:
+    """Lays the stores of a backup beside those of its running node, whose next start takes them. Keys and settings
+    stay as they are, because they may be newer."""
+    with source.open("rb") as file, tempfile.TemporaryDirectory(prefix=".restore-", dir=home) as name:
+        folder = Path(name)
+        _unpack(file, folder)
+        if (identity_under(folder).node_id, load_genesis(folder)) != (identity_under(home).node_id, load_genesis(home)):
+            raise bad_backup("it is that of another node")
+        _require_files(folder, (STORE,))
+        stage(folder / "node", home / "node")
+
+
+def _require_no_node(home: Path) -> None:
+    if is_up(home) or any(os.path.lexists(home / name) for name in ("node", "client")):
+        away = "its folders node and client" if (home / "authority.key").exists() else home
+        fix = f"quorate node stop, then move {away} away or choose another QUORATE_HOME"
+        raise AlreadyJoined(f"{home} has a node, and a restore replaces nothing", field="QUORATE_HOME", fix=fix)
+
+
+def _require_rest(folder: Path, home: Path) -> None:
+    """A founder is restored beside what its backup lacks. All other nodes need a home without a network."""
+    apart = kept_apart(folder)
+    is_other = (home / GENESIS).exists() and load_genesis(home) != load_genesis(folder)
+    if is_other or (not apart and any((home / name).exists() for name in (GENESIS, "authority.key"))):
+        raise AlreadyJoined(f"{home} belongs to another site", field="QUORATE_HOME", fix="choose another QUORATE_HOME")
+    if "authority.key" in apart and not (home / "authority.key").exists():
+        fix = f"put your own copy into {home}"
+        raise PolicyRefused("is in no backup, and a founder needs it", field="authority.key", fix=fix)
+    if "sequencer" in apart and not (home / "sequencer" / "store.db").exists():
+        fix = f"move the folder sequencer from the old disk into {home}; never use an older copy"
+        raise PolicyRefused("is in no backup, because an older ledger would pay twice", field="sequencer", fix=fix)
+
+
+def _place(folder: Path, listen: str | None) -> None:
+    config = replace(load_config(folder / CONFIG), home=str(folder))  # a start sets the true home
+    is_founder = "authority" in config.roles
+    if listen is not None:
+        if is_founder or not (config.listen or config.listen_is_chosen):
+            why = "all members dial the founder at its old address" if is_founder else "this node only dials out"
+            raise InvalidField(why, field="listen", fix="leave --listen out")
+        engine = config.engine_listen and str(in_a_row(listen, 2)[1])
+        config = replace(config, listen=listen, listen_is_chosen=False, engine_listen=engine)
+        save_config(config)
+    fix = "give this machine the founder's address" if is_founder else "restore with --listen HOST:PORT"
+    for address in () if config.listen_is_chosen else filter(None, (config.listen, config.engine_listen)):
+        require_free(address, fix)
+    for key in folder.glob("*/consensus.key"):
+        validator = load_config(key.with_name("config.json"))
+        save_config(replace(validator, home=str(folder), name=key.parent.name, engine_program=engine_for(key)))
+
+
+def _check(folder: Path) -> None:
+    """Raises unless a node can start from these files."""
+    try:
+        identity_under(folder)
+        genesis, config = load_genesis(folder), load_config(folder / CONFIG)
+    except OtherVersion:
+        raise
+    except (UserError, PeerError) as fault:
+        raise bad_backup(f"its {fault.field} cannot be read") from None
+    if config.name != "node":
+        raise bad_backup("its configuration names another folder")
+    for role in _roles(folder):
+        _require_files(folder, _NEEDED_BY[role])
+    if "authority" in config.roles and genesis.validators:
+        _require_files(folder, tuple(f"validator/{name}" for name in (*_PAPERS, *_SEAT)))
+    if (folder / STORE).exists():
+        asyncio.run(_mark(folder / STORE))  # this also checks the version of the store
+
+
+def _require_files(folder: Path, names: tuple[str, ...]) -> None:
+    for name in names:
+        if not (folder / name).exists():
+            raise bad_backup(f"it lacks {name}")
+
+
+def _move_in(folder: Path, home: Path) -> None:
+    """The genesis comes last, because nothing starts without it."""
+    with contextlib.ExitStack() as undo:
+        for path in sorted(_missing(folder, home), key=lambda path: path == folder / GENESIS):
+            target = home / path.relative_to(folder)
+            undo.callback(path.rename(target).rename, path)
+            sync_folder(target.parent)
+        undo.pop_all()
+
+
+def _missing(folder: Path, home: Path) -> Iterator[Path]:
+    """What has survived in the home stays, because it may be newer: a validator, an agent, a file of rules."""
+    for path in folder.iterdir():
+        there = home / path.name
+        if not os.path.lexists(there) or (path.name in _OF_NETWORK and not (home / GENESIS).exists()):
+            yield path
+        elif path.is_dir() and path.name not in _OF_NETWORK:
+            yield from (inner for inner in path.iterdir() if not os.path.lexists(there / inner.name))

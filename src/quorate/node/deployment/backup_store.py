@@ -1,0 +1,122 @@
+"""The backups that a running node writes under QUORATE_HOME/backups. A caller chooses no path, and gets no bytes."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+import threading
+from collections.abc import Callable
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+
+from quorate.errors import DiskFull, InvalidField, JobsUnderWay, PolicyRefused, WorldError
+from quorate.files.private import world_error
+from quorate.model.monitoring_views import BackupView
+from quorate.model.units import MIB
+from quorate.node.config import NodeConfig
+from quorate.node.node import Shell
+
+BACKUPS_MAX = 10
+ANSWER_S = 0.1
+"""How long the node stays after a restore is decided, so that its answer leaves."""
+
+
+class BackupShelf:
+    """It imports `backup` late, because most nodes never need it. `stop` ends the process, which its supervisor then
+    starts again."""
+
+    def __init__(self, config: NodeConfig, node: Shell, stop: Callable[[], None]) -> None:
+        self._node = node
+        self._stop = stop
+        self._config = config
+        self._home = Path(config.home)
+        self._folder = self._home / "backups"
+        self._busy = threading.Lock()
+
+    def listed(self) -> list[BackupView]:
+        return [self._view(path) for path in self._files()]
+
+    async def write(self) -> BackupView:
+        return await asyncio.to_thread(self._alone, self._write)
+
+    async def check(self, name: str) -> BackupView:
+        return await asyncio.to_thread(self._alone, partial(self._check, self._named(name)))
+
+    async def restore(self, name: str) -> BackupView:
+        """Returns a backup of the present state, with which the restore can be undone."""
+        path, loop = self._named(name), asyncio.get_running_loop()
+        self._require_idle()
+        stop_soon = partial(loop.call_soon_threadsafe, loop.call_later, ANSWER_S, self._stop)
+        return await asyncio.to_thread(self._alone, partial(self._restore, path, stop_soon))
+
+    def _require_idle(self) -> None:
+        service, jobs = self._node.service, sum(role.under_way() for role in self._node.roles)
+        if service.wish == "serving" or jobs:
+            said = f"this node is {service.state} and has {jobs} job{'s' * (jobs != 1)} under way"
+            raise JobsUnderWay(said, field="node", limit="drained, without jobs", fix="quorate node drain --wait")
+
+    def _restore(self, path: Path, stop_soon: Callable[[], object]) -> Path:
+        from quorate.node.deployment.backup import stage_restore
+
+        self._check(path)
+        present = self._write()
+        self._require_room(path.stat().st_size)
+        self._require_idle()  # somebody may have resumed it meanwhile
+        stage_restore(self._home, path)
+        stop_soon()
+        return present
+
+    def _named(self, name: str) -> Path:
+        for path in self._files():
+            if path.stem == name:
+                return path
+        raise InvalidField(f"no backup {name[:40]!a} here", field="name", fix="take one from the list of backups")
+
+    def _files(self) -> list[Path]:
+        return sorted(self._folder.glob("*.zip"), reverse=True)
+
+    def _alone(self, work: Callable[[], Path]) -> BackupView:
+        """The thread holds the lock, because it goes on when its caller has left."""
+        if not self._busy.acquire(blocking=False):
+            raise WorldError("another one is being written or checked", field="backup", limit="1", fix="try again")
+        try:
+            return self._view(work())
+        except OSError as fault:
+            raise world_error(fault, self._folder, "writing") from None
+        finally:
+            self._busy.release()
+
+    def _write(self) -> Path:
+        from quorate.node.deployment.backup import kept_apart, write_backup
+        from quorate.node.deployment.backup_files import kept_bytes
+
+        kept_apart(self._home)  # refuses a node that has no backup
+        if len(self._files()) >= BACKUPS_MAX:
+            fix = f"move the files of {self._folder} to another machine"
+            raise PolicyRefused("there are too many", field="backups", limit=str(BACKUPS_MAX), fix=fix)
+        self._folder.mkdir(mode=0o700, exist_ok=True)
+        self._require_room(2 * kept_bytes(self._home))  # a store is copied before it is packed
+        path = self._folder / f"{datetime.now(UTC):%Y%m%d-%H%M%S-%f}.zip"
+        write_backup(self._home, path)
+        return path
+
+    def _check(self, path: Path) -> Path:
+        from quorate.node.deployment.backup import rehearse_restore
+
+        self._require_room(path.stat().st_size)
+        rehearse_restore(path)
+        return path
+
+    def _require_room(self, size_bytes: int) -> None:
+        """A backup must not take the room that the node needs for its work."""
+        needed, free = size_bytes + 2 * self._config.free_bytes_min, shutil.disk_usage(self._folder).free
+        if free < needed:
+            limit, fix = f"{needed // MIB} MiB", "quorate node backup FILE writes to another disk"
+            raise DiskFull(f"{free // MIB} MiB are free", field="backup", limit=limit, fix=fix)
+
+    def _view(self, path: Path) -> BackupView:
+        from quorate.node.deployment.backup import kept_apart
+
+        found = path.stat()
+        return BackupView(path.stem, str(path), found.st_mtime_ns // 10**6, found.st_size, kept_apart(self._home))

@@ -1,0 +1,175 @@
+"""Writes the configuration of each process of a site, at each start."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from quorate.errors import (
+    InvalidField,
+    NetworkRunning,
+)
+from quorate.files.private import replace_file
+from quorate.model.offer import DeviceClass
+from quorate.node.addresses import LOOPBACK, host_towards, kept_or_free, require_free
+from quorate.node.config import NodeConfig, TcpDoor, load_config
+from quorate.node.deployment.external_services import check_door, prepare_workers, require_owner, require_provider
+from quorate.node.deployment.resource_caps import NO_CAPS, NodeCaps
+from quorate.node.home import is_local, start_command, stop_command
+from quorate.node.roles.provider.memory import slots_for_each
+
+KEEP_DAYS_MAX = 36_500
+LEDGER_FOLDERS = ("sequencer", "validator")
+FOUNDERS_ROLES = ("requester", "authority")
+
+
+class Switches(NamedTuple):
+    """What a start may change. None leaves a setting as it was. Each process keeps everything for at least
+    `keep_days`."""
+
+    wire_log: bool = False
+    keep_days: int | None = None
+    containers: bool | None = None
+    door: TcpDoor | None = None
+    sim_enclave: bool | None = None
+    uptime_per_mille: int | None = None
+    caps: NodeCaps = NO_CAPS
+    runs_jobs: bool | None = None
+    device_class: DeviceClass | None = None
+
+
+AS_BEFORE = Switches()
+OF_THE_NODE = ("door", "runs_jobs", "device_class")
+"""These switches are only for the process `node`."""
+
+
+def promised_per_mille(percent: float) -> int:
+    """Raises InvalidField unless an offer can promise this uptime."""
+    if not 0 <= percent <= 100 or round(percent, 1) != percent:
+        raise InvalidField(f"{percent:g}", field="uptime", limit="0 to 100, in steps of 0.1", fix="such as 99.5")
+    return round(10 * percent)
+
+
+def checked_switches(home: Path, asked: Switches, *, was_up: bool) -> Switches:
+    """Raises NetworkRunning if the network is up with other settings."""
+    for field, what in (("containers", "them"), ("sim_enclave", "it")) if was_up else ():
+        wanted, word = getattr(asked, field), field.replace("_", "-")
+        configs = (load_config(home / name / "config.json") for name in process_names(home))
+        if wanted is not None and any(getattr(one, field) != wanted for one in configs if "provider" in one.roles):
+            state, option = ("without", f"--{word}") if wanted else ("with", f"--no-{word}")
+            fix = f"{stop_command(home)}, then {start_command(home)} {option}"
+            raise NetworkRunning(f"the network under {home} is up {state} {what}", field=word, fix=fix)
+    if was_up and asked.uptime_per_mille not in (None, load_config(home / "node" / "config.json").uptime_per_mille):
+        fix = f"{stop_command(home)}, then the same command again"
+        raise NetworkRunning(f"the network under {home} is up with another promise", field="uptime", fix=fix)
+    if asked.caps != NO_CAPS and (home / "network.cbor").exists():
+        _check_caps(home, asked.caps, was_up=was_up)
+    if asked.door and not was_up:
+        check_door(asked.door)
+    for field in OF_THE_NODE if was_up else ():
+        if getattr(asked, field) not in (None, getattr(load_config(home / "node" / "config.json"), field)):
+            fix, word = f"{stop_command(home)}, then the same command again", field.replace("_", "-")
+            raise NetworkRunning(f"the network under {home} is up without this setting", field=word, fix=fix)
+    return asked._replace(keep_days=_keep_days(home, asked.keep_days, was_up=was_up))
+
+
+def _check_caps(home: Path, caps: NodeCaps, *, was_up: bool) -> None:
+    paths = {name: home / name / "config.json" for name in process_names(home)}
+    configs = [load_config(path) if path.exists() else first_config(home, name) for name, path in paths.items()]
+    caps.check(home, sum("provider" in config.roles for config in configs))
+    if was_up and caps.given_to(configs) != configs:
+        fix = f"{stop_command(home)}, then the same command again"
+        raise NetworkRunning(f"the network under {home} is up with other caps", field="profile", fix=fix)
+
+
+def _keep_days(home: Path, asked: int | None, *, was_up: bool) -> int:
+    """The days that were asked for, or else those of the last start: a forgotten option must not remove anything."""
+    if asked is not None and not 0 <= asked <= KEEP_DAYS_MAX:
+        limit = f"0 to {KEEP_DAYS_MAX} days"
+        raise InvalidField(str(asked), field="keep", limit=limit, fix="choose a number in this range")
+    if asked is not None and not was_up:
+        return asked
+    path = home / "node" / "config.json"
+    before = load_config(path).keep_days if path.exists() else 0
+    if asked not in (None, before):
+        raise NetworkRunning(
+            f"the network under {home} is up with --keep {before}, not {asked}",
+            field="keep",
+            fix=f"{stop_command(home)}, then {start_command(home)} --keep {asked}",
+        )
+    return before
+
+
+def process_names(home: Path) -> list[str]:
+    """The folders of the processes of a site. Every site has `node`."""
+    providers = sorted((path.name for path in home.glob("provider-*")), key=lambda name: int(name.split("-")[1]))
+    return [*(name for name in LEDGER_FOLDERS if (home / name).is_dir()), "node", *providers]
+
+
+def configure(home: Path, switches: Switches) -> list[NodeConfig]:
+    """Prepares a start. Roles, prices and other settings stay as the operator left them. Raises PortTaken for a port
+    that the operator has named."""
+    changed = {name: value for name, value in switches._asdict().items() if value is not None}
+    caps = changed.pop("caps")
+    own = {name: changed.pop(name) for name in OF_THE_NODE if name in changed}
+    if is_local(str(home)):
+        placed = _on_loopback(home)
+    else:
+        placed = [_placed(home / name / "config.json") for name in process_names(home)]
+    configs = [replace(config, home=str(home), **changed) for config in caps.given_to(placed)]
+    configs = [replace(config, **own) if config.name == "node" else config for config in configs]
+    require_provider(switches.uptime_per_mille, [role for config in configs for role in config.roles])
+    for config in configs:
+        check_door(config.door)
+        require_owner(config.runs_jobs, config.roles)
+    for config in configs:
+        prepare_workers(config)
+        save_config(config)
+    return configs
+
+
+def save_config(config: NodeConfig) -> None:
+    replace_file(config.folder / "config.json", msgspec.json.format(msgspec.json.encode(config)) + b"\n")
+
+
+def first_config(home: Path, name: str, providers: int = 1) -> NodeConfig:
+    """The configuration of a founder's process in the folder `name`, without addresses."""
+    roles = FOUNDERS_ROLES if name == "node" else (name.partition("-")[0],)
+    return NodeConfig(roles=roles, name=name, home=str(home), listen="", connect=(), slots=slots_for_each(providers))
+
+
+def linked(configs: Sequence[NodeConfig], desk: str, listens: Sequence[str], dials: Sequence[str]) -> list[NodeConfig]:
+    """The founder's processes with their addresses. Each listens at one of `listens`, and is reached at its `dials`."""
+    return [
+        replace(config, desk=desk, listen=listen, connect=tuple(other for other in dials if other != own))
+        for config, listen, own in zip(configs, listens, dials, strict=True)
+    ]
+
+
+def _on_loopback(home: Path) -> list[NodeConfig]:
+    """A local network keeps its ports, but for those that another program has taken meanwhile."""
+    names, configs = process_names(home), []
+    for name in names:
+        path = home / name / "config.json"
+        first = replace(first_config(home, name, len(names) - 2), sim_enclave=name.startswith("provider"))
+        config = load_config(path) if path.exists() else first
+        configs.append(replace(config, name=name, providers_here=len(names) - 2))
+    desk, *listens = kept_or_free(LOOPBACK, [configs[0].desk, *(config.listen for config in configs)])
+    return linked(configs, desk, listens, listens)
+
+
+def _placed(path: Path) -> NodeConfig:
+    config = load_config(path)
+    if config.listen_is_chosen:
+        # At boot there may be no route yet. The node then listens on whatever address the machine gets.
+        host = host_towards(config.desk) or ("::" if config.desk.startswith("[") else "0.0.0.0")
+        listen, engine = kept_or_free(host, [config.listen, config.engine_listen])
+        return replace(config, listen=listen, engine_listen=config.engine_listen and engine)
+    desk = (config.desk_listen or config.desk) if "authority" in config.roles else ""
+    for address in filter(None, (config.listen, desk, config.engine_listen)):
+        require_free(address, f"change the address in {path}")
+    return config

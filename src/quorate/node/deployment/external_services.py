@@ -1,0 +1,122 @@
+"""What a new site may use beside its own machine: a bucket and a Ray cluster (ADR 0077), and a door on TCP."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from msgspec.structs import replace
+
+from quorate.errors import ContradictoryOptions, InvalidField, WorldError
+from quorate.files.keys import write_secret
+from quorate.model.addresses import parse_endpoint
+from quorate.model.device_profiles import no_profile_on_ray, profile_named
+from quorate.model.offer import DeviceClass
+from quorate.model.units import DIGEST_BYTES, Digest
+from quorate.node.config import BUCKET_KEY, BUCKET_REGION, NodeConfig, TcpDoor
+from quorate.node.deployment.resource_caps import NO_CAPS, NodeCaps
+
+KEY_VARIABLES = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
+
+
+@dataclass(frozen=True)
+class Extras:
+    """An empty address means that the site does without."""
+
+    ray: str = ""
+    bucket: str = ""
+    region: str = BUCKET_REGION
+    credentials: bytes = field(default=b"", repr=False)
+    door: TcpDoor | None = None
+    sim_enclave: bool = False
+    caps: NodeCaps = NO_CAPS
+    runs_jobs: bool = False
+    device_class: DeviceClass = "Gateway"
+    uptime_per_mille: int = 0
+
+    def check(self, role: str) -> None:
+        """Tries each, before anything is made or an invitation is spent."""
+        check_door(self.door)
+        has_profile = any(map(profile_named, self.caps.profiles))
+        if self.sim_enclave and (self.ray or has_profile or role != "provider"):
+            what = "only a provider without Ray and without a profile has one"
+            raise ContradictoryOptions(what, field="sim-enclave", fix="leave it out")
+        if self.ray and has_profile:
+            raise no_profile_on_ray()
+        require_owner(self.runs_jobs, (role,))
+        require_provider(self.uptime_per_mille, (role,))
+        if self.ray:
+            from quorate.execute.cluster.engine import require_cluster
+
+            if role != "provider":
+                raise ContradictoryOptions("only a provider runs guests", field="ray", fix="leave it out")
+            require_cluster(*parse_endpoint(self.ray, "ray"))
+        if self.bucket:
+            import asyncio  # `localnet up` does without it
+
+            asyncio.run(_try(self))
+
+    def added_to(self, config: NodeConfig) -> NodeConfig:
+        """Also saves the bucket's key."""
+        if self.bucket:
+            (config.folder / BUCKET_KEY).unlink(missing_ok=True)  # of a join that was interrupted
+            write_secret(config.folder / BUCKET_KEY, self.credentials)
+        (config,) = self.caps.given_to([replace(config, uptime_per_mille=self.uptime_per_mille)])
+        config = replace(config, sim_enclave=self.sim_enclave, runs_jobs=self.runs_jobs, device_class=self.device_class)
+        prepare_workers(config)
+        return replace(
+            config, ray=self.ray, bucket=self.bucket, bucket_region=self.region, door=self.door or config.door
+        )
+
+
+NO_EXTRAS = Extras()
+
+
+def prepare_workers(config: NodeConfig) -> None:
+    if config.runs_jobs:
+        from quorate.node.deployment.member_keys import worker_keys_in  # commands that start nothing do without it
+
+        worker_keys_in(config.folder)
+
+
+def require_owner(runs_jobs: bool, roles: Sequence[str]) -> None:
+    if runs_jobs and "requester" not in roles:
+        raise ContradictoryOptions("only a requester's node has jobs of its own", field="runs-jobs", fix="leave it out")
+
+
+def require_provider(uptime_per_mille: int | None, roles: Sequence[str]) -> None:
+    if uptime_per_mille and "provider" not in roles:
+        raise ContradictoryOptions("only a provider promises it", field="uptime", fix="leave it out")
+
+
+def check_door(door: TcpDoor | None) -> None:
+    """Raises what the node would raise when it opens this door."""
+    if door and door.address:
+        from quorate.node.deployment.tcp_listener import open_tcp_door
+
+        open_tcp_door(door).listener.close()
+
+
+def extras_of(bucket: str, ray: str = "", door: TcpDoor | None = None) -> Extras:
+    """Takes the bucket's key out of the environment, so that the processes of the node do not inherit it."""
+    if not bucket:
+        return Extras(ray, door=door)
+    key = [os.environ.pop(name, "") for name in KEY_VARIABLES]
+    if not all(key) or os.environ.get("AWS_SESSION_TOKEN"):
+        fix = f"set {' and '.join(KEY_VARIABLES)}, without AWS_SESSION_TOKEN"
+        raise InvalidField("it needs a key that does not expire", field="bucket", fix=fix)
+    return Extras(ray, bucket, os.environ.get("AWS_REGION") or BUCKET_REGION, os.fsencode("\n".join(key)), door)
+
+
+async def _try(extras: Extras) -> None:
+    from quorate.adapters.copies.s3 import Bucket
+
+    bucket = Bucket(extras.bucket, extras.region, extras.credentials, "trial")
+    name = Digest(os.urandom(DIGEST_BYTES))
+    await bucket.put(name, name)
+    try:
+        if name not in await bucket.sizes() or await bucket.get(name, len(name)) != name:
+            raise WorldError("it does not return what it was given", field="bucket", fix="choose another storage")
+    finally:
+        await bucket.remove(name)

@@ -1,0 +1,139 @@
+"""Makes the site of a machine that joins a network.
+
+Two steps cannot be one: the ledger registers the newcomer, and the newcomer saves the answer. So the keys are saved
+first and the genesis last. A home with keys and no genesis is a join that the same command finishes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import shutil
+import socket
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from quorate.errors import AlreadyJoined, ClockSkew, ContradictoryOptions, UnsupportedMachine, UserError
+from quorate.execute.machine_report import machine_report
+from quorate.files.private import replace_file
+from quorate.model.addresses import parse_endpoint
+from quorate.model.admission import DeskTerms, MemberRole, Welcome
+from quorate.model.network import read_genesis
+from quorate.node.addresses import LOOPBACK, host_towards, in_a_row, kept_or_free, require_free
+from quorate.node.admission import newcomer
+from quorate.node.admission.invitation import Invitation
+from quorate.node.admission.requests import Newcomer
+from quorate.node.config import NodeConfig
+from quorate.node.deployment.configs import first_config, save_config
+from quorate.node.deployment.control import alone, disk_errors, remove_site
+from quorate.node.deployment.external_services import NO_EXTRAS, Extras
+from quorate.node.deployment.member_keys import newcomer_in
+from quorate.node.deployment.new_network import keys_without_network, require_no_network
+from quorate.node.deployment.validator_keys import engine_for, make_seat_keys, require_same_kind
+from quorate.node.home_format import write_format
+
+AGAIN = "join again with the same invitation,"
+
+
+class Wishes(NamedTuple):
+    """How a machine wants to join. Without a `name` it takes its host name and the beginning of its id. With `listen`
+    None it chooses an address itself, and with an empty one it only dials out. A provider that `buys` also takes the
+    jobs of its owner."""
+
+    role: MemberRole = "provider"
+    name: str = ""
+    listen: str | None = None
+    hub: bool = False
+    consensus_key: Path | None = None
+    extras: Extras = NO_EXTRAS
+    buys: bool = False
+
+
+def join(home: Path, invitation: Invitation, wishes: Wishes) -> Welcome:
+    """Makes this machine a member, but does not start it. A refusal leaves nothing of this call behind."""
+    require_no_network(home)
+    _check_machine(wishes)
+    wishes.extras.caps.check(home, int(wishes.role == "provider"))
+    with alone(home):
+        require_no_network(home)
+        is_first_try, had_user = not (home / "node").exists(), (home / "client").exists()
+        if (home / "authority.key").exists() or (is_first_try and had_user):
+            raise keys_without_network(home)
+        try:
+            welcome = asyncio.run(newcomer.join(invitation, _with_keys(home, wishes)))
+        except (UserError, ClockSkew) as refusal:
+            # The keys of an earlier try may be registered.
+            if is_first_try and not isinstance(refusal, AlreadyJoined):
+                remove_site(home)
+            elif not is_first_try and not had_user:
+                # With this folder, commands would take a provider for a requester.
+                shutil.rmtree(home / "client", ignore_errors=True)
+            raise
+        with disk_errors(home):
+            make = _validator_config if welcome.role == "validator" else _config
+            save_config(wishes.extras.added_to(make(home, invitation, wishes, welcome)))
+            replace_file(home / "node" / "tls.pem", welcome.certificate_pem)
+            replace_file(home / "authority.pem", welcome.authority_pem)
+            write_format(home)
+            replace_file(home / "network.cbor", welcome.genesis)
+    return welcome
+
+
+def _check_machine(wishes: Wishes) -> None:
+    """Finds what would fail later, before the invitation is spent."""
+    if wishes.hub and not wishes.listen:
+        raise ContradictoryOptions("a hub needs a fixed address", field="hub", fix="add --listen HOST:PORT")
+    if wishes.listen:
+        require_free(wishes.listen, "choose another --listen")
+    if wishes.role == "validator":
+        engine_for(wishes.consensus_key)
+        if wishes.listen:
+            require_free(str(in_a_row(wishes.listen, 2)[1]), "choose another --listen with 2 free ports in a row")
+    wishes.extras.check(wishes.role)
+    if wishes.role == "provider" and not wishes.extras.ray and not machine_report()["can_execute"]:
+        fix = "quorate doctor says what is missing; --role requester needs no jail"
+        raise UnsupportedMachine("jobs cannot run in a jail on this machine", field="role", fix=fix)
+
+
+def _check_terms(wishes: Wishes, terms: DeskTerms) -> None:
+    """Refuses wishes that do not suit this network, before the invitation is spent."""
+    if wishes.hub and not terms.hubs:
+        raise ContradictoryOptions("this network has no hubs", field="hub", fix=f"{AGAIN} without --hub")
+    if terms.hubs and wishes.listen and not wishes.hub and wishes.role != "validator":
+        fix = f"{AGAIN} with --hub or without --listen"
+        raise ContradictoryOptions("only hubs listen in this network", field="listen", fix=fix)
+    if wishes.role == "validator" and terms.vote_key_bytes:  # under a sequencer, the desk refuses the role
+        require_same_kind(terms.vote_key_bytes, wishes.consensus_key, AGAIN)
+
+
+def _with_keys(home: Path, wishes: Wishes) -> Newcomer:
+    keys = newcomer_in(home / "node", wishes.role, buys=wishes.buys)
+    host = "-".join(re.findall("[a-z0-9]+", socket.gethostname().partition(".")[0].lower()))[:48] or wishes.role
+    name = wishes.name or f"{host}-{keys.identity.node_id.hex()[:6]}"
+    return keys._replace(name=name, check_terms=partial(_check_terms, wishes))
+
+
+def _config(home: Path, invitation: Invitation, wishes: Wishes, welcome: Welcome) -> NodeConfig:
+    hubs = read_genesis(welcome.genesis).hubs
+    return replace(
+        first_config(home, "node"),
+        roles=(welcome.role, "requester") if wishes.buys else (welcome.role,),
+        listen=wishes.listen or "",
+        listen_is_chosen=wishes.listen is None and not hubs,
+        hub=wishes.hub,
+        connect=tuple(str(parse_endpoint(address, "connect")) for address in welcome.connect),
+        desk=invitation.address,
+    )
+
+
+def _validator_config(home: Path, invitation: Invitation, wishes: Wishes, welcome: Welcome) -> NodeConfig:
+    """Also makes its keys. In a network with hubs, a validator with a fixed address is one."""
+    genesis = read_genesis(welcome.genesis)
+    make_seat_keys(home / "node", wishes.consensus_key, founds=False)
+    config = _config(home, invitation, wishes._replace(hub=genesis.hubs and bool(wishes.listen)), welcome)
+    host = host_towards(config.desk) or LOOPBACK
+    listen = str(in_a_row(wishes.listen, 2)[1]) if wishes.listen else kept_or_free(host, [""])[0]
+    return replace(config, engine_listen=listen, engine_program=engine_for(wishes.consensus_key))

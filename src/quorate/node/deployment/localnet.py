@@ -1,0 +1,103 @@
+"""Creates and starts a whole network on this machine.
+
+Every party is a process with its own keys and store: a sequencer, a requester's node and several providers. They talk
+over mutual TLS on 127.0.0.1. A supervisor starts them, and starts them again if they end unexpectedly.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.crypto.digests import value_digest
+from quorate.errors import (
+    NetworkRunning,
+    PolicyRefused,
+)
+from quorate.model.units import Digest
+from quorate.node.config import check_socket_path, load_genesis
+from quorate.node.deployment.configs import AS_BEFORE, Switches, checked_switches, process_names
+from quorate.node.deployment.control import (
+    alone,
+    clock_trouble,
+    disk_errors,
+    is_up,
+    node_view,
+    start,
+)
+from quorate.node.deployment.new_network import FOUNDING, Founding, create_whole
+from quorate.node.deployment.processes import (
+    Process,
+    recorded,
+)
+from quorate.node.home import DOOR, is_of_tenant, spans_machines
+from quorate.node.home_format import require_usable
+
+NODES = 4
+
+
+class LocalNet(NamedTuple):
+    """A running network: its id, its processes, the path of the requester's door, and whether it was up before."""
+
+    network: Digest
+    processes: tuple[Process, ...]
+    door: Path
+    was_up: bool
+
+
+def up(
+    home: Path,
+    nodes: int | None = None,
+    *,
+    progress: Callable[[str], None] = lambda line: None,
+    founding: Founding = FOUNDING,
+    switches: Switches = AS_BEFORE,
+) -> LocalNet:
+    """Starts the network under `home`, and creates its keys and genesis if there are none. Returns when the ledger has
+    the offer of every provider. Does nothing to a running network; `nodes` must then be None or the number of its
+    providers."""
+    check_socket_path(home / DOOR)
+    require_usable(home)
+    require_local(home, "quorate node start")
+    with disk_errors(home):
+        checked_switches(home, switches, was_up=is_up(home))
+    if is_up(home):
+        _require_shape(home, nodes)
+    else:
+        with alone(home):
+            if not (home / "network.cbor").exists():
+                switches.caps.check(home, nodes or NODES)
+                progress("making the network's keys and rules")
+                providers = (f"provider-{number + 1}" for number in range(nodes or NODES))
+                create_whole(home, ["sequencer", "node", *providers], founding)
+        progress(f"starting {len(process_names(home))} processes")
+    was_up = start(home, switches, progress)
+    if skew := clock_trouble(node_view(home)):
+        raise skew
+    return LocalNet(value_digest(load_genesis(home)), recorded(home), home / DOOR, was_up)
+
+
+def require_no_tenant(home: Path) -> None:
+    """A person of a tenant has no process to start or stop, and keys that no purge should take."""
+    if is_of_tenant(str(home)):
+        fix = "quorate list asks that node; for a node of your own, choose another QUORATE_HOME"
+        raise PolicyRefused(f"{home} uses the node of a tenant, and has none itself", field="QUORATE_HOME", fix=fix)
+
+
+def require_local(home: Path, instead: str) -> None:
+    """Keeps the commands for a local network away from keys and stores on which other machines depend."""
+    require_no_tenant(home)
+    if spans_machines(str(home)):
+        fix = f"{instead}, or choose another QUORATE_HOME"
+        raise PolicyRefused(f"{home} belongs to a network of several machines", field="QUORATE_HOME", fix=fix)
+
+
+def _require_shape(home: Path, nodes: int | None) -> None:
+    providers = len(process_names(home)) - 2
+    if nodes not in (None, providers):
+        raise NetworkRunning(
+            f"the network under {home} is up with {providers} providers, not {nodes}",
+            field="nodes",
+            fix="leave --nodes out, or quorate localnet down --purge and start a new one",
+        )

@@ -1,0 +1,216 @@
+"""Brings the home of an earlier release to today's format, and keeps a copy of it as it was.
+
+The file `format` is written last. Until then, the names of the folders tell the next try how far this one has come.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import fcntl
+import os
+import re
+import shutil
+import stat
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.errors import DiskFull, NetworkRunning, PolicyRefused
+from quorate.files.private import FOLDER_MODE, sync_folder, world_error
+from quorate.model.units import MIB
+from quorate.node.home import FORMAT_FILE, stop_command
+from quorate.node.home_format import CARRIED, FIRST, TODAY, Format, format_of, require_usable, write_format
+
+STEPS: dict[int, Callable[[Path], None]] = {
+    2: lambda home: None,  # 0.2.0 must still run this home until its network is upgraded
+}
+"""What turns a home of each format into one of the next. After a kill, a step runs again on what it has left."""
+COPY = "copy-of-"
+"""The release follows in the name of the folder."""
+SPARE_BYTES = 64 * MIB
+CarryOver = Callable[[Path, Path], None]
+
+_UNFINISHED = ".migrating"
+_NOT_COPIED = re.compile(rf"{_UNFINISHED}|{COPY}.*|backups|artefacts|warm|.*/store\.db\.lock")
+_NEVER_CHANGED = re.compile(r"[^/]+/(blobs/[0-9a-f]{2}|data/[0-9a-f]{64})/[0-9a-f]+")
+"""Blobs and chunks of data sets. A hard link keeps them, and needs no room."""
+_OF_FIRST = re.compile(r"network\.cbor|authority\.(pem|key)|localnet\.json|node|sequencer|(client|provider)(-[0-9]+)?")
+
+
+class Migrated(NamedTuple):
+    home: Path
+    was: Format
+    copy: Path
+
+    def __str__(self) -> str:
+        releases = f"from release {self.was.release} to {TODAY.release}"
+        return f"migrated {self.home} {releases}; a copy of it as it was is in {self.copy}"
+
+
+def migrate(home: Path, carry_over: CarryOver | None = None) -> Migrated | None:
+    """None if the home has today's format. The caller holds the lock of the home, and has seen that its site is down.
+    Only a home of 0.1.0 needs `carry_over`, which fills an empty folder from it."""
+    was = format_of(home)
+    if was.number == TODAY.number:
+        shutil.rmtree(home / CARRIED, ignore_errors=True)  # empty folders, left by a kill in the last step
+        return None
+    copy = home / f"{COPY}{was.release}"
+    try:
+        if was == FIRST and carry_over:
+            _replace_first(home, copy, carry_over)
+        else:
+            with _unused(home):
+                if not copy.exists():  # else an earlier try has made it, and a step may have begun
+                    _keep_copy(home, copy)
+                convert(home)
+    except OSError as fault:
+        raise world_error(fault, home, "migrating") from None
+    return Migrated(home, was, copy)
+
+
+def convert(home: Path) -> None:
+    """Keeps no copy. That suits an unpacked backup."""
+    require_usable(home)
+    for number in range(format_of(home).number, TODAY.number):
+        STEPS[number](home)
+    write_format(home)
+
+
+def remove_copies(home: Path) -> None:
+    for folder in (*home.glob(f"{COPY}[0-9]*.*.*"), home / _UNFINISHED, home / CARRIED):
+        shutil.rmtree(folder, ignore_errors=True)
+
+
+@contextlib.contextmanager
+def _unused(home: Path) -> Iterator[None]:
+    """Holds the locks of all stores. The record of processes misses those in another container."""
+    with contextlib.ExitStack() as held:
+        for path in (*home.glob("*/store.db.lock"), *home.glob("agents/*/store.db.lock")):
+            try:
+                fcntl.lockf(held.enter_context(path.open("rb")), fcntl.LOCK_SH | fcntl.LOCK_NB)
+            except (BlockingIOError, PermissionError):
+                said, fix = f"a process still uses {path.parent}", f"{stop_command(home)}, where it was started"
+                raise NetworkRunning(said, field="QUORATE_HOME", fix=fix) from None
+        yield
+
+
+@contextlib.contextmanager
+def _built(home: Path, target: Path) -> Iterator[Path]:
+    """An empty folder, which gets the name `target` once all that it was filled with is on the disk."""
+    folder = home / _UNFINISHED
+    shutil.rmtree(folder, ignore_errors=True)
+    _require_room(home)
+    folder.mkdir(FOLDER_MODE)
+    try:
+        yield folder
+        _sync_disk(folder)
+        folder.rename(target)
+    finally:
+        shutil.rmtree(folder, ignore_errors=True)
+    sync_folder(home)
+
+
+def _sync_disk(folder: Path) -> None:
+    """syncfs(2) is far cheaper than a sync of each file. Unlike sync(2) it reports errors, and spares other disks."""
+    import ctypes
+
+    if not (syncfs := getattr(ctypes.CDLL(None, use_errno=True), "syncfs", None)):
+        return os.sync()
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        if syncfs(descriptor):
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    finally:
+        os.close(descriptor)
+
+
+def _entries(home: Path, inside: str = "") -> Iterator[tuple[str, os.DirEntry[str]]]:
+    """What a copy has, by its path in the home. A folder comes before its files. Links are not followed, but for those
+    to the folder of a process, which may be on another disk."""
+    with os.scandir(home / inside) as found:
+        for entry in found:
+            if not _NOT_COPIED.fullmatch(name := inside + entry.name):
+                yield name, entry
+                if _is_folder(name, entry):
+                    yield from _entries(home, f"{name}/")
+
+
+def _is_folder(name: str, entry: os.DirEntry[str]) -> bool:
+    return entry.is_dir(follow_symlinks="/" not in name and os.path.exists(f"{entry.path}/identity.key"))
+
+
+def _require_room(home: Path) -> None:
+    disk, needed = os.statvfs(home), SPARE_BYTES
+    device, can_link = home.stat().st_dev, format_of(home) != FIRST
+    for name, entry in _entries(home):
+        found = entry.stat(follow_symlinks=False)
+        if not (can_link and found.st_dev == device and _NEVER_CHANGED.fullmatch(name)):
+            needed += -(-found.st_size // disk.f_frsize) * disk.f_frsize
+    if (free := disk.f_bavail * disk.f_frsize) < needed:
+        said = f"{home} has {free // MIB} MiB free, too little for the copy that a migration keeps"
+        fix = "free some space, then the same command again"
+        raise DiskFull(said, field="QUORATE_HOME", limit=f"at least {-(-needed // MIB)} MiB", fix=fix)
+
+
+def _keep_copy(home: Path, copy: Path) -> None:
+    with _built(home, copy) as folder:
+        for name, entry in _entries(home):
+            target = f"{folder}/{name}"
+            if _is_folder(name, entry):
+                os.mkdir(target, FOLDER_MODE)
+            elif entry.is_symlink():
+                os.symlink(os.readlink(entry), target)
+            elif entry.is_file() and not (_NEVER_CHANGED.fullmatch(name) and _is_linked(entry.path, target)):
+                _copy_file(entry, target)
+
+
+def _is_linked(source: str, target: str) -> bool:
+    try:
+        os.link(source, target)
+    except OSError as fault:
+        if fault.errno in (errno.EXDEV, errno.EPERM, errno.ENOTSUP, errno.EMLINK):
+            return False
+        raise
+    return True
+
+
+def _copy_file(entry: os.DirEntry[str], target: str) -> None:
+    """With its mode and time. `shutil.copy2` asks the kernel three times as often."""
+    found = entry.stat()
+    with open(entry, "rb", buffering=0) as source, open(target, "xb") as out:
+        os.fchmod(out.fileno(), stat.S_IMODE(found.st_mode))
+        shutil.copyfileobj(source, out)
+    os.utime(target, ns=(found.st_atime_ns, found.st_mtime_ns))
+
+
+def _replace_first(home: Path, copy: Path, carry_over: CarryOver) -> None:
+    """The old files become the copy. The home itself is never renamed: it has the lock, and may be a mount point."""
+    carried, old = home / CARRIED, home / CARRIED / "old"
+    if old.exists() and not any(old.iterdir()):  # nothing has moved, so release 0.1.0 may have run again since
+        shutil.rmtree(home / _UNFINISHED, ignore_errors=True)
+        carried.rename(home / _UNFINISHED)
+    if not carried.exists():
+        if copy.exists():
+            raise PolicyRefused(
+                f"{copy} is in the way of the new copy", field="QUORATE_HOME", fix="move it out of the home"
+            )
+        with _unused(home), _built(home, carried) as folder:
+            for name in ("old", "new"):
+                (folder / name).mkdir(FOLDER_MODE)
+            carry_over(home, folder / "new")
+            (folder / "new" / FORMAT_FILE).unlink(missing_ok=True)
+    new = carried / "new"
+    if old.exists():
+        _move([one for one in home.iterdir() if _OF_FIRST.fullmatch(one.name) or (new / one.name).exists()], old)
+        _move([old], home, copy.name)
+    _move(list(new.glob("*")), home)
+    write_format(home)
+    shutil.rmtree(carried)
+
+
+def _move(paths: list[Path], folder: Path, name: str = "") -> None:
+    for path in paths:
+        path.rename(folder / (name or path.name))
+        sync_folder(folder)
+        sync_folder(path.parent)

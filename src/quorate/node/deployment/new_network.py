@@ -1,0 +1,243 @@
+"""Creates the keys, certificates and genesis of a new network."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from quorate.crypto.secp256k1 import EvmKey
+from quorate.crypto.signing import Identity
+from quorate.crypto.tls_certificates import AUTHORITY_MS, CERTIFICATE_MS, Authority, Lifetime
+from quorate.errors import AlreadyJoined, InvalidField, PolicyRefused
+from quorate.files.keys import write_secret
+from quorate.files.private import make_private_folder, replace_file
+from quorate.model.addresses import Endpoint, parse_endpoint
+from quorate.model.codec import encode
+from quorate.model.identity import DEFAULT_SUITE
+from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.network import (
+    CHANNEL_WINDOW_MS,
+    LIMITS_MAX,
+    TERM_MS,
+    Caps,
+    Genesis,
+    GenesisAccount,
+    Joining,
+    Windows,
+)
+from quorate.model.protocols import NEWEST
+from quorate.model.units import MIB, MicroCredits, Millis
+from quorate.model.validators import SeatKeys
+from quorate.node.addresses import LOOPBACK, in_a_row, require_free
+from quorate.node.config import NodeConfig
+from quorate.node.deployment.configs import LEDGER_FOLDERS, first_config, linked, save_config
+from quorate.node.deployment.control import alone, disk_errors, remove_site
+from quorate.node.deployment.external_services import NO_EXTRAS, Extras
+from quorate.node.deployment.localnet_members import admitted
+from quorate.node.deployment.member_keys import identity_in, newcomer_in, tls_key_in, user_in
+from quorate.node.home import start_command
+from quorate.node.home_format import write_format
+
+CREDITS_MICRO = 10**12
+TREASURY_MICRO = 10**15
+EPOCH_MS = 60_000
+"""Epochs are short, so that a user can see things expire."""
+STAKE_MICRO = 10**9
+VOTING_STAKE_MICRO, VOTING_CREDITS_MICRO = 10**12, 10**9
+"""What newcomers get under validators. Stake is power there, so a requester's gift must be far below a first stake."""
+PROVIDER_CREDITS_MICRO = 200_000
+"""Enough to try `account send` and `stake add`. The largest invitation costs a millionth of the treasury."""
+BOND_MICRO = 1_000
+KIBIBYTE_MICRO = 1_000
+WINDOWS = Windows(commit_ms=Millis(10_000), reveal_ms=Millis(60_000), cancel_ms=Millis(10_000))
+"""`reveal_ms` is longer than a restart of the network, because a committed member that is away for this whole window
+loses its bond. After a cancellation, the requester waits for `cancel_ms`. The other windows matter only if its node is
+dead."""
+
+
+class Founding(NamedTuple):
+    """The settings of a new network. An existing network keeps its own. Each user has an account."""
+
+    windows: Windows = WINDOWS
+    epoch_ms: int = EPOCH_MS
+    users: int = 1
+    threshold: tuple[int, int] = (7, 10)
+    reputation_gate: int = 200
+    fee_per_mille: int = 0
+    draw_blocks: int = 0
+    hubs: bool = False
+    puzzle_bits: int = 0
+    validators: bool = False
+    consensus_key: Path | None = None
+    extras: Extras = NO_EXTRAS
+    operators: tuple[str, ...] = ()
+    """The operators of the first providers of a local network. The others are numbered."""
+
+
+FOUNDING = Founding()
+
+
+def found(home: Path, listen: str, public_host: str = "", founding: Founding = FOUNDING) -> list[Endpoint]:
+    """Creates a network that other machines can join, but does not start it. The desk is at `listen`, and the processes
+    have the next ports. Returns these addresses as others dial them: at `public_host`, if that is given."""
+    require_no_network(home)
+    names = ["validator" if founding.validators else "sequencer", "node"]
+    own = in_a_row(listen, 1 + len(names) + founding.validators)
+    mesh = own[1 : 1 + len(names)]
+    public = [parse_endpoint(str(Endpoint(public_host.strip("[]") or host, port)), "public-host") for host, port in own]
+    if public[0].is_wildcard:
+        fix = "listen at one address, or add --public-host with the address or name that others dial"
+        raise InvalidField(f"nobody can dial {public[0]}", field="listen", fix=fix)
+    for address in own:
+        require_free(str(address), f"choose another --listen with {len(own)} free ports in a row")
+    founding.extras.check("requester")
+    inner_host = {"0.0.0.0": LOOPBACK, "::": "::1"}.get(own[0].host, own[0].host)
+    dials = [str(Endpoint(inner_host, port)) for _, port in mesh]
+    desk_listen = str(own[0]) if public_host else ""
+    first = [replace(first_config(home, name), hub=founding.hubs, desk_listen=desk_listen) for name in names]
+    if founding.validators:
+        from quorate.node.deployment.validator_keys import engine_for
+
+        first[0] = replace(first[0], engine_listen=str(own[-1]), engine_program=engine_for(founding.consensus_key))
+    with alone(home):
+        require_no_network(home)
+        create_whole(home, names, founding, linked(first, str(public[0]), [str(one) for one in mesh], dials))
+    return public
+
+
+def require_no_network(home: Path) -> None:
+    if (home / "network.cbor").exists():
+        fix = f"{start_command(home)} starts it; for a second one, choose another QUORATE_HOME"
+        raise AlreadyJoined(f"{home} is in a network already", field="QUORATE_HOME", fix=fix)
+
+
+def create_whole(home: Path, names: list[str], founding: Founding, configs: Sequence[NodeConfig] = ()) -> None:
+    """Creates a network. If this is interrupted, removes everything that was created so far."""
+    if any((home / name).exists() for name in ("authority.key", "client", *names[:2])):
+        raise keys_without_network(home)
+    try:
+        with disk_errors(home):
+            for config in configs:
+                make_private_folder(config.folder)
+                save_config(founding.extras.added_to(config) if config.name == "node" else config)
+            create(home, names, founding)
+    except BaseException:
+        remove_site(home)
+        raise
+
+
+def keys_without_network(home: Path) -> PolicyRefused:
+    return PolicyRefused(
+        f"{home} has keys but no network; probably the first start was killed, or a join did not finish",
+        field="QUORATE_HOME",
+        fix="quorate localnet down --purge, or choose another QUORATE_HOME",
+    )
+
+
+def create(home: Path, names: list[str], founding: Founding = FOUNDING) -> Genesis:
+    """Creates the keys, certificates and genesis of a new network. Each user gets the same credits, and a folder with a
+    key: `client`, `client-2` and so on."""
+    home.mkdir(parents=True, exist_ok=True, mode=0o700)
+    now = Millis(time.time_ns() // 1_000_000)
+    lifetime = Lifetime(now, CERTIFICATE_MS)
+    authority = Authority.create(f"quorate {home.name}", Lifetime(now, AUTHORITY_MS), os.urandom)
+    write_secret(home / "authority.key", authority.key_pem)
+    (home / "authority.pem").write_bytes(authority.certificate_pem)
+    clients = ["client", *(f"client-{number}" for number in range(2, founding.users + 1))]
+    operators = iter(founding.operators)
+    own = [name for name in names if not name.startswith("provider")]
+    identities = {name: user_in(home / name) for name in clients} | {name: identity_in(home / name) for name in own}
+    for name in own:
+        key_pem = tls_key_in(home / name).public_pem
+        (home / name / "tls.pem").write_bytes(authority.issue(identities[name].node_id, key_pem, lifetime, os.urandom))
+    if not (home / "artefact.key").exists():  # a founder's node that runs jobs has made it
+        write_secret(home / "artefact.key", os.urandom(32))
+    genesis = _genesis(home.name, identities, now, founding)
+    for name in names:
+        if name not in own:
+            genesis, certificate_pem = admitted(
+                genesis, authority, newcomer_in(home / name, "provider"), next(operators, "")
+            )
+            (home / name / "tls.pem").write_bytes(certificate_pem)
+    if founding.validators:
+        from quorate.node.deployment.validator_keys import make_seat_keys  # a local network does not pay for the engine
+
+        keys = make_seat_keys(home / "validator", founding.consensus_key, founds=True)
+        genesis = _with_validator(genesis, keys)
+    write_format(home)
+    replace_file(home / "network.cbor", encode(genesis))
+    return genesis
+
+
+def _with_validator(genesis: Genesis, keys: SeatKeys) -> Genesis:
+    """The founder is the first validator, with the stake that each later one gets."""
+    account = GenesisAccount(
+        bundle=genesis.ledger[0],
+        role="validator",
+        name="validator",
+        operator="founder",
+        neighbourhood="founder",
+        balance_micro=MicroCredits(0),
+        stake_micro=genesis.joining.stake_micro,
+    )
+    return replace(genesis, validators=(keys,), draw_blocks=1, accounts=(*genesis.accounts, account))
+
+
+def _genesis(name: str, identities: dict[str, Identity], now: Millis, founding: Founding) -> Genesis:
+    from quorate.verify.stark.system import shipped  # only a founder needs it
+
+    accounts = [
+        GenesisAccount(
+            bundle=identity.bundle,
+            role="node" if folder == "node" else "requester",
+            name=folder,
+            operator="",
+            neighbourhood="",
+            balance_micro=MicroCredits(TREASURY_MICRO if folder == "node" else CREDITS_MICRO),
+            stake_micro=MicroCredits(0),
+        )
+        for folder, identity in identities.items()
+        if folder not in LEDGER_FOLDERS
+    ]
+    return Genesis(
+        version=NEWEST,
+        channel_window_ms=CHANNEL_WINDOW_MS,
+        epoch_ms=founding.epoch_ms,
+        name=name[:64] or "quorate",
+        ledger=tuple(identities[name].bundle for name in LEDGER_FOLDERS if name in identities),
+        validators=(),
+        sequencer_evm=EvmKey(identities["sequencer"]).public if "sequencer" in identities else None,
+        suites=(str(DEFAULT_SUITE),),
+        caps=Caps(
+            limits=LIMITS_MAX,
+            input_bytes=INPUT_BYTES_MAX,
+            program_bytes=128 * MIB,
+            replicas=15,
+        ),
+        windows=founding.windows,
+        bond_micro=MicroCredits(BOND_MICRO),
+        kibibyte_micro=MicroCredits(KIBIBYTE_MICRO),
+        threshold=founding.threshold,
+        reputation_gate=founding.reputation_gate,
+        fee_per_mille=founding.fee_per_mille,
+        draw_blocks=founding.draw_blocks,
+        accounts=tuple(accounts),
+        joining=Joining(
+            authority=identities["node"].node_id,
+            treasury=identities["node"].node_id,
+            stake_micro=MicroCredits(VOTING_STAKE_MICRO if founding.validators else STAKE_MICRO),
+            credits_micro=MicroCredits(VOTING_CREDITS_MICRO if founding.validators else CREDITS_MICRO),
+            provider_credits_micro=MicroCredits(PROVIDER_CREDITS_MICRO),
+            puzzle_bits=founding.puzzle_bits,
+        ),
+        hubs=founding.hubs,
+        verifier=shipped().digest,
+        term_ms_max=TERM_MS,
+        created_ms=now,
+        seed=os.urandom(32),
+    )

@@ -1,0 +1,61 @@
+"""The caps that an operator gives to the nodes of a site: device profiles, and figures below the measured ones."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from quorate.errors import ContradictoryOptions, InvalidField
+from quorate.model.device_profiles import no_profile_on_ray, profile_named
+from quorate.node.config import NodeConfig
+
+
+class NodeCaps(NamedTuple):
+    """None leaves a setting as it was, and zero offers what is measured. One profile is for all providers of the site;
+    several are for one provider each."""
+
+    profiles: tuple[str, ...] = ()
+    stated_cpu_cores: int | None = None
+    stated_storage_bytes: int | None = None
+    stated_bandwidth_bytes_per_s: int | None = None
+
+    def check(self, home: Path, providers: int) -> None:
+        """Raises for what the site cannot keep, before anything is made or changed."""
+        for name in self.profiles:
+            profile_named(name)
+        if len(self.profiles) not in (0, 1, providers):
+            said = f"{len(self.profiles)} profiles for {providers} providers"
+            raise InvalidField(
+                said, field="profile", fix="name one for all, or one for each; none stands for no profile"
+            )
+        if not self._stated:
+            return
+        if not providers:
+            what = "only a provider offers cores, storage and bandwidth"
+            raise ContradictoryOptions(what, field="role", fix="leave these options out")
+        from quorate.node.roles.provider.capacity import MachineFigures, measured_machine, require_measured
+
+        require_measured(MachineFigures(*(figure or 0 for figure in self[1:])), measured_machine(home))
+
+    @property
+    def _stated(self) -> dict[str, int]:
+        return {name: figure for name, figure in self._asdict().items() if isinstance(figure, int)}
+
+    def given_to(self, configs: Sequence[NodeConfig]) -> list[NodeConfig]:
+        """A site without providers gives its profile to the process `node`."""
+        names = [config.name for config in configs if "provider" in config.roles] or ["node"]
+        return [self._capped(one, names.index(one.name)) if one.name in names else one for one in configs]
+
+    def _capped(self, config: NodeConfig, place: int) -> NodeConfig:
+        if self.profiles:
+            profile = profile_named(self.profiles[place % len(self.profiles)])
+            if profile and config.ray:
+                raise no_profile_on_ray()
+            config = replace(config, device_profile=profile.name if profile else "")
+        return replace(config, **self._stated)
+
+
+NO_CAPS = NodeCaps()

@@ -1,0 +1,41 @@
+"""Replaces the stores of a node between two of its lives. After a crash, the next start goes on with it."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+from quorate.files.private import sync_folder, world_error
+
+STAGED = "restored"
+_FOLDERS, _STORE = ("blobs", "data"), "store.db"
+
+
+def stage(unpacked: Path, folder: Path) -> None:
+    """`unpacked` is the node's folder from a backup. One rename decides the restore."""
+    for name in _FOLDERS:
+        (unpacked / name).mkdir(mode=0o700, exist_ok=True)
+    sync_folder(unpacked)
+    unpacked.rename(folder / STAGED)
+    sync_folder(folder)
+
+
+def take_staged(folder: Path) -> None:
+    """Call it before the stores are opened."""
+    staged = folder / STAGED
+    if not staged.exists():
+        return
+    try:
+        for name in _FOLDERS:
+            if (staged / name).exists():
+                shutil.rmtree(folder / name, ignore_errors=True)
+                (staged / name).rename(folder / name)
+        if (staged / _STORE).exists():
+            for journal in ("-wal", "-shm"):  # SQLite would apply them to the other store
+                (folder / (_STORE + journal)).unlink(missing_ok=True)
+            sync_folder(folder)
+            (staged / _STORE).replace(folder / _STORE)
+        sync_folder(folder)
+        shutil.rmtree(staged)
+    except OSError as fault:
+        raise world_error(fault, staged, "restoring") from None

@@ -1,0 +1,213 @@
+"""Starts a process of a site again when it has ended: `python -m quorate.node.deployment.supervisor QUORATE_HOME`.
+
+One supervisor watches all processes of a network. It is their parent, so it knows how each of them ended. It writes
+this into the record that `quorate localnet status` and `quorate doctor` read. It also starts agents again
+(`agents.py`), and rotates all logs. It does nothing else:
+
+* It stops no process. `quorate localnet down` ends the supervisor first and then the others, so that none of them is
+  started again. If the supervisor itself is killed, the network goes on. `quorate localnet up` then starts a new
+  supervisor, which takes over the living processes.
+* Its only state is the record. If a new process cannot be recorded, the supervisor kills it at once and tries again
+  later, because `down` would not find it.
+
+With `--foreground` it serves systemd and containers: it also prints the logs, and stops the processes when it ends.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Container, Mapping
+from pathlib import Path
+from typing import TextIO
+
+import msgspec
+
+from quorate.node.deployment.agents import revive_agents, running_agents
+from quorate.node.deployment.processes import (
+    RECORD,
+    SUPERVISOR_LOG,
+    Process,
+    ProcessEnd,
+    last_error,
+    last_line,
+    record,
+    recorded,
+    rotate,
+    spawn,
+    start_time,
+    stop,
+    warm_processes,
+)
+from quorate.node.home import AGENTS
+
+LOOK_S = 0.2
+AGENTS_LOOK_S = 5.0
+PAUSE_S_MIN = 0.5
+PAUSE_S_MAX = 60.0
+WELL_S = 60.0
+"""If a process has run for at least this long, it is started again after the shortest pause."""
+
+
+def next_pause_s(before_s: float, ran_s: float) -> float:
+    """How long to wait before the next start of a process. It ran for `ran_s`, and the last pause was `before_s`."""
+    return PAUSE_S_MIN if ran_s >= WELL_S or not before_s else min(2 * before_s, PAUSE_S_MAX)
+
+
+class Watched:
+    """One watched process. `child` is None if an earlier supervisor or `api/localnet_process.py` started it."""
+
+    def __init__(self, home: Path, process: Process) -> None:
+        self.home = home
+        self.process = process
+        self.child: subprocess.Popen[bytes] | None = None
+        self.began = time.monotonic()
+        self.pause_s = 0.0
+        self.is_waiting = process.pid == 0
+        self.due = self.began
+
+    def has_ended(self) -> bool:
+        if self.child:
+            return self.child.poll() is not None
+        return not self.process.started or start_time(self.process.pid) != self.process.started
+
+    def exit_code(self) -> int | None:
+        """Of a process that has ended. Only its parent learns it."""
+        if self.child:
+            return self.child.returncode
+        with contextlib.suppress(ChildProcessError):
+            pid, status = os.waitpid(self.process.pid, os.WNOHANG)
+            return os.waitstatus_to_exitcode(status) if pid else None
+        return None
+
+    def note_end(self, how: str) -> None:
+        """Records how the process ended, and when it will be started again."""
+        now = time.monotonic()
+        ran_s = now - self.began
+        end = ProcessEnd(
+            at_ms=time.time_ns() // 1_000_000,
+            after_s=round(ran_s, 1),
+            how=how,
+            last_line=last_line(self.home / self.process.name),
+            error=last_error(self.home / self.process.name),
+        )
+        self.process = msgspec.structs.replace(self.process, ends=self.process.ends + 1, last_end=end)
+        self.pause_s = next_pause_s(self.pause_s, ran_s)
+        self.is_waiting, self.due = True, now + self.pause_s
+        _say(f"{self.process.name} {how} after {ran_s:.0f} s; next start in {self.pause_s:.1f} s")
+
+    def start(self) -> None:
+        self.began = time.monotonic()
+        self.process, self.child = spawn(self.home, self.process)
+        self.is_waiting = False
+
+
+def watch(home: Path, *, foreground: bool = False) -> None:
+    """Starts every recorded process that is not running. Repeats this until SIGTERM arrives or the record is
+    removed."""
+    # SIGTERM is handled only between two checks, never between the start of a process and its record.
+    asked: list[int] = []
+    for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP) if foreground else (signal.SIGTERM,):
+        signal.signal(number, lambda number, _: asked.append(number))
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
+    watched = [Watched(home, process) for process in recorded(home)]
+    logs = {one.process.name: _end_of_log(home / one.process.name) for one in watched if foreground}
+    agents_due = 0.0
+    while not asked and (home / RECORD).exists():
+        if time.monotonic() >= agents_due:
+            agents_due = time.monotonic() + AGENTS_LOOK_S
+            for name in revive_agents(home):
+                _say(f"agent {name} is started again")
+            _rotate_logs(home, watched, logs)
+        for one in watched:
+            if one.is_waiting and time.monotonic() >= one.due:
+                _start(one, watched)
+            elif not one.is_waiting and one.has_ended():
+                one.note_end(how_ended(one.exit_code()))
+                # On a full disk the record is written with the next start.
+                with contextlib.suppress(OSError):
+                    record(home, [each.process for each in watched])
+        if foreground:
+            _show(logs)
+            _bury_orphans({one.process.pid for one in watched if not one.is_waiting})
+        time.sleep(LOOK_S)
+    if foreground:
+        stop([*running_agents(home), *(one.process for one in watched), *warm_processes(home)])
+        (home / RECORD).unlink(missing_ok=True)
+        _show(logs)
+
+
+def _rotate_logs(home: Path, watched: list[Watched], shown: Mapping[str, TextIO]) -> None:
+    for log in (home / SUPERVISOR_LOG, *(home / AGENTS).glob("*/log.txt")):
+        rotate(log)
+    _show(shown)
+    for name in (one.process.name for one in watched):
+        if rotate(home / name / "log.txt") and name in shown:
+            shown[name].seek(0)
+
+
+def _end_of_log(folder: Path) -> TextIO:
+    return (folder / "log.txt").open("a+", errors="replace")
+
+
+def _show(logs: Mapping[str, TextIO]) -> None:
+    with contextlib.suppress(OSError):  # the site goes on if nobody reads any more
+        for name, log in logs.items():
+            for line in log.readlines():
+                print(f"{name}: {line.rstrip()}", flush=True)
+
+
+def _bury_orphans(watched: Container[int]) -> None:
+    """The first process of a container inherits the workers of a provider that was killed."""
+    with contextlib.suppress(ChildProcessError):
+        while (ended := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)) and ended.si_pid not in watched:
+            os.waitpid(ended.si_pid, 0)
+
+
+def _start(one: Watched, watched: list[Watched]) -> None:
+    try:
+        one.start()
+        record(one.home, [each.process for each in watched])
+    except OSError as fault:
+        # Too little disk space, memory or process ids: try again later.
+        if one.child:
+            one.child.kill()
+            one.child.wait()
+        one.note_end(f"could not be started ({fault.strerror})")
+
+
+def how_ended(code: int | None) -> str:
+    """How a process ended, in words, from the exit status of `subprocess`."""
+    if code is None:
+        return "ended while no supervisor ran"
+    if code >= 0:
+        return f"ended with exit status {code}"
+    hint = " (by hand, or by the kernel for lack of memory)" if code == -signal.SIGKILL else ""
+    try:
+        name = signal.Signals(-code).name
+    except ValueError:  # most real-time signals have no name
+        name = f"signal {-code}"
+    return f"was killed by {name}{hint}"
+
+
+def _say(line: str) -> None:
+    print(time.strftime("%Y-%m-%d %H:%M:%S"), line, flush=True)
+
+
+def obey_signals() -> None:
+    """Restores the signals that the starting shell ignores (nohup, background jobs), for the processes of the site."""
+    for number in (signal.SIGINT, signal.SIGHUP, signal.SIGQUIT):
+        signal.signal(number, signal.SIG_DFL)
+
+
+def main() -> None:
+    obey_signals()
+    watch(Path(sys.argv[1]), foreground="--foreground" in sys.argv[2:])
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,71 @@
+"""The systemd unit of a site (systemd.service(5), systemd.exec(5))."""
+
+from __future__ import annotations
+
+import os
+import sys
+from pathlib import Path
+
+from quorate.errors import InvalidField
+from quorate.execute.runtimes.store import RuntimeShelf
+
+UNIT = """\
+# Written by quorate node install.
+[Unit]
+Description=Quorate node
+Wants=network-online.target
+After=network-online.target
+
+[Service]
+Type=exec
+{user}Environment={home} {runtimes}
+ExecStart={python} -m quorate node start --foreground
+Restart=on-failure
+RestartSec=5
+# The node stops its workers itself. A worker that runs out of memory must not end the node.
+KillMode=mixed
+OOMPolicy=continue
+# Each container and each native script gets a control group of its own.
+Delegate=memory pids
+Environment=QUORATE_CGROUP=delegated
+UMask=0077
+NoNewPrivileges=yes
+RestrictRealtime=yes
+SystemCallArchitectures=native
+# Do not add MemoryDenyWriteExecute: guests are compiled to machine code.
+# Do not add LockPersonality or RestrictNamespaces: native scripts need fixed addresses and namespaces.
+# A SystemCallFilter must allow seccomp and landlock_*, with which workers jail themselves.
+
+[Install]
+WantedBy={target}
+"""
+
+
+def unit_folder() -> Path:
+    """Where systemd looks for the units of this user. Those of root are the system's."""
+    if os.geteuid() == 0:
+        return Path("/etc/systemd/system")
+    return Path(os.environ.get("XDG_CONFIG_HOME") or Path.home() / ".config") / "systemd" / "user"
+
+
+def unit_text(home: Path, *, system: bool) -> str:
+    """The node runs as the user who calls this, with the same Python and the same runtimes."""
+    if home.stat().st_uid != os.geteuid():
+        fix = "as its owner: quorate node install --system --to quorate.service"
+        raise InvalidField(f"{home} belongs to another user", field="QUORATE_HOME", fix=fix)
+    return UNIT.format(
+        user=f"User={os.geteuid()}\n" if system else "",
+        home=_quoted(f"QUORATE_HOME={home}"),
+        runtimes=_quoted(f"QUORATE_RUNTIMES={RuntimeShelf().folder}"),
+        python=_quoted(sys.executable),
+        target="multi-user.target" if system else "default.target",
+    )
+
+
+def _quoted(word: str) -> str:
+    if not word.isprintable():
+        raise InvalidField(
+            f"{word!a} cannot stand in a unit", field="path", fix="choose one without control characters"
+        )
+    escaped = word.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%")
+    return f'"{escaped}"'

@@ -1,0 +1,124 @@
+"""Checks the settings of a door on TCP, and opens its socket. A command tries them before the node starts."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import re
+import socket
+import ssl
+from pathlib import Path
+from typing import NamedTuple
+
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding
+
+from quorate.errors import ContradictoryOptions, InvalidField, PortTaken
+from quorate.files.private import replace_file
+from quorate.model.addresses import Endpoint, parse_endpoint
+from quorate.node.addresses import bound, is_loopback
+from quorate.node.config import DOOR_URL, TcpDoor, door_url
+
+BACKLOG = 4_096
+TLS_OPTIONS = "--door-certificate FILE and --door-key FILE"
+_ORIGIN = re.compile(r"https?://([a-z0-9.-]+|\[[0-9a-f:]+\])(:[0-9]{1,5})?")
+
+
+class OpenDoor(NamedTuple):
+    """`endpoint` is what callers dial. `authority` is the root of the certificate in PEM, if its file has one.
+    `names` are all hosts that mean this door."""
+
+    listener: socket.socket
+    endpoint: Endpoint
+    tls: ssl.SSLContext | None
+    authority: str
+    names: tuple[str, ...]
+
+    @property
+    def url(self) -> str:
+        return self._url_of(self.endpoint.host)
+
+    @property
+    def aliases(self) -> list[str]:
+        return [self._url_of(name) for name in self.names]
+
+    def _url_of(self, host: str) -> str:
+        return f"{'https' if self.tls else 'http'}://{self.endpoint._replace(host=host)}"
+
+    def note_in(self, folder: Path) -> None:
+        if self.url != door_url(folder):  # a node must start on a full disk too
+            replace_file(folder / DOOR_URL, f"{self.url}\n".encode())
+
+
+def open_tcp_door(door: TcpDoor, last_url: str = "") -> OpenDoor:
+    """Port 0 becomes that of `last_url` if it is free, because invitations have named it. Raises PortTaken or a
+    UserError."""
+    host, port = _endpoint(door.address, "door")
+    for origin in door.origins:
+        if not _ORIGIN.fullmatch(origin):
+            limit, fix = "scheme, host and port in lower case", "write it like https://app.example.org"
+            raise InvalidField(ascii(origin[:80]), field="door-origin", limit=limit, fix=fix)
+    tls, names, authority = _tls(door, host) if door.certificate or door.key else (None, (host, "localhost"), "")
+    if not tls and not is_loopback(str(Endpoint(host, 1))):
+        said = f"tokens would travel to {host} in the clear"
+        raise ContradictoryOptions(said, field="door", limit="loopback, or TLS", fix=f"add {TLS_OPTIONS}")
+    listener = None
+    if not port and last_url:
+        with contextlib.suppress(PortTaken, InvalidField):
+            listener = listen_tcp(door.address[:-1] + last_url.rpartition(":")[2], "door")
+    listener = listener or listen_tcp(door.address, "door")
+    return OpenDoor(listener, Endpoint(names[0], listener.getsockname()[1]), tls, authority, names)
+
+
+def listen_tcp(address: str, field: str) -> socket.socket:
+    """Port 0 means any free one. Raises PortTaken or InvalidField."""
+    try:
+        listener = bound(_endpoint(address, field))
+    except OSError as fault:
+        if fault.errno == errno.EADDRINUSE:
+            fix = "stop what listens there, or choose another port"
+            raise PortTaken(f"{address} is in use", field=field, fix=fix) from None
+        limit = "an address of this machine, and a port that you may use"
+        raise InvalidField(f"{address}: {fault.strerror}", field=field, limit=limit, fix="choose another") from None
+    listener.listen(BACKLOG)
+    return listener
+
+
+def listen_near(wished: int, last: int, field: str) -> socket.socket:
+    """On 127.0.0.1: at the wished port, else at the last one, which people may have noted, else at any."""
+    for port in filter(None, (wished, last)):
+        with contextlib.suppress(PortTaken):
+            return listen_tcp(f"127.0.0.1:{port}", field)
+    return listen_tcp("127.0.0.1:0", field)
+
+
+def note_port(path: Path, port: int) -> None:
+    replace_file(path, f"{port}\n".encode())
+
+
+def _endpoint(address: str, field: str) -> Endpoint:
+    if address.endswith(":0"):
+        return parse_endpoint(address[:-1] + "1", field)._replace(port=0)
+    return parse_endpoint(address, field)
+
+
+def _tls(door: TcpDoor, host: str) -> tuple[ssl.SSLContext, tuple[str, ...], str]:
+    """Also returns the names that the certificate fits, the best first, and its root."""
+    if not (door.certificate and door.key):
+        raise ContradictoryOptions("TLS needs two files", field="door", fix=f"give {TLS_OPTIONS}")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    try:
+        if Path(door.key).stat().st_mode & 0o007:
+            raise InvalidField("every user can reach it", field="door-key", fix=f"chmod 600 {door.key}")
+        chain = x509.load_pem_x509_certificates(Path(door.certificate).read_bytes())
+        context.load_cert_chain(door.certificate, door.key, password=b"")
+        named = chain[0].extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except (OSError, ValueError, x509.ExtensionNotFound) as fault:
+        limit = "a certificate with subjectAltName, and its key without a password, both in PEM"
+        raise InvalidField(str(fault)[:160], field="door-certificate", limit=limit, fix="check both files") from None
+    names = [*named.get_values_for_type(x509.DNSName), *map(str, named.get_values_for_type(x509.IPAddress))]
+    fits = host in names or f"*.{host.partition('.')[2]}" in names
+    name = host if fits else next((name for name in names if "*" not in name), host)
+    root = chain[-1]
+    return context, (name, *names), root.public_bytes(Encoding.PEM).decode() if root.issuer == root.subject else ""

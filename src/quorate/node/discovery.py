@@ -1,0 +1,55 @@
+"""What a node answers on the mesh, and how it asks the others (docs/adr/0110).
+
+Nothing proves an answer, and behind hubs not even its sender. So an answer is a hint: the digest of something to ask
+for by letter, or a value that the asker verifies.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import NamedTuple
+
+from quorate.market.discovery import topic
+from quorate.model.units import Millis, NodeId
+from quorate.node.membership import Membership
+from quorate.ports import Transport
+
+ANSWER_WAIT_MS = Millis(1_000)
+
+
+class BoardReply(NamedTuple):
+    node: NodeId
+    data: bytes
+    answer_ms: int
+
+
+class Board:
+    """Any role may use it. A subject is a word, such as `auction`."""
+
+    def __init__(self, own: NodeId, transport: Transport, members: Membership, now: Callable[[], Millis]) -> None:
+        self._own, self._transport, self._members, self._now = own, transport, members, now
+        self._shown: dict[str, dict[str, bytes]] = {}
+
+    @property
+    def neighbourhood(self) -> str:
+        member = self._members.get(self._own)
+        return member.neighbourhood if member else ""
+
+    def show(self, name: str, subjects: Iterable[str], data: bytes = b"", region: str = "") -> None:
+        """Answers `subjects` with `data` from now on, in place of what was shown under `name`. No subjects take it
+        down. Raises TooLarge above 16 KiB."""
+        shown = self._shown | {name: {topic(one, self.neighbourhood, region, self._own): data for one in subjects}}
+        self._transport.answer({key: reply for part in shown.values() for key, reply in part.items()})
+        self._shown = {name: part for name, part in shown.items() if part}
+
+    async def ask(self, pattern: str, hear: Callable[[BoardReply], None] = lambda reply: None) -> list[BoardReply]:
+        """The first answer of each other member, nearest first. `hear` gets each at once. Waits a second at most."""
+        began, replies = self._now(), dict[NodeId, BoardReply]()
+
+        def answered(node: NodeId, data: bytes) -> None:
+            if node not in replies and node in self._members.ids:
+                replies[node] = BoardReply(node, data, self._now() - began)
+                hear(replies[node])
+
+        await self._transport.ask(pattern, answered, ANSWER_WAIT_MS)
+        return list(replies.values())

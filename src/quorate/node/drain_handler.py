@@ -1,0 +1,136 @@
+"""The desk at which the owner of a node drains it, lets it resume, or lets it leave the network (docs/adr/0073).
+
+Only members reach the ledger. So a node that leaves stays a member for as long as it has money.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+from quorate.errors import JobsUnderWay, NoNetwork, NotAMember, PolicyRefused, TooFewCredits
+from quorate.model.departure import DepartureView, Obligations, ServiceView
+from quorate.model.money import Holdings, MoneyOrder
+from quorate.model.transaction import Remove, TakeStake
+from quorate.model.units import CLOCK_SKEW_MS_MAX, MicroCredits, Millis
+from quorate.node.channel_handler import ChannelDesk
+from quorate.node.ledger_client import Purse
+from quorate.node.node import Shell
+
+LOOK_S = 0.25
+LOOKS_MAX = 60
+
+
+class LeavingDesk:
+    """Each method may be called again after an error, and then finishes what is left."""
+
+    def __init__(self, node: Shell, purse: Purse, channels: ChannelDesk) -> None:
+        self._node = node
+        self._service = node.service
+        self._purse = purse
+        self._channels = channels
+        self._alone = asyncio.Lock()
+
+    async def drain(self) -> ServiceView:
+        """Returns when no offer of this node stands any more."""
+        self._require_jobs()
+        async with self._alone:
+            found = await self._drained()
+        return ServiceView(self._service.state, self._under_way(found))
+
+    async def resume(self) -> ServiceView:
+        self._require_jobs()
+        node = self._node
+        async with self._alone:
+            has, found = await self._purse.holdings(node.node_id), await self._service.obligations()
+            lack_micro = node.genesis.bond_micro - has.stake_micro
+            if has.role == "provider" and lack_micro > 0:
+                limit, fix = f"a bond of {node.genesis.bond_micro:,}", f"quorate stake add {lack_micro}"
+                raise TooFewCredits("too little for an offer", field="stake", limit=limit, fix=fix)
+            await self._service.change("serving")
+        return ServiceView(self._service.state, self._under_way(found))
+
+    async def leave(self) -> DepartureView:
+        node, rule = self._node, self._node.genesis.joining
+        if node.node_id in (rule.authority, rule.treasury):
+            fix = "quorate node stop pauses the network, and with --purge ends it"
+            raise PolicyRefused("the founder cannot leave: it is the network's authority", field="node", fix=fix)
+        self._require_jobs()
+        async with self._alone:
+            self._require_idle(await self._service.obligations())
+            self._require_idle(await self._drained())  # it may have been drawn meanwhile
+            await self._seats_handed_over()
+            await self._service.change("left")
+            await self._channels.close_all()
+            own, member = await self._stake_taken(), node.members.get(node.node_id)
+            accounts = [own, await self._purse.holdings(member.user)] if member and member.user else [own]
+            free_micro = sum(one.balance_micro for one in accounts)
+            bound_micro = sum(map(_bound_micro, accounts))
+            if member and not free_micro and not bound_micro and not (await self._service.obligations()).channels:
+                await self._end_membership()
+        due_ms = max((part.due_ms for one in accounts for part in one.leaving), default=0)
+        return DepartureView(not node.members.is_removed, free_micro, bound_micro, due_ms)
+
+    def _require_jobs(self) -> None:
+        if self._node.members.is_removed:
+            raise NotAMember("this node is no member any more", field="node", fix="quorate node stop")
+        if not any(role.name in ("provider", "requester") for role in self._node.roles):
+            fix = "a validator leaves when the founder says quorate network remove NAME"
+            raise PolicyRefused(f"a {self._node.role_names} takes no jobs", field="node", fix=fix)
+
+    def _under_way(self, found: Obligations) -> int:
+        return max(found.agreements, *(role.under_way() for role in self._node.roles))
+
+    def _require_idle(self, found: Obligations) -> None:
+        if jobs := self._under_way(found):
+            why = f"this node is {self._service.state} and has {jobs} job{'s' * (jobs > 1)} under way"
+            raise JobsUnderWay(why, field="node", fix="quorate node drain --wait, then leave")
+
+    async def _drained(self) -> Obligations:
+        if self._service.wish == "serving":
+            await self._service.change("drained")
+        for _ in range(LOOKS_MAX):
+            if not (found := await self._service.obligations()).offered_ms:
+                return found
+            await asyncio.sleep(LOOK_S)
+        raise NoNetwork("the ledger has not withdrawn the offer yet", field="ledger", fix="try again later")
+
+    async def _seats_handed_over(self) -> None:
+        """A drained member asks the others of each service for a substitute. Its bond is bound until it has one."""
+        for _ in range(LOOKS_MAX):
+            if not (seats := (await self._service.obligations()).seats):
+                return
+            await asyncio.sleep(LOOK_S)
+        why = f"this node is drained, and nobody has taken its seat in {', '.join(seats[:4])}"
+        raise JobsUnderWay(why, field="node", fix="leave when another operator has joined, or the service has ended")
+
+    async def _stake_taken(self) -> Holdings:
+        """Puts the node's own stake on its way back. What the treasury has lent stays until the membership ends."""
+        node = self._node
+        has = await self._purse.holdings(node.node_id)
+        if has.stake_micro <= has.lent_micro:
+            return has
+        take = TakeStake(
+            network=node.network,
+            amount_micro=MicroCredits(has.stake_micro - has.lent_micro),
+            expires_ms=Millis(node.ports.clock.now_ms() + 2 * CLOCK_SKEW_MS_MAX),
+            nonce=node.ports.entropy.draw(32),
+        )
+        (signed,) = node.postbox.sign([take])
+        stamp = node.stamps.get(signed.stamp)
+        return await self._purse.move(MoneyOrder(transaction=signed, stamp=stamp, bundle=node.identity.bundle))
+
+    async def _end_membership(self) -> None:
+        node = self._node
+        remove = Remove(network=node.network, account=node.node_id)
+        for _ in range(LOOKS_MAX):
+            node.put(lambda turn: turn.send(node.ports.chain.address, remove, after_save=False))
+            await asyncio.sleep(LOOK_S)
+            if node.members.is_removed:
+                return
+        fix = "quorate network members on the founder shows whether it has"
+        raise NoNetwork("the ledger has not said that the membership has ended", field="ledger", fix=fix)
+
+
+def _bound_micro(has: Holdings) -> int:
+    own_micro = max(0, has.stake_micro + sum(part.amount_micro for part in has.leaving) - has.lent_micro)
+    return own_micro + has.channels_micro

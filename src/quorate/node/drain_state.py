@@ -1,0 +1,162 @@
+"""Whether a node takes new work. Its owner may drain it or let it leave, and after a restore it recovers first.
+
+    serving ◀──resume / drain──▶ drained ──leave──▶ left ──resume──▶ serving
+    a store from a backup: recovering, until the ledger has nothing open for this node; then as its owner wished
+
+A node that does not serve asks the ledger what it is still bound to, and its roles end that (docs/adr/0073).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Awaitable
+from functools import partial
+from typing import Literal, Protocol
+
+from quorate.errors import NoNetwork, NotServing
+from quorate.messaging.envelopes import Letter
+from quorate.model.codec import decode
+from quorate.model.departure import AskObligations, Obligations
+from quorate.model.evidence import Hello, ServiceState
+from quorate.model.units import Digest, NodeId
+from quorate.node.loop_turn import Turn, Work, in_turn
+from quorate.node.role import Role
+from quorate.ports import Chain, Entropy, Row, Store
+
+log = logging.getLogger("quorate.node")
+
+ServiceWish = Literal["serving", "drained", "left"]
+RESTORED = Row("service", b"restored", b"yes")
+"""Marks a store that may lack a part of what its node has done."""
+OLD_ACCESS = Row("service", b"old access", b"yes")
+"""Marks a store whose roles, tokens and grants may have been taken away since."""
+BACKUP_MARKS = (RESTORED, OLD_ACCESS)
+_WISH = ("service", b"wish")
+_WISHES: dict[bytes | None, ServiceWish] = {b"drained": "drained", b"left": "left"}
+
+ASK_AGAIN_S = 1.0
+ASKS_MAX = 15
+_REFUSALS = {
+    "drained": ("this node is drained and takes no new jobs", "quorate node resume"),
+    "left": ("this node has left the network", "quorate node resume"),
+    "recovering": (
+        "this node was restored, and the ledger still ends the jobs that were open",
+        "wait until quorate node status says serving",
+    ),
+}
+
+
+class ServedNode(Protocol):
+    """What the service needs of its node."""
+
+    network: Digest
+    roles: list[Role]
+
+    def peers(self) -> frozenset[NodeId]: ...
+
+    def to_tell(self, peers: frozenset[NodeId]) -> list[NodeId]: ...
+
+    def hello(self) -> Hello: ...
+
+    def put(self, work: Work) -> None: ...
+
+    def spawn(self, work: Awaitable[None]) -> None: ...
+
+
+class Service:
+    """`wish` is what the owner asked for last. It is saved, so it holds after a restart."""
+
+    def __init__(self, node: ServedNode, store: Store, chain: Chain, entropy: Entropy) -> None:
+        self._chain = chain
+        self._entropy = entropy
+        self._node = node
+        self.wish = _WISHES.get(store.load(*_WISH), "serving")
+        self.is_recovering = store.load(RESTORED.kind, RESTORED.key) is not None
+        self._asked: dict[bytes, asyncio.Future[Obligations]] = {}
+
+    @property
+    def state(self) -> ServiceState:
+        return "recovering" if self.is_recovering else self.wish
+
+    @property
+    def takes_work(self) -> bool:
+        return self.state == "serving"
+
+    def require_serving(self) -> None:
+        if not self.takes_work:
+            why, fix = _REFUSALS[self.state]
+            raise NotServing(why, field="node", fix=fix)
+
+    def begin(self, turn: Turn) -> None:
+        if not self.takes_work:
+            self._node.spawn(self._wind_up())
+
+    async def change(self, wish: ServiceWish) -> None:
+        """Returns when the wish is on disk."""
+        await in_turn(self._node.put, partial(self._change, wish))
+
+    def _change(self, wish: ServiceWish, turn: Turn) -> None:
+        took_work, self.wish = self.takes_work, wish
+        turn.save(*_WISH, wish.encode())
+        self._tell_peers(turn)
+        if self.takes_work != took_work:
+            self._tell_roles(turn)
+
+    def _tell_peers(self, turn: Turn) -> None:
+        hello = self._node.hello()
+        for peer in self._node.to_tell(self._node.peers()):
+            turn.send(peer, hello, after_save=True)
+
+    def _tell_roles(self, turn: Turn) -> None:
+        log.info("this node is now %s", self.state)
+        for role in self._node.roles:
+            role.service_changed(turn)
+
+    async def _wind_up(self) -> None:
+        """Asks until nothing is left. Each answer lets the roles act."""
+        while not self.takes_work:
+            with contextlib.suppress(NoNetwork):
+                if _is_nothing(await self.obligations()):
+                    break
+            await asyncio.sleep(ASK_AGAIN_S)
+
+    def _recovered(self, turn: Turn) -> None:
+        self.is_recovering = False
+        turn.save(RESTORED.kind, RESTORED.key, None)
+        self._tell_peers(turn)
+        self._tell_roles(turn)
+
+    async def obligations(self) -> Obligations:
+        """What the ledger says after this call. Raises NoNetwork if it does not answer."""
+        node = self._node
+        ask = AskObligations(network=node.network, nonce=self._entropy.draw(32))
+        answer: asyncio.Future[Obligations] = asyncio.get_running_loop().create_future()
+        self._asked[ask.nonce] = answer
+        try:
+            for _ in range(ASKS_MAX):
+                node.put(lambda turn: turn.send(self._chain.address, ask, after_save=True))
+                await asyncio.wait([answer], timeout=ASK_AGAIN_S)
+                if answer.done():
+                    return answer.result()
+        finally:
+            del self._asked[ask.nonce]
+        fix = "try again when quorate node status shows that it is connected"
+        raise NoNetwork(f"the ledger does not answer; this node is {self.state}", field="ledger", fix=fix)
+
+    def answered(self, letter: Letter, turn: Turn) -> None:
+        found = decode(letter.body, Obligations)
+        answer = self._asked.get(found.nonce)
+        if answer is None or answer.done() or not self._chain.speaks(letter.sender):
+            return
+        answer.set_result(found)
+        if not self.takes_work:
+            for role in self._node.roles:
+                role.wind_up(found, turn)
+        if self.is_recovering and _is_nothing(found):  # whoever has asked, so a node that has left has also recovered
+            self._recovered(turn)
+
+
+def _is_nothing(found: Obligations) -> bool:
+    return not found.agreements and not found.offered_ms

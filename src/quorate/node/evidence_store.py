@@ -1,0 +1,59 @@
+"""Keeps the stamps and keys that saved states need. A restarted node can then verify the statements that they quote."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from quorate.messaging.batch_signatures import StampBook
+from quorate.messaging.envelopes import Directory
+from quorate.model.codec import decode, encode
+from quorate.model.evidence import Signed
+from quorate.model.identity import KeyBundle
+from quorate.model.signature import Stamp
+from quorate.model.units import Digest, NodeId
+from quorate.node.retention.expiry_index import Calendar, Thing
+from quorate.node.rows import own_row
+
+REMEMBERED_MAX = 2_000
+
+
+class KeptEvidence:
+    """The stamps and keys of one node. New ones are written with the next save and never cause one."""
+
+    def __init__(self, calendar: Calendar, pinned: Iterable[KeyBundle]) -> None:
+        self._calendar = calendar
+        self._rows = calendar.rows
+        self.directory = Directory(pinned, self._load_bundle)
+        self.stamps = StampBook(self._load_stamp)
+        self._kept_hours: dict[Digest, int] = {}
+
+    def keep(self, statements: Iterable[Signed]) -> None:
+        """Saves the stamps and signers' keys of statements that a saved state quotes. They stay for the usual days of
+        the calendar, and longer only if somebody names their `things`."""
+        hour = self._calendar.hour()
+        for statement in statements:
+            if self._kept_hours.get(statement.stamp) == hour:
+                continue
+            if len(self._kept_hours) > REMEMBERED_MAX:
+                self._kept_hours.clear()
+            self._rows.put("stamp", statement.stamp, encode(self.stamps.get(statement.stamp)))
+            self._kept_hours[statement.stamp] = hour
+            signer = statement.signer
+            if not self.directory.is_pinned(signer) and signer in self.directory:
+                self._rows.put("bundle", signer, encode(self.directory[signer]))
+            self._calendar.use(self.things((statement,)), self._calendar.usual_days)
+
+    def things(self, statements: Iterable[Signed]) -> Iterator[Thing]:
+        """The rows without which these statements cannot be verified."""
+        for statement in statements:
+            yield "stamp", statement.stamp
+            if not self.directory.is_pinned(statement.signer):
+                yield "bundle", statement.signer
+
+    def _load_stamp(self, key: Digest) -> Stamp | None:
+        row = self._rows.load("stamp", key)
+        return own_row(lambda: decode(row, Stamp)) if row is not None else None
+
+    def _load_bundle(self, signer: NodeId) -> KeyBundle | None:
+        row = self._rows.load("bundle", signer)
+        return own_row(lambda: decode(row, KeyBundle)) if row is not None else None

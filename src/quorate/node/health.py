@@ -1,0 +1,106 @@
+"""What a node says about itself, whatever its roles are."""
+
+from __future__ import annotations
+
+import time
+
+from quorate.crypto.checkpoints import faults_tolerated, tolerance
+from quorate.errors import LedgerHalted, PolicyRefused, QuorateError
+from quorate.jobs.ledger_refusals import is_about_clock, not_now
+from quorate.model.views import LedgerView, NodeView, ValidatorView
+from quorate.node.loop_turn import in_turn
+from quorate.node.node import Shell
+from quorate.node.roles.ledger.clock_guard import LeapWatch
+
+
+def condition_of(node: Shell) -> NodeView:
+    own = node.members.get(node.node_id)
+    parts = [role.condition() for role in node.roles]
+    founders = (one for one in node.members.all() if one.joined_ms == node.genesis.created_ms)
+    return NodeView(
+        network=node.network.hex(),
+        node=node.node_id.hex(),
+        name=own.name if own else "",
+        operator=own.operator if own else "",
+        roles=tuple(role.name for role in node.roles),
+        removed=node.members.is_removed,
+        service=node.service.state,
+        waits_for=_awaited(node) or next((part.waits_for for part in parts if part.waits_for), ""),
+        peers=len(node.peers() - {node.node_id}),
+        jobs_open=sum(part.jobs_open for part in parts),
+        capabilities=tuple(word for part in parts for word in part.capabilities),
+        offers=sum(part.offers for part in parts),
+        offers_missing=sum(part.offers_missing for part in parts),
+        removed_founders=tuple(one.name for one in founders if one.removed_ms),
+        copies=(node.ports.copies.backlog() or "up to date") if node.ports.copies else "",
+    )
+
+
+def hindrance(node: Shell) -> str:
+    """Why the node takes no work, or an empty text. Anybody may read it, so it names no path and no member."""
+    try:
+        node.require_room()
+    except QuorateError as fault:
+        return f"refuses work with {type(fault).__name__}"
+    return "waits for the ledger" if _awaited(node) or any(role.condition().waits_for for role in node.roles) else ""
+
+
+def metrics_of(node: Shell) -> str:
+    return node.telemetry.text(
+        {
+            "quorate_ready": int(not hindrance(node)),
+            "quorate_peers": len(node.peers() - {node.node_id}),
+            "quorate_saves_total": node.disk.saves,
+            "quorate_save_seconds_total": node.disk.saves_s,
+            "quorate_refusals_total": node.complaints.refused,
+            "quorate_faults_total": node.complaints.faults,
+            "process_cpu_seconds_total": time.process_time(),
+        }
+    )
+
+
+def _awaited(node: Shell) -> str:
+    if node.disk.lack:
+        return f"room: {node.disk.lack}"
+    if is_about_clock(node.transactions.lack):
+        return f"the ledger: {node.transactions.lack}"
+    reached = filter(None, map(node.members.get, node.peers() | {node.node_id}))
+    if not any(one.role in ("sequencer", "validator") for one in reached):
+        return "a connection to the ledger"
+    if node.members.get(node.node_id) is None:
+        return "the ledger's list of members"
+    return ""
+
+
+async def confirm_clock(node: Shell) -> None:
+    """Lets the ledger of this node go on with the time of its clock."""
+    watch = next((role.leaps for role in node.roles if hasattr(role, "leaps")), None)
+    if not isinstance(watch, LeapWatch):
+        fix = "run it on the machine of the sequencer or of a validator"
+        raise PolicyRefused("this node does not keep the ledger", field="node", fix=fix)
+    if watch.leap_ms:
+        await in_turn(node.put, watch.confirm)
+    elif watch.trouble:  # its last block is dated ahead, which no word of the operator changes
+        raise not_now(watch.trouble)
+
+
+def ledger_of(node: Shell) -> LedgerView:
+    halted = node.transactions.lack if is_about_clock(node.transactions.lack) else ""
+    if not node.genesis.validators:
+        return LedgerView(
+            "sequencer", 0, (), 0, "One sequencer orders this ledger, and everybody trusts it.", halted, 0
+        )
+    newest, reached = node.lineage.newest, node.peers() | {node.node_id}
+    admitted = {one.account: one for one in node.members.all() if one.role == "validator"}
+    seats = {key: (one.operator, 0) for key, one in admitted.items() if not one.removed_ms}
+    seats |= {seat.account: (seat.operator, seat.power) for seat in newest.seats}
+    validators = tuple(
+        ValidatorView(key.hex(), admitted[key].name if key in admitted else "", *seat, key in reached)
+        for key, seat in seats.items()
+    )
+    height = max(role.condition().height for role in node.roles)
+    try:
+        node.voices.require_quorum()
+    except LedgerHalted as halt:
+        halted = halted or str(halt)
+    return LedgerView("validators", newest.era, validators, faults_tolerated(newest), tolerance(newest), halted, height)

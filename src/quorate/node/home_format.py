@@ -1,0 +1,92 @@
+"""Which release's layout a home has. `deployment/migration.py` brings an older one up to date.
+
+The file `format` has two lines, such as `format 3` and `release 0.3.0`. Later releases must keep these two, so that
+this one can name them. Releases 0.1.0 and 0.2.0 wrote no such file.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate import __version__
+from quorate.errors import MalformedBytes, OtherVersion
+from quorate.model.codec import entry_in, noun_in
+from quorate.node.home import FORMAT, FORMAT_FILE
+
+FORMAT_BYTES_MAX = 256
+CARRIED = ".carried"
+"""A complete home of today that waits to replace the files of release 0.1.0."""
+
+
+class Format(NamedTuple):
+    """`release` is the one that wrote the number."""
+
+    number: int
+    release: str
+
+    def text(self) -> bytes:
+        return f"format {self.number}\nrelease {self.release}\n".encode()
+
+
+FIRST, SECOND, TODAY = Format(1, "0.1.0"), Format(2, "0.2.0"), Format(FORMAT, __version__)
+
+
+def format_in(text: bytes, what: str, field: str) -> Format:
+    """Reads the file `format` of `what`. Raises OtherVersion unless this release knows that format."""
+    found = re.match(rb"format ([0-9]{1,9})\nrelease ([!-~]{1,40})\n", text)
+    if not found or int(found[1]) < SECOND.number:
+        fix = f"use the release that wrote it; if the file `{FORMAT_FILE}` is damaged, take it from a backup"
+        raise OtherVersion(f"{what} has a format that release {__version__} does not know", field=field, fix=fix)
+    named = Format(int(found[1]), found[2].decode())
+    if named.number > FORMAT:
+        said = f"{what} is of release {named.release} (format {named.number}), and this is release {__version__}"
+        raise OtherVersion(said, field=field, limit=f"format {FORMAT}", fix=f"install quorate {named.release} or later")
+    return named
+
+
+def format_of(home: Path) -> Format:
+    """Raises OtherVersion for a newer or unknown one. A folder that has nothing yet counts as SECOND."""
+    try:
+        with (home / FORMAT_FILE).open("rb") as file:
+            text = file.read(FORMAT_BYTES_MAX)
+    except IsADirectoryError:
+        text = b""
+    except OSError:
+        if os.path.lexists(home / FORMAT_FILE):
+            raise
+        return FIRST if _is_first(home) else SECOND
+    return format_in(text, str(home), "QUORATE_HOME")
+
+
+def _is_first(home: Path) -> bool:
+    """Values of 0.1.0 lack fields that all later ones have. A damaged file is left to its reader, which says so."""
+    if os.path.exists(home / CARRIED):
+        return True
+    for name, noun, later in (
+        ("network.cbor", "genesis", ("version", "joining")),
+        ("client/identity.key", "secret_keys", ("created_ms",)),
+    ):
+        if not os.path.isfile(home / name):
+            continue
+        with contextlib.suppress(OSError, MalformedBytes):
+            data = (home / name).read_bytes()
+            return all(entry_in(data, field) is None for field in later) and noun_in(data) == noun
+    return False
+
+
+def require_usable(home: Path) -> None:
+    """Raises OtherVersion unless commands can work on `home` as it is."""
+    if format_of(home) == FIRST:
+        half = ", and its migration has not finished" if (home / CARRIED).exists() else ""
+        said = f"{home} is of release {FIRST.release}{half}"
+        raise OtherVersion(said, field="QUORATE_HOME", fix="quorate node migrate")
+
+
+def write_format(home: Path) -> None:
+    from quorate.files.private import replace_file  # every command loads this file, and few write
+
+    replace_file(home / FORMAT_FILE, TODAY.text())

@@ -1,0 +1,137 @@
+"""The desk for keys of accounts, which every node has. It brings orders to the ledger, and fetches proofs."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+
+from quorate import errors
+from quorate.crypto.batch import Verifier
+from quorate.crypto.checkpoints import last_era
+from quorate.jobs.ledger_refusals import refusal_error
+from quorate.ledger.keys import check_order
+from quorate.ledger.rule import read_transaction
+from quorate.ledger.status import Refusal, Status
+from quorate.messaging.envelopes import Letter, Outgoing
+from quorate.messaging.signed_transactions import signed_order
+from quorate.model.codec import decode, encode, noun, noun_in
+from quorate.model.evidence import Proven, Signed
+from quorate.model.identity import KeyBundle
+from quorate.model.money import MoneyOrder
+from quorate.model.recovery import (
+    AccountKeys,
+    AskChange,
+    AskKeys,
+    HoldShares,
+    KeyNews,
+    KeysProof,
+    KeysReplaced,
+    NameRecovery,
+    ReplaceKeys,
+)
+from quorate.model.units import DIGEST_BYTES, NodeId
+from quorate.node.ledger_client import ANSWER_S, Purse
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+
+LOOK_S = 0.05
+
+
+class KeyDesk:
+    """Get it with `Shell.part`."""
+
+    def __init__(self, node: Shell) -> None:
+        self._node = node
+        self._purse = node.part(Purse)
+        self._proofs: dict[int, KeysProof] = {}
+        node.read(Proven, self._proven)
+        node.read(KeyNews, self._told)
+
+    async def keys(self, account: NodeId) -> AccountKeys:
+        """Raises UnknownAccount and NoNetwork."""
+        bundle, news = await self._news(account)
+        proof = await self._proof_of(account, bundle) if news.record.replaced else None
+        return AccountKeys(bundle, news.record, proof)
+
+    async def post(self, order: MoneyOrder) -> None:
+        tx = read_transaction(order.transaction)
+        if not isinstance(tx.value, HoldShares | NameRecovery):
+            raise errors.InvalidField(tx.signed.noun, field="transaction", limit="hold_shares or name_recovery")
+        await self._post(order)
+
+    async def replace(self, order: ReplaceKeys) -> KeysProof:
+        """Returns once this node itself knows the new keys. It signs only an order that the ledger would accept."""
+        node, wish = self._node, order.replacement
+        bundle, news = await self._news(wish.account)
+        if bundle != wish.bundle:
+            try:
+                check_order(order, news.record)
+            except Refusal as refusal:
+                raise _refusal(refusal.status, refusal.detail) from None
+            await self._post(signed_order(node.identity, node.network, order, node.ports.entropy.draw))
+        return await self._proof_of(wish.account, wish.bundle)
+
+    async def signers_keys(self, signed: Signed) -> tuple[KeyBundle, KeysProof | None]:
+        """The keys that made a statement which this node has accepted. They may have been replaced since."""
+        node, events = self._node, self._node.members.replacements(signed.signer)
+        for event in events:
+            with contextlib.suppress(errors.BadSignature):
+                Verifier({event.account: event.bundle}, node.network).check_stamp(node.stamps.get(signed.stamp))
+                return event.bundle, await self._proof(event)
+        return events[0].former if events else node.postbox.directory[signed.signer], None
+
+    async def _news(self, account: NodeId) -> tuple[KeyBundle, KeyNews]:
+        node = self._node
+        ask = AskKeys(node.network, account, node.ports.entropy.draw(DIGEST_BYTES))
+        news = await self._purse.ask(Outgoing(node.ports.chain.address, ask), ask.nonce, KeyNews)
+        if news is None:
+            raise _silent()
+        if news.bundle is None:
+            fix = "give the whole id that quorate key list shows to its owner"
+            raise errors.UnknownAccount(f"no account {account.hex()} on this ledger", field="account", fix=fix)
+        return news.bundle, news
+
+    async def _post(self, order: MoneyOrder) -> None:
+        answer = await self._purse.post(order)
+        if answer is None:
+            raise _silent()
+        if answer.status != Status.OK:
+            raise _refusal(answer.status, answer.detail)
+
+    async def _proof_of(self, account: NodeId, bundle: KeyBundle) -> KeysProof:
+        """The news of a change can come later than the answer to its transaction."""
+        for _ in range(int(ANSWER_S / LOOK_S)):
+            for event in self._node.members.replacements(account):
+                if event.bundle == bundle:
+                    return await self._proof(event)
+            await asyncio.sleep(LOOK_S)
+        raise _silent()
+
+    async def _proof(self, event: KeysReplaced) -> KeysProof:
+        if event.number not in self._proofs:
+            ask = Outgoing(self._node.ports.chain.address, AskChange(event.network, event.number))
+            if (proof := await self._purse.ask(ask, encode(event), KeysProof)) is None:
+                raise _silent()
+            self._proofs[event.number] = proof
+        return self._proofs[event.number]
+
+    def _proven(self, letter: Letter, turn: Turn) -> None:
+        node = self._node
+        if not node.members.replaced or noun_in(decode(letter.body, Proven).event) != noun(KeysReplaced):
+            return
+        if proven := node.transactions.proven(letter):
+            handovers = tuple(node.lineage.handovers[: last_era((proven,))])
+            proof = KeysProof(proven, handovers, node.stamps.of(proven.checkpoints))
+            self._purse.heard(node.ports.chain.address, proven.event, proof)
+
+    def _told(self, letter: Letter, turn: Turn) -> None:
+        news = decode(letter.body, KeyNews)
+        self._purse.heard(letter.sender, news.nonce, news)
+
+
+def _silent() -> errors.NoNetwork:
+    return errors.NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status; then try again")
+
+
+def _refusal(status: str, detail: str) -> errors.QuorateError:
+    return refusal_error(status, detail, "keys")

@@ -1,0 +1,208 @@
+"""The desk for money, which every node has. It asks the ledger about accounts, and brings it what their owners signed.
+
+It saves nothing: only the ledger acknowledges a move, and the same order may be brought any number of times.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from typing import TypeVar
+
+from quorate import errors
+from quorate.jobs.ledger_refusals import SET_CLOCK, more_credits, refusal_error
+from quorate.ledger.rule import read_transaction
+from quorate.ledger.status import Status
+from quorate.messaging.envelopes import Letter, Outgoing
+from quorate.model.channel import OpenChannel
+from quorate.model.codec import Value, decode
+from quorate.model.members import ID_DIGITS_MIN
+from quorate.model.money import AccountNews, AskAccount, Holdings, MoneyOrder, Move
+from quorate.model.service import ChangeService, OpenService
+from quorate.model.transaction import NOT_NOW, Answer, DepositStake, Register
+from quorate.model.units import DIGEST_BYTES, Digest, NodeId
+from quorate.node.loop_turn import Turn
+from quorate.node.membership import KnownMember
+from quorate.node.node import Shell
+
+ASK_AGAIN_S = 1.0
+ANSWER_S = 25.0
+_ID = re.compile(r"[0-9a-fA-F]{64}")
+Said = TypeVar("Said", bound=Value)
+
+
+class Purse:
+    """Belongs to one node."""
+
+    def __init__(self, node: Shell) -> None:
+        self._node = node
+        self._waiting: dict[asyncio.Future[Value], bytes] = {}
+        node.read(Answer, self._answered)
+        node.read(AccountNews, self._told)
+
+    def named(self, text: str) -> NodeId:
+        """The account with this whole id, or of the member with this name or short id. A node that joined with a user
+        stands for the user."""
+        if _ID.fullmatch(text):
+            return NodeId(bytes.fromhex(text))
+        fitting = [one for one in self._node.members.all() if _may_mean(text, one)]
+        named = next((one for one in fitting if not one.removed_ms), None)
+        if named is None:
+            raise _unknown(text)
+        # A newcomer chooses its name and can search for a short id. It must not get what was meant for somebody else.
+        if any(one is not named and (not one.removed_ms or one.operator != named.operator) for one in fitting):
+            fix = "give the whole id that quorate account shows to its owner"
+            raise errors.UnknownAccount(f"{text} also fits another member, or a former one", field="account", fix=fix)
+        return named.user or named.account
+
+    async def holdings(self, account: NodeId, after: Digest | None = None) -> Holdings:
+        """The money of an account, `after` its transaction with this id. Raises UnknownAccount and NoNetwork."""
+        node = self._node
+        ask = AskAccount(
+            network=node.network, account=account, after=after, nonce=node.ports.entropy.draw(DIGEST_BYTES)
+        )
+        news = await self.ask(Outgoing(node.ports.chain.address, ask), ask.nonce, AccountNews)
+        if news is None:
+            done = "the money has moved, but now " if after else ""
+            raise errors.NoNetwork(f"{done}the ledger does not answer", field="ledger", fix="quorate node status")
+        if news.holdings is None:
+            raise _unknown(account.hex())
+        return news.holdings
+
+    async def move(self, order: MoneyOrder) -> Holdings:
+        """Returns the money of the signer once the ledger has applied the order. Raises the ledger's refusal."""
+        node, tx = self._node, read_transaction(order.transaction)
+        if not isinstance(tx.value, Move):
+            raise errors.InvalidField(tx.signed.noun, field="transaction", limit="transfer, deposit or take_stake")
+        self.verify(order)
+        before = await self.holdings(tx.signer)  # so that nothing is left in doubt if the ledger is away
+        letter = Outgoing(node.ports.chain.address, tx.value, signed=tx.signed)
+        answer = await self.ask(letter, tx.signer + tx.id, Answer)
+        if answer is None:
+            minutes = max(0, tx.value.expires_ms - node.ports.clock.now_ms()) // 60_000 + 1
+            fix = f"look at quorate account in {minutes} minutes, before you try again"
+            raise errors.NoNetwork("the ledger does not answer; the money may still move", field="ledger", fix=fix)
+        if answer.status != Status.OK:
+            raise refusal_of_move(answer, tx.value, before, node.genesis.bond_micro)
+        lacked_bond = tx.signer == node.node_id and before.stake_micro < node.genesis.bond_micro
+        if lacked_bond and isinstance(tx.value, DepositStake):
+            for role in node.roles:
+                node.put(role.staked)
+        return await self.holdings(tx.signer, tx.id)
+
+    async def register(self, order: MoneyOrder) -> None:
+        """Returns once the ledger has an account for the signer of a `register`. It may have had one before."""
+        tx = read_transaction(order.transaction)
+        if not isinstance(tx.value, Register) or self._node.postbox.directory.account_of(tx.value.bundle) != tx.signer:
+            raise errors.InvalidField(tx.signed.noun, field="transaction", limit="a register of the key that signs")
+        if self._node.members.replacements(tx.signer):
+            return
+        answer = await self.post(order)
+        if answer is None:
+            raise errors.NoNetwork("the ledger does not answer", field="ledger", fix="try again")
+        if answer.status not in (Status.OK, Status.ALREADY_REGISTERED):
+            raise refusal_error(answer.status, answer.detail, "account")
+
+    async def post(self, order: MoneyOrder) -> Answer | None:
+        """The ledger's answer to any transaction. None if it stays silent."""
+        self.verify(order)
+        tx = read_transaction(order.transaction)
+        letter = Outgoing(self._node.ports.chain.address, tx.value, signed=tx.signed)
+        return await self.ask(letter, tx.signer + tx.id, Answer)
+
+    async def too_few_credits(
+        self, account: NodeId, needed_micro: int, field: str, kind: type[errors.UserError] = errors.TooFewCredits
+    ) -> errors.UserError:
+        """The error for something that the ledger has refused because of its price."""
+        has = await self.holdings(account)
+        said, limit = f"at {needed_micro:,} it costs more than is free", f"{has.balance_micro:,} micro-credits"
+        return kind(said, field=field, limit=limit, fix=more_credits(has.name or account.hex()))
+
+    def verify(self, order: MoneyOrder) -> None:
+        self._node.postbox.directory.bring(order.bundle)
+        self._node.stamps.bring((order.stamp,), self._node.node_id)
+        self._node.postbox.verify(order.transaction)
+
+    async def ask(self, letter: Outgoing, key: bytes, kind: type[Said]) -> Said | None:
+        """Repeats a letter until the ledger is `heard` under `key`."""
+        fix = "copy the folder with your identity.key to a member that you trust; there: quorate account --of ./FOLDER"
+        self._node.members.require_own(fix)
+        waiting: asyncio.Future[Value] = asyncio.get_running_loop().create_future()
+        self._waiting[waiting] = key
+        try:
+            for _ in range(int(ANSWER_S / ASK_AGAIN_S)):
+                self._node.put(lambda turn: turn.now.append(letter))
+                await asyncio.wait([waiting], timeout=ASK_AGAIN_S)
+                if waiting.done():
+                    said = waiting.result()
+                    assert isinstance(said, kind)
+                    return said
+            return None
+        finally:
+            del self._waiting[waiting]
+
+    def _answered(self, letter: Letter, turn: Turn) -> None:
+        if self._waiting:
+            answer = decode(letter.body, Answer)
+            self.heard(letter.sender, answer.account + answer.transaction, answer)
+
+    def _told(self, letter: Letter, turn: Turn) -> None:
+        news = decode(letter.body, AccountNews)
+        self.heard(letter.sender, news.nonce, news)
+
+    def heard(self, sender: NodeId, key: bytes, said: Value) -> None:
+        for waiting, wanted in self._waiting.items():
+            if wanted == key and not waiting.done() and self._node.ports.chain.speaks(sender):
+                waiting.set_result(said)
+
+
+def _may_mean(text: str, member: KnownMember) -> bool:
+    ids = filter(None, (member.account, member.user))
+    return member.name == text or (len(text) >= ID_DIGITS_MIN and any(one.hex().startswith(text) for one in ids))
+
+
+def _unknown(name: str) -> errors.UnknownAccount:
+    fix = "give a name or an id from quorate network members, or the whole id from quorate account"
+    return errors.UnknownAccount(f"no account {name[:64]!a} on this ledger", field="account", fix=fix)
+
+
+def refusal_of_move(
+    answer: Answer, move: Move | OpenChannel | OpenService | ChangeService, has: Holdings, bond_micro: int
+) -> errors.QuorateError:
+    """The ledger's refusal, with the amount that it would have taken."""
+    earn = "wait for your leaving stake" if has.leaving else more_credits(has.name or has.account.hex())
+    own_micro = max(0, has.stake_micro - has.lent_micro)
+    too_much: dict[str, tuple[type[errors.UserError], str, int, str]] = {
+        Status.BALANCE_TOO_LOW: (
+            errors.TooFewCredits,
+            "is more than is free",
+            has.balance_micro,
+            f"name less, or {earn}",
+        ),
+        Status.STAKE_TOO_LOW: (errors.TooFewCredits, "is more than your stake", own_micro, "take less"),
+        Status.STAKE_LENT: (
+            errors.StakeLocked,
+            "includes stake that the treasury has only lent",
+            own_micro,
+            "take only what you added",
+        ),
+        Status.STAKE_IN_USE: (
+            errors.StakeLocked,
+            "includes the bond that answers for your work",
+            max(0, has.stake_micro - bond_micro),
+            "take less, or first: quorate node drain",
+        ),
+    }
+    if answer.status in too_much:
+        kind, why, most_micro, fix = too_much[answer.status]
+        return kind(f"{move.amount_micro:,} {why}", field="amount", limit=f"{most_micro:,} micro-credits", fix=fix)
+    skew = errors.ClockSkew("by the ledger's clock the order is not valid now", field="clock", fix=SET_CLOCK)
+    others: dict[str, errors.QuorateError] = {
+        Status.TOO_LATE: skew,
+        Status.TERM_TOO_LONG: skew,
+        Status.ACCOUNT_UNKNOWN: _unknown(answer.detail),
+        Status.TO_ITSELF: errors.InvalidField("your own account", field="to", fix="name another one"),
+        Status.REMOVED: errors.NotAMember("a former member has no stake", field="account", fix="join with new keys"),
+        NOT_NOW: refusal_error(NOT_NOW, answer.detail, "ledger"),
+    }
+    return others.get(answer.status) or refusal_error(answer.status, answer.detail, "transaction")

@@ -1,0 +1,70 @@
+"""Lets policies stand at a node, and asks them at its doors: who may read which result."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from itertools import islice
+from typing import Any
+
+from quorate.access.caller import Caller, Scope
+from quorate.errors import NotAllowed
+from quorate.model.policy_views import PolicyList, PolicyView
+from quorate.model.submission import Await
+from quorate.model.units import JobId
+from quorate.node.access.log import AccessLog
+from quorate.node.loop_turn import in_turn
+from quorate.node.node import Shell
+from quorate.node.policies import ROW, reader_facts
+from quorate.node.roles.requester.job_handler import JobDesk
+from quorate.policy.facts import Question, job_facts
+from quorate.policy.rulebook import Rulebook, view_of
+from quorate.texts.signed import read_signed
+
+
+class PolicyDesk:
+    """`jobs` is the desk of the requester's role, if the node has that role."""
+
+    def __init__(self, node: Shell, log: AccessLog, jobs: object) -> None:
+        self._node = node
+        self._jobs = jobs if isinstance(jobs, JobDesk) else None
+        self._one_at_a_time = asyncio.Lock()
+        node.policies.write = log.write
+
+    @property
+    def book(self) -> Rulebook:
+        return self._node.policies.book
+
+    def listing(self) -> PolicyList:
+        in_force = self.book.in_force(self._node.ports.clock.now_ms())
+        return PolicyList(tuple(view_of(self.book, digest) for digest in in_force))
+
+    async def adopt(self, envelope: bytes) -> PolicyView:
+        """Returns when the text is on the disk. The same text again changes nothing."""
+        text, policies = read_signed(envelope, None), self._node.policies
+        async with self._one_at_a_time:
+            now_ms = self._node.ports.clock.now_ms()
+            self.book.checked(text, now_ms, policies.resolver(now_ms))
+            # Before the save, so that a caller who hangs up cannot leave disk and memory different.
+            policies.book = self.book.taking(text)
+            await in_turn(self._node.put, lambda turn: turn.save(*ROW, self.book.to_bytes()))
+            return view_of(self.book, text.digest)
+
+    async def reading(self, scope: Scope, caller: Caller, run: Callable[[Any], Awaitable[Any]], ask: Any) -> Any:
+        """Runs a verb, if the policy lets the caller read the results that it names."""
+        if self._jobs is not None and (named := _results_named(self._jobs, scope, ask)):
+            reader = reader_facts(caller, self.book, self._node.policies.of_person, self._node.ports.clock.now_ms())
+            for job in named:
+                question = Question("read", job_facts(self._jobs.state(job).value.core), reader)
+                if not (decision := self._node.policies.asked(question, job, caller)).allowed:
+                    raise NotAllowed(f"reading this result is {decision.line}", field="policy", fix="ask the operator")
+        return await run(ask)
+
+
+def _results_named(jobs: JobDesk, scope: Scope, ask: Any) -> list[JobId]:
+    if isinstance(ask, Await):
+        return [JobId(job) for job in ask.jobs] if ask.results else []
+    if scope is not Scope.RESULTS_READ or not (name := getattr(ask, "job", "")):
+        return []
+    is_id = not name.strip("0123456789abcdef")  # if not, the verb refuses it
+    return [state.job_id for state in islice(jobs.beginning(name), 2)] if is_id else []

@@ -1,0 +1,216 @@
+"""Makes one voice of the letters of validators (docs/adr/0074).
+
+Each validator answers for itself. A letter reaches its readers when validators with more than a third of the power have
+sent the same, and its sender is then the address of the chain. Their checkpoints together make the proof of an event.
+Only the newest validators count. The node learns of them by handovers, which anybody may bring.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Protocol
+
+import msgspec
+
+from quorate.crypto.checkpoints import Lineage
+from quorate.crypto.digests import digest
+from quorate.errors import BadSignature, LedgerHalted
+from quorate.messaging.envelopes import Letter, Postbox
+from quorate.messaging.fair_share_cache import Shares
+from quorate.messaging.registry import LEDGER_ANSWERS
+from quorate.model.codec import decode, encode, noun
+from quorate.model.evidence import Hello, Proven, Signed
+from quorate.model.members import MemberNews
+from quorate.model.network import Checkpoint, Genesis
+from quorate.model.units import Digest, Millis, NodeId
+from quorate.model.validators import AskHandovers, Handover, ValidatorPulse
+from quorate.node.loop_turn import Turn
+from quorate.node.membership import Membership
+from quorate.node.role import LetterReader, Role
+from quorate.node.rows import own_row
+from quorate.node.timers import Alarm
+from quorate.ports import Chain, Store
+
+HANDOVER = "handover"
+HANDOVERS_AT_ONCE = 32
+POLLS_MAX = 8_192
+LOOK_MS = 2_000
+ABSENT_MS = 10_000
+
+
+class HearingNode(Protocol):
+    """What the voices need of their node."""
+
+    genesis: Genesis
+    node_id: NodeId
+    lineage: Lineage
+    postbox: Postbox
+    members: Membership
+    roles: list[Role]
+    heard: dict[NodeId, Millis]
+    skewed: dict[NodeId, int]
+
+    def now(self) -> Millis: ...
+
+    def peers(self) -> frozenset[NodeId]: ...
+
+    def alarm(self, name: str, tick: Callable[[bytes, Turn], None]) -> Alarm: ...
+
+    def hand_on(self, letter: Letter, turn: Turn) -> None: ...
+
+
+@dataclass
+class _Poll:
+    """Who has sent one letter, with their checkpoints if it is an event."""
+
+    senders: set[NodeId] = field(default_factory=set)
+    checkpoints: dict[NodeId, Signed] = field(default_factory=dict)
+    is_passed: bool = False
+
+
+class Voices:
+    """`readers` get their letters in place of the node's other readers. Under a sequencer there are none."""
+
+    def __init__(self, node: HearingNode, chain: Chain, store: Store) -> None:
+        self.readers: dict[str, LetterReader] = {}
+        self._node = node
+        self._chain = chain
+        self._lineage = node.lineage
+        self._polls: Shares[NodeId, Digest, _Poll] = Shares(POLLS_MAX)
+        self._stalled: set[NodeId] = set()
+        self._began_ms = node.now()
+        self._next_look = node.alarm("voices", self._look)
+        if node.genesis.validators:
+            self._listen(store)
+
+    def _listen(self, store: Store) -> None:
+        for handover in own_row(lambda: [decode(row, Handover) for _, row in store.scan(HANDOVER)]):
+            self._lineage.add(handover)
+        self._follow()
+        self._next_look.set(Millis(self._began_ms + LOOK_MS))
+        self.readers = dict.fromkeys(LEDGER_ANSWERS, self._answered) | {
+            noun(Proven): self._proved,
+            noun(MemberNews): self._told_members,
+            noun(Handover): lambda letter, turn: self.hand_over(decode(letter.body, Handover), turn),
+            noun(AskHandovers): self._asked,
+            noun(ValidatorPulse): self._pulse,
+            noun(Hello): self._greeted,
+        }
+
+    # Counting
+
+    def _count(self, sender: NodeId, *parts: bytes) -> _Poll:
+        """Whoever repeats a letter that has passed begins a new poll, because the node has asked again."""
+        if sender not in self._lineage.newest.accounts:
+            return _Poll()
+        key = digest("validator letter", *parts)
+        poll = self._polls.get(key)
+        if poll is None or (poll.is_passed and sender in poll.senders):
+            poll = _Poll()
+            self._polls.pop(key)
+            self._polls.put(sender, key, poll)
+        poll.senders.add(sender)
+        return poll
+
+    def _answered(self, letter: Letter, turn: Turn) -> None:
+        poll = self._count(letter.sender, letter.noun.encode(), letter.body)
+        if not poll.is_passed and self._lineage.newest.vouched_by(poll.senders):
+            poll.is_passed = True
+            self._node.hand_on(letter._replace(sender=self._chain.address), turn)
+
+    def _proved(self, letter: Letter, turn: Turn) -> None:
+        proven = decode(letter.body, Proven)
+        signed = proven.checkpoints[0]
+        if (signed.signer, signed.noun) != (letter.sender, noun(Checkpoint)):
+            raise BadSignature("not the checkpoint of its sender", field="checkpoint")
+        poll = self._count(letter.sender, signed.body, proven.event, b"%d" % proven.index, *proven.path)
+        if poll.is_passed or not poll.senders:
+            return
+        era = self._lineage.of(decode(signed.body, Checkpoint).era)
+        if letter.sender in era.accounts:
+            self._node.postbox.verify(signed)
+            poll.checkpoints[letter.sender] = signed
+        if era.vouched_by(poll.checkpoints) and self._lineage.newest.vouched_by(poll.senders):
+            checkpoints = tuple(poll.checkpoints.pop(signer) for signer in sorted(poll.checkpoints))
+            poll.is_passed = True
+            body = encode(msgspec.structs.replace(proven, checkpoints=checkpoints))
+            self._node.hand_on(Letter(self._chain.address, letter.noun, body), turn)
+
+    def _told_members(self, letter: Letter, turn: Turn) -> None:
+        """Validators tell of a change at different heights, so only the events are compared."""
+        events = (proven.event for proven in decode(letter.body, MemberNews).changes)
+        newest = self._lineage.newest
+        agreed = [event for event in events if newest.vouched_by(self._count(letter.sender, event).senders)]
+        self._node.members.believe(agreed, letter.sender, turn)
+
+    # Eras
+
+    def hand_over(self, handover: Handover, turn: Turn) -> None:
+        """Takes a handover if it is the next one. Raises PeerError if it is forged."""
+        era = handover.validators.era
+        if era == self._lineage.newest.era + 1:
+            self._lineage.add(handover)
+            turn.save(HANDOVER, era.to_bytes(8, "big"), encode(handover))
+            self._follow()
+
+    def _follow(self) -> None:
+        node, validators = self._node, self._lineage.newest.accounts
+        for account, bundle in self._lineage.keys.items():
+            node.postbox.directory.hold(account, bundle)
+        node.members.hear_validators(frozenset(validators))
+        self._chain.set_validators([account for account in validators if account != node.node_id])
+        self._began_ms = node.now()
+
+    def _ask(self, peer: NodeId, turn: Turn) -> None:
+        turn.send(peer, AskHandovers(era=self._lineage.newest.era), after_save=False)
+
+    def _asked(self, letter: Letter, turn: Turn) -> None:
+        era = decode(letter.body, AskHandovers).era
+        for handover in self._lineage.handovers[era : era + HANDOVERS_AT_ONCE]:
+            turn.send(letter.sender, handover, after_save=False)
+
+    def _greeted(self, letter: Letter, turn: Turn) -> None:
+        node, address = self._node, self._chain.address
+        node.hand_on(letter, turn)
+        if letter.sender not in self._lineage.newest.accounts:
+            return
+        if not self._lineage.newest.vouched_by(node.skewed):
+            node.skewed.pop(address, None)
+        elif letter.sender in node.skewed:
+            node.skewed[address] = node.skewed[letter.sender]
+        for role in node.roles:
+            role.met(address, turn)
+
+    # Whether the ledger goes on
+
+    def _pulse(self, letter: Letter, turn: Turn) -> None:
+        pulse = decode(letter.body, ValidatorPulse)
+        (self._stalled.add if pulse.stalled else self._stalled.discard)(letter.sender)
+        if pulse.era > self._lineage.newest.era:
+            self._ask(letter.sender, turn)
+
+    def _look(self, key: bytes, turn: Turn) -> None:
+        """If validators are missing, others may have taken over. A founder that has lost its store knows only itself.
+        The authority's node is a member for ever."""
+        node = self._node
+        others = set(self._lineage.newest.accounts) - {node.node_id}
+        if not others or not node.peers().issuperset(others):
+            self._ask(node.genesis.joining.authority, turn)
+        self._next_look.set(Millis(node.now() + LOOK_MS))
+
+    def require_quorum(self) -> None:
+        """Raises LedgerHalted while the validators make no blocks, or this node hears too few of them."""
+        if not self.readers:
+            return
+        node, newest = self._node, self._lineage.newest
+        there = node.peers() | {node.node_id}
+        lately = {key for key in newest.accounts if node.heard.get(key, self._began_ms) + ABSENT_MS > node.now()}
+        if not newest.vouched_by((there | lately) - self._stalled):
+            absent = [seat.operator for seat in newest.seats if seat.account not in there]
+            raise LedgerHalted(
+                f"too few of the {len(newest.seats)} validator(s) vote",
+                field="validators",
+                limit="more than two thirds of their stake",
+                fix=f"start or connect those of {', '.join(absent) or 'all operators'}: quorate node start",
+            )

@@ -1,0 +1,80 @@
+"""What remains of ended machines after their blobs have gone, until a year is over.
+
+Machines that ended at about the same time have much in common: names of fields, members, checkpoints, parts of Merkle
+paths. So their remains are compressed together, as one volume. A small row for each machine names its volume.
+"""
+
+from __future__ import annotations
+
+import lzma
+from collections.abc import Mapping
+from functools import lru_cache
+from typing import NamedTuple
+
+import msgspec
+
+from quorate.errors import MalformedBytes
+from quorate.node.retention.expiry_index import YEAR_DAYS, Calendar
+from quorate.node.rows import own_row, pack, unpack
+
+VOLUME_BYTES = 1 << 20
+"""A volume takes no more once it has this size. To read one machine, the node unpacks its whole volume."""
+NAME_BYTES = 16
+"""A volume is named by this much of the key of its last machine."""
+
+
+class Remains(NamedTuple):
+    """What is left of one machine, and when the rest went."""
+
+    data: bytes
+    since_ms: int
+
+
+class Volume(msgspec.Struct, array_like=True):
+    since_ms: int
+    machines: dict[bytes, bytes]
+
+
+class Volumes:
+    """The remains of one kind of machine. `kind` names the rows that have the keys of these machines."""
+
+    def __init__(self, calendar: Calendar, noun: str) -> None:
+        self.kind = f"old_{noun}"
+        self._volume_kind = f"volume_{noun}"
+        self._calendar = calendar
+        self._rows = calendar.rows
+
+    def add(self, machines: Mapping[bytes, bytes], ended_hour: int, now_ms: int) -> None:
+        volume, size = Volume(now_ms, {}), 0
+        for count, (key, data) in enumerate(machines.items(), 1):
+            volume.machines[key] = data
+            size += len(data)
+            if size >= VOLUME_BYTES or count == len(machines):
+                self._write(key[:NAME_BYTES], volume, ended_hour)
+                volume, size = Volume(now_ms, {}), 0
+
+    def _write(self, name: bytes, volume: Volume, ended_hour: int) -> None:
+        self._rows.put(self._volume_kind, name, lzma.compress(pack(volume), preset=1))
+        for key in volume.machines:
+            self._rows.put(self.kind, key, name)
+        rows = [*((self.kind, key) for key in volume.machines), (self._volume_kind, name)]
+        self._calendar.plan(rows, YEAR_DAYS, ended_hour)
+
+    def has(self, key: bytes) -> bool:
+        return self._rows.load(self.kind, key) is not None
+
+    def get(self, key: bytes) -> Remains | None:
+        name = self._rows.load(self.kind, key)
+        row = self._rows.load(self._volume_kind, name) if name else None
+        if row is None:
+            return None
+        volume = own_row(lambda: _volume(row))
+        return Remains(volume.machines[key], volume.since_ms)
+
+
+@lru_cache(maxsize=8)
+def _volume(row: bytes) -> Volume:
+    try:
+        return unpack(lzma.decompress(row), Volume)
+    except lzma.LZMAError as fault:
+        raise MalformedBytes(str(fault), field="volume") from None

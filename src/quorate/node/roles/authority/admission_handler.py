@@ -1,0 +1,92 @@
+"""Answers the bytes of a stranger with bytes. Only a signed request with a good invitation reaches the node's loop."""
+
+from __future__ import annotations
+
+from quorate.crypto.signing import node_id
+from quorate.errors import WrongNetwork
+from quorate.model.admission import (
+    DeskTerms,
+    JoinRequest,
+    PresenceAnswer,
+    PresenceRequest,
+    Renewed,
+    RenewRequest,
+    Welcome,
+)
+from quorate.model.codec import Value, encode
+from quorate.model.units import CLOCK_SKEW_MS_MAX
+from quorate.node.admission.checks import check_clock
+from quorate.node.admission.requests import check_signed, read_request, refusal_of
+from quorate.node.node import Shell
+from quorate.node.roles.authority import rules
+from quorate.node.roles.authority.role import AuthorityRole
+
+STRANGER = bytes(4)
+"""Who the log blames. All strangers share one name, and so one line a minute for each kind of fault."""
+
+
+async def answer(authority: AuthorityRole, question: bytes) -> bytes:
+    """Never raises. The empty question means the same in every version of the protocol."""
+    try:
+        return encode(await _answer(authority, question))
+    except Exception as fault:
+        authority.node.complaints.note(STRANGER, fault)
+        return encode(refusal_of(fault))
+
+
+async def _answer(authority: AuthorityRole, question: bytes) -> Value:
+    node = authority.node
+    now_ms = node.ports.clock.now_ms()
+    if not question:
+        genesis = node.genesis
+        return DeskTerms(
+            version=node.members.protocol,
+            network=node.network,
+            now_ms=now_ms,
+            puzzle_bits=genesis.joining.puzzle_bits,
+            hubs=genesis.hubs,
+            vote_key_bytes=len(genesis.validators[0].vote) if genesis.validators else 0,
+        )
+    request, signatures = read_request(question)
+    if request.network != node.network:
+        fix = "correct desk in config.json, or join this network with an invitation"
+        raise WrongNetwork("this desk serves another network", field="network", fix=fix)
+    check_clock(request.now_ms, now_ms, CLOCK_SKEW_MS_MAX)
+    if isinstance(request, JoinRequest):
+        return await _welcome(authority, request, signatures)
+    if isinstance(request, PresenceRequest):
+        return _presence(node, request, signatures)
+    authority.member(node_id(request.bundle))
+    return Renewed(certificate_pem=_certificate(authority, request, signatures))
+
+
+async def _welcome(authority: AuthorityRole, request: JoinRequest, signatures: tuple[bytes, ...]) -> Welcome:
+    if not authority.knows(node_id(request.bundle)):
+        authority.entitlement(request)  # before the signatures, which cost more and fill a cache of keys
+        authority.node.require_room()
+    certificate_pem = _certificate(authority, request, signatures)  # now, so that a bad TLS key spends nothing
+    member = await authority.admit(request)
+    return Welcome(
+        genesis=encode(authority.node.genesis),
+        authority_pem=authority.office.certifier.certificate_pem,
+        certificate_pem=certificate_pem,
+        connect=authority.office.connect,
+        name=member.name,
+        role=request.role,
+        operator=member.operator,
+        neighbourhood=member.neighbourhood,
+    )
+
+
+def _certificate(authority: AuthorityRole, request: JoinRequest | RenewRequest, signatures: tuple[bytes, ...]) -> bytes:
+    ports = authority.node.ports
+    return rules.certificate(authority.office.certifier, request, signatures, ports.clock.now_ms(), ports.entropy.draw)
+
+
+def _presence(node: Shell, request: PresenceRequest, signatures: tuple[bytes, ...]) -> PresenceAnswer:
+    """Nobody hears a former member, so it may be restored for its results and its money."""
+    member = node_id(request.bundle)
+    if member not in node.members.ids:
+        return PresenceAnswer(is_present=False)
+    check_signed(request, [request.bundle], signatures)
+    return PresenceAnswer(is_present=not node.presence.absence(member))

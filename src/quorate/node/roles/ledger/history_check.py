@@ -1,0 +1,79 @@
+"""Checks that the stored blocks lead from each snapshot to the next one, and to the rows and tiles of the archive.
+
+The check runs beside the loop, one block at a time. It saves its progress at each snapshot. If it fails, the sequencer
+ends, because its state may be wrong and it could pay somebody twice. Each later start repeats the failed check before
+the sequencer answers anybody.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+
+from quorate.errors import DiskFull, InvalidField, PeerError, WorldError
+from quorate.ledger.archive import Archive
+from quorate.ledger.blocks import Replayed, replay_block
+from quorate.ledger.journal import Journal
+from quorate.ledger.snapshot import SnapshotHead, content_digest, packed
+from quorate.ledger.state import State
+from quorate.node.roles.ledger.block_store import LedgerRecords, broken, log_refused
+from quorate.node.roles.ledger.history_settings import HistoryPace
+
+
+def replay_stored(state: State, journal: Journal, row: bytes, archive: Archive) -> Replayed:
+    """Replays a block of the sequencer's own store. Raises WorldError if it does not fit."""
+    try:
+        return replay_block(state, journal, row, archive=archive)
+    except (PeerError, InvalidField) as fault:
+        raise broken(f"block {state.height + 1} cannot be replayed ({fault.field}: {fault.message})") from None
+
+
+class HistoryCheck:
+    """Moves the mark `checked` from snapshot to snapshot."""
+
+    def __init__(self, records: LedgerRecords, pace: HistoryPace) -> None:
+        self._records = records
+        self._pace = pace
+        self._reached: tuple[State, Journal] | None = None
+
+    async def step(self, until_ms: int) -> bool:
+        """Checks up to the next snapshot, unless that is later than `until_ms`. Returns whether it did something.
+        Raises WorldError if the history does not lead there."""
+        records = self._records
+        height = next(records.heights(after=records.marks.checked), None)
+        if height is None:
+            return False
+        try:
+            head = records.head(height)
+            if head.time_ms > until_ms:
+                return False
+            records.content(head)
+        except PeerError as fault:
+            # The check goes on to the next snapshot, so no block is left out.
+            log_refused(height, fault)
+            await records.store.save([*records.removal(height)])
+            return True
+        await self._check(head)
+        return True
+
+    async def _check(self, head: SnapshotHead) -> None:
+        records, period_ms = self._records, self._pace.period_ms
+        try:
+            before, journal = self._reached or records.ledger_at(records.marks.checked)
+            self._reached = await self._follow(before, journal, head), journal
+        except WorldError:
+            with contextlib.suppress(DiskFull):
+                await records.mark(failed=True)
+            raise
+        # Of the checked snapshots, only the last one of each period stays.
+        is_spare = before.height > records.marks.base and before.time_ms // period_ms == head.time_ms // period_ms
+        await records.mark([*records.removal(before.height)] if is_spare else [], checked=head.height, failed=False)
+
+    async def _follow(self, state: State, journal: Journal, head: SnapshotHead) -> State:
+        first = state.height + 1
+        for height in range(first, head.height + 1):
+            async with self._pace.portion():
+                state = replay_stored(state, journal, self._records.block(height), self._records.archive).state
+        if content_digest(await asyncio.to_thread(packed, state, journal.edge())) != head.content:
+            raise broken(f"the blocks {first} to {head.height} do not lead to the snapshot after them")
+        return state

@@ -1,0 +1,409 @@
+"""Keeps the ledger on one node: saves its blocks, signs their checkpoints, and answers transactions and questions.
+
+`quorate.ledger` has the rules of the ledger. This file adds its disk and key. Order, time and entropy of blocks are up
+to the two subclasses, the sequencer and the validator. If a block cannot be saved, the process ends.
+
+A keeper starts from a snapshot (`snapshots`). Beside its loop it checks older blocks (`checking`) and removes them
+after some days (`pruning`).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from abc import ABC, abstractmethod
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from quorate.errors import DiskFull
+from quorate.ledger.archive import Final, put_away, rows
+from quorate.ledger.blocks import (
+    Block,
+    Logged,
+    Overdue,
+    Produced,
+    Reply,
+    checkpoint_of,
+    encode_block,
+)
+from quorate.ledger.contract_panels import is_absent
+from quorate.ledger.contracts import head_of
+from quorate.ledger.liveness_challenges import RollCalls
+from quorate.ledger.obligations import obligations_of
+from quorate.ledger.reputation import score_of
+from quorate.ledger.rule import KINDS, AuthenticatedTx, read_transaction
+from quorate.ledger.state import NEVER_MS, State
+from quorate.ledger.status import Status
+from quorate.messaging.envelopes import Letter
+from quorate.messaging.registry import EVENTS
+from quorate.model.agreement import EscrowOpened
+from quorate.model.anchor import Anchor
+from quorate.model.channel import ChannelDrawn, ChannelOpened, OpenChannel
+from quorate.model.codec import Value, decode
+from quorate.model.departure import AskObligations
+from quorate.model.dispute import Refuted
+from quorate.model.evidence import Proven, Signed
+from quorate.model.ledger_events import Registered, WindowsOpened
+from quorate.model.note import AddNote, SpendNote
+from quorate.model.recovery import HoldShares, NameRecovery
+from quorate.model.service import OpenService, ServiceChanged
+from quorate.model.settlement import Settlement
+from quorate.model.signature import Stamp
+from quorate.model.ticket import BuyTicket, TicketKey
+from quorate.model.transaction import (
+    NOT_NOW,
+    Answer,
+    AskContract,
+    AskStanding,
+    Deploy,
+    DepositStake,
+    DrawPanel,
+    OpenEscrow,
+    PostOffer,
+    Register,
+    Standing,
+    StandingEntry,
+    TakeStake,
+    TransferCredits,
+)
+from quorate.model.units import Millis, NodeId
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.node.role import LetterReader, Role
+from quorate.node.roles.ledger.block_store import BLOCK, LedgerRecords, height_key
+from quorate.node.roles.ledger.dispute_queries import Consequences
+from quorate.node.roles.ledger.evm_signer import EvmSigner
+from quorate.node.roles.ledger.history_check import HistoryCheck
+from quorate.node.roles.ledger.history_settings import HistoryPace
+from quorate.node.roles.ledger.pruning import Pruner
+from quorate.node.roles.ledger.queries import Herald
+from quorate.node.roles.ledger.snapshots import Snapshots, replay_work
+from quorate.node.telemetry.spans import ROOT, Span
+from quorate.ports import Row
+
+ROLL_AGAIN_MS = 1_000
+NEW_WORK = (
+    Register,
+    HoldShares,
+    NameRecovery,
+    TransferCredits,
+    DepositStake,
+    TakeStake,
+    Deploy,
+    PostOffer,
+    OpenEscrow,
+    TicketKey,
+    BuyTicket,
+    AddNote,
+    SpendNote,
+    OpenChannel,
+    Anchor,
+    OpenService,
+)
+
+
+class Brought(NamedTuple):
+    """Transactions for blocks, and their stamps by digest. `couriers` has the nodes that brought each one, by signer
+    and id. They get the answers."""
+
+    transactions: list[AuthenticatedTx]
+    stamps: dict[bytes, Stamp]
+    couriers: defaultdict[bytes, set[NodeId]]
+
+    def add(self, tx: AuthenticatedTx, *couriers: NodeId) -> None:
+        """Adds a transaction once, even if several nodes bring it."""
+        if tx.signer + tx.id not in self.couriers:
+            self.transactions.append(tx)
+        self.couriers[tx.signer + tx.id].update(couriers)
+
+
+class LedgerKeeper(Role, ABC):
+    def __init__(self, node: Shell, pace: HistoryPace) -> None:
+        self.node = node
+        if node.genesis.verifier is not None:  # with another file, this ledger could judge a proof otherwise
+            from quorate.verify.stark.network_system import system_named
+
+            system_named(node.genesis.verifier)
+        self._unsaved: dict[int, tuple[Final, ...]] = {}
+        """The rows for the archive that are still in the state, by the height of their block."""
+        self._awaiting: dict[bytes, set[NodeId]] = {}
+        """Who brought the transactions that get their answer with the next block."""
+        self.pace = pace
+        self.records = LedgerRecords(node.ports.store, node.genesis, node.identity.bundle)
+        self.snapshots = Snapshots(self.records, node.identity, pace)
+        self._history = asyncio.Lock()
+        self._pruner = Pruner(self.records, pace, lambda: self.state.height)
+        self._checkpoint: Signed | None = None
+        self._herald = Herald(node, lambda: self.state, self._prove)
+        self._consequences = Consequences(node, self.records, lambda: self.state, self._prove)
+        self._evm_signer = EvmSigner(node, lambda: self.state)
+        self._close_overdue = node.alarm("overdue", self._overdue)
+        self._call_roll = node.alarm("roll", self._call_again)
+        self._next_look = node.alarm("history", self._look_back)
+        node.telemetry.read["quorate_ledger_height"] = lambda: self.state.height
+        self._resume()
+
+    def _resume(self) -> None:
+        self.state, self.journal = self.snapshots.resume()
+        self._check = HistoryCheck(self.records, self.pace)
+        self._resumed_ms = self.state.time_ms
+        self._services_before = self.state.services
+        self.overdue = Overdue(self.state)
+        self.rolls = RollCalls(self.state)
+        for key, account in self.state.accounts.items():
+            self.node.postbox.directory.hold(key, account.bundle)
+
+    async def open(self) -> None:
+        while self.records.marks.failed and await self._check.step(NEVER_MS):
+            pass
+
+    def restore(self, turn: Turn) -> None:
+        self._next_look.set(Millis(self.node.now() + self.pace.look_ms))
+        self._speak_up()
+
+    def _speak_up(self) -> None:
+        if self.state.height:
+            self._checkpoint = self.node.postbox.sign([checkpoint_of(self.state, self.journal)])[0]
+        self._schedule()
+        self._call_roll.set(Millis(self.node.now() + ROLL_AGAIN_MS) if self.rolls else None)
+
+    def _schedule(self) -> None:
+        due = self.overdue.next_ms()
+        if due is not None:
+            # Ledger time is civil time, but timers use the steady clock. So check again at least every minute.
+            wait = min(max(due - self.node.ports.clock.now_ms(), 10), 60_000)
+            self._close_overdue.set(Millis(self.node.now() + wait))
+
+    def _overdue(self, key: bytes, turn: Turn) -> None:
+        """Closes agreements that nobody else has closed in time."""
+        self._close(self.overdue.take(self.state, self.node.ports.clock.now_ms()), turn)
+        self._schedule()
+
+    def _call_again(self, key: bytes, turn: Turn) -> None:
+        """Tells the members again that have not answered a roll call, if they can be reached."""
+        waiting, asked = self.rolls.unanswered(self.state), self.state.roll
+        there = (self.node.peers() | {self.node.node_id}).intersection(waiting)
+        if there and asked is not None:
+            for member in sorted(there):
+                turn.send(member, self._prove(asked.event, asked.place), after_save=True)
+        self._call_roll.set(Millis(self.node.now() + ROLL_AGAIN_MS) if self.rolls else None)
+
+    def _prove(self, event: bytes, place: int) -> Proven:
+        assert self._checkpoint is not None
+        return Logged(event, place, self.journal.path(place)).proven((self._checkpoint,))
+
+    # History --------
+
+    def _look_back(self, key: bytes, turn: Turn) -> None:
+        """On a quiet ledger, the end of this turn also takes the last snapshot of a period."""
+        self.node.spawn(self._tend_history())
+
+    async def _tend_history(self) -> None:
+        """Checks and removes old blocks. Those from before this start are checked however young they are."""
+        now_ms = self.node.ports.clock.now_ms
+        with contextlib.suppress(DiskFull):  # the next look tries again
+            async with self._history:
+                await self._pruner.prune(self._believed_ms())
+                while await self._check.step(max(self._resumed_ms, now_ms() - self.pace.check_after_ms)):
+                    await self._pruner.prune(self._believed_ms())
+        self._next_look.set(Millis(self.node.now() + self.pace.look_ms))
+
+    def _believed_ms(self) -> int:
+        """Removal cannot be undone, so it follows the calendar, which distrusts a wall clock that leaps ahead."""
+        self.node.calendar.catch_up()
+        return self.node.calendar.believed_ms
+
+    def _snapshot_if_due(self, turn: Turn) -> None:
+        if self.snapshots.is_due(self.state, self.node.ports.clock.now_ms()):
+            self.snapshots.take(self.state_to_pack(), self.journal.edge(), turn)
+
+    def state_to_pack(self) -> State:
+        """The state without the rows of the archive, saved or not."""
+        return put_away(self.state, (row for final in self._unsaved.values() for row in final))
+
+    async def adopt(self, content: bytes, beside: Sequence[Row]) -> None:
+        """Goes on from the snapshot of another node, which the caller has checked. Saves it together with `beside`."""
+        async with self._history:
+            await self.snapshots.adopt(content, beside)
+            self._resume()
+        self._speak_up()
+
+    # Letters --------
+
+    def letters(self) -> Mapping[type[Value], LetterReader]:
+        posted: dict[type[Value], LetterReader] = dict.fromkeys(KINDS.values(), self._brought)
+        posted |= self._herald.letters()
+        return {
+            **posted,
+            AskStanding: self._asked_standing,
+            AskContract: self._asked_contract,
+            AskObligations: self._asked_obligations,
+        }
+
+    def _brought(self, letter: Letter, turn: Turn) -> None:
+        self._posted(read_transaction(letter.evidence), letter.sender, turn)
+
+    def _asked_standing(self, letter: Letter, turn: Turn) -> None:
+        turn.send(letter.sender, self._standing(decode(letter.body, AskStanding).providers), after_save=False)
+
+    def _asked_obligations(self, letter: Letter, turn: Turn) -> None:
+        ask = decode(letter.body, AskObligations)
+        turn.send(letter.sender, obligations_of(self.state, letter.sender, ask), after_save=True)
+
+    def _asked_contract(self, letter: Letter, turn: Turn) -> None:
+        ask = decode(letter.body, AskContract)
+        head = head_of(self.state, self.node.ports.clock.now_ms(), ask.contract, ask.accounts)
+        turn.send(letter.sender, head, after_save=True)  # only after the block with this head is saved
+
+    def _posted(self, tx: AuthenticatedTx, courier: NodeId, turn: Turn) -> None:
+        """If the disk is nearly full, the ledger accepts only transactions that end running agreements."""
+        if self.node.disk.lack and isinstance(tx.value, NEW_WORK) and tx.signer + tx.id not in self.state.answered:
+            turn.send(courier, answer_to(tx, NOT_NOW, self.node.disk.lack), after_save=False)
+            return
+        self._order(tx, courier, turn)
+
+    @abstractmethod
+    def _order(self, tx: AuthenticatedTx, courier: NodeId, turn: Turn) -> None:
+        """Puts a transaction on its way into a block."""
+
+    @abstractmethod
+    def _close(self, due: Sequence[Value], turn: Turn) -> None:
+        """Signs transactions that close overdue agreements, and puts them on their way."""
+
+    def _standing(self, providers: Sequence[NodeId]) -> Standing:
+        now = self.node.ports.clock.now_ms()
+        entries = [
+            StandingEntry(provider, account.operator, account.neighbourhood, offer, score_of(self.state, provider))
+            for provider in sorted(set(providers))
+            if (account := self.state.accounts.get(provider)) and not is_absent(account, now)
+            for offer in account.offers
+            if self.state.offers[offer].expires_ms > now
+        ]
+        return Standing(network=self.node.network, height=self.state.height, entries=tuple(entries[:4096]))
+
+    # Blocks --------
+
+    def end_of_turn(self, turn: Turn) -> None:
+        self._herald.end_of_turn(turn)
+        self._snapshot_if_due(turn)
+
+    def record(self, produced: Produced, batch: Sequence[AuthenticatedTx], brought: Brought, turn: Turn) -> None:
+        """Takes the state after `batch`, saves its block, and answers."""
+        self._services_before, self.state = self.state.services, produced.state
+        if produced.block is not None:
+            assert produced.checkpoint is not None
+            self._save_block(produced, produced.block, brought, turn)
+            self._checkpoint = self.node.postbox.sign([produced.checkpoint])[0]
+        for reply in produced.drawn:
+            couriers = self._awaiting.get(reply.answer.account + reply.answer.transaction)
+            self._tell(reply, couriers or {NodeId(reply.answer.account)}, turn)
+        self._awaiting = {key: nodes for key, nodes in self._awaiting.items() if key in self.state.undrawn_services}
+        for reply, tx in zip(produced.replies, batch, strict=True):
+            self._answer(reply, tx, brought.couriers[tx.signer + tx.id], turn)
+        self._note(produced)
+
+    def refuse_unforeseen(self, tx: AuthenticatedTx, brought: Brought, turn: Turn) -> None:
+        """Answers a transaction that caused an unforeseen error. No block records it."""
+        for courier in sorted(brought.couriers[tx.signer + tx.id]):
+            turn.send(courier, answer_to(tx, Status.MALFORMED, "the ledger cannot apply it"), after_save=False)
+
+    def _save_block(self, produced: Produced, block: Block, brought: Brought, turn: Turn) -> None:
+        """Saves the block and the rows that will never change again. These rows are removed from memory after the
+        save."""
+        keys = dict.fromkeys(posted.transaction.stamp for posted in block.transactions)
+        stored = encode_block(block, (brought.stamps[key] for key in keys))
+        turn.save(BLOCK, height_key(block.height), stored)
+        self.snapshots.work += replay_work(block, stored)
+        for kind, key, row in rows(produced.final, block.height, self.journal.full_tiles()):
+            turn.save(kind, key, row)
+        for reply in (*produced.drawn, *produced.replies):
+            for logged in reply.events if reply.fresh else ():
+                self._consequences.keep(logged, block.height, turn)
+        turn.put(self._unsaved, block.height, produced.final)
+        turn.after.append(lambda: self._put_away(block))
+
+    def _put_away(self, block: Block) -> None:
+        self.state = put_away(self.state, self._unsaved.pop(block.height))
+        self.journal.put_away(block.size)
+
+    def _note(self, produced: Produced) -> None:
+        known = len(self.rolls)
+        replies = (*produced.drawn, *produced.replies)
+        for logged in (logged for reply in replies if reply.fresh for logged in reply.events):
+            kind = EVENTS.of(logged.event)
+            if kind is not None:
+                event = decode(logged.event, kind)
+                self.overdue.note(self.state, event)
+                self.rolls.note(self.state, event)
+                self._trace(event)
+        self._schedule()
+        if self.rolls and not known:
+            self._call_roll.set(Millis(self.node.now() + ROLL_AGAIN_MS))
+
+    def _trace(self, event: Value) -> None:
+        """The ledger's span of a job is the time in which it held the money."""
+        if not isinstance(event, Settlement) or not self.node.telemetry.traces(event.job):
+            return
+        if escrow := self.state.escrows.get(event.agreement):
+            key, facts = self.node.node_id + b"escrow", {"quorate.cause": event.cause}
+            self.node.telemetry.add([Span(event.job, key, ROOT, "escrow", escrow.opened.time_ms, event.time_ms, facts)])
+
+    def _answer(self, reply: Reply, tx: AuthenticatedTx, couriers: set[NodeId], turn: Turn) -> None:
+        if (
+            isinstance(tx.value, OpenEscrow | DrawPanel | OpenService)
+            and reply.answer.status == "ok"
+            and not reply.events
+        ):
+            if isinstance(tx.value, OpenService):
+                self._awaiting.setdefault(tx.signer + tx.id, set()).update(couriers)
+            return  # the next block draws the members, and brings answer and event together
+        if reply.answer.status != "ok":
+            text = f"{tx.signed.noun} refused: {reply.answer.status} {reply.answer.detail}"
+            self.node.complaints.tell(logging.INFO, tx.signer.hex()[:8], text, kind=reply.answer.status)
+        self._tell(reply, couriers, turn)
+
+    def _tell(self, reply: Reply, couriers: set[NodeId], turn: Turn) -> None:
+        for courier in sorted(couriers):
+            turn.send(courier, reply.answer, after_save=True)
+        for logged in reply.events:
+            assert self._checkpoint is not None
+            proven = logged.proven((self._checkpoint,))
+            told = couriers | (self._concerned(logged.event) if reply.fresh else set())
+            for party in sorted(told):
+                turn.send(party, proven, after_save=True)
+
+    def _concerned(self, event: bytes) -> set[NodeId]:
+        """The nodes that are told about an event: always the requester's node. Members that took part are told about
+        the end of the agreement, and members that may have taken part about windows. Others can post a transaction and
+        get the event in the answer."""
+        kind = EVENTS.of(event)
+        if kind is None:
+            return set()
+        value: Value = decode(event, kind)
+        if isinstance(value, Refuted):
+            return {self.state.cases[value.job].node}
+        if isinstance(value, Registered):
+            self.node.postbox.directory.hold(NodeId(value.account), self.state.accounts[value.account].bundle)
+        if isinstance(value, ChannelOpened | ChannelDrawn):
+            return {value.node, value.payee}
+        if isinstance(value, ServiceChanged):
+            before = self._services_before.get(value.record.service)
+            return {*value.record.members, *(before.record.members if before else ())}
+        if not isinstance(value, (EscrowOpened, Settlement, WindowsOpened)):
+            return set()
+        escrow = self.state.escrows.get(value.agreement)
+        if escrow is None:
+            return set()
+        node, requester = escrow.agreement.node, escrow.agreement.requester
+        if isinstance(value, EscrowOpened):
+            return {node}
+        if isinstance(value, WindowsOpened):
+            return {node, *escrow.terms.members}
+        took_part = {*(paid.account for paid in value.payments), *(moved.account for moved in value.reputation)}
+        return {node, *(took_part - {requester})}
+
+
+def answer_to(tx: AuthenticatedTx, status: str, detail: str) -> Answer:
+    return Answer(network=tx.value.network, transaction=tx.id, status=status, detail=detail, account=tx.signer)

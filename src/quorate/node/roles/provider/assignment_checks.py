@@ -1,0 +1,115 @@
+"""A member's checks of an assignment before it spends anything on it (protocol message 6), in the order of the
+protocol."""
+
+from __future__ import annotations
+
+from quorate.crypto.checkpoints import Lineage
+from quorate.crypto.digests import body_digest, value_digest
+from quorate.errors import QuorateError
+from quorate.execute.kinds import agreed_engine
+from quorate.jobs.member.lease import LeaseState
+from quorate.market.channel_dues import check_channel
+from quorate.market.offer_fit import broken_terms, misfit
+from quorate.market.pricing import job_price_at_most, pays_split_vote, prices_for
+from quorate.messaging.envelopes import Postbox
+from quorate.model.agreement import EscrowOpened
+from quorate.model.channel import ChannelOpened
+from quorate.model.codec import decode
+from quorate.model.grant import did_of
+from quorate.model.network import TERM_MS_MAX
+from quorate.model.offer import Offer
+from quorate.model.units import CLOCK_SKEW_MS_MAX, Millis
+from quorate.node.node import Shell
+from quorate.policy.facts import Question, job_facts
+from quorate.privacy.tiers import tier_of
+
+
+def refusal_of(state: LeaseState, offer: Offer, lineage: Lineage, postbox: Postbox, now_ms: Millis) -> str:
+    """The first check that the assignment fails, in a few words. Empty if it passes all checks."""
+    try:
+        unfunded = _signatures(state, postbox) or _escrow(state, offer, lineage, postbox) or _channel(state, now_ms)
+        return unfunded or _job(state, offer, now_ms)
+    except QuorateError as fault:
+        return f"{type(fault).__name__} {fault.field}"[:120]
+
+
+def policy_refusal(state: LeaseState, node: Shell) -> str:
+    """Why the operator's own policy refuses the job, if it does."""
+    if not node.policies.book:
+        return ""
+    member = node.members.get(state.node)
+    buyer = {"node": did_of(state.node), "operator": member.operator if member else ""}
+    decision = node.policies.asked(Question("provider", job_facts(state.job.core), buyer), state.terms.job)
+    return "" if decision.allowed else f"its policy {decision.reason}".encode()[:120].decode(errors="ignore")
+
+
+def _signatures(state: LeaseState, postbox: Postbox) -> str:
+    brief, job, terms = state.context, state.job, state.terms
+    postbox.verify(brief.job)
+    postbox.verify(brief.agreement)
+    if brief.job.noun != "job" or brief.agreement.noun != "agreement":
+        return "wrong nouns"
+    if brief.job.signer != job.core.requester:
+        return "job not signed by its requester"
+    if not (state.assignment.signer == brief.agreement.signer == job.core.node == terms.node):
+        return "not the requester's node"
+    if bytes(terms.job) != body_digest("job", brief.job.body) or terms.requester != job.core.requester:
+        return "agreement for another job"
+    return ""
+
+
+def _escrow(state: LeaseState, offer: Offer, lineage: Lineage, postbox: Postbox) -> str:
+    brief, terms = state.context, state.terms
+    postbox.check_proven(brief.escrow, lineage)
+    event = None if terms.channel else decode(brief.escrow.event, EscrowOpened)
+    if event and event.agreement != state.agreement_id:
+        return "escrow of another agreement"
+    # Not `remembered_digest`: its cache would keep a thousand large rosters that nobody has checked.
+    named = event.panel.roster == brief.roster if event and event.panel else value_digest(brief.roster) == terms.roster
+    if not named:
+        return "another roster"
+    mine = next((entry for entry in brief.roster.entries if entry.provider == offer.provider), None)
+    if mine is None:
+        return "not in the roster"
+    if found := broken_terms(state.job, terms, brief.roster):
+        return found.sentence[:120]
+    if offer.provider not in state.members:
+        return "not drawn"
+    return ""
+
+
+def _channel(state: LeaseState, now_ms: Millis) -> str:
+    """No ledger has checked the terms of a job that a channel pays, so its payee does."""
+    brief, terms, job = state.context, state.terms, state.job
+    if not terms.channel:
+        return ""
+    check_channel(job, terms, brief.roster, decode(brief.escrow.event, ChannelOpened))
+    if brief.offer is None or value_digest(brief.offer) != brief.roster.entries[0].offer:
+        return "not the offer of the roster"
+    if brief.offer.answers:  # only the ledger holds such an offer to the jobs that were asked for
+        return "a channel pays only standing prices"
+    if brief.offer.expires_ms <= now_ms:
+        return "offer expired"
+    if terms.settle_by_ms > now_ms + TERM_MS_MAX or (terms.network, job.core.network) != (brief.offer.network,) * 2:
+        return "agreement of another network, or for too long"
+    prices = prices_for(job.core, brief.offer)
+    if terms.price_max_micro < job_price_at_most(prices, job) or terms.attempt_max_micro < prices.attempt_micro:
+        return "price below the offer"
+    return f"it {found.sentence}"[:120] if (found := misfit(job.core, brief.offer)) else ""
+
+
+def _job(state: LeaseState, offer: Offer, now_ms: Millis) -> str:
+    job, terms = state.job, state.terms
+    tier_of(job.core).public.verify(job)
+    if terms.attested and not state.order.wrap:
+        return "the client has no evidence of its enclave"
+    if terms.engine != agreed_engine(job.core.program.kind, offer.engine_for(job.core.program)):
+        return "another engine version"
+    if pays_split_vote(job.core, [offer]) and not terms.pays_split_vote:
+        return "the agreement does not pay for a split vote"
+    if job.core.expires_ms + CLOCK_SKEW_MS_MAX < now_ms:
+        return "job expired"
+    if terms.settle_by_ms + CLOCK_SKEW_MS_MAX < now_ms:
+        return "agreement expired"  # the ledger limits this date, and not the job's
+    found = misfit(job.core, offer)
+    return f"it {found.sentence}"[:120] if found else ""

@@ -1,0 +1,62 @@
+"""Keeps small blobs of running jobs, and programs in use, in the memory of a provider."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+
+from quorate.model.claim import INLINE_BYTES_MAX
+from quorate.model.units import Digest, NodeId
+from quorate.node.node import Shell
+
+HELD_MAX = 1024
+SEEN_MAX = 1024
+"""Of how many larger blobs a provider remembers that they are on its disk."""
+
+
+class HeldBlobs:
+    """The blobs of one node, the small ones of them in memory."""
+
+    def __init__(self, node: Shell) -> None:
+        self._node = node
+        self._held: OrderedDict[bytes, bytes] = OrderedDict()
+        self._seen: OrderedDict[bytes, None] = OrderedDict()
+
+    def at_hand(self, digest: Digest) -> bool:
+        """Whether a run can surely have this blob without waiting for a peer. `sound` mends it if that is no longer
+        true."""
+        return digest in self._held or digest in self._seen or self._node.ports.blobs.small(digest) is not None
+
+    def hold(self, digest: bytes, data: bytes) -> None:
+        """Keeps a blob in memory if it is small."""
+        if len(data) <= INLINE_BYTES_MAX and digest not in self._held:
+            self._held[digest] = data
+            if len(self._held) > HELD_MAX:
+                self._held.popitem(last=False)
+
+    def in_memory(self, digest: Digest) -> bytes | None:
+        return self._held.get(digest)
+
+    async def get(self, digest: Digest) -> bytes | None:
+        held = self._held.get(digest)
+        if held is not None:
+            self._held.move_to_end(digest)
+            return held
+        data = await self._node.ports.blobs.get(digest)
+        if data is not None:
+            self.hold(digest, data)
+            self._see(digest)
+        return data
+
+    def _see(self, digest: Digest) -> None:
+        self._seen[digest] = None
+        if len(self._seen) > SEEN_MAX:
+            self._seen.popitem(last=False)
+
+    async def sound(self, digest: Digest, source: NodeId) -> bytes | None:
+        """The blob. If the local copy is corrupt, reading removes it, and the blob is fetched again, first from
+        `source`."""
+        data = await self.get(digest)
+        if data is None:
+            await self._node.fetcher.bring((digest,), (source,), self._node.peers())
+            data = await self.get(digest)
+        return data

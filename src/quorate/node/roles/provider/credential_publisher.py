@@ -1,0 +1,41 @@
+"""Keeps the presentations of this node in its offer, and as blobs that requesters can fetch."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from functools import partial
+
+from quorate.crypto.digests import blob_digest
+from quorate.errors import QuorateError
+from quorate.model.grant import did_of
+from quorate.model.offer import CREDENTIALS_MAX
+from quorate.model.units import Digest
+from quorate.node.node import Shell
+from quorate.node.roles.provider.offer_publisher import Promise
+from quorate.node.trust_store import TrustFolder
+
+LOOK_S = 1.0
+
+
+class Showing:
+    def __init__(self, node: Shell, folder: TrustFolder) -> None:
+        self._node = node
+        self._folder = folder
+        self._stored: tuple[tuple[Digest, ...], int] = (), 0
+
+    async def digests(self, offer_ms: int = 0) -> tuple[Digest, ...]:
+        """Stores the blobs again for each new offer, so that they are not swept. After a fault, the last ones stay."""
+        with suppress(QuorateError):
+            shown = [one.encode() for one in self._folder.shown(did_of(self._node.node_id))[:CREDENTIALS_MAX]]
+            digests = tuple(map(blob_digest, shown))
+            if shown and (digests, offer_ms) != self._stored:
+                await self._node.ports.blobs.put_many(shown)
+            self._stored = digests, offer_ms
+        return self._stored[0]
+
+    async def watch(self, promise: Promise) -> None:
+        while True:
+            await asyncio.sleep(LOOK_S)
+            if (digests := await self.digests(promise.offer.issued_ms)) != promise.offer.credentials:
+                self._node.put(partial(promise.offer_credentials, digests))

@@ -1,0 +1,148 @@
+"""Fetches the data sets of a lease, and opens their blocks while the guest reads.
+
+A member asks only the requester's node, because a question tells the address of the set. It checks that each chunk has
+its digest and opens before the guest starts, so that nobody gets hours of work for a run that cannot end.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import NamedTuple
+from weakref import WeakValueDictionary
+
+from quorate.crypto.data_sealing import DataCipher, chunk_list, use_of
+from quorate.crypto.digests import blob_digest, value_digest
+from quorate.errors import BadSeal, DiskFull, QuorateError, WorldError
+from quorate.model.dataset import (
+    CHUNK_BLOCKS,
+    SEALED_BLOCK_BYTES,
+    SEALED_CHUNK_BYTES,
+    DataSet,
+    DataUse,
+    sealed_chunk_bytes,
+)
+from quorate.model.units import Digest, NodeId
+from quorate.node.bandwidth import Bandwidth, pay
+from quorate.node.node import Shell
+from quorate.node.range_requests import PAUSE_S, PLACES, DownloadPlaces
+
+RANGE_BYTES = 4 * SEALED_BLOCK_BYTES
+ABSENCE_S_MAX = 300
+"""How long a member waits for a node that does not answer. That is enough for a restart."""
+COPIES_MAX = 2
+"""How often a member fetches a chunk that comes with another digest."""
+
+
+class DataUnavailable(Exception):
+    """This member cannot read a data set. The text is its refusal, so it names no file."""
+
+
+class WantedSet(NamedTuple):
+    """A data set of one lease. `is_wanted` says whether the lease still needs it."""
+
+    use: DataUse
+    address: Digest
+    chunks: tuple[Digest, ...]
+    cipher: DataCipher
+    source: NodeId
+    is_wanted: Callable[[], bool]
+    cap: Bandwidth | None = None
+
+
+def wanted_set(data: DataSet, source: NodeId, is_wanted: Callable[[], bool], cap: Bandwidth | None = None) -> WantedSet:
+    listed, cipher = chunk_list(data), DataCipher(data.key, data.size_bytes)
+    return WantedSet(use_of(listed), value_digest(listed), data.chunks, cipher, source, is_wanted, cap)
+
+
+class MemberData:
+    """The data sets of one provider. At most `PLACES` chunks are in its memory. Its methods raise DataUnavailable."""
+
+    def __init__(self, node: Shell) -> None:
+        self._shelf = node.data
+        self._fetcher, self._ranges = node.fetcher, node.fetcher.ranges
+        self._places = DownloadPlaces(PLACES)
+        self._fetching: WeakValueDictionary[tuple[Digest, NodeId], asyncio.Lock] = WeakValueDictionary()
+
+    async def bring(self, wanted: WantedSet, damaged: int | None = None) -> None:
+        """Fetches the chunks that are missing or `damaged`. Jobs over one set take turns, so each chunk comes once."""
+        data = wanted.use.digest
+        try:
+            async with self._fetching.setdefault((data, wanted.source), asyncio.Lock()):
+                if damaged is not None:
+                    await self._shelf.is_sound(data, damaged, wanted.chunks[damaged])
+                await self._shelf.expect(wanted.use)
+                for number in self._shelf.missing(wanted.use):
+                    async with self._places.of(wanted.source):
+                        await self._shelf.put(data, number, await self._sound_chunk(wanted, number))
+        except DiskFull:
+            raise DataUnavailable(f"disk full: no room for a data set of {wanted.use.size_bytes:,} bytes") from None
+        except WorldError:
+            raise DataUnavailable("its disk cannot store a data set") from None
+
+    async def block(self, sets: tuple[WantedSet, ...], place: int, block: int) -> bytes:
+        """The plaintext of a block of the set at `place`. Fetches its chunk again if the disk has damaged it."""
+        wanted, number = sets[place], block // CHUNK_BLOCKS
+        try:
+            return await asyncio.to_thread(self._opened, wanted, block)
+        except BadSeal:
+            await self.bring(wanted, number)
+        try:
+            return await asyncio.to_thread(self._opened, wanted, block)
+        except BadSeal:
+            raise DataUnavailable(f"its disk damages chunk {number} of a data set") from None
+
+    def _opened(self, wanted: WantedSet, block: int) -> bytes:
+        number, place = divmod(block, CHUNK_BLOCKS)
+        sealed = self._shelf.chunks.read(wanted.use.digest, number, place * SEALED_BLOCK_BYTES, SEALED_BLOCK_BYTES)
+        return wanted.cipher.open_block(block, sealed or b"")
+
+    async def _sound_chunk(self, wanted: WantedSet, number: int) -> bytes:
+        size = sealed_chunk_bytes(wanted.use.size_bytes, number)
+        for _ in range(COPIES_MAX):
+            chunk = await self._chunk(wanted, number, size)
+            if len(chunk) == size and await asyncio.to_thread(_is_listed, wanted, number, chunk):
+                return chunk
+        raise DataUnavailable(f"chunk {number} of a data set is damaged at the node; `quorate data add` mends it")
+
+    async def _chunk(self, wanted: WantedSet, number: int, size: int) -> bytes:
+        """Asks for as many ranges at once as the link to the node bears."""
+        parts: list[bytes] = []
+        while left := range(len(parts) * RANGE_BYTES, size, RANGE_BYTES):
+            depth = 1 if wanted.cap or self._fetcher.line else self._ranges.depth(wanted.source)
+            asked = (self._range(wanted, number, at) for at in left[:depth])
+            for part in await asyncio.gather(*asked):
+                if isinstance(part, DataUnavailable):
+                    raise part
+                parts.append(part)
+        return b"".join(parts)
+
+    async def _range(self, wanted: WantedSet, number: int, at: int) -> bytes | DataUnavailable:
+        """Returns its refusal, so that the other ranges of the chunk end first."""
+        offset = number * SEALED_CHUNK_BYTES + at
+        now = asyncio.get_running_loop().time
+        until = now() + ABSENCE_S_MAX
+        while wanted.is_wanted() and now() < until:
+            try:
+                part = await self._ranges.fetch(wanted.source, wanted.address, offset, RANGE_BYTES)
+            except QuorateError:
+                await asyncio.sleep(PAUSE_S)
+                continue
+            if part is None:
+                return DataUnavailable(
+                    f"chunk {number} of a data set is missing at the node; `quorate data add` mends it"
+                )
+            for cap in (self._fetcher.line, wanted.cap):
+                await pay(cap, len(part), wanted.is_wanted)
+            return part
+        return DataUnavailable(f"chunk {number} of a data set did not come from the node")
+
+
+def _is_listed(wanted: WantedSet, number: int, chunk: bytes) -> bool:
+    if blob_digest(chunk) != wanted.chunks[number]:
+        return False
+    try:
+        wanted.cipher.check_chunk(number, chunk)
+    except BadSeal:
+        raise DataUnavailable(f"chunk {number} of a data set was not sealed with its key for its place") from None
+    return True

@@ -1,0 +1,111 @@
+"""Tells requesters' nodes how their long jobs are getting on, and gives them the live log (ADR 0067)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from itertools import islice
+
+from quorate.execute.engine import Glimpse
+from quorate.jobs.member import lease
+from quorate.jobs.member.lease import LeaseState
+from quorate.messaging.envelopes import Letter
+from quorate.model.codec import decode
+from quorate.model.live_log import PULSE_MS, STREAMS, AskLog, LogPart, Pulse, StreamName, WorkStage
+from quorate.model.units import Millis, NodeId
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.node.roles.provider.unpaid_work import UnpaidWork
+from quorate.privacy.tiers import tier_of
+
+AGE_MS_MIN = PULSE_MS // 2
+"""A job that is done sooner has no pulse."""
+MUTE_AFTER_MS, MUTE_BEATS = 10_000, 5
+"""While a guest has neither output nor progress after this time, only one pulse in so many is sent."""
+PULSES_MAX = 32
+"""Only so many of the oldest leases have a pulse. The others wait in the queue behind them."""
+
+
+class Pulses:
+    """`leases` are those under way, the oldest first. `glimpse` looks at the guest of one."""
+
+    def __init__(
+        self,
+        node: Shell,
+        leases: Mapping[bytes, LeaseState],
+        glimpse: Callable[[bytes], Glimpse | None],
+        awaits_data: Callable[[bytes], bool],
+    ) -> None:
+        self._node = node
+        self._leases = leases
+        self._glimpse = glimpse
+        self._awaits_data = awaits_data
+        self._alarm = node.alarm("pulses", self._beat)
+        self._beats = 0
+        self._may_ask: set[tuple[bytes, StreamName]] = set()
+        self._unpaid = UnpaidWork()
+        self._shown: dict[bytes, tuple[NodeId, int]] = {}
+        """Account and processor time of each lease that has shown a log or progress, and is not paid yet."""
+
+    def wake(self) -> None:
+        """Call it when work begins."""
+        if not self._alarm.is_set:
+            self._alarm.set(Millis(self._node.now() + PULSE_MS))
+
+    def paid(self, state: LeaseState) -> None:
+        """Call it when a job is settled with an accepted result."""
+        self._shown.pop(state.agreement_id, None)
+        self._unpaid.make_up(state.job.core.requester, state.body.cpu_bucket_ms if state.body else 0)
+
+    def _count_unpaid(self) -> None:
+        for agreement in [shown for shown in self._shown if shown not in self._leases]:
+            self._unpaid.add(*self._shown.pop(agreement), self._node.now())
+
+    def _beat(self, key: bytes, turn: Turn) -> None:
+        self._may_ask.clear()
+        self._beats += 1
+        self._count_unpaid()
+        for state in islice(filter(lease.is_at_work, self._leases.values()), PULSES_MAX):
+            self.wake()
+            age_ms = self._node.now() - state.since_ms
+            if state.stage == "stopping" or age_ms < AGE_MS_MIN or tier_of(state.job.core).step_ms:
+                continue
+            pulse = self._pulse(state)
+            shows = bool(pulse.progress or pulse.stdout_bytes or pulse.stderr_bytes)
+            if shows or age_ms <= MUTE_AFTER_MS or self._beats % MUTE_BEATS == 0:
+                turn.send(state.node, pulse, after_save=False)
+            if shows:
+                self._shown[state.agreement_id] = state.job.core.requester, pulse.cpu_ms
+                self._may_ask.update((state.agreement_id, stream) for stream in STREAMS)
+
+    def _pulse(self, state: LeaseState) -> Pulse:
+        seen = self._glimpse(state.agreement_id)
+        fetches = state.stage in ("new", "fetching") or self._awaits_data(state.agreement_id)
+        stage: WorkStage = "running" if seen else "fetching" if fetches else "preparing"
+        stage = "proving" if state.stage == "proving" else stage
+        if seen and self._unpaid.is_too_much(state.job.core.requester, self._node.now()):
+            stage, seen = "withholding", Glimpse(seen.cpu_ms)
+        seen = seen or Glimpse()
+        return Pulse(
+            agreement=state.agreement_id,
+            stage=stage,
+            cpu_ms=seen.cpu_ms,
+            progress=b"" if seen.progress is None else self._sealed(state, seen.progress.to_bytes(2)),
+            stdout_bytes=seen.stdout.end,
+            stderr_bytes=seen.stderr.end,
+        )
+
+    def asked(self, letter: Letter, turn: Turn) -> None:
+        """Answers only the job's own node, and only once for each pulse and stream."""
+        ask = decode(letter.body, AskLog)
+        state = self._leases.get(ask.agreement)
+        if state is None or letter.sender != state.node or (ask.agreement, ask.stream) not in self._may_ask:
+            return
+        self._may_ask.remove((ask.agreement, ask.stream))
+        seen = self._glimpse(ask.agreement) or Glimpse()
+        if data := (seen.stdout if ask.stream == "stdout" else seen.stderr).between(ask.start, ask.end):
+            part = LogPart(agreement=ask.agreement, stream=ask.stream, end=ask.end, data=self._sealed(state, data))
+            turn.send(state.node, part, after_save=False)
+
+    def _sealed(self, state: LeaseState, data: bytes) -> bytes:
+        job, node = state.job, self._node
+        return tier_of(job.core).member.seal_live(job, state.agreement_id, node.node_id, data, node.ports.entropy.draw)

@@ -1,0 +1,123 @@
+"""Proves the runs of a provider, one at a time, and shows a proof to the ledger (ADR 0133)."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Protocol
+
+import msgspec
+
+from quorate.jobs.member.state import LeaseEvent, LeaseState, ProofFailed, ProofMade
+from quorate.model.claim import ClaimBody
+from quorate.model.effects import Post
+from quorate.model.transaction import CheckProof, ProofFiles
+from quorate.model.units import Digest, NodeId
+from quorate.node.fault_log import ends_node
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.node.roles.provider.blob_cache import HeldBlobs
+
+if TYPE_CHECKING:
+    from quorate.verify.proved_claims import ProvedClaim
+
+log = logging.getLogger("quorate.node")
+
+PROVER_DIED = "prover_died"
+
+
+class Prover(Protocol):
+    """`prices` has the price of each class of table. Offer them only once the self-test has passed."""
+
+    prices: tuple[int, ...]
+
+    def has_passed(self) -> bool:
+        """Whether this machine has passed the self-test before. It answers at once."""
+
+    async def passes(self) -> bool:
+        """Proves and verifies a known run."""
+
+    async def prove(self, files: ProofFiles, member: NodeId, ran: ClaimBody) -> ProvedClaim | str:
+        """The claim with its proof, or why there is none. Cancelling ends the work."""
+
+
+class Proving:
+    """`step` passes an event to a lease."""
+
+    def __init__(
+        self, node: Shell, held: HeldBlobs, prover: Prover | None, step: Callable[[bytes, LeaseEvent, Turn], object]
+    ) -> None:
+        self.prover = prover
+        self._node = node
+        self._held = held
+        self._step = step
+        self._turn = asyncio.Lock()  # a proof may take gigabytes
+        self._works: dict[bytes, asyncio.Future[ProvedClaim | str]] = {}
+
+    def known_prices(self) -> tuple[int, ...]:
+        return self.prover.prices if self.prover and self.prover.has_passed() else ()
+
+    async def test(self, offer: Callable[[tuple[int, ...], Turn], None]) -> None:
+        """The first self-test of a machine takes seconds. So the provider starts without it, and offers later."""
+        if (prover := self.prover) is not None and await prover.passes():
+            self._node.put(lambda turn: offer(prover.prices, turn))
+
+    def begin(self, state: LeaseState, ran: ClaimBody, turn: Turn) -> None:
+        """Program and input may have come only into memory. They are saved, because the ledger may need them."""
+        job = state.job
+        turn.blobs.extend(filter(None, map(self._held.in_memory, (job.core.program.digest, job.input_digest))))
+        work = self._works[state.agreement_id] = asyncio.ensure_future(self._prove(state, ran))
+        self._node.errand(state.agreement_id, self._report(state.agreement_id, work))
+
+    async def cancel(self, key: bytes) -> None:
+        """Returns when no process of this lease is left."""
+        if (work := self._works.pop(key, None)) is not None:
+            work.cancel()
+            await asyncio.wait([work])
+
+    async def close(self) -> None:
+        for key in list(self._works):
+            await self.cancel(key)
+
+    async def _prove(self, state: LeaseState, ran: ClaimBody) -> ProvedClaim | str:
+        if self.prover is None:
+            return "it makes no proofs"
+        async with self._turn:
+            files = await self._files(state, b"")
+            return "blob_missing" if files is None else await self.prover.prove(files, self._node.node_id, ran)
+
+    async def _report(self, key: bytes, work: asyncio.Future[ProvedClaim | str]) -> None:
+        await asyncio.wait([work])
+        if self._works.pop(key, None) is None or work.cancelled():
+            return
+        try:
+            found = work.result()
+        except Exception as fault:
+            if ends_node(fault):
+                raise
+            self._node.complaints.note(key, fault)
+            found = PROVER_DIED
+        self._node.put(lambda turn: self._ended(key, found, turn))
+
+    def _ended(self, key: bytes, found: ProvedClaim | str, turn: Turn) -> None:
+        if isinstance(found, str):
+            log.info("no proof for %s: %s", key.hex()[:8], found)
+            self._step(key, ProofFailed(found), turn)
+            return
+        self._held.hold(found.body.result_digest, found.result)
+        turn.blobs.extend(filter(None, (found.proof, found.result)))
+        self._step(key, ProofMade(found.body, self._node.ports.entropy.draw(32)), turn)
+
+    async def show(self, state: LeaseState, wish: CheckProof, post: Callable[[bytes, Post], None]) -> None:
+        """Posts `wish` with its files."""
+        evidence = wish.opening.body.evidence
+        proof = await self._held.get(Digest(evidence)) if evidence else b""
+        if proof is not None and (files := await self._files(state, proof)):
+            post(state.agreement_id, Post(msgspec.structs.replace(wish, files=files)))
+
+    async def _files(self, state: LeaseState, proof: bytes) -> ProofFiles | None:
+        job = state.job
+        program = await self._held.sound(job.core.program.digest, state.node)
+        given = await self._held.sound(job.input_digest, state.node)
+        return None if program is None or given is None else ProofFiles(state.context.job.body, program, given, proof)

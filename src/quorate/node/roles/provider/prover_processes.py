@@ -1,0 +1,86 @@
+"""Starts a process for each proof, so that neither its memory nor its death touches the node."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import os
+import signal
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from quorate.execute.selftest_cache import pass_note, turn_at
+from quorate.model.claim import ClaimBody
+from quorate.model.transaction import ProofFiles
+from quorate.model.units import MIB, Digest, NodeId
+from quorate.node.roles.provider.memory import memory_available
+from quorate.node.roles.provider.proof_queue import PROVER_DIED
+
+if TYPE_CHECKING:
+    from quorate.verify.proved_claims import ProvedClaim
+
+log = logging.getLogger("quorate.node")
+
+COMMAND = (sys.executable, "-I", "-B", "-m", "quorate.node.prover_process")
+MEMORY_BYTES_MAX = 4096 * MIB
+SELF_TEST_S = 600
+
+
+class ProverProcesses:
+    """The prover of a real machine. A `note` remembers that the self-test has passed."""
+
+    def __init__(self, verifier: Digest, prices: tuple[int, ...], note: Path | None = None) -> None:
+        self.prices = prices
+        self.processes: set[int] = set()
+        self._verifier = verifier
+        self._note = note or pass_note("proofs", verifier)
+
+    def has_passed(self) -> bool:
+        return os.path.isfile(self._note)
+
+    async def passes(self) -> bool:
+        async with turn_at(self._note):
+            return self.has_passed() or await self._tested()
+
+    async def _tested(self) -> bool:
+        try:
+            found = await asyncio.wait_for(self._asked(None), SELF_TEST_S)
+        except TimeoutError:
+            found = "proof_out_of_time"
+        if found:
+            log.error("self-test of proof stark ended as %s: not offered", found)
+            return False
+        with contextlib.suppress(OSError):
+            self._note.touch()
+        return True
+
+    async def prove(self, files: ProofFiles, member: NodeId, ran: ClaimBody) -> ProvedClaim | str:
+        return await self._asked((files, member, ran))
+
+    async def _asked(self, work: tuple[ProofFiles, NodeId, ClaimBody] | None) -> ProvedClaim | str:
+        from quorate.node.prover_process import LENGTH_BYTES, ProofOrder, answer_in  # it is not needed at the start
+
+        order = msgspec.msgpack.encode(ProofOrder(self._verifier, min(memory_available(), MEMORY_BYTES_MAX), work))
+        pipe = asyncio.subprocess.PIPE
+        try:
+            process = await asyncio.create_subprocess_exec(*COMMAND, stdin=pipe, stdout=pipe, start_new_session=True)
+        except OSError:
+            return PROVER_DIED
+        assert process.stdin is not None
+        assert process.stdout is not None
+        self.processes.add(process.pid)
+        try:
+            process.stdin.write(len(order).to_bytes(LENGTH_BYTES) + order)  # the open pipe keeps the process alive
+            return answer_in(await process.stdout.read())
+        except msgspec.DecodeError:
+            return PROVER_DIED
+        finally:
+            self.processes.discard(process.pid)
+            process.stdin.close()
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)  # with a native prover, if it has started one
+            await process.wait()

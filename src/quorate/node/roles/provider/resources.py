@@ -1,0 +1,45 @@
+"""What only a provider has."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, NamedTuple
+
+from quorate.crypto.wrapping import SealKey
+from quorate.execute.engine import Engine
+from quorate.execute.native.engine import OfferedScripts
+from quorate.execute.parties.task import PartyWorkers
+from quorate.execute.runtimes.store import RuntimeShelf
+from quorate.model.offer import Offer
+from quorate.node.config import HOSTING_MICRO
+from quorate.node.roles.provider.functions import SoldFunctions
+from quorate.node.roles.provider.proof_queue import Prover
+from quorate.node.trust_store import TrustFolder
+from quorate.products.services.runtime.runner import AppRunner
+
+if TYPE_CHECKING:
+    from quorate.enclave.launcher import Launcher
+
+
+class Duty(NamedTuple):
+    """An engine for guests, the private key that opens their inputs, and `measure`, which makes the offer from a
+    self-test. `runtimes` has those that the operator installs. `parties` compute on shares.
+    With `apps`, it keeps services, at the `hosting_micro` of a `HostingOffer`."""
+
+    engine: Engine
+    seal_key: SealKey
+    measure: Callable[[Engine], Awaitable[Offer]]
+    runtimes: RuntimeShelf | None = None
+    parties: PartyWorkers | None = None
+    enclave: Launcher | None = None
+    functions: SoldFunctions | None = None
+    credentials: TrustFolder | None = None
+    prover: Prover | None = None
+    apps: Callable[[], AppRunner] | None = None
+    hosting_micro: tuple[int, int, int] = HOSTING_MICRO
+    native: OfferedScripts | None = None
+
+    def installed(self, memory_bytes: int) -> tuple[str, ...]:
+        """The capabilities of the runtimes that are there now, for guests with this much memory."""
+        in_wasm = self.runtimes.capabilities(memory_bytes) if self.runtimes else ()
+        return in_wasm + (self.native.capabilities if self.native else ())

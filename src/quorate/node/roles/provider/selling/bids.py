@@ -1,0 +1,132 @@
+"""Carries out the machine in `market/asks/bidder.py`: a provider answers asks, and later knows its answers again."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import TypeAlias
+
+import msgspec
+
+from quorate.crypto.digests import body_digest, value_digest
+from quorate.market.asks import answers, bidder
+from quorate.market.asks.answers import Seller
+from quorate.market.asks.bidder import Bidding, BidEvent, Show
+from quorate.messaging.envelopes import Letter
+from quorate.model.agreement import Roster
+from quorate.model.ask import Ask, AskReply, BidsClosed
+from quorate.model.buying import Way
+from quorate.model.codec import Value, decode
+from quorate.model.effects import Send
+from quorate.model.offer import Offer
+from quorate.model.units import DAY_MS, Digest
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.node.role import LetterReader
+from quorate.node.rows import pack, unpack
+from quorate.node.state_machines import Ageing, MachineKind, Machines
+
+OPEN_MAX, OPEN_OF_ONE_MAX = 4096, 512
+"""How many answers may be valid at a time: in all, and for one buyer's node."""
+OPEN_OF_FEW = 4
+"""A node with fewer open answers gets one beyond the limit, so that a few nodes cannot shut out all others."""
+ANSWER_DAYS = 2
+"""So long after its end, the provider still takes an assignment under an answer."""
+ROWS = "own_answer"
+
+AnswerRule: TypeAlias = Callable[[Ask, Seller, Turn], Offer | str]
+"""Decides about an ask. It gives the standing offer with the prices for this ask, or the words of a refusal."""
+
+BIDDING: MachineKind[Bidding, BidEvent, Send | Show] = MachineKind(
+    noun="bidding",
+    form=Bidding,
+    step=bidder.step,
+    deadline=bidder.deadline,
+    must_save=lambda before, after: before.stage != after.stage,
+    is_over=lambda state: state.stage == "done",
+    tick=lambda: "ended",
+    restarted="restarted",
+    ageing=Ageing(days=1, has_blobs=False),
+    abandoned="ended",
+)
+
+
+class _Kept(msgspec.Struct, frozen=True):
+    """An offer that answers an ask, and the digest of the standing offer of that time. A provider works under the
+    answer only while it works under that offer, so a restore ends both."""
+
+    offer: Offer
+    standing: Digest
+
+
+class Answers:
+    """`rules` has the ways in which this provider sells. `seller` gives None while it has no standing offer. `has_made`
+    says whether this store has made a standing offer."""
+
+    def __init__(self, node: Shell, seller: Callable[[], Seller | None], has_made: Callable[[Digest], bool]) -> None:
+        self._node = node
+        self._seller = seller
+        self._has_made = has_made
+        self.machines = Machines(node, BIDDING, self._carry_out)
+        self.rules: dict[Way, AnswerRule] = {
+            "negotiate": lambda ask, seller, turn: answers.negotiated(ask, seller),
+            "auction": lambda ask, seller, turn: answers.bid(ask, seller),
+        }
+
+    def letters(self) -> Mapping[type[Value], LetterReader]:
+        return {Ask: self._asked, BidsClosed: self._closed}
+
+    def given(self, offer: Digest) -> Offer | None:
+        """The answer with this digest, if this provider still works under it."""
+        row = self._node.ports.store.load(ROWS, offer)
+        found = unpack(row, _Kept) if row else None
+        return found.offer if found and self._has_made(found.standing) else None
+
+    def is_in(self, roster: Roster) -> bool:
+        return any(self.given(entry.offer) for entry in roster.entries if entry.provider == self._node.node_id)
+
+    def _asked(self, letter: Letter, turn: Turn) -> None:
+        node, ask, key = self._node, decode(letter.body, Ask), body_digest("ask", letter.body)
+        if (ask.node, ask.network) != (letter.sender, node.network):
+            return
+        if self.machines.get(key) is not None:
+            self.machines.step(key, "asked", turn)
+            return
+        seller = self._seller()
+        if seller is None:
+            return  # it may have just started, and the buyer's node asks again
+        terms = self._terms(ask, seller, turn)
+        if isinstance(terms, str):
+            turn.send(ask.node, AskReply(node.network, key, None, b"", terms[:128]), after_save=False)
+            return
+        offer = answers.answer_to(ask, key, terms, node.ports.clock.now_ms())
+        row = (ROWS, value_digest(offer))
+        turn.save(*row, pack(_Kept(offer, value_digest(seller.offer))))
+        node.calendar.use([row], ANSWER_DAYS + (offer.expires_ms - offer.issued_ms) // DAY_MS)
+        self.machines.begin(key, *bidder.begin(ask, offer, node.ports.entropy.draw(32)), turn)
+
+    def _terms(self, ask: Ask, seller: Seller, turn: Turn) -> Offer | str:
+        live = self.machines.live
+        of_node = sum(one.ask.node == ask.node for one in live.values())
+        if of_node >= OPEN_OF_ONE_MAX or len(live) >= OPEN_MAX * (2 if of_node < OPEN_OF_FEW else 1):
+            return "it has too many open offers"
+        if why := answers.unanswerable(ask, seller.offer, self._node.ports.clock.now_ms()):
+            return why
+        rule = self.rules.get(ask.way)
+        return rule(ask, seller, turn) if rule else f"it does not sell by buy {ask.way}"
+
+    def _closed(self, letter: Letter, turn: Turn) -> None:
+        closing = decode(letter.body, BidsClosed)
+        state = self.machines.live.get(closing.ask)
+        if state is not None and state.ask.node == letter.sender:
+            self.machines.step(closing.ask, closing, turn)
+
+    def _carry_out(self, key: bytes, effects: tuple[Send | Show, ...], turn: Turn) -> None:
+        for effect in effects:
+            if isinstance(effect, Send):
+                turn.send(effect.to, effect.value, after_save=True)
+            else:
+                state = self.machines.live[key]
+                (signed,) = self._node.postbox.sign([state.offer])
+                turn.send(
+                    state.ask.node, AskReply(state.ask.network, Digest(key), signed, state.salt, ""), after_save=True
+                )

@@ -1,0 +1,73 @@
+"""Lets a provider work for its friends: for nothing, or on credit at its standing prices."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Mapping
+from typing import NamedTuple
+
+from quorate.jobs.member import lease
+from quorate.jobs.member.lease import LeaseState
+from quorate.market.friends import charged, favour_of, guarantor_of
+from quorate.market.pricing import billed, job_price_at_most, meter_of, price, prices_for
+from quorate.model.offer import Offer, Prices
+from quorate.model.trap import is_votable
+from quorate.model.units import NodeId
+from quorate.node.friends import Friends
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+
+
+class _OnCredit(NamedTuple):
+    guarantor: NodeId | None
+    prices: Prices
+    most_micro: int
+
+
+class Favours:
+    """`standing` gives the provider's standing offer."""
+
+    def __init__(self, node: Shell, leases: Mapping[bytes, LeaseState], standing: Callable[[], Offer]) -> None:
+        self.friends = Friends(node)
+        self.friends.under_way = self._under_way
+        self._node, self._leases, self._standing = node, leases, standing
+        self._on_credit: dict[bytes, _OnCredit] = {}
+
+    def _under_way(self) -> dict[NodeId, int]:
+        leases, totals = self._leases, Counter[NodeId]()
+        self._on_credit = {k: job for k, job in self._on_credit.items() if k in leases and lease.is_at_work(leases[k])}
+        for key, job in self._on_credit.items():
+            totals[leases[key].node] += job.most_micro
+        return totals
+
+    def refusal(self, node: NodeId, most_micro: int) -> str:
+        """Why `node` does not get work as a friend that is worth up to `most_micro`."""
+        favour = favour_of(self.friends.circle, node, self._under_way())
+        if favour is None:
+            return "its operator has not named your node as a friend"
+        if not favour.is_free and most_micro > favour.left_micro:
+            left = f"your credit there has {favour.left_micro:,} left"
+            return f"{left}, and the job may cost {most_micro:,}: lower its --budget"
+        return ""
+
+    def take(self, state: LeaseState) -> str:
+        """Checks an assignment once more, because one offer may serve many jobs. Returns the refusal."""
+        buy, circle = state.job.core.buy, self.friends.circle
+        if buy is None or buy.way != "friend":
+            return ""
+        prices = prices_for(state.job.core, self._standing())
+        most_micro = job_price_at_most(prices, state.job)
+        refusal = self.refusal(state.node, most_micro)
+        if not refusal and not (state.node in circle.rules and circle.rules[state.node].free):
+            self._on_credit[state.agreement_id] = _OnCredit(guarantor_of(circle, state.node), prices, most_micro)
+        return refusal
+
+    def ran(self, state: LeaseState, turn: Turn) -> None:
+        """Writes the debt in the turn that saves the claim. So a restart neither loses nor doubles it."""
+        job = self._on_credit.pop(state.agreement_id, None)
+        if job is None or state.body is None or not is_votable(state.body.vote.status):
+            return
+        price_micro = min(job.most_micro, price(job.prices, *billed([state.body], meter_of(state.job))))
+        now_ms = self._node.ports.clock.now_ms()
+        self.friends.change(charged(self.friends.circle, state.node, job.guarantor, price_micro, now_ms), turn)
+        self.friends.send_tab(state.node, turn)

@@ -1,0 +1,177 @@
+"""A provider's reservations. What is paid for one is in its channel, so a booking never changes (docs/adr/0116)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+import msgspec
+
+from quorate.errors import UserError
+from quorate.jobs.member.lease import LeaseState
+from quorate.market import reservations
+from quorate.market.reservations import NO_ROOM
+from quorate.messaging.envelopes import Letter
+from quorate.model.ask import Ask
+from quorate.model.buying import Hold
+from quorate.model.codec import decode
+from quorate.model.offer import Offer, prices_of
+from quorate.model.preemption import KeepMachines, MachinesKept
+from quorate.model.units import Digest, MicroCredits, NodeId
+from quorate.node.channels import ChannelSide
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.node.rows import pack, unpack
+
+ROWS = "booking"
+UNPAID_MS = 30_000
+"""How long machines are kept before the first payment."""
+LAPSES_MAX, LAPSE_COUNTS_MS = 3, 3_600_000
+"""A node that has left so many bookings unpaid within this time cannot book. Otherwise it could keep machines idle for
+ever. One lost letter must not bar an honest node."""
+BOOKINGS_MAX = 256
+
+
+class Booked(msgspec.Struct, frozen=True):
+    node: NodeId
+    requester: NodeId
+    hold: Hold
+    minute_micro: int
+    channel: Digest
+    booked_ms: int
+    has_lapsed: bool = False
+
+
+class Bookings:
+    """`given` finds an offer with which this provider has answered an ask. `free_for` counts the free machines."""
+
+    def __init__(
+        self,
+        node: Shell,
+        channels: ChannelSide,
+        given: Callable[[Digest], Offer | None],
+        free_for: Callable[[Hold], int],
+    ) -> None:
+        self._node, self._channels, self._given, self._free_for = node, channels, given, free_for
+        saved = {key: unpack(row, Booked) for key, row in node.ports.store.scan(ROWS)}
+        self._bookings = {key: one for key, one in saved.items() if not one.has_lapsed}
+        self._lapsed = {key: one for key, one in saved.items() if one.has_lapsed}
+        self._started_ms = node.ports.clock.now_ms()
+        node.read(KeepMachines, self._asked_to_keep)
+
+    def kept(self) -> dict[bytes, Hold]:
+        """A booking that has run out is forgotten at once. A late payment must not bring it back, because the machines
+        may be sold again."""
+        now_ms = self._node.ports.clock.now_ms()
+        for key, booking in list(self._bookings.items()):
+            if now_ms >= self._paid_until_ms(booking):
+                # A provider that was away may have missed the payment itself.
+                if not self._has_paid(booking) and booking.booked_ms >= self._started_ms:
+                    self._lapsed[key] = msgspec.structs.replace(booking, has_lapsed=True)
+                del self._bookings[key]
+                self._node.put(partial(self._save, key))
+        return {key: booking.hold for key, booking in self._bookings.items()}
+
+    def _save(self, key: bytes, turn: Turn) -> None:
+        booking = self._bookings.get(key) or self._lapsed.get(key)
+        turn.save(ROWS, key, pack(booking) if booking else None)
+
+    def _lapses_of(self, node: NodeId) -> int:
+        """A late payment makes up for a lapse."""
+        for key, booking in list(self._lapsed.items()):
+            if self._node.ports.clock.now_ms() >= booking.booked_ms + LAPSE_COUNTS_MS:
+                del self._lapsed[key]
+                self._node.put(partial(self._save, key))
+        return sum(one.node == node and not self._has_paid(one) for one in self._lapsed.values())
+
+    def _has_paid(self, booking: Booked) -> bool:
+        """For the first minutes."""
+        channel, hold = self._channels.machines.get(booking.channel), booking.hold
+        due_micro = reservations.due_minutes(hold, 0) * hold.machines * booking.minute_micro
+        return channel is not None and channel.paid_micro >= due_micro
+
+    def _paid_until_ms(self, booking: Booked) -> int:
+        channel, hold = self._channels.machines.live.get(booking.channel), booking.hold
+        if channel is None or channel.stage != "open":
+            return 0
+        minutes = channel.paid_micro // (hold.machines * booking.minute_micro)
+        if not self._has_paid(booking):
+            return booking.booked_ms + UNPAID_MS
+        return reservations.paid_until_ms(hold, minutes)
+
+    def of(self, node: NodeId, requester: NodeId, hold: Hold) -> bytes:
+        """The paid booking on which such a job may run, or nothing."""
+        self.kept()
+        fitting = (
+            key for key, one in self._bookings.items() if (node, requester, hold) == (one.node, one.requester, one.hold)
+        )
+        return next((key for key in fitting if self._paid_micro(self._bookings[key])), b"")
+
+    def _paid_micro(self, booking: Booked) -> int:
+        return self._channels.machines.live[booking.channel].paid_micro
+
+    def refusal(self, state: LeaseState) -> str:
+        """Why a checked assignment cannot run here."""
+        core = state.job.core
+        if any(booking.channel == state.terms.channel for booking in self._bookings.values()):
+            return "the channel pays for a reservation"
+        is_reserved = core.buy is not None and core.buy.hold.kind == "reserved"
+        return "no such reservation" if is_reserved and not self.of_job(state) else ""
+
+    def of_job(self, state: LeaseState) -> bytes:
+        core = state.job.core
+        return self.of(core.node, core.requester, core.buy.hold) if core.buy else b""
+
+    def answer(self, ask: Ask, standing: Offer) -> Offer | str:
+        """An ask without a job wants machines. A job on reserved machines is paid already."""
+        if ask.wanted.run_ms:
+            is_booked = self.of(ask.node, ask.requester, ask.hold)
+            return reservations.for_nothing(standing) if is_booked else "it keeps no such machines for you"
+        prices = prices_of(minute=reservations.minute_micro(standing.prices))
+        return self._unbookable(ask.node, ask.hold) or msgspec.structs.replace(standing, prices=prices)
+
+    def _unbookable(self, node: NodeId, hold: Hold) -> str:
+        self.kept()
+        if self._lapses_of(node) >= LAPSES_MAX:
+            return f"your node has not paid for {LAPSES_MAX} bookings; try again in an hour"
+        try:
+            reservations.require_bookable(hold, self._node.ports.clock.now_ms())
+        except UserError as fault:
+            return f"{fault.field}: {fault.message}"[:120]
+        free = self._free_for(hold) if len(self._bookings) < BOOKINGS_MAX else 0
+        return f"{NO_ROOM}{free}" if free < hold.machines else ""
+
+    def _asked_to_keep(self, letter: Letter, turn: Turn) -> None:
+        wish = decode(letter.body, KeepMachines)
+        if not self._channels.machines.knows(wish.channel):
+            self._channels.ask_for(wish.channel, turn)
+            return
+        refusal = "" if wish.offer in self.kept() else self._book(letter.sender, wish, turn)
+        booking = self._bookings.get(wish.offer)
+        if booking and (booking.node, booking.channel) != (letter.sender, wish.channel):
+            refusal = "the offer is taken"
+        elif not self._node.service.takes_work:
+            refusal = "it is out of service"
+        paid_micro = MicroCredits(self._paid_micro(booking) if booking and not refusal else 0)
+        turn.send(letter.sender, MachinesKept(wish.offer, refusal, paid_micro), after_save=True)
+
+    def _book(self, node: NodeId, wish: KeepMachines, turn: Turn) -> str:
+        offer, channel = self._given(wish.offer), self._channels.machines.live.get(wish.channel)
+        now_ms = self._node.ports.clock.now_ms()
+        if offer is None or offer.hold.kind != "reserved" or not offer.prices.per_minute_micro:
+            return "it has made no such offer"
+        if now_ms >= offer.expires_ms or wish.offer in self._lapsed:
+            return "it keeps the machines no more"
+        if channel is None or channel.stage != "open" or channel.opened.node != node:
+            return "the channel is closed"
+        is_used = channel.paid_micro or channel.earned_micro or wish.channel in self._channels.jobs
+        if is_used or any(booking.channel == wish.channel for booking in self._bookings.values()):
+            return "the channel has paid for something else"
+        if channel.opened.amount_micro < reservations.total_micro(offer.hold, offer.prices.per_minute_micro):
+            return "the channel holds less than the price"
+        if refusal := self._unbookable(node, offer.hold):
+            return refusal
+        booking = Booked(node, channel.opened.payer, offer.hold, offer.prices.per_minute_micro, wish.channel, now_ms)
+        turn.put(self._bookings, wish.offer, booking)
+        turn.save(ROWS, wish.offer, pack(booking))
+        return ""

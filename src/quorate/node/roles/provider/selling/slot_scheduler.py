@@ -1,0 +1,155 @@
+"""Lets the jobs of a provider into its slots, and stops stoppable ones. `market/slots.py` has the rules."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Mapping
+
+from msgspec.structs import replace
+
+from quorate.execute.arrays import Arrays
+from quorate.execute.engine import Execution, Saves, Task
+from quorate.jobs.member.lease import LeaseState
+from quorate.market.slots import SlotUser, free_for, moves
+from quorate.model.buying import FIRM, Hold
+from quorate.model.job import JobCore
+from quorate.model.preemption import NOTICE_MS, STOPPED_UNSAVED, StopCause, Stopping
+from quorate.model.trap import RunStatus
+from quorate.model.units import Digest
+from quorate.node.node import Shell
+from quorate.verify.methods import method_of
+
+LOOK_S = 0.5
+CANCELLED = Execution(status=RunStatus.CANCELLED)
+
+
+class NoSlot(Exception):
+    """The job gives up its place here, and pays nothing. The text goes to the requester's side."""
+
+
+class Holds:
+    """`kept` has the reservations of this provider, each for as long as it is paid."""
+
+    def __init__(self, node: Shell, arrays: Arrays) -> None:
+        self.kept: Callable[[], Mapping[bytes, Hold]] = dict
+        self.reservation_of: Callable[[LeaseState], bytes] = lambda state: b""
+        self._node, self._arrays = node, arrays
+        self._jobs: dict[bytes, SlotUser] = {}
+        self._waiting: dict[bytes, asyncio.Future[str | None]] = {}
+        self._notices: dict[bytes, asyncio.Future[StopCause]] = {}
+        self._is_looking = False
+
+    def free_for(self, wanted: Hold) -> int:
+        return free_for(
+            self._arrays.slots, self.kept(), list(self._jobs.values()), wanted, self._node.ports.clock.now_ms()
+        )
+
+    def takes_stoppable(self) -> bool:
+        """Whether one more stoppable job would start, now or after other stoppable ones."""
+        others = [job for job in self._jobs.values() if not job.is_stoppable]
+        jobs, now_ms = [*others, SlotUser(b"", True, b"", 1, 0)], self._node.ports.clock.now_ms()
+        return (
+            b"" in moves(self._arrays.slots, self.kept(), jobs, now_ms, drains=not self._node.service.takes_work).start
+        )
+
+    async def run(self, task: Task, state: LeaseState) -> Execution:
+        """Like `Engine.run`. A stopped run ends with its last save. Raises NoSlot."""
+        return await self.run_job(task, state.job.core, lambda: self.reservation_of(state))
+
+    async def run_job(self, task: Task, core: JobCore, reserved: Callable[[], bytes] = bytes) -> Execution:
+        """The same without a lease. The owner's jobs come here, so that they take no slot that somebody has paid."""
+        key, kind = task.id, core.buy.hold.kind if core.buy else FIRM.kind
+        reservation = (reserved() or b"over") if kind == "reserved" else b""
+        job = SlotUser(key, kind == "stoppable", reservation, core.elements, core.run_ms_most)
+        try:
+            if job.is_firm and not self.kept():
+                self._begin(job, min(core.elements, self._arrays.slots))
+                self._deal()
+                return await self._arrays.run(task, job.run_ms)
+            if not await self._wait_for_slots(job):
+                return CANCELLED
+            if job.is_firm:
+                return await self._arrays.run(task, job.run_ms, self._jobs[key].slots)
+            return await self._run_until_stopped(task, core)
+        finally:
+            for table in (self._jobs, self._waiting, self._notices):
+                table.pop(key, None)
+            self._deal()
+
+    def cancel(self, key: bytes) -> None:
+        """Ends the wait of a job, also of one that has got its slot and not noticed it yet."""
+        if key in self._waiting:
+            self._answer(key, None)
+            self._waiting[key] = asyncio.get_running_loop().create_future()
+            self._answer(key, None)
+
+    def _answer(self, key: bytes, refusal: str | None) -> None:
+        if (waiting := self._waiting.get(key)) is not None and not waiting.done():
+            waiting.set_result(refusal)
+
+    def _begin(self, job: SlotUser, slots: int) -> None:
+        self._jobs[job.key] = job._replace(slots=slots, began_ms=self._node.ports.clock.now_ms())
+
+    async def _wait_for_slots(self, job: SlotUser) -> bool:
+        loop = asyncio.get_running_loop()
+        self._jobs[job.key], self._waiting[job.key] = job, loop.create_future()
+        if not job.is_firm:
+            self._notices[job.key] = loop.create_future()
+        self._deal()
+        if not self._is_looking:
+            self._is_looking = True
+            self._node.spawn(self._look())
+        await self._waiting[job.key]
+        refusal = self._waiting.pop(job.key).result()
+        if refusal:
+            raise NoSlot(refusal)
+        return refusal is not None
+
+    async def _look(self) -> None:
+        """Reservations begin and end by the clock, and the operator may drain the node."""
+        while self._waiting or self._notices:
+            await asyncio.sleep(LOOK_S)
+            self._deal()
+        self._is_looking = False
+
+    def _deal(self) -> None:
+        if not self._waiting and not self._notices:
+            return  # only firm jobs run, and the pool orders them
+        node = self._node
+        jobs, now_ms = list(self._jobs.values()), node.ports.clock.now_ms()
+        found = moves(self._arrays.slots, self.kept(), jobs, now_ms, drains=not node.service.takes_work)
+        for key, slots in found.start.items():
+            self._begin(self._jobs[key], slots)
+            self._answer(key, "")
+        for key, refusal in found.refuse.items():
+            self._answer(key, refusal)
+        for key, cause in found.stop.items():
+            self._jobs[key] = self._jobs[key]._replace(has_notice=True)
+            self._notices[key].set_result(cause)
+
+    async def _run_until_stopped(self, task: Task, core: JobCore) -> Execution:
+        key, saves, saved = task.id, Saves(), asyncio.Event()
+        stopper = asyncio.create_task(self._stop(key, core, saves, saved))
+        if method_of(core.proof).places == 1:  # a save that went to another member would be a copied vote
+            task = replace(task, saves=saves)
+        try:
+            execution = await self._arrays.run(task, core.run_ms_most, self._jobs[key].slots)
+        finally:
+            stopper.cancel()
+        if execution.status is not RunStatus.CANCELLED or not saves.has_notice:
+            return execution
+        if (last := saves.last) is None:
+            raise NoSlot(STOPPED_UNSAVED)
+        kept = {name: getattr(last, name) for name in ("fuel_used", "output", "log", "files")}
+        return replace(execution, status=RunStatus.STOPPED, **kept)
+
+    async def _stop(self, key: bytes, core: JobCore, saves: Saves, saved: asyncio.Event) -> None:
+        notice = Stopping(agreement=Digest(key), cause=await asyncio.shield(self._notices[key]), notice_ms=NOTICE_MS)
+        self._node.put(lambda turn: turn.send(core.node, notice, after_save=False))
+        saves.on_save = saved.set
+        saves.give_notice()
+        if self._arrays.is_running(key):
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(saved.wait(), NOTICE_MS / 1000)
+        await self._arrays.cancel(key)

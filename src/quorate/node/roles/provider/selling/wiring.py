@@ -1,0 +1,58 @@
+"""Joins a provider with the ways to buy that need more than a price: stoppable, reserved and friend."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+from quorate.jobs.member.lease import LeaseState
+from quorate.market.asks.answers import Seller
+from quorate.market.pricing import in_tiers, price_at_most
+from quorate.market.reservations import for_nothing, stoppable
+from quorate.model.ask import Ask
+from quorate.model.offer import Offer
+from quorate.node.channels import ChannelSide
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.node.roles.provider.selling.bids import Answers
+from quorate.node.roles.provider.selling.friends import Favours
+from quorate.node.roles.provider.selling.reservations import Bookings
+from quorate.node.roles.provider.selling.slot_scheduler import Holds
+
+
+class Ways:
+    """Call `open` when the provider has its slots. `standing` gives its standing offer."""
+
+    _holds: Holds
+
+    def __init__(
+        self,
+        node: Shell,
+        leases: Mapping[bytes, LeaseState],
+        channels: ChannelSide,
+        answers: Answers,
+        standing: Callable[[], Offer],
+    ) -> None:
+        self.favours = Favours(node, leases, standing)
+        self.bookings = Bookings(node, channels, answers.given, lambda hold: self._holds.free_for(hold))
+        answers.rules |= {"stoppable": self._stoppable, "reserved": self._reserved, "friend": self._friend}
+
+    def open(self, holds: Holds) -> None:
+        self._holds = holds
+        holds.kept, holds.reservation_of = self.bookings.kept, self.bookings.of_job
+
+    def refusal(self, state: LeaseState) -> str:
+        """Why a checked assignment is not taken, or an empty text."""
+        return self.bookings.refusal(state) or self.favours.take(state)
+
+    def _stoppable(self, ask: Ask, seller: Seller, turn: Turn) -> Offer | str:
+        return stoppable(seller.offer) if self._holds.takes_stoppable() else "it has no machine to spare"
+
+    def _reserved(self, ask: Ask, seller: Seller, turn: Turn) -> Offer | str:
+        return self.bookings.answer(ask, seller.offer)
+
+    def _friend(self, ask: Ask, seller: Seller, turn: Turn) -> Offer | str:
+        """The price of a function is checked with the assignment, because an ask does not name its sizes."""
+        offer = seller.offer
+        most_micro = price_at_most(in_tiers(offer.prices, offer, ask.wanted.privacy), ask.wanted.fuel)
+        calls = any(f"function:{one.name}" in ask.wanted.capabilities for one in offer.functions)
+        return self.favours.refusal(ask.node, 0 if calls else most_micro) or for_nothing(offer)

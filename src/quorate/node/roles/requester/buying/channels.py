@@ -1,0 +1,232 @@
+"""A requester's side of its channels: chooses one for a job of one place, and signs vouchers (docs/adr/0114)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from functools import partial
+
+import msgspec
+
+from quorate.crypto.digests import remembered_digest
+from quorate.errors import DiskFull, LedgerHalted
+from quorate.jobs.requester.state import Covered, JobEvent, JobState, Matched, Paid, Unmatched
+from quorate.market.channel import ChannelState, Pay, Proved, voucher_of
+from quorate.market.channel_dues import needs_proven_operator
+from quorate.market.experience import GATE
+from quorate.market.matching import Match, MatchRequest, Scores, match
+from quorate.market.offer_book import Listing
+from quorate.market.pricing import spend_at_most
+from quorate.messaging.envelopes import Letter
+from quorate.model.channel import AskVoucher
+from quorate.model.codec import decode
+from quorate.model.effects import Bill, Cover, Effect
+from quorate.model.evidence import Signed
+from quorate.model.job import JobCore
+from quorate.model.units import NodeId
+from quorate.node.channels import ChannelSide
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.node.roles.requester.buying.market_state import Trade
+from quorate.node.state_machines import Machines
+from quorate.verify.methods import method_of
+
+REST_MS = 60_000
+"""A channel gets no jobs for so long after its payee has refused one or has fallen silent."""
+EXPERIENCE_STEP = 1_000
+"""Payees whose scores differ by less share the work."""
+
+
+def may_use_channel(core: JobCore) -> bool:
+    """Votes mean something only if the ledger draws the voters. Only the ledger takes a bond for a false proof."""
+    is_alone = method_of(core.proof).places == 1 and core.call is None and not method_of(core.proof).is_proved
+    return is_alone and core.buy is None and not needs_proven_operator(core)
+
+
+class Paying(ChannelSide):
+    """`follow` has the node fetch the offers of providers, and keep them fresh. Make it before the `jobs`, so that
+    it is restored before them."""
+
+    def __init__(
+        self,
+        node: Shell,
+        trade: Trade,
+        jobs: Callable[[], Machines[JobState, JobEvent, Effect]],
+        follow: Callable[[Iterable[NodeId]], None],
+    ) -> None:
+        super().__init__(node, "payer")
+        self._trade = trade
+        self._jobs = jobs
+        self._follow = follow
+        self._unsigned: dict[bytes, bool] = {}
+        self._terms: dict[bytes, tuple[bytes, bytes]] = {}
+        """Channel and agreement of each job under way."""
+        self._resting: dict[bytes, int] = {}
+        self.is_taken: Callable[[bytes], bool] = lambda channel: False
+        """Whether a channel pays for a reservation, and so for no job."""
+        node.read(AskVoucher, self._reminded)
+
+    def of(self, core: JobCore) -> list[ChannelState]:
+        """The open channels that could pay for this job: only those of its own requester."""
+        if not self.machines.live or not may_use_channel(core):
+            return []
+        usable = (one for key, one in self.machines.live.items() if one.stage == "open" and not self.is_taken(key))
+        return [one for one in usable if one.opened.payer == core.requester]
+
+    def learn(self, event: Proved, turn: Turn) -> None:
+        super().learn(event, turn)
+        if event.opened.channel in self.machines.live:
+            self._follow((event.opened.payee,))
+
+    # The ledger's absence
+
+    def halt(self) -> LedgerHalted | None:
+        """Why the ledger cannot be reached, if it cannot."""
+        node = self.node
+        try:
+            node.voices.require_quorum()
+        except LedgerHalted as halt:
+            return halt
+        absence = "" if node.genesis.validators else node.presence.absence(node.ports.chain.address)
+        fix = "start it, or wait until it is back"
+        return LedgerHalted(f"the sequencer {absence}", field="ledger", fix=fix) if absence else None
+
+    def require_ledger(self, cores: Iterable[JobCore]) -> None:
+        """Raises LedgerHalted or DiskFull if one of these new jobs needs a ledger that cannot serve it. A job of one
+        place may wait for a sequencer, as long as its match clock allows."""
+        try:
+            self.node.transactions.require_room()
+        except DiskFull:
+            if not all(map(self.of, cores)):
+                raise
+            return
+        halt = self.halt()
+        needy = [core for core in cores if not self.of(core)] if halt else []
+        if halt and any(method_of(core.proof).places > 1 for core in needy):
+            fix = f"{halt.fix}; only a job of one provider can go through a channel meanwhile"
+            said = f"a quorum needs its draw from the ledger, and {halt.message}"
+            raise LedgerHalted(said, field=halt.field, limit=halt.limit, fix=fix)
+        if halt and needy and self.node.genesis.validators:
+            raise halt
+
+    # Choosing
+
+    def match(self, state: JobState) -> Matched | Unmatched | None:
+        """The event for a job that a channel pays, or that waits for one. None if it needs an escrow."""
+        now = self.node.now()
+        usable = (one for one in self.of(state.value.core) if one.opened.channel not in state.passed)
+        is_full = False
+        for own, listing in self._ranked(state, usable):
+            found = self._terms_with(state, listing)
+            if found is None or (most_micro := spend_at_most(found.agreement)) > own.left_micro:
+                continue
+            if most_micro <= own.left_micro - sum(self.jobs.get(own.opened.channel, {}).values()):
+                terms = msgspec.structs.replace(found.agreement, channel=own.opened.channel)
+                return Matched(terms, found.roster, offer=listing.offer)
+            is_full = True
+        # Other jobs seldom cost all that is held for them, so there will be room again.
+        may_wait = now < (state.moved_ms or state.submitted_ms) + state.value.core.timeouts.match_ms // 2
+        if is_full and (may_wait or self.halt()):
+            return Unmatched("MatchTimeout", "what is left in the channel is held for other jobs")
+        if self.of(state.value.core) and self.halt():
+            left = max(one.left_micro for one in self.of(state.value.core))
+            said = f"no open channel can pay for this job (the largest has {left:,} left; a lower budget may fit)"
+            return Unmatched("MatchTimeout", f"{said}, and the ledger cannot be reached")
+        return None
+
+    def _ranked(self, state: JobState, usable: Iterable[ChannelState]) -> list[tuple[ChannelState, Listing]]:
+        """The best experience first, and then the fewest jobs for each slot."""
+        kind, now = state.value.core.program.kind, self.node.now()
+
+        def rank(pair: tuple[ChannelState, Listing]) -> tuple[int, float, bytes]:
+            key, listing = pair[0].opened.channel, pair[1]
+            score = (self._trade.experience(listing.operator, kind) + EXPERIENCE_STEP // 2) // EXPERIENCE_STEP
+            return -score, len(self.jobs.get(key, ())) / max(1, listing.offer.slots), key
+
+        rested = (one for one in usable if now >= self._resting.get(one.opened.channel, 0) or self.halt())
+        listed = ((one, listing) for one in rested if (listing := self._listing(one.opened.payee)))
+        return sorted((pair for pair in listed if self._trade.experience(pair[1].operator, kind) >= GATE), key=rank)
+
+    def _listing(self, payee: NodeId) -> Listing | None:
+        """The payee's newest offer. While the ledger is away, nobody can say that it was withdrawn."""
+        self._follow((payee,))
+        offer, member = self._trade.about(payee)[0], self.node.members.get(payee)
+        if offer is None or member is None or member.removed_ms or self.node.presence.is_withdrawing(payee):
+            return None
+        key = remembered_digest(offer)
+        if not self._trade.is_usable(key) and not self.halt():
+            return None
+        return Listing(key, offer, self._trade.signed_offer(key), member.operator, member.neighbourhood)
+
+    def _terms_with(self, state: JobState, listing: Listing) -> Match | None:
+        node, payee = self.node, listing.offer.provider
+        published, keys = self._trade.about(payee)[1], node.postbox.directory.get(payee)
+        reputation = {payee: node.genesis.reputation_gate if published is None else published}
+        scores = Scores(reputation, {}, {payee: keys.suite} if keys else {}, node.presence.absence)
+        now_ms = node.ports.clock.now_ms()
+        asked = MatchRequest(
+            state.value, state.job_id, node.genesis, node.network, node.node_id, state.audit_seed, now_ms
+        )
+        # A channel does not prove the operator to the client, which would then refuse the key.
+        if self._trade.refused(state.value.core, [listing._replace(operator="")]):
+            return None
+        found = match(asked, [listing], scores)
+        return found if isinstance(found, Match) else None
+
+    # Jobs
+
+    def changed(self, state: JobState, turn: Turn) -> bytes:
+        """Holds money for a job under way. Returns the agreement that a job has given up, or nothing."""
+        before = self._terms.get(state.job_id)
+        is_on = state.offer is not None and state.stage != "done"
+        if is_on and before is None:
+            turn.put(self._terms, state.job_id, (state.terms.channel, state.agreement_id))
+            self.hold(state.terms.channel, state.agreement_id, spend_at_most(state.terms), turn)
+        if is_on or before is None:
+            return b""
+        turn.drop(self._terms, state.job_id)
+        self.release(*before, turn)
+        if state.stage == "matching" or (state.rounds and state.current.slots[0].gone):
+            now = self.node.now()
+            self._resting = {key: until for key, until in self._resting.items() if until > now}
+            self._resting[before[0]] = now + REST_MS
+        return before[1]
+
+    def carry_out(self, state: JobState, effect: Cover | Bill, turn: Turn) -> None:
+        if isinstance(effect, Bill):
+            self._pay(state, effect.amount_micro, turn)
+        else:
+            turn.put(self._unsigned, state.job_id, True)
+
+    def end_of_turn(self, turn: Turn) -> None:
+        """Signs the agreements of this turn with one signature."""
+        if not self._unsigned:
+            return
+        waiting = (self._jobs().live.get(job) for job in self._unsigned)
+        states = [state for state in waiting if state and state.stage == "escrow"]
+        self._unsigned = {}
+        for state, signed in zip(states, self.node.postbox.sign([state.terms for state in states]), strict=True):
+            self.node.attempt(state.job_id, partial(self._covered, state, signed), turn)
+
+    def _covered(self, state: JobState, signed: Signed, turn: Turn) -> None:
+        own = self.machines.get(state.terms.channel)
+        assert own is not None
+        assert own.proof is not None
+        self.node.kept.keep((signed,))
+        self._jobs().step(state.job_id, Covered(own.proof, signed), turn)
+
+    def _pay(self, state: JobState, amount_micro: int, turn: Turn) -> None:
+        """The channel's sum and the job's end are saved together, so no job is paid twice."""
+        key = state.terms.channel
+        before = self.machines.get(key)
+        self.machines.step(key, Pay(state.agreement_id, amount_micro), turn)
+        after = self.machines.get(key)
+        assert before is not None
+        assert after is not None
+        self._jobs().step(
+            state.job_id, Paid(voucher_of(after, state.agreement_id, after.paid_micro - before.paid_micro)), turn
+        )
+
+    def _reminded(self, letter: Letter, turn: Turn) -> None:
+        ask = decode(letter.body, AskVoucher)
+        if (own := self.machines.live.get(ask.channel)) and own.opened.payee == letter.sender:
+            self.machines.step(ask.channel, ask, turn)

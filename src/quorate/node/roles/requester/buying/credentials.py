@@ -1,0 +1,110 @@
+"""Fetches the presentations that offers name, and says which claims of a provider are proven.
+
+A presentation counts only for the node that is its subject. So a provider gains nothing by naming another's. What has
+not arrived, or cannot be checked, proves nothing. Presentations stay in memory: each has at most 4 KiB.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from typing import NamedTuple
+
+from quorate.credentials.tokens import CREDENTIAL_BYTES_MAX
+from quorate.credentials.verify import IssuersClaims, TrustFiles, claims_of, holding
+from quorate.crypto.digests import blob_digest
+from quorate.errors import BadCredential, QuorateError
+from quorate.model.discovery import KNOWN_MAX
+from quorate.model.grant import did_of
+from quorate.model.offer import CREDENTIALS_MAX, Offer
+from quorate.model.units import Digest, NodeId
+from quorate.node.node import Shell
+from quorate.node.trust_store import TrustFolder
+
+AT_ONCE = 16
+PAUSES_S = (0.2, 1.0, 5.0)
+"""After each try that leaves something missing. Then the next job that needs the claims asks again."""
+KEPT_MAX = 2 * CREDENTIALS_MAX
+"""For each provider: those of its newest offer, and of the one before."""
+JUDGED_MS = 60_000
+
+
+class _Judged(NamedTuple):
+    about: tuple[object, ...]
+    from_ms: int
+    until_ms: int
+    claims: IssuersClaims
+
+
+class Presentations:
+    def __init__(self, node: Shell, folder: TrustFolder | None) -> None:
+        self.folder = folder
+        self._node = node
+        self._texts: dict[NodeId, dict[Digest, str]] = {}
+        self._wanted: dict[NodeId, tuple[Digest, ...]] = {}
+        self._judged: dict[NodeId, _Judged] = {}
+        self._places = asyncio.Semaphore(AT_ONCE)
+
+    def fetch(self, offer: Offer) -> None:
+        """One task for each provider, however many offers it sends."""
+        provider, is_asked = offer.provider, offer.provider in self._wanted
+        is_missing = not self._texts.get(provider, {}).keys() >= set(offer.credentials)
+        if is_missing and (is_asked or len(self._wanted) < KNOWN_MAX):
+            self._wanted[provider] = offer.credentials
+            if not is_asked:
+                self._node.spawn(self._fetch_all(provider))
+
+    async def _fetch_all(self, provider: NodeId) -> None:
+        for pause_s in PAUSES_S:
+            for digest in self._missing(provider):
+                await self._fetch_one(provider, digest)
+            if not self._missing(provider):
+                break
+            await asyncio.sleep(pause_s)
+        del self._wanted[provider]
+
+    def _missing(self, provider: NodeId) -> list[Digest]:
+        return [digest for digest in self._wanted[provider] if digest not in self._texts.get(provider, {})]
+
+    async def _fetch_one(self, provider: NodeId, digest: Digest) -> None:
+        data = None
+        with suppress(QuorateError):
+            async with self._places:
+                if provider == self._node.node_id:
+                    data = await self._node.ports.blobs.read_range(digest, 0, CREDENTIAL_BYTES_MAX)
+                else:
+                    data = await self._node.fetcher.ranges.fetch(provider, digest, 0, CREDENTIAL_BYTES_MAX)
+        if data is None or len(data) > CREDENTIAL_BYTES_MAX or blob_digest(data) != digest:
+            return
+        texts = self._texts.pop(provider, {}) | {digest: data.decode("ascii", "replace")}
+        wanted_last = sorted(texts.items(), key=lambda pair: pair[0] in self._wanted[provider])
+        self._texts[provider] = dict(wanted_last[-KEPT_MAX:])
+        self._judged.pop(provider, None)
+        if len(self._texts) > KNOWN_MAX:
+            del self._texts[oldest := next(iter(self._texts))]
+            self._judged.pop(oldest, None)
+
+    def of(self, offer: Offer) -> list[str]:
+        texts = self._texts.get(offer.provider, {})
+        return [texts[digest] for digest in offer.credentials if digest in texts]
+
+    def proven(self, issuers: Collection[str], now_ms: int) -> Callable[[Offer], IssuersClaims]:
+        """For one round of matching: the claims that each of these issuers vouches for. It looks at the disk once."""
+        trust, named = TrustFiles(), frozenset(issuers)
+        with suppress(BadCredential):
+            trust = self.folder.trust() if self.folder and named else trust
+        return lambda offer: self._claims(offer, trust, named, now_ms) if offer.credentials and named else {}
+
+    def _claims(self, offer: Offer, trust: TrustFiles, issuers: frozenset[str], now_ms: int) -> IssuersClaims:
+        about, known = (offer.credentials, trust, issuers), self._judged.get(offer.provider)
+        if known and known.about == about and known.from_ms <= now_ms < known.until_ms:
+            return known.claims
+        held = holding(texts := self.of(offer), did_of(offer.provider), trust, issuers, now_ms).values()
+        claims = claims_of(held, "node")
+        if len(texts) < len(offer.credentials):
+            self.fetch(offer)
+        else:
+            until_ms = min([now_ms + JUDGED_MS, *(one.expires_ms for one in held)])
+            self._judged[offer.provider] = _Judged(about, now_ms, until_ms, claims)
+        return claims

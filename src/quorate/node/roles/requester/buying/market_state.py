@@ -1,0 +1,279 @@
+"""What a requester's node knows about the market: the offers that it has found, the ledger's word on them, and the load
+and answer time of their providers."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from types import MappingProxyType
+
+from quorate.crypto.digests import digest
+from quorate.errors import NoNetwork
+from quorate.jobs.admission import require_honoured
+from quorate.jobs.explain import removal_note
+from quorate.jobs.preemption import as_held
+from quorate.jobs.quote import quoted
+from quorate.jobs.requester.state import JobState, Matched, Unmatched
+from quorate.market.asks.award import foreseen
+from quorate.market.discovery import Wanted
+from quorate.market.experience import STRANGER
+from quorate.market.matching import Match, MatchRequest, Scores, match, seats_free
+from quorate.market.offer_book import Book, Listing
+from quorate.model.agreement import Agreement
+from quorate.model.codec import decode
+from quorate.model.discovery import WANTED
+from quorate.model.evidence import Signed
+from quorate.model.identity import POST_QUANTUM, KeyBundle, Suite
+from quorate.model.job import Job, JobCore
+from quorate.model.network import Genesis, check_caps
+from quorate.model.offer import Offer, Prices
+from quorate.model.submission import QuoteRequest
+from quorate.model.transaction import AskStanding, Standing
+from quorate.model.units import Digest, JobId, Millis, NodeId
+from quorate.model.views import Quote
+from quorate.node.roles.requester.buying.load_balancer import Spreader
+
+ASK_EVERY_MS = 1_000
+WEIGH_EVERY_MS = 200
+ASK_SOON_MS = 100
+
+
+class Trade:
+    """Matches jobs with the book. It has no IO: the node asks the ledger and passes in the answers."""
+
+    def __init__(
+        self,
+        genesis: Genesis,
+        network: Digest,
+        node: NodeId,
+        is_ledger: Callable[[NodeId], bool],
+        kept: Callable[[Digest], Signed | None] = lambda offer: None,
+        keys: Mapping[NodeId, KeyBundle] = MappingProxyType({}),
+    ) -> None:
+        """`is_ledger` says whether a peer speaks for the ledger. `kept` finds an offer that the book has dropped, by
+        its digest. `keys` has the keys of the providers."""
+        self._genesis = genesis
+        self._network = network
+        self._node = node
+        self._is_ledger = is_ledger
+        self._kept = kept
+        self._keys = keys
+        self._book = Book()
+        self._spreader = Spreader(self._book)
+        self._reputation: dict[NodeId, int] = {}
+        self._standing: dict[Digest, tuple[str, str]] = {}
+        self._promised_by: dict[Digest, NodeId] = {}
+        self._presumed: dict[Digest, tuple[str, str]] = {}
+        self.answer_ms: dict[NodeId, int] = {}
+        """How long each provider takes to answer a question on the mesh."""
+        self._weighed = Scores({}, {})
+        self._weighed_ms = Millis(0)
+        self.height = 0
+        self.has_heard = False
+        self.absence: Callable[[NodeId], str] = lambda provider: ""
+        """Says why a provider cannot be reached."""
+        self.experience: Callable[[str, str], int] = lambda operator, kind: STRANGER
+        self.refused = self._weighed.refused
+        self.is_withdrawing: Callable[[NodeId], bool] = lambda provider: False
+        self.on_offer: Callable[[Offer], None] = lambda offer: None
+
+    def learn(self, signed: Signed, offer: Offer) -> None:
+        self._book.learn(signed, offer)
+        self.on_offer(offer)
+
+    def restore_offer(self, signed: Signed) -> None:
+        self.learn(signed, decode(signed.body, Offer))
+
+    def knows(self, offer: Digest) -> bool:
+        return self._book.named(offer) is not None
+
+    def stands(self, offer: Digest) -> bool:
+        return offer in self._standing
+
+    def is_usable(self, offer: Digest) -> bool:
+        return self.knows(offer) and (offer in self._standing or offer in self._presumed)
+
+    def has_offer(self, provider: NodeId, now_ms: Millis) -> bool:
+        listing = self._book.get(provider)
+        return listing is not None and listing.offer.expires_ms > now_ms and self.is_usable(listing.digest)
+
+    def presume(self, provider: NodeId, offer: Digest, operator: str, neighbourhood: str) -> None:
+        """Takes an offer in the book for valid until the ledger answers again. An unknown score is the least."""
+        if (listing := self._book.named(offer)) and listing.offer.provider == provider:
+            self._presumed[offer] = operator, neighbourhood
+            self._reputation = {listing.offer.provider: self._genesis.reputation_gate} | self._reputation
+
+    def timed(self, provider: NodeId, answer_ms: int) -> None:
+        """A slow answer may be this node's own fault, so the time rises slowly and falls at once."""
+        before = self.answer_ms.get(provider, answer_ms)
+        self.answer_ms[provider] = min(answer_ms, (3 * before + answer_ms + 3) // 4)
+
+    def unknown(self) -> Iterator[tuple[Digest, NodeId]]:
+        """Offers that are valid on the ledger but never arrived here, with their providers."""
+        return ((offer, provider) for offer, provider in self._promised_by.items() if not self.knows(offer))
+
+    def signed_offer(self, offer: Digest) -> Signed:
+        """The offer with this digest. It may be older than the provider's present one, because rosters name offers by
+        digest."""
+        listing = self._book.named(offer)
+        signed = listing.signed if listing else self._kept(offer)
+        if signed is None:
+            raise NoNetwork(f"offer {offer.hex()[:16]} is not known here", field="provider")
+        return signed
+
+    @property
+    def ask_again_ms(self) -> int:
+        """How soon to ask the ledger for the valid offers again: sooner while there is none."""
+        return ASK_EVERY_MS if self.standing_offers() else ASK_SOON_MS
+
+    def question(self, providers: Iterable[NodeId]) -> AskStanding:
+        return AskStanding(network=self._network, providers=tuple(providers))
+
+    def standing(self, sender: NodeId, body: bytes) -> bool:
+        """Handles the ledger's list of valid offers. Ignores it, and returns False, if somebody else sent it."""
+        if not self._is_ledger(sender):
+            return False
+        answer = decode(body, Standing)
+        if answer.network == self._network and answer.height >= self.height:
+            self.height, self.has_heard, self._presumed = answer.height, True, {}
+            self._standing = {entry.offer: (entry.operator, entry.neighbourhood) for entry in answer.entries}
+            self._promised_by = {entry.offer: entry.provider for entry in answer.entries}
+            self._reputation = {entry.provider: entry.reputation for entry in answer.entries}
+        return True
+
+    def about(self, provider: NodeId) -> tuple[Offer | None, int | None]:
+        """The newest offer of a provider, and its reputation if the ledger lists an offer of it."""
+        listing = self._book.get(provider)
+        return listing.offer if listing else None, self._reputation.get(provider)
+
+    def standing_offers(self) -> int:
+        """How many offers are known here and valid on the ledger."""
+        return sum(1 for _ in self._book.live(Millis(0), self._standing))
+
+    def offering(self, wanted: Wanted, now_ms: Millis) -> list[Listing]:
+        """The offers of reachable providers that have what is wanted."""
+        return [one for one in self.reachable(now_ms) if wanted.is_met_by(one.offer)]
+
+    def reachable(self, now_ms: Millis) -> list[Listing]:
+        return [one for one in self._live(now_ms) if not self.absence(one.offer.provider)]
+
+    def newest_of(self, providers: Iterable[NodeId]) -> list[Listing]:
+        """Without the ledger's word on them."""
+        return [listing for provider in providers if (listing := self._book.get(provider))]
+
+    def lacking(self, wanted: Wanted) -> int:
+        return max(0, WANTED - len(self.offering(wanted, Millis(0))))
+
+    def seats_free(self, core: JobCore, now_ms: Millis) -> int:
+        """How many more fitting offers the roster of such a job would take."""
+        asked = self._request(_as_if(core), JobId(digest("quote", b"")), digest("quote", b"seed"), now_ms)
+        return seats_free(asked, self._live(now_ms), self._scores({}, ()))
+
+    def match(
+        self, state: JobState, jobs: Iterable[JobState], now_ms: Millis, panel: tuple[Prices, ...] = ()
+    ) -> Matched | Unmatched:
+        """Matches a job, and returns the event for its machine. `panel` has the prices of the members of a call."""
+        found = match(
+            self._request(state.value, state.job_id, state.audit_seed, now_ms)._replace(panel=panel),
+            self._live(now_ms),
+            self._weights(jobs, now_ms),
+        )
+        removed = tuple(removal_note(removal, now_ms) for removal in found.removed)
+        if isinstance(found, Match):
+            found = self._spreader.spread(found, state, jobs, now_ms)
+            return Matched(found.agreement, None if state.value.core.call else found.roster, removed)
+        return Unmatched(found.error, found.detail, removed)
+
+    def market_for(
+        self, state: JobState, jobs: Iterable[JobState], now_ms: Millis
+    ) -> tuple[MatchRequest, tuple[Listing, ...], Scores]:
+        """What a job needs to know that asks for offers of its own."""
+        request = self._request(state.value, state.job_id, state.audit_seed, now_ms)
+        return request, self._live(now_ms), self._weights(jobs, now_ms)
+
+    def quote(
+        self, request: QuoteRequest, jobs: Iterable[JobState], now_ms: Millis, panel: tuple[Prices, ...] = ()
+    ) -> Quote:
+        """The quote for a job: price, odds and who sees what, if it were matched now. Raises AboveCap if the job
+        exceeds a cap of the network."""
+        job = _as_if(request.core, request.input_bytes)
+        check_caps(job, self._genesis)
+        require_honoured(job.core)
+        asked = self._request(job, JobId(digest("quote", b"")), digest("quote", b"seed"), now_ms)._replace(panel=panel)
+        listings = as_held(job.core, self._live(now_ms))
+        found = foreseen(asked, listings, self._weights(jobs, now_ms))
+        offers = {listing.offer.provider: listing.offer for listing in listings}
+        return quoted(asked, found, offers, request.colluders_per_mille, request.program)
+
+    def terms_for(
+        self, job: Job, jobs: Iterable[JobState], now_ms: Millis, panel: tuple[Prices, ...]
+    ) -> Agreement | None:
+        """The agreement that a job would get now. Raises like `quote`."""
+        check_caps(job, self._genesis)
+        require_honoured(job.core)
+        asked = self._request(job, JobId(digest("quote", b"")), digest("quote", b"seed"), now_ms)._replace(panel=panel)
+        found = match(asked, self._live(now_ms), self._weights(jobs, now_ms))
+        return found.agreement if isinstance(found, Match) else None
+
+    def _request(self, job: Job, job_id: JobId, seed: Digest, now_ms: Millis) -> MatchRequest:
+        return MatchRequest(
+            job=job,
+            job_id=job_id,
+            genesis=self._genesis,
+            network=self._network,
+            node=self._node,
+            audit_seed=seed,
+            now_ms=now_ms,
+        )
+
+    def _live(self, now_ms: Millis) -> tuple[Listing, ...]:
+        listed = self._book.live(now_ms, self._standing | self._presumed if self._presumed else self._standing)
+        return tuple(one for one in listed if not self.is_withdrawing(one.offer.provider))
+
+    def _weights(self, jobs: Iterable[JobState], now_ms: Millis) -> Scores:
+        """The scores of providers. The load is updated only a few times a second, so that jobs that arrive together
+        share one roster."""
+        is_new = self._weighed.reputation.keys() != self._reputation.keys()
+        if now_ms >= self._weighed_ms + WEIGH_EVERY_MS or is_new:
+            unheard = sorted(self._reputation.keys() - {one.offer.provider for one in self._live(now_ms)})
+            self._weighed = self._scores(self._loads(jobs), unheard)
+            self._weighed_ms = now_ms
+        return self._weighed
+
+    def _scores(self, loads: Mapping[NodeId, int], unheard: Sequence[NodeId]) -> Scores:
+        known = Scores(self._reputation, loads, self._suites(), self.absence, unheard, self.answer_ms, self.experience)
+        return known._replace(refused=self.refused)
+
+    def _suites(self) -> dict[NodeId, Suite]:
+        """The signature suites of providers. Nobody asks for them on a network that accepts only post-quantum ones."""
+        if POST_QUANTUM.issuperset(self._genesis.suites):
+            return {}
+        return {provider: self._keys[provider].suite for provider in self._reputation if provider in self._keys}
+
+    def _loads(self, jobs: Iterable[JobState]) -> dict[NodeId, int]:
+        """The load of each provider in thousandths: the places without a commitment yet, divided by the offered
+        slots."""
+        rounds = (state.current for state in jobs if state.stage == "round")
+        held = Counter(slot.member for current in rounds for slot in current.live if slot.commit is None)
+        loads = {}
+        for member, count in held.items():
+            listing = self._book.get(member)
+            # A provider without free slots keeps a tenth of its weight, so that it can still be drawn.
+            loads[member] = min(900, 900 * count // max(1, 8 * listing.offer.slots if listing else 8))
+        return loads
+
+
+def _as_if(core: JobCore, input_bytes: int = 0) -> Job:
+    """A job with this core and without an input. That is enough for a quote."""
+    filled = bytes(32) if core.result_key else b""
+    return Job(
+        core=core,
+        input_digest=Digest(bytes(32)),
+        input_bytes=input_bytes,
+        parts=(),
+        pedersen=filled,
+        salted=filled,
+        key_commitment=filled,
+        out_key_commitment=filled,
+        ownership_proof=filled,
+    )

@@ -1,0 +1,198 @@
+"""Asks the mesh for providers, and passes those that answer to `Offers` (docs/adr/0110).
+
+In a small network one question reaches everybody. In a large one each need has its search, which goes from ring to
+ring until enough offers fit. A search that found too few is repeated when it is next needed, after a growing pause.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import OrderedDict, deque
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from functools import partial
+
+from quorate.market import discovery
+from quorate.market.discovery import ANY, Ring, Wanted
+from quorate.messaging.envelopes import Letter
+from quorate.model.codec import decode
+from quorate.model.discovery import KNOWN_MAX, WANTED
+from quorate.model.evidence import Hello
+from quorate.model.job import JobCore
+from quorate.model.units import Millis, NodeId
+from quorate.node.discovery import BoardReply
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.node.roles.requester.buying.market_state import Trade
+from quorate.node.roles.requester.buying.offers import Offers
+
+AGAIN_MS_MIN, AGAIN_MS_MAX = 250, 30_000
+RECOUNT_MS = 1_000
+"""How long enough offers count as enough. Providers go, and jobs of one kind differ in what they need."""
+RENEW_MS = 600_000
+"""After this time a search is made even if enough is known, so that newcomers get work."""
+LOOK_MS, CALL_EVERY_MS = 5_000, 60_000
+CALLS_A_SECOND_MAX = 8
+"""Any member can make a node ask everybody, by greeting it."""
+ARRIVE_MS, ARRIVE_LOOK_S = 1_500, 0.005
+SEARCHES_MAX = 256
+RUNNING_MAX = 8
+TAKEN_MAX = KNOWN_MAX // 2
+"""One search fetches no more offers, so that it pushes out none of its own."""
+
+
+@dataclass
+class _Search:
+    """`is_rare`: last time everybody was asked and few answered, so one question will do."""
+
+    again_ms: int = 0
+    renew_ms: int = 0
+    pause_ms: int = AGAIN_MS_MIN
+    is_rare: bool = False
+    has_ended: bool = False
+    ended: asyncio.Event = field(default_factory=asyncio.Event)
+
+
+class Finder:
+    """`region` is what this node's operator has stated, or empty."""
+
+    def __init__(self, shell: Shell, trade: Trade, offers: Offers, region: str) -> None:
+        self._shell, self._trade, self._offers, self._region = shell, trade, offers, region
+        self._searches: OrderedDict[Wanted, _Search] = OrderedDict()
+        self._running: set[Wanted] = set()
+        self._next_look = shell.alarm("finder", self._look)
+        self._call_ms = 0
+        self._calls_ms: deque[Millis] = deque(maxlen=CALLS_A_SECOND_MAX)
+        self._is_due = False
+
+    def look_soon(self) -> None:
+        """A provider may have come."""
+        self._call_ms = 0
+        if not self._is_due:
+            self._is_due = True
+            self._shell.put(partial(self._look, b""))
+
+    def greeted(self, letter: Letter, turn: Turn) -> None:
+        """A provider that has just learned of this node did not answer its last question."""
+        if not self._trade.has_offer(letter.sender, Millis(0)) and "provider" in decode(letter.body, Hello).role:
+            self.look_soon()
+
+    def _look(self, key: bytes, turn: Turn) -> None:
+        now, self._is_due = self._shell.now(), False
+        self._next_look.set(Millis(now + LOOK_MS))
+        if self._shell.contacts.is_large:
+            search = self._begin(Wanted(ANY), partial(self._trade.lacking, Wanted(ANY)))
+            if self._trade.lacking(Wanted(ANY)):
+                self._next_look.set(Millis(max(search.again_ms, now + AGAIN_MS_MIN)))
+        elif len(self._calls_ms) == CALLS_A_SECOND_MAX and now < self._calls_ms[0] + 1_000:
+            self._next_look.set(Millis(self._calls_ms[0] + 1_000))
+        elif now >= self._call_ms or self._offers.is_ledger_silent:
+            self._call_ms = now + CALL_EVERY_MS
+            self._calls_ms.append(now)
+            self._shell.errand(self._shell.node_id, self._call_everybody())
+
+    async def _call_everybody(self) -> None:
+        await self._shell.board.ask(Ring().pattern(ANY), lambda reply: self._offers.found([reply]))
+
+    # Needs
+
+    def is_looking(self, core: JobCore) -> bool:
+        """Looks for providers of this job if too few are known. Says whether the job should wait for them."""
+        return self._for_job(core) is not None
+
+    async def find(self, core: JobCore) -> None:
+        """Like `is_looking`, and waits."""
+        if search := self._for_job(core):
+            await search.ended.wait()
+
+    async def survey(self, wanted: Wanted) -> None:
+        """Looks for those who answer `wanted`, and waits."""
+        if not self._shell.contacts.is_large:
+            return
+        self._offers.used()
+        search = self._begin(wanted, partial(self._trade.lacking, wanted))
+        if wanted in self._running:
+            await search.ended.wait()
+
+    def _for_job(self, core: JobCore) -> _Search | None:
+        if not self._shell.contacts.is_large:
+            return None
+        self._offers.used()
+        if named := core.demands.operators:
+            machines = (one for one in self._shell.members.all() if one.operator in named and not one.removed_ms)
+            self._offers.follow([one.account for one in machines][:TAKEN_MAX])
+        wanted = discovery.wanted_by(core)
+        lacking = partial(self._lacking, core)
+        search = self._begin(wanted, lacking)
+        return search if wanted in self._running and (not search.has_ended or lacking() >= WANTED) else None
+
+    def _lacking(self, core: JobCore) -> int:
+        return self._trade.seats_free(core, self._shell.ports.clock.now_ms())
+
+    # Searches
+
+    def _begin(self, wanted: Wanted, lacking: Callable[[], int]) -> _Search:
+        search, now = self._searches.setdefault(wanted, _Search()), self._shell.now()
+        self._searches.move_to_end(wanted)
+        if len(self._searches) > SEARCHES_MAX:
+            self._searches.popitem(last=False)
+        if now < search.again_ms or wanted in self._running or len(self._running) >= RUNNING_MAX:
+            return search
+        search.renew_ms = search.renew_ms or now + RENEW_MS
+        if now < search.renew_ms and not lacking():
+            search.again_ms, search.has_ended = now + RECOUNT_MS, True
+            return search
+        self._running.add(wanted)
+        search.ended.clear()
+        self._shell.errand(self._shell.node_id, self._run(wanted, search, lacking))
+        return search
+
+    async def _run(self, wanted: Wanted, search: _Search, lacking: Callable[[], int]) -> None:
+        try:
+            await self._search(wanted, search, lacking)
+            search.pause_ms = min(2 * search.pause_ms, AGAIN_MS_MAX) if lacking() else AGAIN_MS_MIN
+            if lacking() < WANTED:
+                search.again_ms = self._shell.now() + search.pause_ms
+            else:  # nobody can do it, and a question that nobody answers is cheap
+                search.again_ms = self._shell.now() + min(search.pause_ms, RECOUNT_MS)
+        finally:
+            self._running.discard(wanted)
+            search.renew_ms, search.has_ended = self._shell.now() + RENEW_MS, True
+            search.ended.set()
+
+    async def _search(self, wanted: Wanted, search: _Search, lacking: Callable[[], int]) -> None:
+        """Gathers three answers for each two offers that it lacks, and fetches those of the nearest."""
+        answered: set[NodeId] = set()
+        waiting: list[BoardReply] = []
+        last: list[BoardReply] = []
+        questions, taken, need = self._questions(wanted, search, lambda: len(last)), 0, lacking() or WANTED
+        while need and taken < TAKEN_MAX:
+            while 2 * len(waiting) < 3 * need and (pattern := next(questions, "")):
+                last = [one for one in await self._shell.board.ask(pattern) if discovery.is_promising(one.data, wanted)]
+                fresh = [reply for reply in last if reply.node not in answered]
+                answered.update(reply.node for reply in fresh)
+                self._offers.found([reply for reply in fresh if self._offers.follows(reply.node)])
+                waiting += [reply for reply in fresh if not self._offers.follows(reply.node)]
+            if not waiting:
+                await self._arrival(last)
+                break
+            waiting.sort(key=lambda reply: reply.answer_ms)
+            size = max(need, taken // 4)  # if few of them fit, take more at once
+            nearest, waiting, taken = waiting[:size], waiting[size:], taken + size
+            self._offers.found(nearest)
+            await self._arrival(nearest)
+            need = lacking()
+        # Silence may only mean that the mesh is not up yet, and then the next question would reach everybody.
+        search.is_rare = wanted.subject != ANY and not next(questions, "") and 0 < len(answered) <= 2 * WANTED
+
+    def _questions(self, wanted: Wanted, search: _Search, answers: Callable[[], int]) -> Iterator[str]:
+        if search.is_rare:
+            return (ring.pattern(wanted.subject) for ring in discovery.rings(wanted, "", ""))
+        rings = discovery.rings(wanted, self._shell.board.neighbourhood, self._region)
+        return discovery.patterns(wanted.subject, rings, self._shell.ports.entropy.draw(1)[0], answers)
+
+    async def _arrival(self, replies: list[BoardReply]) -> None:
+        """Waits for the offers and for the ledger's word on them. It gives up on those that do not come."""
+        until = self._shell.now() + ARRIVE_MS
+        while not all(map(self._offers.is_settled, replies)) and self._shell.now() < until:
+            await asyncio.sleep(ARRIVE_LOOK_S)

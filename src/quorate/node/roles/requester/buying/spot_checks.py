@@ -1,0 +1,82 @@
+"""Keeps what clients have found by their spot checks (`client/spot_checks.py`), and which results that puts in doubt.
+
+A settled job never changes, so the marks have rows of their own. Each requester has its own marks.
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from quorate.crypto.digests import digest
+from quorate.errors import InvalidField
+from quorate.jobs.requester.state import JobState
+from quorate.model.views import SpotMark
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.node.retention.expiry_index import YEAR_DAYS
+from quorate.node.roles.requester.buying.experience import OwnExperience
+from quorate.node.rows import pack, unpack
+from quorate.verify.methods import method_of
+
+FINDINGS, RECORDS = "spot_finding", "spot_record"
+SPANS_MAX = 16
+
+
+class _Record(msgspec.Struct, frozen=True):
+    """The checks of one operator, by the times at which its jobs were submitted: the last right one, and the spans
+    from a right one until a wrong one was found."""
+
+    right_ms: int = 0
+    doubted: tuple[tuple[int, int], ...] = ()
+
+    def after_wrong(self, submitted_ms: int, now_ms: int) -> _Record:
+        """If a later job was right, the right one before this job is not known any more. Then all are in doubt."""
+        spans = sorted((*self.doubted, (self.right_ms if self.right_ms < submitted_ms else 0, now_ms)))
+        if len(spans) > SPANS_MAX:
+            spans[:2] = [(spans[0][0], max(spans[0][1], spans[1][1]))]
+        return _Record(self.right_ms, tuple(spans))
+
+
+class SpotMarks:
+    def __init__(self, node: Shell, experience: OwnExperience) -> None:
+        self._node = node
+        self._experience = experience
+        self._rows = node.calendar.rows
+
+    def of(self, state: JobState) -> SpotMark:
+        if not _is_checkable(state):
+            return ""
+        if finding := self._rows.load(FINDINGS, state.job_id):
+            return "right" if finding == b"right" else "wrong"
+        spans = self._record(state).doubted
+        return "doubted" if any(start <= state.submitted_ms <= end for start, end in spans) else ""
+
+    def note(self, state: JobState, is_right: bool, is_of_owner: bool, turn: Turn) -> None:
+        """The first finding of a job counts. A tenant's finding is only its word, so it leaves nobody out."""
+        if not _is_checkable(state):
+            raise InvalidField("it has no result with proof spot", field="job", fix="report only what was checked")
+        if self._rows.load(FINDINGS, state.job_id):
+            return
+        record = self._record(state)
+        if is_right:
+            record = _Record(max(record.right_ms, state.submitted_ms), record.doubted)
+        else:
+            record = record.after_wrong(state.submitted_ms, self._node.now())
+        self._rows.put(FINDINGS, state.job_id, b"right" if is_right else b"wrong")
+        self._rows.put(RECORDS, _key(state), pack(record))
+        self._node.calendar.use([(FINDINGS, state.job_id), (RECORDS, _key(state))], YEAR_DAYS)
+        turn.saves_side_rows = True
+        if is_of_owner and not is_right:
+            self._experience.learn(state.only_operator, state.value.core.program.kind, "wrong", turn)
+
+    def _record(self, state: JobState) -> _Record:
+        row = self._rows.load(RECORDS, _key(state))
+        return unpack(row, _Record) if row else _Record()
+
+
+def _is_checkable(state: JobState) -> bool:
+    return method_of(state.value.core.proof).is_checked_by_owner and bool(state.only_operator)
+
+
+def _key(state: JobState) -> bytes:
+    return digest("spot record", state.job.signer, state.only_operator.encode())

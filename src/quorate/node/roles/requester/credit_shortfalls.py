@@ -1,0 +1,87 @@
+"""Jobs whose hold the ledger has refused, because their requester has too few free credits.
+
+The other jobs of that requester hold credits, and give most of them back when they end. So such a job waits for them,
+as long as its match clock allows. Otherwise it ends with the balance and the amount that it needs.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Mapping
+from functools import partial
+
+from quorate.errors import QuorateError
+from quorate.jobs.events import TransactionRefused
+from quorate.jobs.ledger_refusals import FIX, more_credits
+from quorate.jobs.requester.lifecycle import CREDITS_BACK
+from quorate.jobs.requester.state import JobState
+from quorate.jobs.requester.timeouts import phase_deadline
+from quorate.ledger.status import Status
+from quorate.market.amounts import in_credits
+from quorate.market.pricing import escrow_micro
+from quorate.model.money import Holdings
+from quorate.model.transaction import Answer, OpenEscrow
+from quorate.model.units import NodeId
+from quorate.node.ledger_client import Purse
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+
+LOOK_S = 0.25
+MARGIN_MS = 2_000
+"""A job ends so long before its match clock, which would name another cause."""
+
+
+class Shortfalls:
+    def __init__(
+        self, node: Shell, live: Mapping[bytes, JobState], step: Callable[[bytes, TransactionRefused, Turn], None]
+    ) -> None:
+        self._node, self._live, self._step = node, live, step
+        self._purse = node.part(Purse)
+        self._needs: dict[NodeId, dict[bytes, int]] = {}
+
+    def refused(self, job: bytes, opening: OpenEscrow, answer: Answer) -> None:
+        """Only the first answer has the amount, with the deposit of a call."""
+        account = opening.agreement.requester
+        needed_micro = int(answer.detail) if answer.detail.isdecimal() else escrow_micro(opening.agreement)
+        if account not in self._needs:
+            self._node.errand(job, self._attend(account))
+        self._needs.setdefault(account, {}).setdefault(job, needed_micro)
+
+    async def _attend(self, account: NodeId) -> None:
+        needs = self._needs[account]
+        try:
+            while needs:
+                # Looked up first: a job that ends meanwhile has then given its credits back.
+                others = sum(
+                    key not in needs and one.value.core.requester == account for key, one in self._live.items()
+                )
+                with contextlib.suppress(QuorateError):
+                    self._decide(needs, await self._purse.holdings(account), others)
+                for job in [job for job in needs if job not in self._live or self._live[job].stage != "escrow"]:
+                    del needs[job]
+                await asyncio.sleep(LOOK_S)
+        finally:
+            del self._needs[account]
+
+    def _decide(self, needs: dict[bytes, int], has: Holdings, others: int) -> None:
+        free_micro, posted = int(has.balance_micro), {one.key for one in self._node.transactions.pending.values()}
+        for job, needed_micro in list(needs.items()):
+            if (state := self._live.get(job)) is None or state.stage != "escrow" or job in posted:
+                continue
+            if needed_micro <= free_micro:
+                free_micro, others, status, said = free_micro - needed_micro, others + 1, CREDITS_BACK, ""
+            elif state.ended_ms or not others or self._node.now() + MARGIN_MS > phase_deadline(state):
+                status, said = Status.BALANCE_TOO_LOW, self._said(state, needed_micro, has, others)
+            else:
+                continue
+            del needs[job]
+            self._node.put(partial(self._step, job, TransactionRefused("open_escrow", status, said)))
+
+    def _said(self, state: JobState, needed_micro: int, has: Holdings, others: int) -> str:
+        room_micro = has.balance_micro - state.terms.bond_micro
+        fixes = [f"a --budget of at most {room_micro} (micro-credits)" if room_micro > 0 else "a lower --budget"]
+        fixes += ["wait until your other jobs give back what they hold"] * bool(others)
+        fixes.append(more_credits(has.name or state.value.core.requester.hex()))
+        said = f"the job needs {in_credits(needed_micro)} while it runs, and {in_credits(has.balance_micro)} are free"
+        return f"{said}{FIX}{', or '.join(fixes)}"

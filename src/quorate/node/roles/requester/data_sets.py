@@ -1,0 +1,107 @@
+"""Keeps the data sets of a node's users. The node sees their sizes and their sealed chunks, but no key and no name.
+
+`space` is the id of the caller's tenant, or empty for the owner of the node.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable
+from functools import partial
+
+from quorate.access.caller import OWNER, Caller
+from quorate.crypto.data_sealing import use_of
+from quorate.crypto.digests import blob_digest
+from quorate.errors import AboveCap, InvalidField, UnknownData
+from quorate.model.dataset import CHUNK_BLOCKS, SEALED_BLOCK_BYTES, DataOrder, DataUse, sealed_chunk_bytes
+from quorate.model.units import Digest
+from quorate.model.views import HeldData
+from quorate.node.data_store import SETS_MAX, DataShelf
+
+TENANT_SETS_MAX = SETS_MAX // 8
+"""So that one tenant does not take all places of the node."""
+ADD_AGAIN = "add it again with `quorate data add PATH`, which sends only what is missing"
+
+
+class DataDesk:
+    """What the verbs about data sets do. `granted` names the tenants who have granted a set to a caller."""
+
+    def __init__(self, shelf: DataShelf) -> None:
+        self.granted: Callable[[Caller, bytes], list[bytes]] = lambda caller, data: []
+        self._shelf = shelf
+
+    def space_for(self, caller: Caller, data: Digest) -> bytes:
+        """Whose copy of a set the caller reads: a granted one that is whole, or else the own."""
+        is_whole = partial(self.is_whole, data=data)
+        return next(filter(is_whole, self.granted(caller, data)), caller.space)
+
+    def is_whole(self, space: bytes, data: Digest) -> bool:
+        return data in self._sets_of(space) and not self._shelf.missing(self._use(data), space)
+
+    async def hold(self, space: bytes, order: DataOrder) -> None:
+        others = sum(holder.endswith(space) and holder != order.label + space for holder in self._shelf.held)
+        if space and others >= TENANT_SETS_MAX:
+            raise AboveCap("the tenant has too many", field="data", limit=f"{TENANT_SETS_MAX} sets", fix="remove some")
+        await self._shelf.hold(order.label + space, order.chunks)
+
+    def holds(self, space: bytes, order: DataOrder) -> bool:
+        return use_of(order.chunks).digest in self._sets_of(space)
+
+    async def release(self, space: bytes, label: Digest) -> None:
+        await self._shelf.release(label + space)
+
+    def listing(self, caller: Caller) -> list[HeldData]:
+        own = self._sets_of(caller.space)
+        spaces = {self._use(data): self.space_for(caller, data) for data in sorted(self._sets_of(b""))}
+        return [
+            HeldData(use.digest.hex(), use.size_bytes, len(self._shelf.missing(use, space)))
+            for use, space in spaces.items()
+            if use.digest in own or space != caller.space
+        ]
+
+    async def check(self, space: bytes, data: Digest, number: int) -> bool:
+        listed = self._chunk_digest(space, data, number)
+        return self._shelf.shows(space, data, number) and await self._shelf.is_sound(data, number, listed)
+
+    async def put(self, space: bytes, data: Digest, number: int, chunk: bytes) -> None:
+        listed = self._chunk_digest(space, data, number)
+        size = sealed_chunk_bytes(self._use(data).size_bytes, number)
+        if len(chunk) != size or await asyncio.to_thread(blob_digest, chunk) != listed:
+            raise InvalidField(f"these bytes are not chunk {number} of the data set", field="data", fix=ADD_AGAIN)
+        await self._shelf.put(data, number, chunk, space)
+
+    def block(self, caller: Caller, data: Digest, block: int) -> bytes:
+        space = self.space_for(caller, data)
+        number, place = divmod(block, CHUNK_BLOCKS)
+        self._chunk_digest(space, data, number)
+        sealed = self._shelf.chunks.read(data, number, place * SEALED_BLOCK_BYTES, SEALED_BLOCK_BYTES)
+        if not sealed or not self._shelf.shows(space, data, number):
+            raise UnknownData(f"chunk {number} of the data set is missing", field="data", fix=ADD_AGAIN)
+        return sealed
+
+    def require_whole(self, uses: Iterable[DataUse], caller: Caller = OWNER) -> None:
+        """Raises UnknownData unless members could fetch all chunks of these sets."""
+        for use in dict.fromkeys(uses):
+            space = self.space_for(caller, use.digest)
+            if use.digest not in self._sets_of(space) or self._use(use.digest) != use:
+                raise _unknown(use.digest)
+            if missing := self._shelf.missing(use, space):
+                what = f"chunk {missing[0]} of data set {use.digest.hex()[:16]} is missing at the node"
+                raise UnknownData(what, field="data", fix=ADD_AGAIN)
+
+    def _use(self, data: Digest) -> DataUse:
+        return DataUse(digest=data, size_bytes=self._shelf.sets[data].size_bytes)
+
+    def _sets_of(self, space: bytes) -> set[Digest]:
+        return {data for holder, data in self._shelf.held.items() if holder.endswith(space)}
+
+    def _chunk_digest(self, space: bytes, data: Digest, number: int) -> Digest:
+        if data not in self._sets_of(space):
+            raise _unknown(data)
+        if not (listed := self._shelf.chunk_digest(data, number)):
+            raise InvalidField(f"the data set has no chunk {number}", field="number", fix="count from 0")
+        return listed
+
+
+def _unknown(data: Digest) -> UnknownData:
+    return UnknownData(f"the node has no data set {data.hex()[:16]}", field="data", fix="quorate data add PATH")

@@ -1,0 +1,84 @@
+"""Carries a client's nonce to the drawn members, and their evidence back. Nothing of it is saved: after a restart the
+client asks again with a new nonce."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Iterable, Mapping
+from functools import partial
+from typing import NamedTuple
+
+from quorate.jobs.requester.enclave_checks import challenge
+from quorate.jobs.requester.receipt import drawn_members
+from quorate.jobs.requester.state import JobState
+from quorate.model.enclave import EvidenceOrder, GatheredEvidence, MemberEvidence
+from quorate.model.units import Digest, NodeId
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.verify.methods import method_of
+
+AGAIN_MS = 1_000
+STRAGGLERS_MS = 10_000
+"""If enough members have answered, the others have until so long after the question. An enclave may have to start."""
+
+
+class _Gathering(NamedTuple):
+    """One question of a client. `answers` has a place for each member of each agreement."""
+
+    nonce: bytes
+    answers: dict[tuple[Digest, NodeId], MemberEvidence | None]
+    news: asyncio.Event
+
+
+class EvidenceDesk:
+    def __init__(self, node: Shell, jobs: Mapping[bytes, JobState]) -> None:
+        self._node = node
+        self._jobs = jobs
+        self._open: dict[object, _Gathering] = {}
+
+    def take(self, sender: NodeId, found: MemberEvidence) -> None:
+        for asked in self._open.values():
+            if asked.nonce == found.nonce and found.member == sender and (found.agreement, sender) in asked.answers:
+                asked.answers[found.agreement, sender] = found
+                asked.news.set()
+
+    async def gather(self, order: EvidenceOrder) -> GatheredEvidence:
+        states = self._waiting(dict.fromkeys(order.jobs))
+        places = [(state.agreement_id, member) for state in states for member in drawn_members(state)]
+        asked = self._open[ticket := object()] = _Gathering(order.nonce, dict.fromkeys(places), asyncio.Event())
+        began = again = int(self._node.now())
+        try:
+            while True:
+                now, states = self._node.now(), self._waiting(state.job_id for state in states)
+                lacking = [state for state in states if self._lacks(state, asked, now - began)]
+                if not lacking or now >= began + order.wait_ms:
+                    found = tuple(filter(None, asked.answers.values()))
+                    return GatheredEvidence(tuple(state.job_id for state in states), found)
+                if now >= again:
+                    again = now + AGAIN_MS
+                    self._node.put(partial(self._ask, lacking, asked))
+                asked.news.clear()
+                with contextlib.suppress(TimeoutError):
+                    await asyncio.wait_for(asked.news.wait(), (again - now) / 1000)
+        finally:
+            del self._open[ticket]
+
+    def _waiting(self, jobs: Iterable[bytes]) -> list[JobState]:
+        states = filter(None, map(self._jobs.get, jobs))
+        return [state for state in states if state.stage == "wraps" and state.terms.attested]
+
+    def _lacks(self, state: JobState, asked: _Gathering, waited_ms: int) -> bool:
+        silent = _silent(state, asked)
+        if len(drawn_members(state)) - len(silent) < method_of(state.terms.proof).least:
+            return True
+        return waited_ms < STRAGGLERS_MS and not self._node.peers().isdisjoint(silent)
+
+    def _ask(self, states: list[JobState], asked: _Gathering, turn: Turn) -> None:
+        for state in states:
+            for member in _silent(state, asked):
+                turn.send(member, challenge(state, asked.nonce), after_save=False)
+
+
+def _silent(state: JobState, asked: _Gathering) -> list[NodeId]:
+    return [member for member in drawn_members(state) if asked.answers[state.agreement_id, member] is None]

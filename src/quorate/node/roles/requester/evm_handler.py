@@ -1,0 +1,160 @@
+"""Gathers the signatures for an EVM contract. Each signer of the ledger answers for itself, so each is asked alone."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass, field
+from functools import partial
+
+from quorate import errors
+from quorate.jobs.requester.state import JobState
+from quorate.ledger.evm import Unsigned, unfit_for_evm
+from quorate.messaging.envelopes import Letter
+from quorate.model.codec import decode
+from quorate.model.evm import (
+    EVM_RESULT_BYTES_MAX,
+    AskEvmSignature,
+    EvmExhibit,
+    EvmReceipt,
+    EvmSignature,
+    EvmSignatureGiven,
+)
+from quorate.model.output import Output
+from quorate.model.trap import RunStatus
+from quorate.model.units import DIGEST_BYTES, Digest, JobId, NodeId
+from quorate.model.validators import ValidatorSet
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.receipt.evm import evm_digest, evm_receipt_of, is_of_seat
+
+ROUNDS, ROUND_S = 10, 1.0
+_REFUSALS: dict[str, tuple[type[errors.QuorateError], str, str]] = {
+    Unsigned.PRIVATE: (errors.InvalidField, "it is private, and a chain shows everything", "run it with --public"),
+    Unsigned.ARRAY: (errors.InvalidField, "it is an array, and has no single output", "run one element as a job"),
+    Unsigned.CALL: (errors.InvalidField, "it calls a contract, so its output depends on a state", "use a plain job"),
+    Unsigned.FORGOTTEN: (errors.ResultGone, "the ledger forgets it 24 hours after its settlement", "run it again"),
+    Unsigned.OPEN: (errors.NotFinished, "it is not settled yet", "ask again when quorate status says so"),
+    Unsigned.FAILED: (errors.NeverSettled, "it has failed, or ended without a result", "see quorate status"),
+    Unsigned.REFUTED: (errors.AlreadyRefuted, "a jury has refuted it", "tell your contract: --evm --refuted"),
+    Unsigned.OTHER_BYTES: (
+        errors.BadCommitment,
+        "the ledger has paid for other bytes than the node has",
+        "run it again",
+    ),
+    Unsigned.NOT_REFUTED: (errors.InvalidField, "no jury has refuted it in the last day", "see quorate dispute"),
+}
+
+
+@dataclass
+class _Gathering:
+    """The newest answer of each signer. It has a valid signature or a known refusal."""
+
+    ask: AskEvmSignature
+    answers: dict[NodeId, EvmSignatureGiven] = field(default_factory=dict)
+    all_agree: asyncio.Event = field(default_factory=asyncio.Event)
+
+    def alike(self, given: EvmSignatureGiven) -> list[NodeId]:
+        same = given.refusal, given.statement
+        return sorted(key for key, other in self.answers.items() if (other.refusal, other.statement) == same)
+
+    def signed(self, signers: ValidatorSet) -> EvmSignatureGiven | None:
+        signed = (given for given in self.answers.values() if not given.refusal)
+        return next((given for given in signed if signers.carried_by(self.alike(given))), None)
+
+    def refusal(self, signers: ValidatorSet) -> str:
+        refused = (given for given in self.answers.values() if given.refusal)
+        return next((given.refusal for given in refused if signers.vouched_by(self.alike(given))), "")
+
+
+class EvmDesk:
+    """Belongs to one node. Both questions raise why the signers refuse, and NoNetwork if too few answer."""
+
+    def __init__(self, node: Shell) -> None:
+        self._node = node
+        self._open: dict[bytes, _Gathering] = {}
+        node.read(EvmSignatureGiven, self._given)
+
+    async def receipt(self, state: JobState) -> EvmReceipt:
+        result = await self._node.ports.blobs.get(_paid_result(state))
+        if result is None:
+            raise errors.ResultGone("this node has removed its result", field="job", fix="run it again")
+        if len(result) > EVM_RESULT_BYTES_MAX:
+            limit, fix = f"{EVM_RESULT_BYTES_MAX:,} bytes with its files, for an EVM", "let the program write less"
+            raise errors.TooLarge(f"{len(result):,} bytes", field="result", limit=limit, fix=fix)
+        return await self._gathered(state.job_id, EvmExhibit(state.job.body, result))
+
+    async def refutation(self, job: JobId) -> EvmReceipt:
+        return await self._gathered(job, None)
+
+    async def _gathered(self, job: JobId, exhibit: EvmExhibit | None) -> EvmReceipt:
+        ask = AskEvmSignature(self._node.ports.entropy.draw(DIGEST_BYTES), job, exhibit)
+        gathering = self._open[ask.nonce] = _Gathering(ask)
+        try:
+            given = await self._agreed(gathering)
+        finally:
+            del self._open[ask.nonce]
+        signatures = [EvmSignature(key, gathering.answers[key].signature) for key in gathering.alike(given)]
+        stdout = decode(exhibit.result, Output).stdout if exhibit else b""
+        return evm_receipt_of(self._node.lineage, job, given.statement, stdout, signatures)
+
+    async def _agreed(self, gathering: _Gathering) -> EvmSignatureGiven:
+        """Waits a round for all signers, because an older contract may know only some of them. A refusal of only some
+        is asked again, because they may be a block behind."""
+        for number in range(ROUNDS):
+            self._node.put(partial(self._ask, gathering))
+            try:
+                await asyncio.wait_for(gathering.all_agree.wait(), ROUND_S)
+            except TimeoutError:
+                is_final = number > 0
+            else:
+                is_final = True
+            gathering.all_agree.clear()
+            signers = self._node.lineage.newest
+            if given := gathering.signed(signers):
+                return given
+            if is_final and (word := gathering.refusal(signers)):
+                raise _refusal(word)
+        limit = "more than two thirds of their power"
+        raise errors.NoNetwork("too few of its signers answer", field="ledger", limit=limit, fix="quorate node status")
+
+    def _ask(self, gathering: _Gathering, turn: Turn) -> None:
+        for signer in self._node.lineage.newest.accounts:
+            if signer not in gathering.answers or gathering.answers[signer].refusal:
+                turn.send(signer, gathering.ask, after_save=False)
+
+    def _given(self, letter: Letter, turn: Turn) -> None:
+        given, signers = decode(letter.body, EvmSignatureGiven), self._node.lineage.newest
+        gathering = self._open.get(given.nonce)
+        if gathering is None or letter.sender not in signers.accounts:
+            return
+        digest = evm_digest(self._node.network, gathering.ask.job, given.statement)
+        fits = not given.refusal and (given.statement is None) == (gathering.ask.exhibit is None)
+        signed = EvmSignature(letter.sender, given.signature)
+        if given.refusal not in _REFUSALS and not (fits and is_of_seat(signers, digest, signed)):
+            raise errors.BadSignature("does not verify", field="evm signature")
+        gathering.answers[letter.sender] = given
+        if set(gathering.alike(given)) >= set(signers.accounts):
+            gathering.all_agree.set()
+
+
+def _paid_result(state: JobState) -> Digest:
+    """The digest of the result. Raises what this node knows against a receipt, so it never shows a private job."""
+    if unfit := unfit_for_evm(state.value.core):
+        raise _refusal(unfit)
+    if not state.ended_ms:
+        raise _refusal(Unsigned.OPEN)
+    if state.accepted is None or state.accepted.status != RunStatus.SUCCESS:
+        raise _refusal(Unsigned.FAILED)
+    if state.agreement is None or state.terms.channel:
+        why = "it was paid through a channel" if state.agreement else "it ran on its own node"
+        raise errors.NeverSettled(
+            f"{why}, so the ledger never saw its result", field="job", fix="buy it with an escrow"
+        )
+    if state.settled is None:
+        raise _refusal(Unsigned.OPEN)
+    return Digest(state.accepted.tag)
+
+
+def _refusal(word: str) -> errors.QuorateError:
+    kind, why, fix = _REFUSALS[word]
+    return kind(why, field="job", fix=fix)

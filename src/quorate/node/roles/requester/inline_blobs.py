@@ -1,0 +1,45 @@
+"""Sends small blobs along with a brief. That saves a member the round trip of asking for them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from quorate.jobs.requester.receipt import drawn_members
+from quorate.jobs.requester.state import JobState
+from quorate.model.effects import Send
+from quorate.model.evidence import PARCEL_BYTES_MAX
+from quorate.model.units import Digest, NodeId
+from quorate.node.loop_turn import Turn
+from quorate.ports import Blobs
+
+SENT_MAX = 4096
+
+
+class Parcels:
+    """An input goes along each time, and a program the first time. A member that lacks a blob still asks for it."""
+
+    def __init__(self, blobs: Blobs) -> None:
+        self._blobs = blobs
+        self._programs_sent: set[tuple[NodeId, Digest]] = set()
+
+    def send_along(self, state: JobState, briefs: Sequence[Send], turn: Turn) -> None:
+        job = state.value
+        if job.parts:
+            for digest, member in zip(job.inputs, drawn_members(state), strict=False):
+                self._send(digest, [brief for brief in briefs if brief.to == member], turn)
+        else:
+            self._send(job.input_digest, briefs, turn)
+        if job.core.call:
+            return  # a parcel stays in memory, and the members of a contract have to keep its program on their disks
+        program = job.core.program.digest
+        if first := [brief for brief in briefs if (brief.to, program) not in self._programs_sent]:
+            if len(self._programs_sent) >= SENT_MAX:
+                self._programs_sent.clear()
+            self._programs_sent.update((brief.to, program) for brief in first)
+            self._send(program, first, turn)
+
+    def _send(self, digest: Digest, briefs: Sequence[Send], turn: Turn) -> None:
+        data = self._blobs.small(digest)
+        if data is not None and len(data) <= PARCEL_BYTES_MAX:
+            for brief in briefs:
+                turn.send_along(brief.to, data, after_save=brief.after_save)

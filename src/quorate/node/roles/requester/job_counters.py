@@ -1,0 +1,83 @@
+"""Counts settled jobs: a row for each minute of the last day and each hour of 90 days, by account and for all."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter, defaultdict
+from itertools import accumulate
+
+import msgspec
+
+from quorate.jobs.requester.state import JobState
+from quorate.jobs.timeline import vote_state
+from quorate.model.monitoring_views import PERIODS_KEPT, Period, PeriodCount
+from quorate.model.units import HOUR_MS, MicroCredits
+from quorate.node.retention.expiry_index import Calendar
+from quorate.node.roles.requester.job_history import Accounts
+from quorate.node.rows import pack, unpack
+
+PERIOD_MS: dict[Period, int] = {"minute": 60_000, "hour": HOUR_MS}
+_ALL = bytes(32)
+_READ_AT_ONCE = 64
+
+
+class Sums(msgspec.Struct, array_like=True):
+    """`counted` is by the fields of `PeriodCount`. `took_ms` says how many jobs took each rounded time."""
+
+    counted: dict[str, int] = {}
+    took_ms: dict[int, int] = {}
+
+    def add(self, more: Sums) -> None:
+        self.counted |= {name: self.counted.get(name, 0) + count for name, count in more.counted.items()}
+        self.took_ms |= {time: self.took_ms.get(time, 0) + count for time, count in more.took_ms.items()}
+
+    def view(self, start_ms: int) -> PeriodCount:
+        times, counted = sorted(self.took_ms), Counter(self.counted)
+        below = zip(times, accumulate(self.took_ms[time] for time in times), strict=True)
+        median_ms = next((time for time, count in below if 2 * count >= counted["completed"]), 0)
+        names = ("jobs", "completed", "failed", "timed_out", "cancelled", "rejected", "voted", "unanimous")
+        paid = MicroCredits(counted["paid_micro"])
+        return PeriodCount(start_ms=start_ms, median_ms=median_ms, paid_micro=paid, **{n: counted[n] for n in names})
+
+
+def sums_of(state: JobState) -> Sums:
+    slots = (slot for past in state.rounds for slot in past.slots if vote_state(state, past, slot) != "failed")
+    votes = {slot.opening.body.vote for slot in slots if slot.opening}
+    took_ms, settled = max(0, state.ended_ms - state.submitted_ms), state.settled
+    counted = {"jobs": 1, state.state: 1, "voted": int(bool(votes)), "unanimous": int(len(votes) == 1)}
+    counted["paid_micro"] = settled.paid_micro if settled else 0
+    return Sums(counted, {round(took_ms, 2 - len(str(took_ms))): 1} if state.state == "completed" else {})
+
+
+def add_to_counts(calendar: Calendar, account: bytes, more: Sums, now_ms: int) -> None:
+    """The rows go into the save that settles the job, so a crash counts it once."""
+    for per, period_ms in PERIOD_MS.items():
+        for whose in (account, _ALL):
+            name = f"count_{per}", whose + (now_ms // period_ms).to_bytes(4)
+            row = calendar.rows.load(*name)
+            if row is None:
+                calendar.plan([name], PERIODS_KEPT[per] * period_ms // (24 * HOUR_MS), calendar.hour())
+            sums = unpack(row, Sums) if row else Sums()
+            sums.add(more)
+            calendar.rows.put(*name, pack(sums))
+
+
+async def counted(
+    calendar: Calendar, accounts: Accounts, per: Period, last: int, now_ms: int
+) -> tuple[tuple[PeriodCount, ...], PeriodCount]:
+    """The `last` periods, and their total."""
+    period_ms, total, found = PERIOD_MS[per], Sums(), defaultdict[int, Sums](Sums)
+    first = now_ms // period_ms - last + 1
+    for whose in (_ALL,) if accounts is None else tuple(accounts):
+        rows = calendar.rows.store.scan(f"count_{per}", after=whose + (first - 1).to_bytes(4), limit=last)
+        end = whose + (first + last).to_bytes(4)
+        for read, (key, row) in enumerate(rows):
+            if key >= end:
+                break
+            sums = unpack(row, Sums)
+            found[int.from_bytes(key[-4:])].add(sums)
+            total.add(sums)
+            if read % _READ_AT_ONCE == 0:
+                await asyncio.sleep(0)
+    periods = tuple(found[number].view(number * period_ms) for number in range(first, first + last))
+    return periods, total.view(first * period_ms)

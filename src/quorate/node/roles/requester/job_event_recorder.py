@@ -1,0 +1,74 @@
+"""Notes each change of a job for those who watch: in the feed and, once it is settled, in the list, the counts, the
+metrics and its trace."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from functools import partial
+
+from quorate.jobs.requester.state import JobState
+from quorate.jobs.timeline import steps_of, vote_state
+from quorate.model.monitoring_views import StepView
+from quorate.model.outcome import ENDINGS
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.node.roles.requester.job_counters import add_to_counts, sums_of
+from quorate.node.roles.requester.job_feed import Feed
+from quorate.node.roles.requester.job_history import final_listing
+from quorate.node.telemetry.spans import ROOT, Span
+
+
+class Chronicle:
+    def __init__(self, node: Shell) -> None:
+        self._node = node
+        self._outlines: dict[bytes, tuple[object, ...]] = {}
+        self.feed = Feed(node.calendar, node.ports.clock)
+        # Prometheus sees no rise in a series that begins with its first count.
+        node.telemetry.count("quorate_streams", by=0)
+        for ending in ENDINGS:
+            node.telemetry.count("quorate_jobs_total", ending, by=0)
+
+    def changed(self, state: JobState, turn: Turn) -> None:
+        """A settled job never changes again."""
+        if (outline := _outline(state)) == self._outlines.get(state.job_id):
+            return
+        turn.put(self._outlines, state.job_id, outline)
+        self.feed.changed(state, turn)
+        if state.stage == "done":
+            turn.drop(self._outlines, state.job_id)
+            turn.save(*final_listing(state))
+            turn.ended["counts", state.job_id] = partial(
+                add_to_counts, self._node.calendar, state.job.signer, sums_of(state), self._node.ports.clock.now_ms()
+            )
+            turn.after.append(partial(self._measure, state, steps_of(state)))
+
+    def _measure(self, state: JobState, steps: Sequence[StepView]) -> None:
+        telemetry = self._node.telemetry
+        telemetry.count("quorate_jobs_total", state.state)
+        for step in steps[1:]:
+            if step.state == "done":
+                telemetry.observe("quorate_step_seconds", step.name, step.ended_ms - step.began_ms)
+        if telemetry.traces(state.job_id):
+            telemetry.add(_spans(state, steps))
+
+
+def _outline(state: JobState) -> tuple[object, ...]:
+    """What the view of a job depends on. Repeated matches and probes change only clocks, and must wake nobody."""
+    slots = state.current.slots if state.rounds else ()
+    members = [(slot.started_ms, slot.committed_ms, slot.opened_ms, slot.gone) for slot in slots]
+    return state.stage, state.ended_ms, state.error, state.detail, len(state.wraps), state.notes, members
+
+
+def _spans(state: JobState, steps: Sequence[StepView]) -> Iterator[Span]:
+    job, end = state.job_id, max(state.ended_ms, state.settled_ms)
+    facts = {"quorate.job": job.hex(), "quorate.end": state.state}
+    yield Span(job, ROOT, b"", "job", state.submitted_ms, end, facts, state.state != "completed")
+    for step in steps:
+        if step.began_ms:
+            yield Span(
+                job, step.name.encode(), ROOT, step.name, step.began_ms, step.ended_ms, {}, step.state == "failed"
+            )
+    for past in state.rounds:
+        for slot in past.slots:
+            facts = {"quorate.member": slot.member.hex(), "quorate.vote": vote_state(state, past, slot)}
+            yield Span(job, slot.member, ROOT, "member", slot.assigned_ms, end, facts, bool(slot.gone))

@@ -1,0 +1,107 @@
+"""The changes of jobs in one order, for streams of events.
+
+Each change gets a mark, which grows with the clock. Only the newest mark of a job is kept: in memory while it is open,
+and in a row once it is settled. A reader has only its cursor, so a slow one costs nothing. After a restart all open
+jobs get new marks, so no reader misses anything.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import OrderedDict
+from collections.abc import Collection
+from functools import partial
+from itertools import takewhile
+
+from quorate.jobs.requester.state import JobState
+from quorate.model.units import DAY_MS, DIGEST_BYTES, JobId
+from quorate.node.loop_turn import Turn
+from quorate.node.retention.expiry_index import Calendar
+from quorate.node.roles.requester.job_history import Accounts
+from quorate.ports import Clock
+
+FEED_DAYS = 7
+MARKS_PER_MS = 1_000
+PORTION = 256
+EVERY_JOB = b""
+_SETTLED = "settled_job"
+_HIGHEST = ("feed", b"mark")
+
+
+class Feed:
+    def __init__(self, calendar: Calendar, clock: Clock) -> None:
+        self._calendar = calendar
+        self._clock = clock
+        self._given = max(self._by_clock(), int.from_bytes(calendar.rows.load(*_HIGHEST) or b""))
+        self._shown = self._given
+        self._unsaved: OrderedDict[int, JobState] = OrderedDict()
+        self._open: OrderedDict[JobId, tuple[int, JobState]] = OrderedDict()
+        self._readers: dict[bytes, set[asyncio.Event]] = {}
+
+    def _by_clock(self) -> int:
+        return self._clock.now_ms() * MARKS_PER_MS
+
+    def changed(self, state: JobState, turn: Turn) -> None:
+        mark = self._given = max(self._given + 1, self._by_clock())
+        if state.stage == "done":
+            turn.save(_SETTLED, mark.to_bytes(8), state.job_id + state.job.signer)
+            turn.save(*_HIGHEST, mark.to_bytes(8))
+            self._calendar.plan([(_SETTLED, mark.to_bytes(8))], FEED_DAYS, self._calendar.hour())
+            self._calendar.use([_HIGHEST], FEED_DAYS)
+        turn.put(self._unsaved, mark, state)
+        turn.after.append(partial(self._saved, mark))
+
+    def _saved(self, mark: int) -> None:
+        """Turns are saved in order, but the work after their saves may come in any order."""
+        while self._unsaved and next(iter(self._unsaved)) <= mark:
+            self._shown, state = self._unsaved.popitem(last=False)
+            self._open.pop(state.job_id, None)
+            if state.stage != "done":
+                self._open[state.job_id] = self._shown, state
+            for topic in (state.job_id, state.job.signer, EVERY_JOB):
+                for reader in self._readers.get(topic, ()):
+                    reader.set()
+
+    def present(self) -> int:
+        """The mark up to which readers can see all changes. It also moves with the clock."""
+        if not self._unsaved:
+            self._shown = self._given = max(self._given, self._by_clock())
+        return self._shown
+
+    def knows(self, mark: int) -> bool:
+        return self._by_clock() - FEED_DAYS * DAY_MS * MARKS_PER_MS <= mark <= self.present()
+
+    def after(self, cursor: int, accounts: Accounts) -> tuple[list[tuple[int, JobId]], int]:
+        """A portion of the changes that follow `cursor`, and the mark up to which it is complete."""
+        rows = self._calendar.rows.store.scan(_SETTLED, after=cursor.to_bytes(8), limit=PORTION)
+        found = [(int.from_bytes(key), JobId(row[:DIGEST_BYTES]), row[DIGEST_BYTES:]) for key, row in rows]
+        newer = takewhile(lambda entry: entry[0] > cursor, reversed(self._open.values()))
+        found = sorted((*found, *((mark, state.job_id, state.job.signer) for mark, state in newer)))[:PORTION]
+        end = min(self.present(), found[-1][0]) if len(found) == PORTION else self.present()
+        return [
+            (mark, job) for mark, job, owner in found if mark <= end and (accounts is None or owner in accounts)
+        ], end
+
+    def is_beyond(self, cursor: int) -> bool:
+        return self._shown > cursor
+
+    def open_state(self, job: JobId) -> JobState | None:
+        """The state of an open job after the last turn that is saved."""
+        return self._open[job][1] if job in self._open else None
+
+    async def next_change(self, topics: Collection[bytes], timeout_s: float) -> bool:
+        """Waits for a change of these jobs or accounts. Returns whether one came."""
+        woken = asyncio.Event()
+        for topic in topics:
+            self._readers.setdefault(topic, set()).add(woken)
+        try:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(timeout_s):
+                    await woken.wait()
+            return woken.is_set()
+        finally:
+            for topic in topics:
+                self._readers[topic].remove(woken)
+                if not self._readers[topic]:
+                    del self._readers[topic]

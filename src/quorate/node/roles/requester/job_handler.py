@@ -1,0 +1,408 @@
+"""Does what users ask of a requester's node. The verbs in `api/endpoints/` call it, once they have checked who asks."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
+from functools import partial
+
+from msgspec.structs import replace
+
+from quorate.access.caller import Caller
+from quorate.cohort.selection import wrapped_members
+from quorate.crypto.digests import blob_digest, body_digest, value_digest
+from quorate.errors import ClockSkew, IdempotencyConflict, InvalidField, UnknownJob
+from quorate.execute.kinds import blobs_of
+from quorate.jobs.admission import admit, require_consumer
+from quorate.jobs.bodies import job_of
+from quorate.jobs.buy_options import way_lines
+from quorate.jobs.explain import explain
+from quorate.jobs.quote import quoted_here
+from quorate.jobs.requester import lifecycle, local_jobs
+from quorate.jobs.requester.enclave_checks import require_evidence
+from quorate.jobs.requester.state import CancelAsked, JobState, Wrap, Wrapped, note
+from quorate.market.placement import require_here
+from quorate.model.enclave import EvidenceOrder, GatheredEvidence
+from quorate.model.job import Job, JobCore
+from quorate.model.listing import JobFilter, checked_name
+from quorate.model.live_log import StreamName
+from quorate.model.market_views import MarketFilter, MarketOrder, MarketView
+from quorate.model.outcome import Outcome, Receipt
+from quorate.model.own_machine import OwnMachine
+from quorate.model.submission import Accepted, Await, DeployOrder, Draws, JobIds, Order, QuoteRequest, Submission, Wraps
+from quorate.model.transaction import AskContract, ContractHead
+from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, JobId
+from quorate.model.views import Explanation, JobList, JobView, LiveView, NetworkView, Quote
+from quorate.node.blob_fetcher import Shelf
+from quorate.node.enclave_rules import require_family
+from quorate.node.key_handler import KeyDesk
+from quorate.node.loop_turn import Turn, in_steps, in_turn
+from quorate.node.retention.expiry_index import YEAR_DAYS
+from quorate.node.roles.requester import views
+from quorate.node.roles.requester.data_sets import DataDesk
+from quorate.node.roles.requester.evm_handler import EvmDesk
+from quorate.node.roles.requester.job_history import Accounts
+from quorate.node.roles.requester.market import market, ranking
+from quorate.node.roles.requester.monitoring import WatchDesk
+from quorate.node.roles.requester.retention import RESULT_DAYS, outputs_of
+from quorate.node.roles.requester.role import Requester
+from quorate.privacy.tiers import tier_of
+from quorate.verify.methods import method_of
+
+CANCEL_MS = 60_000
+"""The longest that a cancellation waits for the guests to end."""
+CHECKED_AT_ONCE = 32
+"""How many submitted jobs are checked before the node does something else. A private job takes 2 ms, and one submission
+may have thousands."""
+
+
+class JobDesk:
+    """The desk of one requester's role. When it acknowledges something, that is already on disk."""
+
+    def __init__(self, requester: Requester, granted: Callable[[Caller, bytes], tuple[bytes, ...]]) -> None:
+        self.granted = granted
+        self._node = requester.node
+        self._requester = requester
+        self._jobs = requester.jobs
+        self._unsaved_keys: dict[bytes, bytes] = {}
+        self._unsaved_jobs: dict[JobId, bool] = {}
+        self.data = DataDesk(self._node.data)
+        self.watch = WatchDesk(requester)
+        self.juries = requester.juries
+        self.evm = EvmDesk(self._node)
+        self.policing = requester.policing
+        self.genesis = self._node.genesis
+        self.node_id = self._node.node_id
+
+    @property
+    def blobs(self) -> Shelf:
+        return self._node.ports.blobs
+
+    def require_room(self) -> None:
+        """Raises DiskFull while the node or the ledger takes no new work. Work for a channel needs no ledger."""
+        self._node.require_room(ledger=not self._requester.paying.machines.live)
+
+    # Submission
+
+    async def submit(self, submission: Submission) -> Accepted:
+        """Checks, saves and starts all jobs or none. The same client key with the same body returns the first job
+        (R14)."""
+        if submission.orders and all(_is_here(job_of(order.job.body).core) for order in submission.orders):
+            self._node.disk.require_room()  # such jobs need no ledger
+        else:
+            self._require_true_clock()
+            self._node.require_room(ledger=False)
+        for bundle in submission.bundles:
+            self._node.postbox.directory.bring(bundle)
+        jobs = await self._all_admitted(submission)
+        self._requester.paying.require_ledger(self._new(submission.orders))
+        self.data.require_whole(use for job in jobs for use in job.core.data)
+        if submission.blobs:
+            await self.blobs.put_many(submission.blobs)
+        await self._require_blobs(jobs, {blob_digest(data) for data in submission.blobs})
+        begun = await in_steps(self._node.put, partial(self._begin_all, submission.orders))
+        return Accepted(jobs=tuple(begun), draws=views.NO_DRAWS)
+
+    async def _all_admitted(self, submission: Submission) -> list[Job]:
+        """Checks all jobs, in parts. Between two jobs, the node may do other things, and forget the stamps that were
+        brought. So each job brings its own."""
+        stamps, jobs = {value_digest(stamp): stamp for stamp in submission.stamps}, list[Job]()
+
+        def admitted(order: Order) -> Job:
+            if (stamp := stamps.get(Digest(order.job.stamp))) and self._node.stamps.find(
+                Digest(order.job.stamp)
+            ) is None:
+                self._node.stamps.bring((stamp,), self.node_id)
+            return self._admitted(order)
+
+        for start in range(0, len(submission.orders), CHECKED_AT_ONCE):
+            if start:
+                await asyncio.sleep(0)
+            part = submission.orders[start : start + CHECKED_AT_ONCE]
+            jobs += await self._node.pacing.each(map(admitted, part))
+        self._node.stamps.bring(submission.stamps, self.node_id)
+        self._node.kept.keep(order.job for order in submission.orders)
+        return jobs
+
+    def _new(self, orders: Iterable[Order]) -> Iterable[JobCore]:
+        unknown = (order.job.body for order in orders if not self._jobs.knows(body_digest("job", order.job.body)))
+        return (core for body in unknown if not _is_here(core := job_of(body).core))
+
+    def _require_true_clock(self) -> None:
+        """Raises ClockSkew if the clocks of this node and the ledger differ too much. Jobs and agreements have dates,
+        so they would be refused or end too early."""
+        skew_ms = self._node.skewed.get(self._node.ports.chain.address)
+        if skew_ms is not None:
+            raise ClockSkew(
+                f"this node and the ledger read times that are {abs(skew_ms)} ms apart",
+                field="clock",
+                limit=f"{CLOCK_SKEW_MS_MAX} ms",
+                fix="set the clocks, then restart the network",
+            )
+
+    def _admitted(self, order: Order) -> Job:
+        checked_name(order.name)
+        self._node.postbox.verify(order.job)
+        job = job_of(order.job.body)
+        if order.job.noun != "job" or order.job.signer != job.core.requester:
+            raise InvalidField("not signed by the requester it names", field="requester")
+        if job.core.node != self.node_id:
+            raise InvalidField("names another node", field="node", limit=self.node_id.hex()[:16])
+        admit(job, self.genesis, self._node.ports.clock.now_ms())
+        self._require_welcome(job.core)
+        return job
+
+    def _require_welcome(self, core: JobCore) -> None:
+        """What this node's operator has configured holds for all of its users."""
+        require_consumer(core, self._requester.device_class)
+        if _is_here(core):
+            require_here(core, self._requester.here.machine(is_for_owner=True))
+        if self._requester.home and (family := tier_of(core).enclave):
+            require_family(family, self._requester.home)
+
+    async def _require_blobs(self, jobs: Iterable[Job], fresh: set[Digest]) -> None:
+        for job in jobs:
+            for field, digest in blobs_of(job):
+                if digest not in fresh and not await self.blobs.has(digest):
+                    raise _not_sent(field)
+            if (tier := tier_of(job.core)).is_joint:
+                await asyncio.to_thread(tier.public.session, job.core, await self._plan(job.core))
+
+    def require_named(self, job: Job, caller: Caller, has: Callable[[Digest], bool]) -> None:
+        """Refuses the data sets and blobs that a tenant lacks, like those that the node lacks."""
+        self.require_bought(job.core, caller)
+        self.data.require_whole(job.core.data, caller)
+        for field, digest in blobs_of(job):
+            if not has(digest):
+                raise _not_sent(field)
+
+    def require_bought(self, core: JobCore, caller: Caller) -> None:
+        """Refuses to run the job of a tenant here."""
+        if _is_here(core):
+            require_here(core, self.own_machine(caller))
+
+    def _begin_all(self, orders: Sequence[Order], turn: Turn) -> Generator[None, None, list[JobId]]:
+        self._node.service.require_serving()  # it may have been drained while the orders were checked
+        judge, said = self.policing.batch(), dict[bytes, tuple[str, ...]]()
+        for order in orders:  # check all orders first, so that a conflict or a refusal starts no job
+            if not self._already(order) and judge and order.job.body not in said:
+                said[order.job.body] = judge(job_of(order.job.body).core, body_digest("job", order.job.body))
+            yield
+        begun = []
+        for order in orders:
+            begun.append(self._already(order) or self._begin(order, said.get(order.job.body, ()), turn))
+            yield
+        return begun
+
+    def _already(self, order: Order) -> JobId | None:
+        job_id = JobId(body_digest("job", order.job.body))
+        if order.key:
+            key = _client_key(order)
+            row = self._unsaved_keys.get(key) or self._node.ports.store.load("client_key", key)
+            if row is not None and row != job_id:
+                raise IdempotencyConflict("this key was used for another job", field="key", fix="choose another key")
+            if row is not None:
+                return job_id
+        return job_id if self._jobs.knows(job_id) else None
+
+    def _begin(self, order: Order, decided: Sequence[str], turn: Turn) -> JobId:
+        job_id = JobId(body_digest("job", order.job.body))
+        if order.key:
+            self._save_key(_client_key(order), job_id, turn)
+        secret = self._node.ports.entropy.draw(32)
+        begun = lifecycle.begin(order.job, job_id, secret, self._node.now(), order.kept, order.name)
+        if _is_here(begun[0].value.core):
+            begun = local_jobs.begin(begun[0], order.wrap, self._node.now())
+        state, effects = begun
+        for line in decided:
+            state = note(state, self._node.now(), line)
+        self._jobs.begin(job_id, state, effects, turn)
+        turn.put(self._unsaved_jobs, job_id, True)
+        turn.after.append(lambda: self._unsaved_jobs.__delitem__(job_id))
+        return job_id
+
+    async def once_saved(self, state: JobState) -> JobState:
+        """Waits if the job has only just begun. A client that repeats a submission takes a status as its answer."""
+        if state.job_id not in self._unsaved_jobs:
+            return state
+        await in_turn(self._node.put, lambda turn: None)
+        return self.state(state.job_id)
+
+    def _save_key(self, key: bytes, job_id: JobId, turn: Turn) -> None:
+        def saved() -> None:
+            del self._unsaved_keys[key]
+
+        turn.save("client_key", key, job_id)
+        turn.put(self._unsaved_keys, key, job_id)
+        turn.after.append(saved)
+        self._node.calendar.use([("client_key", key)], YEAR_DAYS)
+
+    async def draws(self, ask: JobIds) -> Draws:
+        """The draws of jobs that wait for wrapped keys. Waits until there is at least one."""
+        live = self._jobs.live
+        early = [job for job in ask.jobs if job in live and not _past_draw(live[job])]
+        if len(early) == len(ask.jobs):
+            await self._requester.waiting.until(_past_draw, early, least=1, timeout_ms=ask.wait_ms)
+        found = [live[job] for job in ask.jobs if job in live and live[job].stage == "wraps"]
+        return views.draws(found, self._node, self._requester.trade)
+
+    async def evidence(self, order: EvidenceOrder) -> GatheredEvidence:
+        return await self._requester.challenges.gather(order)
+
+    async def wrap(self, wraps: Wraps) -> None:
+        """Takes the client's wrapped keys. They must be for exactly the members that may be asked."""
+        for entry in wraps.jobs:
+            state = self.state(JobId(entry.job))
+            if state.stage != "wraps" and not state.wraps:
+                raise InvalidField(
+                    "this job does not need wrapped keys now", field="wraps", fix="ask for the draw first"
+                )
+            if state.stage == "wraps":
+                terms = state.terms
+                expected = wrapped_members(state.order, method_of(terms.proof).places, terms.rounds, terms.reserves)
+                if {wrap.member for wrap in entry.wraps} != set(expected):
+                    raise InvalidField("they are not for the members of the draw", field="wraps")
+                require_evidence(state, entry)
+                if entry.evidence:
+                    await asyncio.sleep(0)  # verifying takes milliseconds
+
+        def inside(turn: Turn) -> Generator[None, None, None]:
+            for entry in wraps.jobs:
+                given = tuple(Wrap(wrap.member, wrap.sealed) for wrap in entry.wraps)
+                self._jobs.step(entry.job, Wrapped(given, entry.evidence), turn)
+                yield
+
+        await in_steps(self._node.put, inside)
+
+    # Jobs
+
+    def state(self, job: JobId) -> JobState:
+        state = self._requester.history.get(job)
+        if state is None:
+            kept = f"kept for {max(YEAR_DAYS, self._node.sweeper.keep_days)} days"
+            raise UnknownJob(f"no job {job.hex()[:16]} here", field="job", limit=kept, fix="quorate list")
+        return state
+
+    def beginning(self, text: str) -> Iterable[JobState]:
+        """The jobs of any account whose ids begin so. Each is read when the caller takes it."""
+        return self._requester.history.beginning(text)
+
+    async def page(self, accounts: Accounts, wanted: JobFilter, after: bytes, limit: int) -> JobList:
+        return await self._requester.history.page(accounts, wanted, after, limit, partial(self.view, notes=False))
+
+    def view(self, state: JobState, *, notes: bool = True) -> JobView:
+        view = views.view_of(state, self._node.ports.clock.now_ms(), notes=notes)
+        return views.marked(self.juries.shown(view), self._requester.marks.of(state))
+
+    def own_machine(self, caller: Caller) -> OwnMachine:
+        return self._requester.here.machine(is_for_owner=caller.identities is None)
+
+    async def spot_checked(self, state: JobState, is_right: bool, caller: Caller) -> None:
+        await in_turn(self._node.put, partial(self._requester.marks.note, state, is_right, caller.identities is None))
+
+    async def views(self, states: Iterable[JobState]) -> tuple[JobView, ...]:
+        return tuple(await self._node.pacing.each(self.view(state, notes=False) for state in states))
+
+    def live(self, state: JobState, after: Mapping[StreamName, int]) -> LiveView:
+        if state.stage == "here":
+            return self._requester.here.live(state, after)
+        return self._requester.live.view(state, after, self._node.heard, self._node.now())
+
+    def explain(self, state: JobState) -> Explanation:
+        return replace(explain(state, self._node.ports.clock.now_ms()), ranking=ranking(self._requester, state))
+
+    async def market(self, only: MarketFilter, by: MarketOrder) -> MarketView:
+        return await market(self._requester, only, by)
+
+    async def wait(self, ask: Await) -> list[JobState]:
+        reached = _settled if ask.final else _ended
+        going_on = {job for job in ask.jobs if not reached(self.state(job))}
+        await self._requester.waiting.until(reached, going_on, least=len(going_on), timeout_ms=ask.wait_ms)
+        return [self.state(job) for job in ask.jobs]
+
+    async def cancel(self, job: JobId) -> JobState:
+        """Cancels the job. Returns when it has ended and none of its guests runs any more."""
+
+        def inside(turn: Turn) -> None:
+            if not self.state(job).ended_ms:
+                self._jobs.step(job, CancelAsked(), turn)
+
+        self.state(job)  # an unknown job gets no turn
+        await in_turn(self._node.put, inside)  # also for a job that has ended, because that may not be saved yet
+        if not self.state(job).ended_ms:
+            await self._requester.waiting.until(_ended, (job,), least=1, timeout_ms=CANCEL_MS)
+        return self.state(job)
+
+    async def receipt(self, job: JobId) -> Receipt:
+        state = self.state(job)
+        core = state.value.core
+        if _is_here(core):
+            return views.receipt_here(state, self._node)
+        shown = await (self._requester.contracts.agreed_output(state) if core.effective_call else self._plan(core))
+        if state.proved:
+            shown = await self.blobs.get(core.program.digest) or b""
+        keys = await self._node.part(KeyDesk).signers_keys(state.job)
+        return views.receipt(state, self._node, self._requester.trade, shown, keys)
+
+    async def _plan(self, core: JobCore) -> bytes:
+        """The program, if its members compute together. Node and readers of the receipt check such a program."""
+        return (await self.blobs.get(core.program.digest) or b"") if tier_of(core).is_joint else b""
+
+    def result(self, job: JobId) -> Outcome:
+        outcome = views.result(self.state(job))
+        if self._jobs.get(job) is None and (remains := self._jobs.old.get(job)):
+            raise views.gone(job, remains.since_ms, max(RESULT_DAYS, self._node.sweeper.keep_days))
+        return outcome
+
+    def outputs(self, job: JobId) -> tuple[Digest, ...]:
+        return outputs_of(self.state(job))
+
+    async def quote(self, request: QuoteRequest) -> Quote:
+        self._require_welcome(request.core)
+        self.policing.require_quotable(request.core)
+        if _is_here(request.core):
+            return quoted_here(request.core)
+        await self._requester.finder.find(request.core)
+        call = request.core.call
+        panel = self._requester.contracts.panel_prices(call.contract) if call else None
+        now_ms = self._node.ports.clock.now_ms()
+        found = self._requester.trade.quote(request, self._jobs.live.values(), now_ms, panel or ())
+        return replace(found, ways=way_lines(request.core, found, self._requester.asks.won_per_mille))
+
+    def overview(self) -> NetworkView:
+        found = views.overview(self._node, self._requester.trade, len(self._jobs.live))
+        return replace(found, runs_jobs=self._requester.here.has_workers)
+
+    # Contracts
+
+    async def contract(self, ask: AskContract) -> ContractHead:
+        """See `ContractDesk.head`."""
+        return await self._requester.contracts.head(ask)
+
+    async def deploy(self, order: DeployOrder) -> ContractHead:
+        """See `ContractDesk.deploy`."""
+        return await self._requester.contracts.deploy(order)
+
+
+def _is_here(core: JobCore) -> bool:
+    return not method_of(core.proof).is_bought
+
+
+def _not_sent(field: str) -> InvalidField:
+    return InvalidField("its bytes are not here", field=field, fix="send the blob first")
+
+
+def _client_key(order: Order) -> bytes:
+    return order.job.signer + order.key.encode()
+
+
+def _past_draw(state: JobState) -> bool:
+    return state.stage not in ("matching", "escrow")
+
+
+def _ended(state: JobState) -> bool:
+    return bool(state.ended_ms)
+
+
+def _settled(state: JobState) -> bool:
+    return state.stage == "done"

@@ -1,0 +1,109 @@
+"""Finds the jobs of a requester's node, old ones too. It reads only those that the caller takes."""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+from collections.abc import Callable, Collection, Iterable, Iterator
+from typing import TypeAlias
+
+from quorate.jobs.requester.state import JobEvent, JobState
+from quorate.model.effects import Effect
+from quorate.model.listing import JobFilter
+from quorate.model.outcome import ENDINGS
+from quorate.model.units import NodeId
+from quorate.model.views import JobList, JobView
+from quorate.node.retention.expiry_index import Thing
+from quorate.node.rows import beginnings, unpack
+from quorate.node.state_machines import Machines
+from quorate.ports import Row, Store
+
+_LISTED = "listed_job"
+_SHORT_BYTES = 8
+"""How much of the requester's id and of the job's id a listing has. Each job keeps its listing for a year."""
+_BACKWARDS = bytes(reversed(range(256)))
+"""Translates keys so that the store, which reads upwards, finds the largest first."""
+WORK_OF_A_JOB, WORK_AT_ONCE, WORK_MAX = 100, 1_000, 120_000
+"""The work of a list, in rows of the index: to read one job, between two pauses, and for one page."""
+
+Accounts: TypeAlias = Collection[NodeId] | None
+"""Whose jobs a caller sees. None stands for everybody."""
+
+
+def listing(state: JobState) -> tuple[Thing]:
+    """The row that lists a job under its requester, by the time of its submission."""
+    return ((_LISTED, state.job.signer[:_SHORT_BYTES] + _place(state)),)
+
+
+def final_listing(state: JobState) -> Row:
+    """The same row for a settled job. It says enough that a search need not read the job."""
+    return Row(*listing(state)[0], _summary(state))
+
+
+def _summary(state: JobState) -> bytes:
+    return f"{state.state} {state.name}".encode()
+
+
+def _place(state: JobState) -> bytes:
+    return (state.submitted_ms.to_bytes(6) + state.job_id[:_SHORT_BYTES]).translate(_BACKWARDS)
+
+
+class JobHistory:
+    def __init__(self, jobs: Machines[JobState, JobEvent, Effect], store: Store) -> None:
+        self._jobs = jobs
+        self._store = store
+
+    def get(self, job: bytes) -> JobState | None:
+        state = self._jobs.get(job)
+        remains = self._jobs.old.get(job) if state is None else None
+        return unpack(remains.data, JobState) if remains else state
+
+    def beginning(self, text: str) -> Iterator[JobState]:
+        """The jobs whose ids begin with these hexadecimal digits."""
+        return filter(None, map(self.get, self._jobs.keys_beginning(text)))
+
+    def unsettled(self, accounts: Accounts) -> list[JobState]:
+        return [state for state in self._jobs.live.values() if accounts is None or state.job.signer in accounts]
+
+    async def page(
+        self, accounts: Accounts, wanted: JobFilter, after: bytes, limit: int, show: Callable[[JobState], JobView]
+    ) -> JobList:
+        """The wanted jobs that follow the place `after`, newest first. The node works on meanwhile. A long search ends
+        early, and says where to go on."""
+        found, work, pause_at = list[JobView](), 0, WORK_AT_ONCE
+        for place, row in self._listed(accounts, wanted, after):
+            key, (word, _, name) = place.translate(_BACKWARDS), row.decode().partition(" ")
+            if int.from_bytes(key[:-_SHORT_BYTES]) < wanted.since_ms:
+                break
+            if len(found) >= limit or work >= WORK_MAX:
+                return JobList(tuple(found), next=after.hex())
+            after, work = place, work + 1
+            if not row or wanted.admits(word, name, key[-_SHORT_BYTES:]):
+                there = self._at(place, accounts)
+                found += [show(state) for state in there if wanted.admits(state.state, state.name, state.job_id)]
+                work += WORK_OF_A_JOB
+            if work >= pause_at:
+                pause_at = work + WORK_AT_ONCE
+                await asyncio.sleep(0)
+        return JobList(tuple(found))
+
+    def _listed(self, accounts: Accounts, wanted: JobFilter, after: bytes) -> Iterable[tuple[bytes, bytes]]:
+        if wanted.states and wanted.states.isdisjoint(ENDINGS):
+            places = ((_place(state), _summary(state)) for state in self.unsettled(accounts))
+            return sorted(entry for entry in places if entry[0] > after)
+        named = beginnings(self._store, _LISTED, _SHORT_BYTES) if accounts is None else accounts
+        return heapq.merge(*(self._rows(short, after) for short in {account[:_SHORT_BYTES] for account in named}))
+
+    def _rows(self, account: bytes, after: bytes) -> Iterator[tuple[bytes, bytes]]:
+        """Reads few rows at a time, because a list may merge many accounts."""
+        while rows := list(self._store.scan(_LISTED, after=account + after, limit=32)):
+            for key, row in rows:
+                if not key.startswith(account):
+                    return
+                yield (after := key[_SHORT_BYTES:]), row
+
+    def _at(self, place: bytes, accounts: Accounts) -> Iterator[JobState]:
+        keys = self._jobs.saved_keys_beginning(place[-_SHORT_BYTES:].translate(_BACKWARDS).hex())
+        for state in filter(None, map(self.get, keys)):
+            if _place(state) == place and (accounts is None or state.job.signer in accounts):
+                yield state

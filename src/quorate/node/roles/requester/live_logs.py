@@ -1,0 +1,116 @@
+"""Keeps the pulses and the live log of jobs in memory, for their users to ask (ADR 0067). The node cannot open what
+belongs to a private job. After a restart it asks the members again."""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Mapping
+
+from quorate.jobs.requester.state import JobState, Slot
+from quorate.jobs.requester.timeouts import QUIET_MS
+from quorate.model.effects import Send
+from quorate.model.live_log import PULSE_MS, STREAMS, TAIL_BYTES, AskLog, LogPart, Pulse, StreamName
+from quorate.model.units import MIB, JobId, Millis, NodeId
+from quorate.model.views import LivePart, LiveView, MemberPulse
+
+JOBS_MAX = 1_024
+JOB_BYTES_MAX = MIB
+ALL_BYTES_MAX = 64 * MIB
+PART_BYTES = 256
+"""The size that is added for each part, so that the limits also bound their number."""
+
+
+class LiveJob:
+    """The last pulse of each member of one job, and the newest parts of its log."""
+
+    def __init__(self) -> None:
+        self.pulses: dict[NodeId, Pulse] = {}
+        self.parts: deque[LivePart] = deque()
+        self.size = 0
+        self._have = dict.fromkeys(STREAMS, 0)
+        self._asked: dict[StreamName, tuple[NodeId, int]] = {}
+        self._unanswered: Counter[NodeId] = Counter()
+        self._ask_from_ms = 0
+
+    def questions(self, state: JobState, now: Millis) -> list[Send]:
+        """Asks for what is new in each stream, about once a second."""
+        if now < self._ask_from_ms:
+            return []
+        questions = [question for stream in STREAMS if (question := self._question(state, stream))]
+        if questions:
+            self._ask_from_ms = now + PULSE_MS * 3 // 4
+        return questions
+
+    def _question(self, state: JobState, stream: StreamName) -> Send | None:
+        """Asks only as far as two members have come, so that one liar cannot send the log to a place that no other
+        member reaches. Asks the first of the draw that has the bytes, unless others have answered better."""
+        members = [slot.member for slot in state.current.live if slot.member in self.pulses]
+        written = {member: self.pulses[member].written(stream) for member in members}
+        witnesses = min(2, len(state.current.live))
+        end = sorted(written.values())[-witnesses] if len(written) >= witnesses else 0
+        if end <= self._have[stream]:
+            return None
+        member = min((member for member in members if written[member] >= end), key=lambda one: self._unanswered[one])
+        self._unanswered[member] += 1
+        self._asked[stream] = member, end
+        start = max(self._have[stream], end - TAIL_BYTES)
+        return Send(member, AskLog(agreement=state.agreement_id, stream=stream, start=start, end=end), after_save=False)
+
+    def take(self, member: NodeId, part: LogPart) -> None:
+        """Keeps a part if it answers the last question."""
+        if self._asked.get(part.stream) != (member, part.end):
+            return
+        del self._asked[part.stream]
+        self._unanswered[member] -= 1
+        self._have[part.stream] = part.end
+        self.parts.append(LivePart(member.hex(), part.stream, part.end, part.data))
+        self.size += len(part.data) + PART_BYTES
+        self.shrink(JOB_BYTES_MAX)
+
+    def shrink(self, size: int) -> None:
+        while self.size > max(0, size):
+            self.size -= len(self.parts.popleft().data) + PART_BYTES
+
+
+class LiveJobs:
+    """The jobs that have had a pulse. A job stays after its end, because one that was cancelled or ran out of time has
+    no other log. If room is needed, it is taken from the job whose last pulse is the oldest."""
+
+    def __init__(self) -> None:
+        self._jobs: dict[JobId, LiveJob] = {}
+
+    def pulse(self, state: JobState, member: NodeId, pulse: Pulse, now: Millis) -> list[Send]:
+        """Notes the pulse of a member that has a place in the round. Returns questions for the log."""
+        job = self._jobs[state.job_id] = self._jobs.pop(state.job_id, LiveJob())
+        if len(self._jobs) > JOBS_MAX:
+            del self._jobs[next(iter(self._jobs))]
+        job.pulses[member] = pulse
+        return job.questions(state, now)
+
+    def part(self, job_id: JobId, member: NodeId, part: LogPart) -> None:
+        if job_id not in self._jobs:
+            return
+        self._jobs[job_id].take(member, part)
+        room = ALL_BYTES_MAX
+        for job in reversed(self._jobs.values()):
+            job.shrink(room)
+            room -= job.size
+
+    def view(
+        self, state: JobState, after: Mapping[StreamName, int], heard: Mapping[NodeId, Millis], now: Millis
+    ) -> LiveView:
+        """The members at work, and the parts of the log that reach beyond the positions in `after`."""
+        job = self._jobs.get(state.job_id) or LiveJob()
+        slots = state.current.live if state.stage == "round" else ()
+        return LiveView(
+            agreement=state.agreement_id.hex() if state.agreement else "",
+            ended=bool(state.ended_ms),
+            members=tuple(_shown(slot, job.pulses.get(slot.member), now - slot.last_heard(heard)) for slot in slots),
+            parts=tuple(part for part in job.parts if part.end > after[part.stream]),
+        )
+
+
+def _shown(slot: Slot, pulse: Pulse | None, quiet_ms: int) -> MemberPulse:
+    said = pulse.stage if pulse else "running" if slot.started_ms else "asked"
+    stage = "done" if slot.commit else "silent" if quiet_ms >= QUIET_MS else said
+    return MemberPulse(slot.member.hex(), stage, pulse.cpu_ms if pulse else 0, pulse.progress if pulse else b"")

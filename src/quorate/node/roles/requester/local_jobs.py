@@ -1,0 +1,194 @@
+"""Runs the jobs of the node's owner on the node's own workers (`market/placement.py`, `jobs/requester/local_jobs.py`).
+
+A node with the provider's role shares that role's workers. Another one has workers if it is told to run jobs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import cached_property, partial
+
+import msgspec
+
+from quorate.crypto.digests import digest
+from quorate.crypto.wrapping import SealKey
+from quorate.errors import MalformedBytes, UnknownBlob
+from quorate.execute.arrays import Arrays
+from quorate.execute.engine import Glimpse, Module
+from quorate.execute.kind import Guest, guest_of
+from quorate.execute.kinds import kind_of
+from quorate.jobs.member.lease import is_at_work
+from quorate.jobs.requester.state import JobEvent, JobState, OwnRunEnded
+from quorate.model.effects import Effect, Run
+from quorate.model.live_log import STREAMS, StreamName
+from quorate.model.offer import DeviceClass, Offer
+from quorate.model.own_machine import OwnMachine
+from quorate.model.units import HOUR_MS, Digest
+from quorate.model.views import LivePart, LiveView, MemberPulse
+from quorate.node.fault_log import ends_node
+from quorate.node.node import Shell
+from quorate.node.roles.provider.data_sets import DataUnavailable, MemberData, wanted_set
+from quorate.node.roles.provider.resources import Duty
+from quorate.node.roles.provider.role import Provider
+from quorate.node.roles.provider.runs import named
+from quorate.node.roles.provider.selling.slot_scheduler import NoSlot
+from quorate.node.state_machines import Machines
+from quorate.privacy.tier import Place, Sealed
+from quorate.privacy.tiers import tier_of
+
+FIRST_USUAL_MS = 500
+"""How long a job is taken to run before this node has run any."""
+
+
+class OwnWorkers:
+    """Give it a `duty` before the start if the node is to run jobs without being a provider."""
+
+    def __init__(self, node: Shell, jobs: Machines[JobState, JobEvent, Effect], device_class: DeviceClass) -> None:
+        self.duty: Duty | None = None
+        self._node = node
+        self._jobs = jobs
+        self._device_class = device_class
+        self._own: tuple[Offer, Arrays] | None = None
+        self._usual_ms = FIRST_USUAL_MS
+
+    async def open(self) -> None:
+        if self.duty is not None:
+            await self.duty.engine.start()
+            offer = await self.duty.measure(self.duty.engine)
+            if self.duty.functions is not None:
+                offer = msgspec.structs.replace(offer, functions=await self.duty.functions.survey())
+            self._own = offer, Arrays(self.duty.engine, offer.slots)
+            if self.duty.functions is not None:
+                await self.duty.functions.survey()
+                self._node.spawn(self.duty.functions.watch(lambda sold: None))
+
+    async def close(self) -> None:
+        if self.duty is not None:
+            await self.duty.engine.close()
+
+    @cached_property
+    def _provider(self) -> Provider | None:
+        return next((role for role in self._node.roles if isinstance(role, Provider)), None)
+
+    @cached_property
+    def _key(self) -> SealKey:
+        """It follows from the node's identity, so it needs no file and outlives a restart."""
+        return SealKey(digest("seal key for own jobs", self._node.identity.to_bytes()))
+
+    @property
+    def _arrays(self) -> Arrays | None:
+        return self._provider.runs.arrays if self._provider else self._own[1] if self._own else None
+
+    @property
+    def has_workers(self) -> bool:
+        return self._provider is not None or self._own is not None
+
+    def machine(self, *, is_for_owner: bool) -> OwnMachine:
+        """A tenant gets no offer: the node would read its input, and would work for it without pay."""
+        offer = self._offer() if is_for_owner else None
+        if offer is None:
+            return OwnMachine(self._device_class, None, 0, 0)
+        since = [state.stage_ms for state in self._jobs.live.values() if state.stage == "here"]
+        leases = self._provider.leases.live.values() if self._provider else ()
+        since += [state.since_ms for state in leases if is_at_work(state)]
+        # A job that has run for long is likely to go on for as long.
+        usual_ms = max(self._usual_ms, self._node.now() - min(since, default=self._node.now()))
+        if self._provider and self._provider.runs.holds.kept():  # others have paid for slots, maybe for hours
+            return OwnMachine(self._device_class, self._keyed(offer), len(since) + offer.slots, HOUR_MS)
+        return OwnMachine(self._device_class, self._keyed(offer), len(since), usual_ms)
+
+    def _keyed(self, offer: Offer) -> Offer:
+        return msgspec.structs.replace(offer, seal_key=self._key.public)
+
+    def _offer(self) -> Offer | None:
+        if self._provider:
+            return self._provider.promise.offer
+        if self._own is None or self.duty is None:
+            return None
+        offer = self._own[0]
+        installed = self.duty.installed(offer.memory_bytes_max)
+        functions = self.duty.functions.offered if self.duty.functions else ()
+        installed += tuple(function.capability for function in functions)
+        return msgspec.structs.replace(offer, capabilities=offer.capabilities + installed, functions=functions)
+
+    # Runs
+
+    def carry_out(self, key: bytes, effect: Effect) -> None:
+        """A run need not wait for the save, because nobody else hears of it."""
+        self._node.errand(key, self._run(key) if isinstance(effect, Run) else self._stop(key))
+
+    def _is_wanted(self, key: bytes) -> bool:
+        state = self._jobs.live.get(key)
+        return state is not None and state.ending != "cancelled"
+
+    async def _stop(self, key: bytes) -> None:
+        if self._provider:
+            self._provider.runs.holds.cancel(key)
+        if self._arrays:
+            await self._arrays.cancel(key)
+        self._node.put(partial(self._jobs.step, key, OwnRunEnded()))
+
+    async def _run(self, key: bytes) -> None:
+        event = OwnRunEnded(refusal="it has no workers any more")
+        try:
+            if self._is_wanted(key) and (sealed := await self._outcome(self._jobs.live[key])):
+                # First, because a client may see the end of the job before the turn is saved.
+                await self._node.ports.blobs.put_many([blob for blob in (sealed.result, sealed.log) if blob])
+                event = OwnRunEnded(sealed.body)
+        except Exception as fault:
+            if ends_node(fault):
+                raise
+            event = OwnRunEnded(refusal=str(fault) if isinstance(fault, DataUnavailable | NoSlot) else named(fault))
+        self._node.put(partial(self._jobs.step, key, event))
+
+    async def _outcome(self, state: JobState) -> Sealed | None:
+        job, key, tier = state.value, state.job_id, tier_of(state.value.core).member
+        place = Place(self._node.node_id, state.agreement_id, self._key)
+        blob = await self._blob(job.input_digest)
+        opened = tier.open(job, place, state.wraps[0].sealed, blob)
+        guest = await self._guest(state, opened.plaintext)
+        if self._arrays is None or not self._is_wanted(key):
+            return None
+        task = kind_of(job.core.program).task(key, job.core, guest)
+        if self._provider:
+            execution = await self._provider.runs.holds.run_job(task, job.core)
+        else:
+            execution = await self._arrays.run(task, job.core.run_ms_most)
+        self._usual_ms = (3 * self._usual_ms + execution.wall_ms) // 4
+        draw = self._node.ports.entropy.draw
+        return tier.seal(job, place, opened, execution, draw)
+
+    async def _guest(self, state: JobState, plaintext: bytes) -> Guest:
+        core = state.value.core
+        modules = [Module(one, await self._blob(one)) for one in (core.program.digest, *core.program.dependencies)]
+        further = {name: await self._blob(one) for name, one in kind_of(core.program).blobs(core).items()}
+        guest = guest_of(core, plaintext, tuple(modules), further)
+        # The node has no other source than itself, so it does not wait for a damaged chunk.
+        sets = tuple(wanted_set(data, self._node.node_id, lambda: False) for data in guest.workspace.data)
+        if tuple(wanted.use for wanted in sets) != core.data:
+            raise MalformedBytes("the input has other data sets than the job names", field="data")
+        return guest._replace(blocks=partial(MemberData(self._node).block, sets)) if sets else guest
+
+    async def _blob(self, name: Digest) -> bytes:
+        if (data := await self._node.ports.blobs.get(name)) is None:
+            raise UnknownBlob(f"{name.hex()[:16]} is not on its disk", field="blob")
+        return data
+
+    def live(self, state: JobState, after: Mapping[StreamName, int]) -> LiveView:
+        """The live log is sealed like that of a member, because the same client reads both."""
+        node, member = self._node, tier_of(state.value.core).member
+        glimpse = self._arrays.glimpse(state.job_id) if self._arrays else None
+        seen, name = glimpse or Glimpse(), node.node_id.hex()
+
+        def sealed(data: bytes) -> bytes:
+            return member.seal_live(state.value, state.agreement_id, node.node_id, data, node.ports.entropy.draw)
+
+        tails = {stream: seen.stdout if stream == "stdout" else seen.stderr for stream in STREAMS}
+        parts = (
+            LivePart(name, stream, tail.end, sealed(tail.between(after[stream], tail.end)))
+            for stream, tail in tails.items()
+            if tail.end > after[stream]
+        )
+        progress = b"" if seen.progress is None else sealed(seen.progress.to_bytes(2))
+        pulse = MemberPulse(name, "running" if glimpse else "preparing", seen.cpu_ms, progress)
+        return LiveView(state.agreement_id.hex(), ended=False, members=(pulse,), parts=tuple(parts))

@@ -1,0 +1,83 @@
+"""Asks a node's policies about the jobs of its users: before one starts, and for each offer."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Sequence
+
+from quorate.jobs.requester.state import JobState
+from quorate.market.matching import Removal
+from quorate.market.offer_book import Listing
+from quorate.model.job import JobCore
+from quorate.model.policy_views import FactsWanted, PolicyFacts, ShownOffer
+from quorate.model.units import NodeId
+from quorate.node.node import Shell
+from quorate.node.roles.requester.buying.credentials import Presentations
+from quorate.node.roles.requester.buying.market_state import Trade
+from quorate.policy.facts import Fields, JobQuestion, job_facts, offer_facts
+from quorate.policy.job_start import judged, shadow_lines
+from quorate.policy.rules import decide_each
+
+
+class Policing:
+    def __init__(
+        self, node: Shell, trade: Trade, presentations: Presentations, jobs: Callable[[], Iterable[JobState]]
+    ) -> None:
+        self._node = node
+        self._trade = trade
+        self._presentations = presentations
+        self._jobs = jobs
+
+    def refused(self, core: JobCore, listings: Sequence[Listing]) -> Mapping[NodeId, Removal]:
+        """Not for a job whose members the ledger draws: the start of such a job has settled that."""
+        policies = self._node.policies.book.enforced
+        if not policies or core.is_drawn_by_ledger:
+            return {}
+        decisions = decide_each(policies, "offer", job_facts(core), self._facts_of(listings))
+        providers = (listing.offer.provider for listing in listings)
+        return {
+            provider: Removal(provider, f'policy "{one.rule}"', f"is {one.line}")
+            for provider, one in zip(providers, decisions, strict=True)
+            if not one.allowed
+        }
+
+    def batch(self) -> Callable[[JobCore, bytes], tuple[str, ...]] | None:
+        """The judge of jobs that are submitted together, if a policy stands. It raises PolicyRefused or QuotaReached,
+        or gives the lines for the job's history."""
+        policies, book = self._node.policies, self._node.policies.book
+        if not book:
+            return None
+        now_ms, under_way = self._node.ports.clock.now_ms(), self._under_way()
+        offers = self._facts_of(self._trade.reachable(now_ms))
+
+        def judge(core: JobCore, job: bytes) -> tuple[str, ...]:
+            question = JobQuestion(job_facts(core), under_way[core.labels.region], offers)
+            found = judged(book, question, now_ms)
+            lines = policies.record("start", job, found.line, shadow_lines(book, question, now_ms))
+            found.require()
+            under_way[core.labels.region] += 1
+            return lines
+
+        return judge
+
+    def require_quotable(self, core: JobCore) -> None:
+        """A full quota is no reason to refuse a price."""
+        if book := self._node.policies.book:
+            found = judged(book, JobQuestion(job_facts(core), 0, ()), self._node.ports.clock.now_ms())
+            if not found.is_full:
+                found.require()
+
+    def facts(self, wanted: FactsWanted, *, is_for_owner: bool) -> PolicyFacts:
+        named = [NodeId(bytes.fromhex(one)) for one in wanted.providers]
+        listings = self._trade.newest_of(named) if named else self._trade.reachable(self._node.ports.clock.now_ms())
+        offers = (
+            ShownOffer(one.signed.body, one.operator, tuple(self._presentations.of(one.offer))) for one in listings
+        )
+        return PolicyFacts(self._under_way()[wanted.region] if is_for_owner else 0, tuple(offers))
+
+    def _under_way(self) -> Counter[str]:
+        return Counter(state.value.core.labels.region for state in self._jobs() if not state.ended_ms)
+
+    def _facts_of(self, listings: Sequence[Listing]) -> tuple[Fields, ...]:
+        claims = self._presentations.proven(self._node.policies.book.issuers, self._node.ports.clock.now_ms())
+        return tuple(offer_facts(one.offer, one.operator, claims(one.offer)) for one in listings)

@@ -1,0 +1,66 @@
+"""What a requester's node keeps of a job: everything for 30 days after its settlement, and for a year what `status`,
+`explain` and the receipt need."""
+
+from __future__ import annotations
+
+import contextlib
+from functools import partial
+
+import msgspec
+
+from quorate.errors import NoNetwork
+from quorate.execute.kinds import blobs_of
+from quorate.jobs.requester.state import JobState
+from quorate.model.units import Digest
+from quorate.node.roles.requester.buying.asks import ANSWER_ROWS
+from quorate.node.roles.requester.buying.market_state import Trade
+from quorate.node.roles.requester.views import quoted_by
+from quorate.node.rows import pack
+from quorate.node.state_machines import Ageing, Needs
+
+RESULT_DAYS = 30
+
+
+def job_ageing(trade: Trade) -> Ageing[JobState]:
+    return Ageing(days=RESULT_DAYS, needs=_needs, remains=_remains, remains_need=partial(_receipt_needs, trade))
+
+
+def delivered(state: JobState) -> tuple[Digest, ...]:
+    """The results and logs whose bytes have come."""
+    return tuple(digest for one in state.arrivals if one.stored for digest in (one.result_digest, one.log_digest))
+
+
+def outputs_of(state: JobState) -> tuple[Digest, ...]:
+    """The results and logs that members have handed over, and the proof of the result."""
+    slots = state.current.slots if state.rounds and state.agreement and state.terms.is_joint else ()
+    logs = (slot.opening.body.log_digest for slot in slots if slot.opening)
+    return (*delivered(state), *logs, *_proof(state))
+
+
+def _proof(state: JobState) -> tuple[Digest, ...]:
+    return (Digest(state.proved.opening.body.evidence),) if state.proved and state.proved.opening else ()
+
+
+def _needs(state: JobState) -> Needs:
+    given = (digest for _, digest in blobs_of(state.value))
+    named = (digest for arrival in state.arrivals for digest in (arrival.result_digest, arrival.log_digest))
+    unchecked = (slot.unchecked.body.evidence for past in state.rounds for slot in past.slots if slot.unchecked)
+    return Needs((*given, *named, *outputs_of(state), *map(Digest, filter(None, unchecked))), state.cancel_acks)
+
+
+def _receipt_needs(trade: Trade, state: JobState) -> Needs:
+    offers = [Digest(entry.offer) for entry in state.roster.entries] if state.roster else []
+    statements = quoted_by(state)
+    for offer in offers:
+        with contextlib.suppress(NoNetwork):  # the ledger names the offers of a call, and one may not have come yet
+            statements.append(trade.signed_offer(offer))
+    outcomes = [arrival.result_digest for arrival in state.arrivals] if state.value.core.effective_call else []
+    plans = [state.value.core.program.digest, *_proof(state)] if state.value.parts or state.proved else []
+    return Needs(outcomes + plans, statements, [(ANSWER_ROWS if state.ask else "offer", offer) for offer in offers])
+
+
+def _remains(state: JobState) -> bytes:
+    """The receipt has the assignment of each member that was asked, with its wrap. No other wrap is needed."""
+    asked = {slot.member for past in state.rounds for slot in past.slots}
+    wraps = tuple(wrap for wrap in state.wraps if wrap.member in asked)
+    return pack(msgspec.structs.replace(state, wraps=wraps, cancel_acks=()))

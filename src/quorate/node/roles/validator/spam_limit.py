@@ -1,0 +1,49 @@
+"""Limits the bytes that a courier puts into the engine's blocks in vain (docs/adr/0074).
+
+A validator charges what it passes on itself, and gives it back when the ledger accepts it. It never charges for what it
+finds in a block, because another validator can name any courier there.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Callable, Sequence
+
+from quorate.ledger.rule import AuthenticatedTx
+from quorate.model.units import MIB, NodeId
+
+WASTE_BYTES_MAX = 128 * MIB
+FORGIVEN_BYTES_PER_S = 4_096
+COPIES_FORGIVEN = 4
+"""An accepted transaction also makes up for its repetitions, so the budget grows with honest work."""
+CHARGES_MAX = 65_536
+
+
+class WasteBudget:
+    def __init__(self, now_ms: Callable[[], int]) -> None:
+        self._now_ms = now_ms
+        self._debts: dict[NodeId, tuple[int, int]] = {}
+        self._charges: OrderedDict[bytes, int] = OrderedDict()
+
+    def is_spent(self, courier: NodeId) -> bool:
+        return self._debt(courier) >= WASTE_BYTES_MAX
+
+    def charge(self, courier: NodeId, batch: Sequence[AuthenticatedTx], entry_bytes: int) -> None:
+        """The transactions share the bytes of their entry by their sizes."""
+        self._add(courier, entry_bytes)
+        bodies = sum(len(tx.signed.body) for tx in batch)
+        for tx in batch:
+            self._charges[courier + tx.signer + tx.id] = entry_bytes * len(tx.signed.body) // bodies
+        while len(self._charges) > CHARGES_MAX:
+            self._charges.popitem(last=False)
+
+    def accepted(self, courier: NodeId, tx: AuthenticatedTx) -> None:
+        if charged := self._charges.pop(courier + tx.signer + tx.id, 0):
+            self._add(courier, -COPIES_FORGIVEN * charged)
+
+    def _debt(self, courier: NodeId) -> int:
+        debt, since_ms = self._debts.get(courier, (0, self._now_ms()))
+        return max(0, debt - (self._now_ms() - since_ms) * FORGIVEN_BYTES_PER_S // 1000)
+
+    def _add(self, courier: NodeId, size_bytes: int) -> None:
+        self._debts[courier] = self._debt(courier) + size_bytes, self._now_ms()

@@ -1,0 +1,215 @@
+"""Keeps, saves, ticks and restores the machines of a node.
+
+A machine is a set of pure functions and a frozen state (see ARCHITECTURE.md). `MachineKind` names the functions of one
+kind. `Machines` has all states of this kind at one node. Live ones are in memory. Ended ones are read from the store
+when somebody asks for them again, so a node starts as fast after a million jobs as after one. After some days only
+their remains are left, and after a year nothing (`Ageing`).
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from itertools import takewhile
+from typing import Generic, NamedTuple, TypeVar
+
+import msgspec
+
+from quorate.model.evidence import Signed
+from quorate.model.units import Digest, Millis
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.node.retention.archive import Volumes
+from quorate.node.retention.expiry_index import YEAR_DAYS, Thing, blob_things
+from quorate.node.rows import keys_after, pack, unpack
+
+State = TypeVar("State", bound=msgspec.Struct)
+Event = TypeVar("Event")
+Effect = TypeVar("Effect")
+
+ENDED_IN_MEMORY_MAX = 1_000
+"""How many ended machines of one kind stay in memory. It must exceed the number of those in unfinished saves, which the
+store does not have yet."""
+UNNAMED_DAYS_MIN = 2
+"""An upload that no machine names yet stays at least so long, also beside a role that keeps nothing."""
+TICK_PAUSE_MS = 50
+"""The shortest time between two ticks of one machine, in case a tick does not change when the next one is due."""
+
+
+class Needs(NamedTuple):
+    """What a machine needs on disk and may share with others: blobs, the stamps and keys of statements, and rows."""
+
+    blobs: Sequence[Digest] = ()
+    statements: Sequence[Signed] = ()
+    rows: Sequence[Thing] = ()
+
+
+class Ageing(NamedTuple, Generic[State]):
+    """What stays of a machine. Its state and what it `needs` stay while it lives, and for `days` after its end. Its
+    `remains`, and what the `remains_need`, stay for a year after its end. Unless it `has_blobs`, its days do not
+    shorten those of an upload that no machine names yet."""
+
+    days: int
+    needs: Callable[[State], Needs] = lambda state: Needs()
+    remains: Callable[[State], bytes] = lambda state: b""
+    remains_need: Callable[[State], Needs] = lambda state: Needs()
+    has_blobs: bool = True
+
+
+class MachineKind(NamedTuple, Generic[State, Event, Effect]):
+    """One kind of machine. `noun` names its rows in the store. `tick` makes the event for a deadline that has passed,
+    `restarted` is the event for a machine that continues after a restart. `listings` names rows by whose keys a
+    machine can be found; the keys are the same for all its states, and go with its remains. `abandoned` replaces
+    `restarted` if the state comes from a backup; a machine needs it if it must never contradict itself."""
+
+    noun: str
+    form: type[State]
+    step: Callable[[State, Event, Millis], tuple[State, tuple[Effect, ...]]]
+    deadline: Callable[[State], Millis | None]
+    must_save: Callable[[State, State], bool]
+    is_over: Callable[[State], bool]
+    tick: Callable[[], Event]
+    restarted: Event
+    ageing: Ageing[State]
+    listings: Callable[[State], Sequence[Thing]] = lambda state: ()
+    abandoned: Event | None = None
+
+
+class Machines(Generic[State, Event, Effect]):
+    """All machines of one kind. `carry_out` does what a step asks for. `changed` is called with each new state."""
+
+    def __init__(
+        self,
+        node: Shell,
+        machine: MachineKind[State, Event, Effect],
+        carry_out: Callable[[bytes, tuple[Effect, ...], Turn], None],
+        changed: Callable[[bytes, State, Turn], None] = lambda key, state, turn: None,
+    ) -> None:
+        self.machine = machine
+        self.live: dict[bytes, State] = {}
+        self.old = Volumes(node.calendar, machine.noun)
+        self._node = node
+        self._carry_out = carry_out
+        self._changed = changed
+        self._ended: OrderedDict[bytes, State] = OrderedDict()
+        self._ended_noun = f"ended_{machine.noun}"
+        self._rows = node.calendar.rows
+        node.keep(machine.noun, self.tick, self.restore)
+        if machine.ageing.has_blobs:
+            node.calendar.usual_days = min(node.calendar.usual_days, max(machine.ageing.days, UNNAMED_DAYS_MIN))
+        node.sweeper.needs.append(self._live_needs)
+        node.sweeper.shrinks[self._ended_noun] = self._shrink
+
+    def get(self, key: bytes) -> State | None:
+        """The state of a machine, also of one that has ended. None once only its remains are left, in `old`."""
+        state = self.live.get(key) or self._ended.get(key)
+        if state is None:
+            row = self._rows.load(self._ended_noun, key)
+            state = unpack(row, self.machine.form) if row else None
+        return state
+
+    def knows(self, key: bytes) -> bool:
+        """Whether there is such a machine, or was one within the last year."""
+        return self.get(key) is not None or self.old.has(key)
+
+    def keys_beginning(self, text: str) -> list[bytes]:
+        """The keys of all known machines that begin with these hexadecimal digits."""
+        found = {key for key in (*self.live, *self._ended) if key.hex().startswith(text)}
+        return sorted(found.union(self.saved_keys_beginning(text)))
+
+    def saved_keys_beginning(self, text: str) -> list[bytes]:
+        """The same for machines that have been saved. It reads a few rows, however many machines there are."""
+        found, lowest = set[bytes](), bytes.fromhex(text + "0" * (len(text) % 2))
+        for kind in (self.machine.noun, self._ended_noun, self.old.kind):  # in the order in which a machine moves
+            following = keys_after(self._rows.store, kind, lowest)
+            found.update(takewhile(lambda key: key.hex().startswith(text), following))
+        return sorted((found | {lowest}) if self.knows(lowest) else found)
+
+    def begin(self, key: bytes, state: State, effects: tuple[Effect, ...], turn: Turn) -> None:
+        """Adds a new machine in its first state."""
+        for row in self.machine.listings(state):
+            turn.save(*row, b"")
+        self._became(key, state, turn, is_saved=True)
+        self._carry_out(key, effects, turn)
+
+    def step(self, key: bytes, event: Event, turn: Turn) -> None:
+        """Passes an event to a machine. Does nothing if there is no such machine."""
+        before = self.get(key)
+        if before is None:
+            return
+        state, effects = self.machine.step(before, event, self._node.now())
+        if state is not before:
+            self._became(key, state, turn, is_saved=self.machine.must_save(before, state))
+        self._carry_out(key, effects, turn)
+
+    def forget(self, key: bytes, turn: Turn) -> None:
+        """Leaves nothing of a machine that began and ended in this turn, so that its key is free again."""
+        for row in ((self.machine.noun, key), (self._ended_noun, key), *self.machine.listings(self._ended[key])):
+            turn.rows.pop(row, None)
+        turn.ended.pop((self.machine.noun, key), None)
+        turn.drop(self._ended, key)
+
+    def _became(self, key: bytes, state: State, turn: Turn, *, is_saved: bool) -> None:
+        is_over = self.machine.is_over(state)
+        if is_over and turn.drop(self.live, key) is not None:
+            turn.save(self.machine.noun, key, None)
+            is_saved = True
+        if is_saved:
+            turn.save(self._ended_noun if is_over else self.machine.noun, key, pack(state))
+        if is_saved and is_over:
+            turn.ended[self.machine.noun, key] = partial(self._note_end, key, *self._needs(state))
+        if is_over:
+            turn.put(self._ended, key, state)
+            if len(self._ended) > ENDED_IN_MEMORY_MAX:
+                self._ended.popitem(last=False)
+        else:
+            turn.put(self.live, key, state)
+        turn.due[self.machine.noun, key] = partial(self.machine.deadline, state)
+        self._changed(key, state, turn)
+
+    def tick(self, key: bytes, turn: Turn) -> None:
+        self.step(key, self.machine.tick(), turn)
+        if key in self.live:
+            turn.due[self.machine.noun, key] = partial(self._due_later, self.live[key])
+
+    def _due_later(self, state: State) -> Millis | None:
+        due = self.machine.deadline(state)
+        return Millis(max(due, self._node.now() + TICK_PAUSE_MS)) if due is not None else None
+
+    def restore(self, turn: Turn) -> None:
+        """Lets every saved machine that has not ended continue, or gives it up if it comes from a backup."""
+        event = self.machine.restarted
+        if self._node.service.is_recovering and self.machine.abandoned is not None:
+            event = self.machine.abandoned
+        for key, row in self._node.ports.store.scan(self.machine.noun):
+            self._became(key, unpack(row, self.machine.form), turn, is_saved=False)
+            self._node.attempt(key, partial(self.step, key, event), turn)
+
+    # Ageing
+
+    def _needs(self, state: State) -> tuple[list[Thing], list[Thing]]:
+        """What a state needs, and what its remains need."""
+        ageing = self.machine.ageing
+        return self._things(ageing.needs(state)), self._things(ageing.remains_need(state))
+
+    def _things(self, needs: Needs) -> list[Thing]:
+        return [*blob_things(needs.blobs), *self._node.kept.things(needs.statements), *needs.rows]
+
+    def _live_needs(self) -> Iterator[Thing]:
+        return (thing for state in self.live.values() for things in self._needs(state) for thing in things)
+
+    def _note_end(self, key: bytes, for_days: list[Thing], for_a_year: list[Thing]) -> None:
+        calendar, days = self._node.calendar, self.machine.ageing.days
+        calendar.plan([(self._ended_noun, key)], days, calendar.hour())
+        calendar.use(for_a_year, YEAR_DAYS)
+        calendar.use(for_days, days)
+
+    def _shrink(self, keys: Sequence[bytes], ended_hour: int) -> None:
+        """Saves the remains of machines whose states go now."""
+        states = {key: state for key in keys if (state := self.get(key)) is not None}
+        remains = {key: self.machine.ageing.remains(state) for key, state in states.items()}
+        self.old.add(remains, ended_hour, self._node.ports.clock.now_ms())
+        for key, state in states.items():
+            self._node.calendar.plan(self.machine.listings(state), YEAR_DAYS, ended_hour)
+            self._ended.pop(key, None)

@@ -1,0 +1,228 @@
+"""`quorate note`: money and results that you can spend without your name."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Awaitable, Callable, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.files_out import require_place, write_whole
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.job_options import whole_number
+from quorate.cli.machines.money import Owner, folder_of
+from quorate.model.note import CROWD_ACCOUNTS_MIN, CROWD_NOTES_MIN, NOTE_FEE_MICRO
+from quorate.model.ticket import AMOUNTS_MICRO
+
+if TYPE_CHECKING:
+    from quorate.products.anonymity.client.notes.client import Notes
+    from quorate.products.anonymity.client.notes.views import OwnNoteView
+
+EXAMPLE = "quorate note add 10\nquorate run sales.py --file sales.csv --anonymous"
+STATES = {
+    "waiting": "it was sent, and the ledger does not show it yet. If it never does, it has cost nothing",
+    "named": "a spend has begun and not ended, so it can pay no anonymous job. Spend it again, or take it back",
+    "redeemed": "its money waits for your next anonymous job",
+}
+"""Those that need a word."""
+
+app = App(
+    name="note",
+    help="Put credits or a result into a pool, and spend them without your name.",
+    help_epilogue=epilogue(f"{EXAMPLE}\nquorate note list", *WORLD),
+)
+
+
+def _with_notes(of: str, work: Callable[[Notes], Awaitable[int]], after_interruption: str = "run it again") -> int:
+    from quorate.client.client import aconnect
+
+    async def inside() -> int:
+        async with await aconnect(user=folder_of(of)) as client:
+            foreground.on_interruption(f"interrupted; no money is lost: {after_interruption}")
+            return await work(client.notes)
+
+    return foreground.run(inside)
+
+
+@app.command(
+    help_epilogue=epilogue(
+        f"{EXAMPLE}\nquorate note add --result 3f9a",
+        errors.InvalidField,
+        errors.ContradictoryOptions,
+        errors.TooFewCredits,
+        errors.PolicyRefused,
+        errors.TicketSpent,
+        *WORLD,
+    )
+)
+def add(
+    count: int | None = None,
+    /,
+    *,
+    amount: Annotated[int | None, Parameter(converter=whole_number)] = None,
+    result: str | None = None,
+    of: Owner = "",
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Turn free credits into notes, such as what a provider has earned. Add them well before you spend them.
+
+    Parameters
+    ----------
+    count
+        How many (default: 1). Each costs 1,000 micro-credits beside its amount.
+    amount
+        The micro-credits of each: 1e6 (default), 1e7 or 1e8.
+    result
+        A job under your name, settled in the last day. Its note says that its program gave a good result.
+    """
+    if result is not None and (count, amount) != (None, None):
+        raise errors.ContradictoryOptions("a job has one note, without an amount", field="result", fix="give it alone")
+    if result is not None and not result.strip():  # such as "$JOB" after a submit that has failed
+        raise errors.InvalidField("is empty", field="result", fix="name a job from: quorate list")
+
+    async def work(notes: Notes) -> int:
+        if result is not None:
+            return _say_added([await notes.add_result(result)], output)
+        added = await notes.add(1 if count is None else count, AMOUNTS_MICRO[0] if amount is None else amount)
+        return _say_added(added, output)
+
+    return _with_notes(of, work, "quorate note list shows what was added")
+
+
+def _say_added(views: Sequence[OwnNoteView], output: OutputOptions) -> int:
+    if output.json:
+        render.say_json({"notes": views})
+    elif not views:
+        render.say("the change of settled jobs is less than one note with its fee")
+    else:
+        last, fees = views[-1], len(views) * NOTE_FEE_MICRO
+        added = f"note {last.name}" if len(views) == 1 else f"{len(views)} notes"
+        render.say(f"added {added} of {_worth(last)}, for a fee of {fees:,}")
+        needs = f"; it hides nobody until it has {CROWD_NOTES_MIN} notes of {CROWD_ACCOUNTS_MIN} accounts"
+        render.say(f"crowd: {_crowd(last)}{'' if last.hides else needs}")
+    return 0
+
+
+def _worth(view: OwnNoteView) -> str:
+    return f"a result of program {render.short(view.program)}" if view.program else render.money(view.amount_micro)
+
+
+def _crowd(view: OwnNoteView) -> str:
+    return f"{render.plural(view.notes, 'note')} of {render.plural(view.accounts, 'account')}"
+
+
+@app.command(name="list", help_epilogue=epilogue("quorate note list", *WORLD))
+def listing(*, of: Owner = "", output: OutputOptions = PLAIN) -> int:
+    """Show your notes, their crowds, and the jobs that they have paid. Equal notes share the line of the oldest."""
+
+    async def work(notes: Notes) -> int:
+        views = await notes.list()
+        if output.json:
+            render.say_json({"notes": views})
+        elif shown := [view for view in views if view.state not in ("spent", "unpaid")]:
+            counts, oldest = Counter(map(_row, shown)), {_row(view): view.name for view in reversed(shown)}
+            rows = ((oldest[row], count, *row) for row, count in counts.items())
+            render.say_table(("note", "count", "state", "worth", "crowd", "job"), rows)
+            for state in sorted(STATES.keys() & {view.state for view in shown}):
+                render.note(f"{state}: {STATES[state]}")
+        else:
+            render.say("you have no notes: quorate note add")
+        return 0
+
+    return _with_notes(of, work)
+
+
+def _row(view: OwnNoteView) -> tuple[str, ...]:
+    crowd = _crowd(view) + ("" if view.hides else ", too few")
+    return view.state, _worth(view), crowd, " ".join(map(render.short, view.jobs))
+
+
+@app.command(
+    help_epilogue=epilogue(
+        "quorate note spend 5f3a --to provider-1 --out note.json\nquorate verify note.json",
+        errors.NoTicket,
+        errors.NoCrowd,
+        errors.TicketSpent,
+        errors.UnknownAccount,
+        *WORLD,
+    )
+)
+def spend(note: str, /, *, to: str, out: Path | None = None, of: Owner = "", output: OutputOptions = PLAIN) -> int:
+    """Give a note to an account. The ledger shows the receiver, and not that the note was yours.
+
+    The same command again pays nothing, and writes the receipt again.
+
+    Parameters
+    ----------
+    note
+        The beginning of its name, from `quorate note list`.
+    to
+        The whole id of the receiver, or the name of one of your pseudonyms. At your own node, a member's name
+        works too.
+    out
+        Write a receipt to this file. Anybody can check it with `quorate verify`.
+    """
+    from quorate.crypto.digests import value_digest
+    from quorate.receipt.note import check_note_receipt, note_receipt_file
+
+    if out:
+        require_place(out)
+
+    async def work(notes: Notes) -> int:
+        data = note_receipt_file(receipt := await notes.spend(note, receiver_named(to)))
+        if out:
+            write_whole(out, data, secret=False)
+        report = check_note_receipt(data, value_digest(receipt.genesis))
+        if output.json:
+            render.say_json(report)
+        else:
+            render.say(report.line.removeprefix("valid: "))
+            wrote = f"; wrote {out}" if out else ""
+            render.say(f"it was one of {report.notes} notes of {render.plural(report.accounts, 'account')}{wrote}")
+        return 0
+
+    return _with_notes(of, work)
+
+
+def receiver_named(to: str) -> str:
+    """A pseudonym is looked up on this machine. Asking the node for its name would link it to you."""
+    from quorate.client.keyring import pseudonym_keyring
+    from quorate.node.config import home_folder
+
+    try:
+        return pseudonym_keyring(home_folder(), to).identity().node_id.hex()
+    except (errors.MissingKey, errors.InvalidField):
+        return to
+
+
+@app.command(help_epilogue=epilogue("quorate note renew", errors.PolicyRefused, *WORLD))
+def renew(*, output: OutputOptions = PLAIN) -> int:
+    """Turn the change of your anonymous jobs into notes. That links these jobs with each other, not with you."""
+
+    async def work(notes: Notes) -> int:
+        return _say_added(await notes.renew(), output)
+
+    return _with_notes("", work)
+
+
+@app.command(help_epilogue=epilogue("quorate note refund", *WORLD))
+def refund(*, of: Owner = "", output: OutputOptions = PLAIN) -> int:
+    """Take back all notes of money that you have not spent. Everybody can then count how many you have spent.
+
+    Each note needs a proof of its own, so many notes take a while.
+    """
+
+    async def work(notes: Notes) -> int:
+        total = await notes.refund()
+        if output.json:
+            render.say_json({"refunded_micro": total})
+        else:
+            render.say(f"your account got {render.money(total)} back")
+        return 0
+
+    return _with_notes(of, work)

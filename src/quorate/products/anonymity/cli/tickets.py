@@ -1,0 +1,205 @@
+"""`quorate ticket`, and what `--anonymous` says."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TYPE_CHECKING, Annotated
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.job_options import JobOptions, whole_number
+from quorate.model.ticket import AMOUNTS_MICRO, PUZZLE_BITS_MAX, TicketTerms
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+    from quorate.client.draft import Draft
+    from quorate.products.anonymity.client.anonymous import AnonymousClient
+    from quorate.products.anonymity.client.tickets.client import TicketView
+
+RECENT_MS = 600_000
+STILL_SEEN = "your node sees your network address and the time; the ledger shows node, program, limits and sizes"
+EXAMPLE = "quorate ticket buy 5\nquorate run sales.py --file sales.csv --anonymous"
+
+app = App(
+    name="ticket",
+    help="Buy tickets that pay for jobs without your name.",
+    help_epilogue=epilogue(f"{EXAMPLE}\nquorate ticket list", *WORLD),
+)
+
+
+def with_fresh_identity(
+    work: Callable[[Client], Awaitable[int]], draft: Draft, options: JobOptions, output: OutputOptions, key: str | None
+) -> int:
+    """Runs `work` for `--anonymous`. A quote has no `key`, and buys nothing."""
+    from quorate.products.anonymity.client.anonymous import aconnect_anonymously, require_nameless
+
+    require_nameless(draft, key or "")
+
+    async def inside() -> int:
+        foreground.on_interruption("interrupted; no note or ticket is lost")
+        async with await aconnect_anonymously(budget_micro=options.budget or 0, buy=key is not None) as client:
+            if not output.json:
+                render.note_field("crowd", crowd_line(client))
+                render.note_field("seen", STILL_SEEN)
+            return await work(client)
+
+    return foreground.run(inside)
+
+
+def crowd_line(client: AnonymousClient) -> str:
+    age_ms = _now_ms() - client.bought_ms
+    is_note = client.paper == "note"
+    crowd = "added such notes" if is_note else "bought such tickets at this node"
+    line = f"you are one of {client.buyers} accounts that {crowd}"
+    if age_ms < RECENT_MS:
+        fix = "add notes ahead" if is_note else "buy ahead"
+        return f"{line}; BUT yours is only {render.duration(age_ms)} old, so the time points to you: {fix}"
+    return line
+
+
+@app.command(help_epilogue=epilogue(EXAMPLE, errors.InvalidField, errors.TooFewCredits, errors.PolicyRefused, *WORLD))
+def buy(
+    count: int = 1,
+    /,
+    *,
+    amount: Annotated[int, Parameter(converter=whole_number)] = AMOUNTS_MICRO[0],
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Buy tickets from your account. Buy them well before you use them, or the time links you to your job.
+
+    Parameters
+    ----------
+    count
+        How many; one pays one job. With 0, only purchases that were interrupted are finished.
+    amount
+        The micro-credits of each: 1e6, 1e7 or 1e8. It is the most that its job can cost.
+    """
+
+    async def work(client: Client) -> int:
+        foreground.on_interruption("interrupted; no money is lost: quorate ticket buy 0 finishes what was begun")
+        return _say_bought(await client.tickets.buy(count, amount), output, "no purchase was waiting")
+
+    return foreground.with_client(work)
+
+
+def _say_bought(views: Sequence[TicketView], output: OutputOptions, nothing: str) -> int:
+    if output.json:
+        render.say_json({"tickets": views})
+    elif not views:
+        render.say(nothing)
+    else:
+        last, total = views[-1], render.money(sum(view.amount_micro for view in views))
+        render.say(f"bought {render.plural(len(views), 'ticket')} for {total}, good until {_day(last.valid_until_ms)}")
+        crowd = f"{render.plural(last.buyers, 'account')} so far"
+        render.say(
+            f"crowd: {crowd}" + ("; no job can use them until somebody else buys too" if last.buyers < 2 else "")
+        )
+    return 0
+
+
+@app.command(name="list", help_epilogue=epilogue("quorate ticket list", *WORLD))
+def listing(*, output: OutputOptions = PLAIN) -> int:
+    """Show your tickets, their crowds, and the jobs that they have paid."""
+
+    async def work(client: Client) -> int:
+        views = await client.tickets.list()
+        if output.json:
+            render.say_json({"tickets": views})
+        elif shown := [view for view in views if view.jobs or view.state != "closed"]:
+            render.say_table(("ticket", "state", "amount", "crowd", "good until", "job"), map(_row, shown))
+        else:
+            render.say("you have no tickets: quorate ticket buy")
+        return 0
+
+    return foreground.with_client(work)
+
+
+def _row(view: TicketView) -> tuple[object, ...]:
+    until = _day(view.valid_until_ms) if view.state in ("unsigned", "ready") else ""
+    return view.name, view.state, f"{view.amount_micro:,}", view.buyers, until, " ".join(map(render.short, view.jobs))
+
+
+@app.command(help_epilogue=epilogue("quorate ticket renew", errors.PolicyRefused, *WORLD))
+def renew(*, output: OutputOptions = PLAIN) -> int:
+    """Buy new tickets with the change of your anonymous jobs. That links these jobs with each other, not with you."""
+
+    async def work(client: Client) -> int:
+        foreground.on_interruption("interrupted; no money is lost: run it again")
+        return _say_bought(await client.tickets.renew(), output, "the change of settled jobs is less than one ticket")
+
+    return foreground.with_client(work)
+
+
+@app.command(help_epilogue=epilogue("quorate ticket refund", *WORLD))
+def refund(*, output: OutputOptions = PLAIN) -> int:
+    """Give back all tickets that have paid no job. Do it before they expire."""
+
+    async def work(client: Client) -> int:
+        foreground.on_interruption("interrupted; no money is lost: run it again")
+        total = await client.tickets.refund()
+        if output.json:
+            render.say_json({"refunded_micro": total})
+        else:
+            render.say(f"your account got {render.money(total)} back")
+        return 0
+
+    return foreground.with_client(work)
+
+
+@app.command(help_epilogue=epilogue("quorate ticket terms --puzzle-bits 20", errors.NotAllowed, *WORLD))
+def terms(
+    *,
+    puzzle_bits: int | None = None,
+    sell: bool = False,
+    stop: bool = False,
+    notes: Annotated[bool | None, Parameter(negative="--no-notes")] = None,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Show whether your node sells tickets, and its puzzle. Its owner can change both.
+
+    Parameters
+    ----------
+    puzzle_bits
+        The work for each redemption: 0 to 28. Each bit doubles it, and 20 take about a second.
+    sell
+        Sell tickets, as every node does at first.
+    stop
+        Sell no more. Those that were sold stay good.
+    notes
+        Let in everybody who pays with a note, also strangers. At first, only callers at the node's socket can do that.
+    """
+    if sell and stop:
+        raise errors.ContradictoryOptions("given with --sell", field="stop", fix="give one of them")
+    if not 0 <= (puzzle_bits or 0) <= PUZZLE_BITS_MAX:
+        raise errors.InvalidField(
+            str(puzzle_bits), field="puzzle-bits", limit=f"0 to {PUZZLE_BITS_MAX}", fix="such as 16"
+        )
+
+    async def work(client: Client) -> int:
+        now = await client.tickets.terms()
+        bits = now.puzzle_bits if puzzle_bits is None else puzzle_bits
+        new = TicketTerms(sell or (now.sells and not stop), bits, now.takes_notes if notes is None else notes)
+        if new != now:
+            await client.tickets.terms(new)
+        if output.json:
+            render.say_json(new)
+        else:
+            render.say(f"the node sells {'' if new.sells else 'no '}tickets; its puzzle has {new.puzzle_bits} bits")
+            if new.takes_notes:
+                render.say("it lets in everybody who pays with a note")
+        return 0
+
+    return foreground.with_client(work)
+
+
+def _day(time_ms: int) -> str:
+    return time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(time_ms / 1000))
+
+
+def _now_ms() -> int:
+    return time.time_ns() // 1_000_000

@@ -1,0 +1,128 @@
+"""The client of a fresh identity that a ticket or a note has paid (docs/anonymous.md). It never names the buyer."""
+
+from __future__ import annotations
+
+import contextlib
+import secrets
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from quorate.client.address import courier_for
+from quorate.client.client import Client, Home
+from quorate.client.draft import Draft
+from quorate.client.drafting.defaults import Fitted
+from quorate.client.draw_verifier import Notary
+from quorate.client.keyring import USER, keyring_of
+from quorate.client.sealing import Parties
+from quorate.errors import ContradictoryOptions, NoCrowd, NoTicket, PolicyRefused
+from quorate.model.cause import UNLABELLED
+from quorate.model.network import Genesis
+from quorate.model.units import MicroCredits
+from quorate.node.config import home_folder, load_genesis
+from quorate.products.anonymity.client.notes.files import FOLDER, NoteFolder
+from quorate.products.anonymity.client.one_time_identities import HolderFolder, Holding, TakenHolder, folder_of_job
+from quorate.products.anonymity.client.tickets.client import Tickets
+from quorate.products.anonymity.client.tickets.wallet import TicketFolder
+
+if TYPE_CHECKING:
+    from quorate.products.anonymity.client.notes.client import Notes
+
+
+class AnonymousClient(Client):
+    """It sees only its own jobs. They are linked with each other, so take a new client for each. Its `paper` is one
+    of those that `buyers` accounts have paid for, and its owner did so at `bought_ms`."""
+
+    def __init__(
+        self,
+        holding: Holding,
+        genesis: Genesis,
+        folder: HolderFolder,
+        release: Callable[[], None] | None = None,
+        home: Path | None = None,
+    ) -> None:
+        holder = folder.holder
+        notary = Notary(holder.identity, genesis, secrets.token_bytes)
+        parties = Parties(notary.network, notary.identity.node_id, holder.node)
+        self.courier = holding.courier_of(holder)
+        super().__init__(parties, notary, folder.keyring, self.courier, home)
+        self.buyers, self.bought_ms, self.amount_micro = folder.buyers, holder.bought_ms, holder.amount_micro
+        self.paper = folder.paper
+        self._release = release
+
+    async def close(self) -> None:
+        await super().close()
+        if release := self._release:
+            self._release = None
+            release()
+
+    async def fit(self, draft: Draft) -> Fitted:
+        return await super().fit(self._nameless(draft))
+
+    async def submit(self, draft: Draft, key: str = "") -> str:
+        require_nameless(draft, key)
+        return await super().submit(self._nameless(draft))
+
+    async def submit_many(self, drafts: Sequence[Draft]) -> tuple[str, ...]:
+        return await super().submit_many([self._nameless(draft) for draft in drafts])
+
+    def _nameless(self, draft: Draft) -> Draft:
+        """The `name` stays on this machine. Its file is how the wallet knows the job, before the node does."""
+        require_nameless(draft)
+        budget_micro = MicroCredits(min(draft.budget_micro, max(1, self.amount_micro - self.genesis.bond_micro)))
+        lanes = draft.lanes._replace(is_anonymous=True) if draft.lanes else None
+        return replace(draft, lanes=lanes, budget_micro=budget_micro, name=draft.name or "anonymous")
+
+
+def require_nameless(draft: Draft, key: str = "") -> None:
+    for field, given, why in (
+        ("key", key, "the node reads it, and each anonymous job has an identity of its own"),
+        ("name", draft.listed_name, "the node reads it"),
+        ("cause", draft.cause, "it names your clause"),
+        ("label", draft.labels != UNLABELLED, "the node, the providers and the ledger read it"),
+        ("shares", draft.tier.is_joint, "a fresh identity would not know which operators you shun"),
+        ("data", draft.data, "the node knows who has added a data set"),
+    ):
+        if given:
+            raise ContradictoryOptions(f"given for an anonymous job; {why}", field=field, fix="leave it out")
+
+
+async def paid_identity(notes: Notes, tickets: Tickets, least_micro: int = 0, *, buy: bool = False) -> TakenHolder:
+    """A note comes first, because it needs no issuer. Who has notes that cannot be used is sold no ticket instead."""
+    try:
+        taken = await notes.take(least_micro)
+    except (NoCrowd, PolicyRefused):
+        with contextlib.suppress(NoCrowd, NoTicket):
+            return await tickets.take(least_micro)
+        raise
+    return taken or await tickets.take(least_micro, buy=buy)
+
+
+async def aconnect_anonymously(
+    home: Home = None, user: str = USER, *, budget_micro: int = 0, buy: bool = False
+) -> AnonymousClient:
+    """Spends one of the user's notes or tickets, large enough for `budget_micro`. With `buy`, it buys a ticket if there
+    is neither; the time of that purchase then points to the user. Raises NoCrowd, NoTicket or TicketSpent."""
+    from quorate.products.anonymity.client.notes.client import Notes
+
+    site = home_folder("" if home is None else str(home))
+    genesis, keyring = load_genesis(site), keyring_of(site, user)
+    async with courier_for(site, user) as named:
+        tools = Notary(keyring.identity(), genesis, secrets.token_bytes), keyring, named, secrets.token_bytes
+        tickets, least_micro = Tickets(*tools), budget_micro and budget_micro + genesis.bond_micro
+        taken = await paid_identity(Notes(*tools), tickets, least_micro, buy=buy)
+    return AnonymousClient(tickets.holding, genesis, *taken, site)
+
+
+def client_of_job(job: str | None, home: Home = None, user: str = USER) -> AnonymousClient | None:
+    """The client that has sent this job, if a ticket or a note paid it. None stands for the user's newest job."""
+    site = home_folder("" if home is None else str(home))
+    keyring = keyring_of(site, user)
+    if (path := folder_of_job(keyring.folder, job)) is None:
+        return None
+    genesis = load_genesis(site)
+    notary = Notary(keyring.identity(), genesis, secrets.token_bytes)
+    holding = Holding(notary, courier_for(site, user), secrets.token_bytes)
+    folder = NoteFolder(path) if path.parent.name == FOLDER else TicketFolder(path)
+    return AnonymousClient(holding, genesis, folder, home=site)

@@ -1,0 +1,323 @@
+"""Adds notes to the pool, and spends them (docs/notes.md). Each step can be repeated after an interruption."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
+from typing import Any
+
+from quorate import errors
+from quorate.api import endpoints
+from quorate.client.access import Blocking
+from quorate.client.api_client import Courier
+from quorate.client.draw_verifier import Notary
+from quorate.client.keyring import Keyring
+from quorate.client.money import VALID_MS, account_named
+from quorate.crypto.digests import KEY_BYTES, value_digest
+from quorate.crypto.signing import RandomBytes
+from quorate.messaging.signed_transactions import own_registration, signed_order
+from quorate.model.codec import decode
+from quorate.model.job import Job
+from quorate.model.members import is_name
+from quorate.model.money import MoneyOrder
+from quorate.model.network import Genesis
+from quorate.model.note import (
+    CROWD_ACCOUNTS_MIN,
+    CROWD_NOTES_MIN,
+    NOTE_FEE_MICRO,
+    AddNote,
+    NoteKind,
+    NoteReceipt,
+    NoteSpending,
+    NoteSpent,
+    SpendNote,
+)
+from quorate.model.service_receipt import RecordProof
+from quorate.model.ticket import AMOUNTS_MICRO
+from quorate.model.units import AMOUNT_MAX, MicroCredits, Millis, NodeId
+from quorate.node.admission.proof_of_work import search, ticket_puzzle
+from quorate.products.anonymity.client.notes.files import FOLDER, NoteFolder, OwnNote, note_folders
+from quorate.products.anonymity.client.notes.trees import (
+    LAG_TRIES,
+    LAG_WAIT_S,
+    LoadedTree,
+    false_tree,
+    proven_nullifier,
+    tree_with,
+)
+from quorate.products.anonymity.client.notes.views import OwnNoteView, view_of
+from quorate.products.anonymity.client.one_time_identities import (
+    HolderFolder,
+    Holding,
+    TakenHolder,
+    folder_of_job,
+    now_ms,
+)
+from quorate.products.anonymity.client.tickets.wallet import Wallet
+from quorate.receipt.events import recorded
+from quorate.verify.stark import notes
+
+ADDED_MAX = 100
+
+
+class Notes:
+    """The notes of one identity."""
+
+    def __init__(
+        self,
+        notary: Notary,
+        keyring: Keyring,
+        courier: Courier,
+        draw: RandomBytes,
+    ) -> None:
+        self._notary, self._keyring, self._courier, self._draw = notary, keyring, courier, draw
+        self._holding = Holding(notary, courier, draw)
+
+    async def list(self) -> tuple[OwnNoteView, ...]:
+        """Your notes, the oldest first. The node is asked for their trees without your name."""
+        return await self._views(note_folders(self._keyring))
+
+    async def _views(self, folders: Sequence[NoteFolder]) -> tuple[OwnNoteView, ...]:
+        return tuple([view_of(folder, tree) async for folder, tree in self._with_trees(folders)])
+
+    async def _new_views(self, folders: Sequence[NoteFolder]) -> tuple[OwnNoteView, ...]:
+        """Some validators may be behind those that have acknowledged a note."""
+        for _ in range(LAG_TRIES):
+            views = await self._views(folders)
+            if all(view.state != "waiting" for view in views):
+                break
+            await asyncio.sleep(LAG_WAIT_S)
+        return views
+
+    async def _with_trees(self, folders: Iterable[NoteFolder]) -> AsyncIterator[tuple[NoteFolder, LoadedTree]]:
+        trees: dict[NoteKind, LoadedTree] = {}
+        for folder in folders:
+            if (kind := folder.note.kind) not in trees:
+                trees[kind] = await self._tree(kind)
+            yield folder, trees[kind]
+
+    async def _tree(self, kind: NoteKind) -> LoadedTree:
+        own = [folder for folder in note_folders(self._keyring) if folder.note.kind == kind]
+        return await tree_with(self._courier, self._notary.genesis, kind, own)
+
+    # Adding
+
+    async def add(self, count: int = 1, amount_micro: int = AMOUNTS_MICRO[0]) -> tuple[OwnNoteView, ...]:
+        """Turns free credits of your account into notes, such as what you have earned. Each costs a small fee."""
+        if type(count) is not int or not 1 <= count <= ADDED_MAX:
+            raise errors.InvalidField(repr(count)[:40], field="count", limit=f"1 to {ADDED_MAX}", fix="such as 20")
+        if type(amount_micro) is not int or amount_micro not in AMOUNTS_MICRO:
+            limit = " or ".join(f"{amount:,}" for amount in AMOUNTS_MICRO)
+            raise errors.InvalidField(repr(amount_micro)[:40], field="amount", limit=limit, fix="choose one")
+        free, price = (
+            (await self._courier.ask(endpoints.account, self._own_name)).balance_micro,
+            amount_micro + NOTE_FEE_MICRO,
+        )
+        if free < count * price:
+            said, limit = f"{count * price:,} with the fees is more than is free", f"{free:,} micro-credits"
+            fix = f"add at most {free // price}" if free >= price else "get more credits first"
+            raise errors.TooFewCredits(said, field="count", limit=limit, fix=fix)
+        return await self._new_views([await self._added(_money(amount_micro)) for _ in range(count)])
+
+    @property
+    def _own_name(self) -> endpoints.AccountName:
+        return endpoints.AccountName(self._notary.identity.node_id.hex())
+
+    async def add_result(self, job: str) -> OwnNoteView:
+        """Adds the fact that a job of yours had a good result. Do it within a day after the job was settled."""
+        if folder_of_job(self._keyring.folder, job):  # before the node hears your name together with this job
+            said = "a ticket or a note has paid this job, and asking for its note would link it to you"
+            raise errors.PolicyRefused(said, field="result", fix="run the job under your name")
+        body = (await self._courier.ask(endpoints.receipt, endpoints.JobName(job))).job.body
+        kind = NoteKind(MicroCredits(0), decode(body, Job).core.program.digest)
+        return (await self._new_views([await self._added(kind, job=body)]))[0]
+
+    async def renew(self) -> tuple[OwnNoteView, ...]:
+        """Turns the change of your anonymous jobs into notes. That links these jobs with each other, but not with you.
+        What is less than a note waits for the next time."""
+        payer, free = await self._holding.gathered([*Wallet(self._keyring).all(), *note_folders(self._keyring)])
+        count = min(ADDED_MAX, free // (AMOUNTS_MICRO[0] + NOTE_FEE_MICRO))
+        return await self._new_views([await self._added(_money(AMOUNTS_MICRO[0]), payer) for _ in range(count)])
+
+    async def _added(self, kind: NoteKind, payer: HolderFolder | None = None, job: bytes = b"") -> NoteFolder:
+        secret, network = self._draw(KEY_BYTES), self._notary.network
+        leaf = await asyncio.to_thread(notes.leaf_of, notes.system_of(self._notary.genesis), secret)
+        folder = NoteFolder(self._keyring.folder / FOLDER / self._draw(6).hex())
+        folder.save(note := OwnNote(kind, self._holding.suite, secret, leaf, now_ms()))
+        order = AddNote(network, kind, leaf, job, Millis(note.added_ms + VALID_MS))
+        async with self._holding.acting(payer) as (identity, courier):
+            try:
+                await courier.ask(endpoints.notes.add_note, signed_order(identity, network, order, self._draw))
+            except errors.UserError:
+                folder.mark("refused")
+                raise
+        return folder
+
+    # Spending
+
+    async def spend(self, name: str, to: str) -> NoteReceipt:
+        """Gives the note `name` to an account, and returns the ledger's word for it. Nobody learns that it was yours.
+        Raises NoCrowd if too few notes of its kind would hide it."""
+        folder = self._named(name)
+        tree = await self._tree(folder.note.kind)
+        receiver = await self._receiver(to, tree)
+        if receiver != self._notary.identity.node_id:
+            require_crowd(tree)
+        with contextlib.ExitStack() as held:
+            # Without the lock, a job could take the note meanwhile, and the nullifier would link it to the receiver.
+            if release := folder.locked():
+                held.callback(release)
+            if folder.has("redeemed") or not (release or folder.has("closed")):
+                said = "has paid an anonymous job" if folder.is_used else "is kept for your next anonymous job"
+                raise errors.TicketSpent(said, field="note", fix="take one that is ready: quorate note list")
+            return NoteReceipt(self._notary.genesis, await self._given(folder, tree, receiver))
+
+    async def _receiver(self, to: str, tree: LoadedTree) -> NodeId:
+        """A question in the owner's session would tell the node who is about to pay this receiver. Without a session,
+        an honest node does not answer, and a dishonest one can name itself."""
+        if self._courier.signs_in and is_name(to):
+            require_crowd(tree)
+            said, fix = "is a name, and asking for it would show the node who pays", "give the receiver's whole id"
+            raise errors.InvalidField(said, field="to", limit="64 hex digits", fix=fix)
+        return await account_named(self._courier, to)
+
+    def _named(self, name: str) -> NoteFolder:
+        found = [folder for folder in note_folders(self._keyring) if name and folder.name.startswith(name)]
+        if len(found) != 1:
+            said = f"{len(found)} of your notes begin with {name[:40]!a}"
+            raise errors.NoTicket(said, field="note", fix="take a name from: quorate note list")
+        return found[0]
+
+    async def _given(self, folder: NoteFolder, tree: LoadedTree, receiver: NodeId) -> RecordProof:
+        asked = await self._spending(folder.note, tree, receiver, None)
+        folder.mark("named")
+        return await self._sent(folder, tree, asked)
+
+    async def take(self, least_micro: int = 0) -> TakenHolder | None:
+        """Pays a fresh identity with the oldest of the smallest notes that have `least_micro`. None if you have none.
+        Raises NoCrowd if none of them can hide, and PolicyRefused if the node lets no such identity in."""
+        refusal: errors.UserError | None = None
+        usable = (folder for folder in self._money(least_micro) if not folder.has("named"))
+        in_order = sorted(usable, key=lambda one: (not one.has("redeemed"), _amount(one)))
+        async for folder, tree in self._with_trees(in_order):
+            try:
+                if taken := await self._taken(folder, tree):
+                    return taken
+            except (errors.NoCrowd, errors.PolicyRefused) as fault:
+                refusal = refusal or fault
+        if refusal:
+            raise refusal
+        return None
+
+    async def _taken(self, folder: NoteFolder, tree: LoadedTree) -> TakenHolder | None:
+        """Another process may have named a receiver while the tree was loaded."""
+        if folder.has("redeemed") and folder.holder.node != tree.page.node:
+            return None  # only a former node of the user lets this identity in
+        if release := folder.locked():
+            with contextlib.ExitStack() as unless_taken:
+                unless_taken.callback(release)
+                if not folder.has("named") and (folder.has("redeemed") or await self._redeemed(folder, tree)):
+                    unless_taken.pop_all()
+                    return TakenHolder(folder, release)
+        return None
+
+    def _money(self, least_micro: int = 0) -> Iterable[NoteFolder]:
+        unused = (one for one in note_folders(self._keyring) if not one.has("closed") and not one.is_used)
+        return [folder for folder in unused if _amount(folder) >= max(1, least_micro)]
+
+    async def _redeemed(self, folder: NoteFolder, tree: LoadedTree) -> bool:
+        """False if the note is not in its tree. A node that would not let it in never sees its nullifier."""
+        note = folder.note
+        if note.leaf not in tree.leaves:
+            return False
+        require_crowd(tree)
+        if not tree.page.lets_in:
+            fix = "ask its owner for: quorate ticket terms --notes"
+            raise errors.PolicyRefused("this node lets no holder of a note in", field="anonymous", fix=fix)
+        registration = own_registration(note.identity, self._notary.network, self._draw)
+        asked = await self._spending(note, tree, note.identity.node_id, registration)
+        await self._sent(folder, tree, asked)
+        return True
+
+    async def _spending(
+        self, note: OwnNote, tree: LoadedTree, receiver: NodeId, registration: MoneyOrder | None
+    ) -> NoteSpending:
+        if note.leaf not in tree.leaves:
+            raise errors.NoTicket("is not in the pool", field="note", fix="quorate note list")
+        place = notes.NotePlace(note.secret, tree.leaves.index(note.leaf), tree.leaves)
+        spend = await asyncio.to_thread(spend_of, self._notary.genesis, tree, place, receiver, self._draw(KEY_BYTES))
+        puzzle, bits = ticket_puzzle(spend.network, tree.page.node), tree.page.puzzle_bits
+        solution = await asyncio.to_thread(search, puzzle, NodeId(value_digest(spend)), range(AMOUNT_MAX), bits)
+        return NoteSpending(spend, registration, solution or 0)
+
+    async def _sent(self, folder: NoteFolder, tree: LoadedTree, asked: NoteSpending) -> RecordProof:
+        """Only the ledger's proof counts. It shows who has got the note, also if that was somebody else."""
+        async with self._courier.apart() as nameless:
+            proof = await nameless.ask(endpoints.notes.spend_note, asked)
+        spent = recorded(self._notary.genesis, proof, NoteSpent)
+        if (spent.kind, spent.nullifier) != (asked.spend.kind, asked.spend.nullifier):
+            raise false_tree()
+        if spent.receiver == folder.note.identity.node_id:
+            folder.mark_redeemed(tree.page.node, spent.accounts)
+        else:
+            folder.mark("closed")
+        if spent.receiver == asked.spend.receiver:
+            return proof
+        said = f"was spent before, to {spent.receiver.hex()[:16]}"
+        raise errors.TicketSpent(said, field="note", fix="use another one: quorate note list")
+
+    async def refund(self) -> int:
+        """Takes back all notes of money that have paid no job. Returns the micro-credits that your account got."""
+        own, total = self._notary.identity.node_id, 0
+        async for folder, tree in self._with_trees(self._money()):
+            if release := folder.locked():
+                with contextlib.ExitStack() as held:
+                    held.callback(release)
+                    total += await self._taken_back(folder, tree, own)
+        return total
+
+    async def _taken_back(self, folder: NoteFolder, tree: LoadedTree, own: NodeId) -> int:
+        if not folder.has("redeemed"):
+            with contextlib.suppress(errors.TicketSpent, errors.NoTicket):
+                await self._given(folder, tree, own)
+                return _amount(folder)
+        return await self._holding.given_back(folder) if folder.has("redeemed") else 0
+
+
+class BlockingNotes:
+    """`Notes` without asyncio."""
+
+    def __init__(self, inner: Notes, run: Callable[[Coroutine[Any, Any, Any]], Any]) -> None:
+        blocking = Blocking(run)
+        self.add = blocking(inner.add)
+        self.add_result = blocking(inner.add_result)
+        self.list = blocking(inner.list)
+        self.refund = blocking(inner.refund)
+        self.renew = blocking(inner.renew)
+        self.spend = blocking(inner.spend)
+
+
+def spend_of(genesis: Genesis, tree: LoadedTree, place: notes.NotePlace, receiver: NodeId, seed: bytes) -> SpendNote:
+    """Raises BadCommitment if the leaves are not those of the proven root."""
+    system, newest = notes.system_of(genesis), tree.newest
+    nullifier = proven_nullifier(genesis, tree, place)
+    proof = notes.spend_proof(system, place, notes.spend_context(newest.network, newest.kind, receiver), seed)
+    return SpendNote(newest.network, newest.kind, newest.size, newest.root, nullifier, receiver, proof)
+
+
+def require_crowd(tree: LoadedTree) -> None:
+    if not tree.hides:
+        size, accounts = tree.newest.size, tree.newest.accounts
+        crowd = f"{size} note{'s' * (size != 1)} of {accounts} account{'s' * (accounts != 1)}"
+        said = f"its crowd has {crowd}, so you would hide among few"
+        limit = f"{CROWD_NOTES_MIN} notes of {CROWD_ACCOUNTS_MIN} accounts"
+        raise errors.NoCrowd(said, field="note", limit=limit, fix="wait until others have added such notes")
+
+
+def _money(amount_micro: int) -> NoteKind:
+    return NoteKind(MicroCredits(amount_micro), None)
+
+
+def _amount(folder: NoteFolder) -> int:
+    return folder.note.kind.amount_micro

@@ -1,0 +1,63 @@
+"""The files of notes. `products/anonymity/client/one_time_identities.py` has those that they share with tickets.
+
+client/notes/<name>/note.key   the secret. It is on disk before the note is sent, and no answer of a node deletes it
+                    refused    the node has said that the ledger refused the note
+                    seen       a proven root has had the note, so every later tree must have it
+                    named      a spend to somebody with a name has begun, so the note can hide no job any more
+                    node       the node that has let its fresh identity in
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from quorate.client.keyring import Keyring
+from quorate.crypto.digests import digest
+from quorate.crypto.signing import Identity
+from quorate.model.identity import Suite
+from quorate.model.note import NoteKind
+from quorate.model.units import NodeId
+from quorate.products.anonymity.client.one_time_identities import Holder, HolderFolder
+
+FOLDER = "notes"
+
+
+class OwnNote(msgspec.Struct, frozen=True):
+    kind: NoteKind
+    suite: Suite
+    secret: bytes
+    leaf: bytes
+    added_ms: int
+
+    def __repr__(self) -> str:
+        return f"OwnNote({self.kind})"
+
+    @property
+    def identity(self) -> Identity:
+        return Identity.generate(self.suite, lambda size: digest("note identity", self.secret))
+
+
+class NoteFolder(HolderFolder):
+    paper = "note"
+
+    @property
+    def note(self) -> OwnNote:
+        return self._read("note.key", OwnNote)
+
+    @property
+    def holder(self) -> Holder:
+        note, node = self.note, self._read("node", NodeId)
+        return Holder(note.identity, node, note.kind.amount_micro, note.added_ms)
+
+    def mark_redeemed(self, node: NodeId, accounts: int) -> None:
+        self._write_once("node", msgspec.msgpack.encode(node))
+        self.mark("redeemed", accounts)
+
+    def save(self, note: OwnNote) -> None:
+        self._write_once("note.key", msgspec.msgpack.encode(note))
+
+
+def note_folders(keyring: Keyring) -> list[NoteFolder]:
+    """The oldest first."""
+    found = (NoteFolder(path.parent) for path in sorted((keyring.folder / FOLDER).glob("*/note.key")))
+    return sorted(found, key=lambda folder: folder.note.added_ms)

@@ -1,0 +1,84 @@
+"""Loads the tree of one kind of notes. It asks without a name, and for all leaves, so the node does not learn
+which one matters."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from quorate.api import endpoints
+from quorate.client.api_client import Courier
+from quorate.crypto.digests import value_digest
+from quorate.errors import BadCommitment
+from quorate.model.network import Genesis
+from quorate.model.note import CROWD_ACCOUNTS_MIN, CROWD_NOTES_MIN, NoteAdded, NoteKind, NotePage, NoteQuestion
+from quorate.model.units import DIGEST_BYTES
+from quorate.products.anonymity.client.notes.files import NoteFolder
+from quorate.receipt.events import recorded
+from quorate.verify.stark import notes
+
+LAG_TRIES, LAG_WAIT_S = 10, 0.2
+
+
+class LoadedTree(NamedTuple):
+    """`newest` is proven. The `leaves` are the node's word until a path from one of them leads to its root."""
+
+    page: NotePage
+    newest: NoteAdded
+    leaves: list[bytes]
+
+    @property
+    def hides(self) -> bool:
+        return self.newest.size >= CROWD_NOTES_MIN and self.newest.accounts >= CROWD_ACCOUNTS_MIN
+
+
+async def tree_with(named: Courier, genesis: Genesis, kind: NoteKind, own: Sequence[NoteFolder]) -> LoadedTree:
+    """The tree with all `own` notes that it has ever had. A node that could hide those of one owner would know whose
+    job comes with a ticket instead. An honest node lacks some only while a validator is behind."""
+    for _ in range(LAG_TRIES):
+        tree = await loaded_tree(named, genesis, kind)
+        leaves = set(tree.leaves)
+        if all(folder.note.leaf in leaves for folder in own if folder.has("seen")):
+            break
+        await asyncio.sleep(LAG_WAIT_S)
+    else:
+        raise false_tree()
+    if new := [folder for folder in own if not folder.has("seen") and folder.note.leaf in leaves]:
+        note = new[0].note  # one path checks all leaves; without it, a lie would shut out every honest node
+        place = notes.NotePlace(note.secret, tree.leaves.index(note.leaf), tree.leaves)
+        await asyncio.to_thread(proven_nullifier, genesis, tree, place)
+        for folder in new:
+            folder.mark("seen")
+    return tree
+
+
+def proven_nullifier(genesis: Genesis, tree: LoadedTree, place: notes.NotePlace) -> bytes:
+    """Raises BadCommitment if the leaves are not those of the proven root."""
+    if not all(map(notes.is_note_digest, place.leaves)):
+        raise false_tree()
+    root, nullifier = notes.root_and_nullifier(notes.system_of(genesis), place)
+    if root != tree.newest.root:
+        raise false_tree()
+    return nullifier
+
+
+async def loaded_tree(named: Courier, genesis: Genesis, kind: NoteKind) -> LoadedTree:
+    async with named.apart() as courier:
+        page = await courier.ask(endpoints.notes.note_page, NoteQuestion(kind, 0))
+        if page.newest is None:
+            return LoadedTree(page, NoteAdded(value_digest(genesis), kind, bytes(DIGEST_BYTES), 0, 0), [])
+        newest, data = recorded(genesis, page.newest, NoteAdded), bytearray(page.leaves)
+        if newest.kind != kind:
+            raise false_tree()
+        while len(data) < newest.size * DIGEST_BYTES:
+            more = await courier.ask(endpoints.notes.note_page, NoteQuestion(kind, len(data) // DIGEST_BYTES))
+            if not more.leaves:
+                raise false_tree()
+            data += more.leaves
+    starts = range(0, newest.size * DIGEST_BYTES, DIGEST_BYTES)
+    return LoadedTree(page, newest, [bytes(data[at : at + DIGEST_BYTES]) for at in starts])
+
+
+def false_tree() -> BadCommitment:
+    return BadCommitment("the node shows other notes than the ledger has", field="note", fix="use another node")

@@ -1,0 +1,47 @@
+"""What the owner of a note is told about it."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+import msgspec
+
+from quorate.client.money import VALID_MS
+from quorate.model.units import CLOCK_SKEW_MS_MAX
+from quorate.products.anonymity.client.notes.files import NoteFolder
+from quorate.products.anonymity.client.notes.trees import LoadedTree
+from quorate.products.anonymity.client.one_time_identities import now_ms
+
+NoteState = Literal["waiting", "unpaid", "ready", "named", "redeemed", "used", "spent"]
+
+
+class OwnNoteView(msgspec.Struct, frozen=True):
+    """A note of money, or of a result of `program`. It hides among so many `notes` of so many `accounts`, and `hides`
+    says whether these are enough."""
+
+    name: str
+    state: NoteState
+    amount_micro: int
+    program: str
+    added_ms: int
+    notes: int
+    accounts: int
+    hides: bool
+    jobs: tuple[str, ...]
+
+
+def view_of(folder: NoteFolder, tree: LoadedTree) -> OwnNoteView:
+    note, newest, jobs = folder.note, tree.newest, tuple(path.name for path in folder.jobs)
+    facts = note.kind.amount_micro, (note.kind.program or b"").hex(), note.added_ms, newest.size, newest.accounts
+    return OwnNoteView(folder.name, _state(folder, tree), *facts, tree.hides, jobs)
+
+
+def _state(folder: NoteFolder, tree: LoadedTree) -> NoteState:
+    if folder.is_used:
+        return "used"
+    if folder.has("closed") or folder.has("redeemed"):
+        return "spent" if folder.has("closed") else "redeemed"
+    if folder.note.leaf in tree.leaves:
+        return "named" if folder.has("named") else "ready"
+    is_over = folder.has("refused") or folder.note.added_ms + VALID_MS + CLOCK_SKEW_MS_MAX < now_ms()
+    return "unpaid" if is_over else "waiting"

@@ -1,0 +1,216 @@
+"""The fresh identities that tickets and notes pay. Each has a folder, which is also its keyring.
+
+client/tickets/<name>/, client/notes/<name>/
+    shown         its redemption has begun
+    redeemed      it has ended; the file has the size of the crowd
+    closed        nothing is left in it
+    used          a copy of this folder has paid a job
+    names/<job>   the jobs that it has paid
+
+A fresh identity never uses a connection or a session of its owner.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from abc import ABC, abstractmethod
+from collections.abc import AsyncIterator, Callable, Sequence
+from pathlib import Path
+from typing import Literal, NamedTuple, TypeVar
+
+import msgspec
+
+from quorate import errors
+from quorate.api import endpoints
+from quorate.client.api_client import Courier, DoorKey
+from quorate.client.draw_verifier import Notary
+from quorate.client.keyring import Keyring
+from quorate.client.money import VALID_MS
+from quorate.crypto.digests import KEY_BYTES
+from quorate.crypto.signing import Identity, RandomBytes
+from quorate.files.keys import read_secret, write_secret
+from quorate.messaging.signed_transactions import signed_order
+from quorate.model.identity import DEFAULT_SUITE, Suite
+from quorate.model.transaction import TransferCredits
+from quorate.model.units import MicroCredits, Millis, NodeId
+
+Mark = Literal["shown", "redeemed", "closed", "named", "refused", "seen", "used"]
+_LOCK = "ticket"
+_LOCKED_OUT = errors.NotSignedIn, errors.WrongNetwork
+"""The node has forgotten a holder, or the user is at another node by now."""
+_Saved = TypeVar("_Saved")
+
+
+class Holder(NamedTuple):
+    """A fresh identity, the `node` that lets it in, and what its owner has paid for it at `bought_ms`."""
+
+    identity: Identity
+    node: NodeId
+    amount_micro: int
+    bought_ms: int
+
+
+class HolderFolder(ABC):
+    paper: Literal["ticket", "note"]
+
+    def __init__(self, path: Path) -> None:
+        self.name = path.name
+        self.keyring = Keyring(path)
+        self._path = path
+
+    @property
+    @abstractmethod
+    def holder(self) -> Holder: ...
+
+    def _read(self, name: str, kind: type[_Saved]) -> _Saved:
+        try:
+            return msgspec.msgpack.decode(read_secret(self._path / name), type=kind)
+        except (msgspec.MsgspecError, UnicodeDecodeError):
+            fix = "restore it from a copy, or move its folder away"
+            raise errors.WrongKey(f"{self._path / name} is damaged", field=self.paper, fix=fix) from None
+
+    def _write_once(self, name: str, content: bytes) -> None:
+        with contextlib.suppress(errors.PolicyRefused):  # another process was faster
+            write_secret(self._path / name, content)
+
+    def mark(self, mark: Mark, number: int = 0) -> None:
+        self._write_once(mark, b"%d\n" % number)
+
+    def has(self, name: str) -> bool:
+        return (self._path / name).exists()
+
+    @property
+    def buyers(self) -> int:
+        """The accounts in the crowd at the time of the redemption."""
+        return int(text) if (text := read_secret(self._path / "redeemed").strip()).isdigit() else 0
+
+    @property
+    def jobs(self) -> list[Path]:
+        return sorted((self._path / "names").glob("[0-9a-f]" * 64))
+
+    @property
+    def is_used(self) -> bool:
+        return bool(self.jobs) or self.has("used")
+
+    def locked(self) -> Callable[[], None] | None:
+        """What ends the lock. None if another process has this folder, or has used it meanwhile."""
+        try:
+            lock = self.keyring.claim(_LOCK)
+        except errors.WorldError:
+            return None
+        if self.jobs or self.has("closed"):
+            lock.release()
+            return None
+        return lock.release
+
+
+class TakenHolder(NamedTuple):
+    """A paid identity without a job. No other process takes it until `release` is called."""
+
+    folder: HolderFolder
+    release: Callable[[], None]
+
+
+class Holding:
+    """Acts for the fresh identities of one user."""
+
+    def __init__(self, notary: Notary, courier: Courier, draw: RandomBytes) -> None:
+        self._notary, self._courier, self._draw = notary, courier, draw
+
+    @property
+    def suite(self) -> Suite:
+        """The user's own could link the two."""
+        suites = self._notary.genesis.suites
+        return DEFAULT_SUITE if DEFAULT_SUITE in suites else Suite(suites[0])
+
+    def courier_of(self, holder: Holder) -> Courier:
+        key = DoorKey(holder.identity, self._notary.network, holder.node.hex(), self._courier.url)
+        return self._courier.apart(key)
+
+    @contextlib.asynccontextmanager
+    async def acting(self, folder: HolderFolder | None) -> AsyncIterator[tuple[Identity, Courier]]:
+        """The keys and the courier of this holder, or the user's own."""
+        if folder is None:
+            yield self._notary.identity, self._courier
+            return
+        async with self.courier_of(holder := folder.holder) as own:
+            yield holder.identity, own
+
+    async def gathered(self, folders: Sequence[HolderFolder]) -> tuple[HolderFolder | None, int]:
+        """Sends the change of settled jobs to the last of their holders. Returns that one and its money."""
+        used = (folder for folder in folders if folder.is_used and not folder.has("closed"))
+        settled = [folder for folder in used if await self._is_settled(folder)]
+        if not settled:
+            return None, 0
+        *others, newest = settled
+        async with self.acting(newest) as (identity, courier):
+            had = await _balance_micro(identity, courier)  # afterwards, a validator that is behind could answer
+        return newest, had + sum([await self.emptied(folder, identity.node_id) for folder in others])
+
+    async def _is_settled(self, folder: HolderFolder) -> bool:
+        try:
+            folder.keyring.claim(_LOCK).release()
+        except errors.WorldError:  # another process is still sending its job
+            return False
+        try:
+            async with self.acting(folder) as (_, courier):
+                views = (await courier.ask(endpoints.listing, endpoints.Newest())).jobs
+        except _LOCKED_OUT:
+            return False
+        return all(view.settled for view in views)
+
+    async def given_back(self, folder: HolderFolder) -> int:
+        """Sends the money of a holder to the user, unless it has paid a job: a folder from a backup does not know of
+        it, and the transfer would show everybody whose job it was. If its node does not let the holder in, the user
+        brings the order. A tenant may not, and gets nothing for now."""
+        try:
+            async with self.acting(folder) as (_, courier):
+                has_jobs = bool((await courier.ask(endpoints.listing, endpoints.Newest())).jobs)
+                return await self._unless_used(folder, courier, has_jobs)
+        except _LOCKED_OUT:
+            with contextlib.suppress(errors.NotAllowed):
+                return await self._unless_used(folder, self._courier, has_jobs=False)
+        return 0
+
+    async def _unless_used(self, folder: HolderFolder, courier: Courier, has_jobs: bool) -> int:
+        if has_jobs or 0 < await _balance_micro(folder.holder.identity, courier) < folder.holder.amount_micro:
+            folder.mark("used")
+            return 0
+        return await self._sent_all(folder, courier, self._notary.identity.node_id)
+
+    async def emptied(self, folder: HolderFolder, to: NodeId) -> int:
+        """Sends all that a holder has, and returns the amount."""
+        async with self.acting(folder) as (_, courier):
+            return await self._sent_all(folder, courier, to)
+
+    async def _sent_all(self, folder: HolderFolder, courier: Courier, to: NodeId) -> int:
+        identity = folder.holder.identity
+        if left := await _balance_micro(identity, courier):
+            network, until = self._notary.network, Millis(now_ms() + VALID_MS)
+            move = TransferCredits(network, to, MicroCredits(left), until, self._draw(KEY_BYTES))
+            if (await courier.ask(endpoints.move, signed_order(identity, network, move, self._draw))).balance_micro:
+                return left  # the first answer came from a validator that was behind
+        folder.mark("closed")
+        return left
+
+
+def folder_of_job(user: Path, beginning: str | None) -> Path | None:
+    """The folder of the holder that has sent this job. For None: that of the newest job from this machine, if a holder
+    sent it. Only files are read, because a question to the node would link job and name."""
+    jobs = [job for papers in ("tickets", "notes") for job in (user / papers).glob("*/names/[0-9a-f]*")]
+    if beginning is None:
+        named = user / "names"
+        jobs = [job for job in jobs if not named.exists() or job.stat().st_mtime_ns > named.stat().st_mtime_ns]
+    else:
+        jobs = [job for job in jobs if beginning.strip() and job.name.startswith(beginning.strip().lower())]
+    newest = max(jobs, key=lambda job: job.stat().st_mtime_ns, default=None)
+    return newest.parent.parent if newest else None
+
+
+async def _balance_micro(identity: Identity, courier: Courier) -> int:
+    return (await courier.ask(endpoints.account, endpoints.AccountName(identity.node_id.hex()))).balance_micro
+
+
+def now_ms() -> int:
+    return time.time_ns() // 1_000_000

@@ -1,0 +1,256 @@
+"""Buys tickets, redeems them, and gives them back (docs/anonymous.md).
+
+Each step is on disk before it is sent, and can be repeated.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Coroutine, Sequence
+from typing import Any
+
+import msgspec
+
+from quorate import errors
+from quorate.api import endpoints
+from quorate.client.access import Blocking
+from quorate.client.api_client import Courier
+from quorate.client.draw_verifier import Notary
+from quorate.client.keyring import Keyring
+from quorate.client.money import VALID_MS
+from quorate.crypto import blind_rsa
+from quorate.crypto.batch import draw_salts, sign_bodies
+from quorate.crypto.digests import KEY_BYTES, value_digest
+from quorate.crypto.signing import Identity, RandomBytes
+from quorate.messaging.signed_transactions import nameless_account, signed_order
+from quorate.model.codec import encode, noun
+from quorate.model.ticket import (
+    AMOUNTS_MICRO,
+    BuyTicket,
+    RedeemTicket,
+    Redemption,
+    TicketAmount,
+    TicketKey,
+    TicketSales,
+    TicketsSold,
+    TicketTerms,
+    valid_until_ms,
+)
+from quorate.model.units import AMOUNT_MAX, Millis
+from quorate.node.admission.proof_of_work import search, ticket_puzzle
+from quorate.products.anonymity.client.one_time_identities import Holding, TakenHolder, now_ms
+from quorate.products.anonymity.client.tickets.wallet import Ticket, TicketFolder, TicketOrder, TicketState, Wallet
+
+BUYERS_MIN = 2
+BOUGHT_MAX = 100
+_NOT_PAID = (errors.TooFewCredits, errors.ClockSkew, errors.TicketExpired)
+
+
+class TicketView(msgspec.Struct, frozen=True):
+    """A ticket. `buyers` is the number of accounts that have bought such tickets at its node, its owner included."""
+
+    name: str
+    state: TicketState
+    amount_micro: int
+    bought_ms: int
+    valid_until_ms: int
+    buyers: int
+    jobs: tuple[str, ...]
+
+
+class Tickets:
+    """The tickets of one identity at one node."""
+
+    def __init__(self, notary: Notary, keyring: Keyring, courier: Courier, draw: RandomBytes) -> None:
+        self.wallet = Wallet(keyring)
+        self.holding = Holding(notary, courier, draw)
+        self._notary = notary
+        self._courier = courier
+        self._draw = draw
+
+    async def list(self) -> tuple[TicketView, ...]:
+        """Your tickets, the oldest first. The node is asked for the crowds without your name."""
+        _, sales = await self._sales()
+        return tuple(_view(folder, sales) for folder in self.wallet.all())
+
+    async def terms(self, new: TicketTerms | None = None) -> TicketTerms:
+        """Whether the node sells tickets, and its puzzle. Only its owner can set `new` ones."""
+        if new is None:
+            return await self._courier.ask(endpoints.tickets.ticket_terms, None)
+        return await self._courier.ask(endpoints.tickets.set_ticket_terms, new)
+
+    async def _sales(self) -> tuple[TicketSales, dict[TicketKey, TicketsSold]]:
+        async with self._courier.apart() as nameless:
+            answer = await nameless.ask(endpoints.tickets.ticket_sales, None)
+        return answer, {one.key: one for one in self._notary.sales(answer)}
+
+    # Buying
+
+    async def buy(self, count: int = 1, amount_micro: int = AMOUNTS_MICRO[0]) -> tuple[TicketView, ...]:
+        """Buys tickets from your account. It first finishes purchases that were interrupted; `count` may be 0."""
+        if type(count) is not int or not 0 <= count <= BOUGHT_MAX:
+            raise errors.InvalidField(repr(count)[:40], field="count", limit=f"0 to {BOUGHT_MAX}", fix="buy fewer")
+        return await self._views([*await self._finish_all(), *await self._buy(count, amount_micro, "")])
+
+    async def _views(self, folders: Sequence[TicketFolder]) -> tuple[TicketView, ...]:
+        _, sales = await self._sales()
+        return tuple(_view(folder, sales) for folder in folders)
+
+    async def _buy(self, count: int, amount_micro: int, payer: str) -> Sequence[TicketFolder]:
+        if not count:
+            return []
+        async with self._as(payer) as (_, courier):
+            answer = await courier.ask(endpoints.tickets.open_ticket_sale, TicketAmount(amount_micro))
+        keys = [one.key for one in self._notary.sales(answer) if one.key.amount_micro == amount_micro]
+        if not keys:
+            raise errors.UnknownTicketKey("the node shows no key on the ledger", field="ticket", fix="try again")
+        key = max(keys, key=lambda one: one.epoch)
+        return [await self._finish(self._ordered(key, payer)) for _ in range(count)]
+
+    def _ordered(self, key: TicketKey, payer: str) -> TicketFolder:
+        ticket = Ticket(key, self.holding.suite, self._draw(KEY_BYTES), self._draw(blind_rsa.PREFIX_BYTES), now_ms())
+        blinded = blind_rsa.blinded(key.modulus, ticket.message, self._draw)
+        until_ms = Millis(ticket.bought_ms + VALID_MS)
+        purchase = BuyTicket(key.network, value_digest(key), key.epoch, blinded.message, until_ms)
+        folder = self.wallet.folder(self._draw(6).hex())
+        folder.save_order(TicketOrder(ticket, purchase, blinded.inverse, payer))
+        return folder
+
+    async def _finish(self, folder: TicketFolder) -> TicketFolder:
+        ticket, purchase, inverse, payer = msgspec.structs.astuple(folder.order)
+        async with self._as(payer) as (identity, courier):
+            order = signed_order(identity, purchase.network, purchase, self._draw)
+            try:
+                signed = await courier.ask(endpoints.tickets.buy_ticket, order)
+            except _NOT_PAID:
+                folder.drop_order()
+                raise
+        signature = blind_rsa.unblinded(ticket.key.modulus, ticket.message, signed.blind_signature, inverse)
+        folder.save_ticket(msgspec.structs.replace(ticket, signature=signature))
+        return folder
+
+    async def _finish_all(self) -> Sequence[TicketFolder]:
+        finished = []
+        for folder in self._in("unsigned"):
+            # A quota leaves the order for later. A key is missing if another process was faster.
+            with contextlib.suppress(*_NOT_PAID, errors.QuotaReached, errors.MissingKey):
+                finished.append(await self._finish(folder))
+        return finished
+
+    def _in(self, *states: TicketState) -> Sequence[TicketFolder]:
+        return [folder for folder in self.wallet.all() if folder.state(now_ms()) in states]
+
+    def _as(self, name: str) -> contextlib.AbstractAsyncContextManager[tuple[Identity, Courier]]:
+        """The keys and the courier of the ticket with this name, or the user's own."""
+        return self.holding.acting(self.wallet.folder(name) if name else None)
+
+    # Redeeming
+
+    async def take(self, least_micro: int = 0, *, buy: bool = False) -> TakenHolder:
+        """Redeems the oldest of the smallest tickets that have `least_micro` and a crowd. With `buy`, it buys one if
+        there is none. Raises NoCrowd or NoTicket, and has then paid nothing."""
+        amount = next((amount for amount in AMOUNTS_MICRO if amount >= least_micro), None)
+        if amount is None:
+            limit = f"{AMOUNTS_MICRO[-1]:,} micro-credits with the bond, the largest ticket"
+            raise errors.AboveCap(f"{least_micro:,} with the bond", field="budget", limit=limit, fix="lower it")
+        answer, sales = await self._sales()
+        if taken := await self._take(amount, answer, sales):
+            return taken
+        selling = [one for one in sales.values() if one.key.amount_micro == amount][-1:]
+        own = {folder.ticket.key for folder in self.wallet.all()}
+        if not any(one.buyers - (one.key in own) >= BUYERS_MIN - 1 for one in selling):
+            said = (
+                f"no other account has bought tickets of {amount:,} at this node lately, so you would hide among nobody"
+            )
+            fix = "use a node that others use too; each of you first runs: quorate ticket buy"
+            raise errors.NoCrowd(said, field="anonymous", limit=f"{BUYERS_MIN} buyers", fix=fix)
+        if buy:
+            _ = await self._finish_all() or await self._buy(1, amount, "")
+            if taken := await self._take(amount, *await self._sales()):
+                return taken
+        raise errors.NoTicket(
+            "you have no ticket for this", field="anonymous", fix=f"quorate ticket buy --amount {amount}"
+        )
+
+    async def _take(self, amount: int, answer: TicketSales, sales: dict[TicketKey, TicketsSold]) -> TakenHolder | None:
+        usable = (folder for folder in self._in("redeemed", "ready") if folder.ticket.key.amount_micro >= amount)
+        for folder in sorted(usable, key=lambda one: (not one.has("redeemed"), one.ticket.key.amount_micro)):
+            if (buyers := _view(folder, sales).buyers) >= BUYERS_MIN and (release := folder.locked()):
+                try:
+                    await self._redeem(folder, answer, buyers)
+                except BaseException:
+                    release()
+                    raise
+                return TakenHolder(folder, release)
+        return None
+
+    async def _redeem(self, folder: TicketFolder, answer: TicketSales, buyers: int) -> None:
+        if folder.has("redeemed"):
+            return
+        asked = await asyncio.to_thread(redemption_of, folder.ticket, answer.puzzle_bits, self._draw)
+        was_interrupted = folder.has("shown")
+        folder.mark("shown")
+        try:
+            async with self._courier.apart() as nameless:
+                await nameless.ask(endpoints.tickets.redeem_ticket, asked)
+        except errors.TicketSpent:
+            if not was_interrupted:  # a copy of this file has paid another job
+                folder.mark("closed")
+                raise
+        folder.mark("redeemed", buyers)
+
+    # What is left
+
+    async def refund(self) -> int:
+        """Gives back all tickets that have paid no job. Returns the micro-credits that your account got."""
+        await self._finish_all()
+        (answer, _), total = await self._sales(), 0
+        for folder in self._in("ready", "redeemed", "expired"):
+            if release := folder.locked():
+                gone = errors.TicketSpent, errors.NotSignedIn
+                with contextlib.suppress(*gone), contextlib.ExitStack() as held:
+                    held.callback(release)
+                    total += await self._give_back(folder, answer)
+        return total
+
+    async def _give_back(self, folder: TicketFolder, answer: TicketSales) -> int:
+        if folder.state(now_ms()) != "expired":
+            await self._redeem(folder, answer, buyers=0)  # no job may use it from now on
+        return await self.holding.emptied(folder, self._notary.identity.node_id) if folder.has("shown") else 0
+
+    async def renew(self) -> tuple[TicketView, ...]:
+        """Buys new tickets with the change of settled jobs. That links these jobs with each other, but not with you.
+        What is less than a ticket waits for the next time."""
+        finished = await self._finish_all()
+        payer, free = await self.holding.gathered(self.wallet.all())
+        count = min(free // AMOUNTS_MICRO[0], BOUGHT_MAX)
+        return await self._views([*finished, *await self._buy(count, AMOUNTS_MICRO[0], payer.name if payer else "")])
+
+
+class BlockingTickets:
+    """`Tickets` without asyncio."""
+
+    def __init__(self, inner: Tickets, run: Callable[[Coroutine[Any, Any, Any]], Any]) -> None:
+        blocking = Blocking(run)
+        self.buy = blocking(inner.buy)
+        self.list = blocking(inner.list)
+        self.refund = blocking(inner.refund)
+        self.renew = blocking(inner.renew)
+        self.terms = blocking(inner.terms)
+
+
+def redemption_of(ticket: Ticket, puzzle_bits: int, draw: RandomBytes) -> Redemption:
+    key, identity = ticket.key, ticket.identity
+    redeem = RedeemTicket(key.network, value_digest(key), key.epoch, ticket.prefix, ticket.signature, draw(KEY_BYTES))
+    bodies = [(noun(one), value_digest(one), encode(one)) for one in (nameless_account(identity, key.network), redeem)]
+    (registration, signed), stamp = sign_bodies(identity, key.network, bodies, draw_salts(draw, 2))
+    solution = search(ticket_puzzle(key.network, key.issuer), identity.node_id, range(AMOUNT_MAX), puzzle_bits)
+    return Redemption(registration, signed, stamp, identity.bundle, solution or 0)
+
+
+def _view(folder: TicketFolder, sales: dict[TicketKey, TicketsSold]) -> TicketView:
+    ticket, key = folder.ticket, folder.ticket.key
+    buyers = folder.buyers if folder.has("redeemed") else sales[key].buyers if key in sales else 0
+    jobs, until_ms = tuple(path.name for path in folder.jobs), valid_until_ms(key.epoch)
+    return TicketView(folder.name, folder.state(now_ms()), key.amount_micro, ticket.bought_ms, until_ms, buyers, jobs)

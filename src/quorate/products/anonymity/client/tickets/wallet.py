@@ -1,0 +1,113 @@
+"""The files of tickets. `products/anonymity/client/one_time_identities.py` has those that they share with notes.
+
+client/tickets/<name>/order.key     a purchase; on disk before it is sent, and deleted once the ticket is signed
+                      ticket.key    the signed ticket, with the seed of the only identity that can redeem it
+"""
+
+from __future__ import annotations
+
+import contextlib
+from typing import Literal
+
+import msgspec
+
+from quorate.client.keyring import Keyring
+from quorate.crypto.digests import digest, value_digest
+from quorate.crypto.signing import Identity
+from quorate.errors import MissingKey
+from quorate.files.keys import write_secret
+from quorate.ledger.tickets import ticket_message
+from quorate.model.identity import Suite
+from quorate.model.ticket import BuyTicket, TicketKey, valid_until_ms
+from quorate.products.anonymity.client.one_time_identities import Holder, HolderFolder
+
+FOLDER = "tickets"
+TicketState = Literal["unsigned", "ready", "redeemed", "used", "expired", "closed"]
+
+
+class Ticket(msgspec.Struct, frozen=True):
+    """`signature` is empty until the issuer has answered."""
+
+    key: TicketKey
+    suite: Suite
+    seed: bytes
+    prefix: bytes
+    bought_ms: int
+    signature: bytes = b""
+
+    def __repr__(self) -> str:
+        return f"Ticket({self.key.amount_micro})"
+
+    @property
+    def identity(self) -> Identity:
+        return Identity.generate(self.suite, lambda size: digest("ticket identity", self.seed))
+
+    @property
+    def message(self) -> bytes:
+        return ticket_message(value_digest(self.key), self.prefix, self.identity.node_id)
+
+
+class TicketOrder(msgspec.Struct, frozen=True):
+    """`payer` names the used ticket whose change pays. It is empty if the user's own account does."""
+
+    ticket: Ticket
+    purchase: BuyTicket
+    inverse: bytes
+    payer: str
+
+
+class TicketFolder(HolderFolder):
+    paper = "ticket"
+
+    @property
+    def ticket(self) -> Ticket:
+        try:
+            return self._read("ticket.key", Ticket)
+        except MissingKey:
+            return self.order.ticket
+
+    @property
+    def order(self) -> TicketOrder:
+        return self._read("order.key", TicketOrder)
+
+    @property
+    def holder(self) -> Holder:
+        ticket = self.ticket
+        return Holder(ticket.identity, ticket.key.issuer, ticket.key.amount_micro, ticket.bought_ms)
+
+    def save_order(self, order: TicketOrder) -> None:
+        write_secret(self._path / "order.key", msgspec.msgpack.encode(order))
+
+    def save_ticket(self, ticket: Ticket) -> None:
+        self._write_once("ticket.key", msgspec.msgpack.encode(ticket))
+        self.drop_order()  # it could prove whose ticket this is
+
+    def drop_order(self) -> None:
+        (self._path / "order.key").unlink(missing_ok=True)
+        with contextlib.suppress(OSError):
+            self._path.rmdir()
+
+    def state(self, now_ms: int) -> TicketState:
+        if self.has("closed"):
+            return "closed"
+        if self.has("redeemed"):
+            return "used" if self.jobs else "redeemed"
+        if valid_until_ms(self.ticket.key.epoch) <= now_ms:
+            return "expired"
+        return "ready" if self.has("ticket.key") else "unsigned"
+
+
+class Wallet:
+    """The tickets of one identity."""
+
+    def __init__(self, keyring: Keyring) -> None:
+        self._user = keyring.folder
+
+    def folder(self, name: str) -> TicketFolder:
+        return TicketFolder(self._user / FOLDER / name)
+
+    def all(self) -> list[TicketFolder]:
+        """The oldest first."""
+        found = map(TicketFolder, sorted((self._user / FOLDER).glob("*")))
+        whole = (one for one in found if one.has("ticket.key") or one.has("order.key"))
+        return sorted(whole, key=lambda one: one.ticket.bought_ms)

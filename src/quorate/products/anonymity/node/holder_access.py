@@ -1,0 +1,68 @@
+"""Lets in the fresh identities that a ticket or a note pays. The owner of the node sets the terms."""
+
+from __future__ import annotations
+
+from quorate import errors
+from quorate.ledger.quotas import REGISTRATIONS
+from quorate.model.money import MoneyOrder
+from quorate.model.ticket import TicketTerms
+from quorate.model.units import HOUR_MS, NodeId
+from quorate.node.access.tenant_registry import Registry
+from quorate.node.access.tenant_usage import Belongings
+from quorate.node.ledger_client import Purse
+from quorate.node.node import Shell
+from quorate.node.rows import pack, unpack
+
+HOLDERS_AN_HOUR = REGISTRATIONS.most // 2
+"""Each holder opens an account, and one credit can go round without end. The rest is left to the other nodes."""
+_TERMS = ("ticket_terms", b"own")
+
+
+class Hourly:
+    """Lets `most` different names pass in any hour. A restart forgets them."""
+
+    def __init__(self, most: int, what: str) -> None:
+        self._most, self._what = most, what
+        self._passed_ms: dict[bytes, int] = {}
+
+    def take(self, name: bytes, now_ms: int) -> None:
+        self._passed_ms = lately = {one: at_ms for one, at_ms in self._passed_ms.items() if now_ms - at_ms < HOUR_MS}
+        if name not in lately and len(lately) >= self._most:
+            wait_s = (min(lately.values()) + HOUR_MS - now_ms) // 1000 + 1
+            limit, fix = f"{self._most} an hour at this node", f"try again in {wait_s} s; nothing is lost"
+            raise errors.QuotaReached(f"too many {self._what}", field="ticket", limit=limit, fix=fix).after(wait_s)
+        lately.setdefault(name, now_ms)
+
+    def give_back(self, name: bytes) -> None:
+        self._passed_ms.pop(name, None)
+
+
+class HolderGate:
+    def __init__(self, node: Shell, purse: Purse, registry: Registry, belongings: Belongings) -> None:
+        self._node, self._purse, self._registry, self._belongings = node, purse, registry, belongings
+        self._lately = Hourly(HOLDERS_AN_HOUR, "redemptions")
+        self.has, self.signer_of = registry.is_holder, belongings.signer_of
+
+    @property
+    def terms(self) -> TicketTerms:
+        row = self._node.calendar.rows.load(*_TERMS)
+        return unpack(row, TicketTerms) if row else TicketTerms()
+
+    async def set_terms(self, terms: TicketTerms) -> TicketTerms:
+        self._node.calendar.rows.put(*_TERMS, pack(terms))
+        await self._registry.saved()
+        return terms
+
+    async def let_in(self, registration: MoneyOrder) -> None:
+        """Call it before the money comes, so that no interruption leaves a holder paid and locked out."""
+        account = NodeId(registration.transaction.signer)
+        if not self.has(account):  # anybody can repeat a redemption that the ledger shows
+            self._lately.take(account, self._node.now())
+        try:
+            await self._purse.register(registration)
+        except errors.QuorateError:
+            if not self.has(account):  # nothing was spent, so one note could take all places, again and again
+                self._lately.give_back(account)
+            raise
+        self._belongings.forget_holders()
+        await self._registry.add_holder(account)

@@ -1,0 +1,203 @@
+"""The desk for notes, which every node has. It shows their trees, and brings notes and spends to the ledger
+(docs/adr/0146). It saves nothing, so every question may be repeated.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import OrderedDict
+from weakref import WeakValueDictionary
+
+from msgspec.structs import replace
+
+from quorate import errors
+from quorate.access.caller import OWNER, Caller
+from quorate.crypto.checkpoints import last_era
+from quorate.crypto.digests import body_digest, value_digest
+from quorate.jobs.ledger_refusals import SET_CLOCK, refusal_error
+from quorate.ledger.rule import read_transaction
+from quorate.ledger.status import Status
+from quorate.messaging.envelopes import Letter, Outgoing
+from quorate.messaging.signed_transactions import signed_order
+from quorate.model.codec import decode, noun, noun_in
+from quorate.model.evidence import Proven
+from quorate.model.money import MoneyOrder
+from quorate.model.note import (
+    NOTE_FEE_MICRO,
+    AddNote,
+    AskNotes,
+    NoteAdded,
+    NoteKind,
+    NoteNews,
+    NotePage,
+    NoteQuestion,
+    NoteSpending,
+    NoteSpent,
+    SpendNote,
+)
+from quorate.model.service_receipt import RecordProof
+from quorate.model.ticket import TicketTerms
+from quorate.model.units import DIGEST_BYTES, NodeId
+from quorate.node.admission.proof_of_work import solves, ticket_puzzle
+from quorate.node.ledger_client import Purse
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.products.anonymity.node.holder_access import HolderGate
+from quorate.verify.stark import notes
+
+PROOFS_MAX, VERDICTS_MAX = 256, 16_384
+PROOF_TRIES, PROOF_WAIT_S = 40, 0.05
+_EVENTS = (noun(NoteAdded), noun(NoteSpent))
+
+
+class NoteDesk:
+    """Only a requester's node has `holders`."""
+
+    def __init__(self, node: Shell, purse: Purse, holders: HolderGate | None) -> None:
+        self._node, self._purse, self._holders = node, purse, holders
+        self._proofs: OrderedDict[bytes, RecordProof] = OrderedDict()
+        self._checking = asyncio.Lock()
+        self._spending = WeakValueDictionary[bytes, asyncio.Lock]()
+        self._verdicts: OrderedDict[bytes, bool] = OrderedDict()
+        node.read(Proven, self._proved)
+        node.read(NoteNews, self._told)
+
+    async def page(self, asked: NoteQuestion, caller: Caller) -> NotePage:
+        news, newest = await self._proven(self._question(asked.kind, start=asked.start))
+        return NotePage(self._node.node_id, self._terms.puzzle_bits, self._lets_in(caller), newest, news.leaves)
+
+    async def add(self, order: MoneyOrder) -> None:
+        tx = read_transaction(order.transaction)
+        if not isinstance(tx.value, AddNote):
+            raise errors.InvalidField(tx.signed.noun, field="transaction", limit=noun(AddNote))
+        # The validators stop hearing a node that brings them many bytes in vain.
+        job, holders = tx.value.job, self._holders
+        if job and not (holders and holders.signer_of(body_digest("job", job)) == tx.signer):
+            said, fix = "this node knows no such job of yours", "add its note at the node that has run it"
+            raise errors.UnknownJob(said, field="job", fix=fix)
+        await self._post(order, tx.value.kind.amount_micro + NOTE_FEE_MICRO)
+
+    async def spend(self, asked: NoteSpending, caller: Caller) -> RecordProof:
+        """The proof of the ledger's event. For a note that was spent before, it is the event of that spend."""
+        node, name, bits = self._node, value_digest(asked.spend), self._terms.puzzle_bits
+        if not solves(ticket_puzzle(node.network, node.node_id), NodeId(name), asked.solution, bits):
+            fix = "solve the puzzle that POST /v1/note-pages names"
+            raise errors.InvalidField("does not solve the puzzle", field="solution", limit=f"{bits} bits", fix=fix)
+        # One note has many true spends. Side by side, each would be let in and signed, and only one would pay.
+        async with self._spending.setdefault(asked.spend.nullifier, asyncio.Lock()):
+            return await self._spend_alone(asked, caller)
+
+    async def _spend_alone(self, asked: NoteSpending, caller: Caller) -> RecordProof:
+        node, spend = self._node, asked.spend
+        question = self._question(spend.kind, size=spend.size, nullifier=spend.nullifier)
+        if not (news := await self._news(question)).event:
+            await self._require_true(spend, news)
+            await self._welcome(asked, caller)
+            await self._post(signed_order(node.identity, node.network, spend, node.ports.entropy.draw))
+        _, proof = await self._proven(question, is_there=True)
+        assert proof is not None
+        return proof
+
+    async def _require_true(self, spend: SpendNote, news: NoteNews) -> None:
+        """The ledger would count a false proof against this node. One check at a time leaves the other cores free.
+        Verdicts are remembered, so that each check costs a new solution of the puzzle. A true spend can fail too."""
+        if spend.network != self._node.network or news.root != spend.root:
+            raise _refusal(Status.NOTE_ROOT_UNKNOWN)
+        name, genesis = value_digest(spend), self._node.genesis
+        async with self._checking:
+            if name not in self._verdicts:
+                self._verdicts[name] = await asyncio.to_thread(lambda: notes.holds(notes.system_of(genesis), spend))
+                if len(self._verdicts) > VERDICTS_MAX:
+                    self._verdicts.popitem(last=False)
+            if not self._verdicts[name]:
+                raise _refusal(Status.NOTE_FORGED)
+
+    async def _welcome(self, asked: NoteSpending, caller: Caller) -> None:
+        spend, registration = asked.spend, asked.registration
+        if registration is None:
+            if spend.kind.amount_micro:
+                await self._purse.holdings(spend.receiver)  # raises UnknownAccount
+        elif registration.transaction.signer != spend.receiver or not spend.kind.amount_micro:
+            raise errors.InvalidField("is not that of somebody who gets money", field="registration")
+        elif self._holders and self._lets_in(caller):
+            await self._holders.let_in(registration)
+        else:
+            fix = "ask its owner for: quorate ticket terms --notes"
+            raise errors.PolicyRefused("this node lets no holder of a note in", field="note", fix=fix)
+
+    @property
+    def _terms(self) -> TicketTerms:
+        return self._holders.terms if self._holders else TicketTerms()
+
+    def _lets_in(self, caller: Caller) -> bool:
+        """Anybody with credits can have a note, so a door that strangers reach stays shut unless its owner opens it."""
+        return self._holders is not None and (caller is OWNER or self._terms.takes_notes)
+
+    # The ledger
+
+    def _question(self, kind: NoteKind, *, size: int = 0, start: int = 0, nullifier: bytes | None = None) -> AskNotes:
+        return AskNotes(self._node.network, kind, size, start, nullifier, bytes(DIGEST_BYTES))
+
+    async def _news(self, question: AskNotes) -> NoteNews:
+        ask = replace(question, nonce=self._node.ports.entropy.draw(DIGEST_BYTES))
+        news = await self._purse.ask(Outgoing(self._node.ports.chain.address, ask), ask.nonce, NoteNews)
+        if news is None:
+            raise _no_ledger()
+        return news
+
+    async def _proven(self, question: AskNotes, *, is_there: bool = False) -> tuple[NoteNews, RecordProof | None]:
+        """Proofs travel in letters of their own, which may be late or lost. Validators may be behind."""
+        for _ in range(PROOF_TRIES):
+            news = await self._news(question)
+            if news.event in self._proofs or not (news.event or is_there):
+                return news, self._proofs.get(news.event)
+            await asyncio.sleep(PROOF_WAIT_S)
+        raise _no_ledger()
+
+    def _told(self, letter: Letter, turn: Turn) -> None:
+        news = decode(letter.body, NoteNews)
+        self._purse.heard(letter.sender, news.nonce, news)
+
+    def _proved(self, letter: Letter, turn: Turn) -> None:
+        node = self._node
+        # Most events are of jobs. Their proofs need no second check here.
+        proven = node.transactions.proven(letter) if any(name.encode() in letter.body for name in _EVENTS) else None
+        if proven and noun_in(proven.event) in _EVENTS:
+            handovers = tuple(node.lineage.handovers[: last_era([proven])])
+            self._proofs[proven.event] = RecordProof(proven, handovers, node.stamps.of(proven.checkpoints))
+            self._proofs.move_to_end(proven.event)
+            if len(self._proofs) > PROOFS_MAX:
+                self._proofs.popitem(last=False)
+
+    async def _post(self, order: MoneyOrder, price_micro: int = 0) -> None:
+        """Another node may have been faster with the same spend. Its event says who has got the note."""
+        answer = await self._purse.post(order)
+        if answer is None:
+            raise _no_ledger()
+        if answer.status == Status.BALANCE_TOO_LOW:
+            raise await self._purse.too_few_credits(answer.account, price_micro, "note")
+        if answer.status not in (Status.OK, Status.NOTE_SPENT):
+            raise _refusal(answer.status, answer.detail)
+
+
+def _no_ledger() -> errors.NoNetwork:
+    return errors.NoNetwork("the ledger does not answer", field="ledger", fix="try again; no note is lost")
+
+
+def _refusal(status: str, detail: str = "") -> errors.QuorateError:
+    known: dict[str, tuple[type[errors.QuorateError], str, str]] = {
+        Status.NOTE_ROOT_UNKNOWN: (errors.BadProof, "its tree never had this root", "load the tree again"),
+        Status.NOTE_FORGED: (errors.BadProof, "the proof does not hold for this root, nullifier and receiver", ""),
+        Status.NO_RESULT: (
+            errors.PolicyRefused,
+            "the ledger knows no good result of this job that it has settled for you in the last day",
+            "wait until the job is settled, or run it again",
+        ),
+        Status.RESULT_NOTED: (errors.TicketSpent, "this job has its note already", "quorate note list"),
+        Status.TOO_LATE: (errors.ClockSkew, "the order has expired", SET_CLOCK),
+        Status.TERM_TOO_LONG: (errors.ClockSkew, "by the ledger's clock the order is not valid now", SET_CLOCK),
+    }
+    if status not in known:
+        return refusal_error(status, detail, "note")
+    kind, said, fix = known[status]
+    return kind(said, field="note", fix=fix)

@@ -1,0 +1,203 @@
+"""The desk for tickets, which every requester's node has. It signs tickets blindly for those who have paid, and lets in
+the fresh identities that bring one (docs/adr/0105).
+
+The ledger has the keys and the purchases, so every question may be repeated, also after a restart.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+from quorate import errors
+from quorate.crypto import blind_rsa
+from quorate.crypto.digests import digest, value_digest
+from quorate.crypto.sealing import open_chunks, seal_chunks
+from quorate.jobs.ledger_refusals import SET_CLOCK, refusal_error
+from quorate.ledger.rule import read_transaction
+from quorate.ledger.status import Status
+from quorate.ledger.tickets import ticket_message
+from quorate.messaging.envelopes import Letter, Outgoing
+from quorate.messaging.signed_transactions import signed_order
+from quorate.model.codec import decode, noun, noun_in
+from quorate.model.evidence import Proven
+from quorate.model.money import MoneyOrder
+from quorate.model.signature import Stamp
+from quorate.model.ticket import (
+    AMOUNTS_MICRO,
+    EPOCH_MS,
+    MODULUS_BYTES,
+    AskTickets,
+    BuyTicket,
+    RedeemTicket,
+    Redemption,
+    SignTicket,
+    TicketKey,
+    TicketNews,
+    TicketSales,
+    TicketsSold,
+    valid_until_ms,
+)
+from quorate.model.units import CLOCK_SKEW_MS_MAX, DIGEST_BYTES, Digest, MicroCredits
+from quorate.node.admission.proof_of_work import solves, ticket_puzzle
+from quorate.node.ledger_client import Purse
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.products.anonymity.node.holder_access import HOLDERS_AN_HOUR, HolderGate, Hourly
+
+PROOF_TRIES, PROOF_WAIT_S = 40, 0.05
+LAG_MS = 60_000
+"""For so long, the node believes only validators that have applied its last transaction."""
+RENEWALS_AN_HOUR = HOLDERS_AN_HOUR // 2
+"""Purchases of holders, whom the owner cannot remove. With more, they could take every place until the tickets of
+others expire, and would get a share of those."""
+
+
+class Issuer:
+    def __init__(self, node: Shell, purse: Purse, holders: HolderGate) -> None:
+        self._node = node
+        self._purse = purse
+        self.holders = holders
+        self._draw = node.ports.entropy.draw
+        self._making = asyncio.Lock()
+        self._proofs: dict[TicketKey, tuple[int, Proven, tuple[Stamp, ...]]] = {}
+        self._posted: tuple[Digest | None, int] = None, 0
+        self._renewals = Hourly(RENEWALS_AN_HOUR, "renewals")
+        node.read(Proven, self._proved)
+        node.read(TicketNews, self._told)
+
+    def _require_selling(self) -> None:
+        if not self.holders.terms.sells:
+            fix = "ask its owner for: quorate ticket terms --sell"
+            raise errors.PolicyRefused("this node sells no tickets", field="tickets", fix=fix)
+
+    # Keys
+
+    async def sales(self) -> TicketSales:
+        """Proofs travel in letters of their own, which may be late or lost."""
+        for _ in range(PROOF_TRIES):
+            news = await self._news()
+            known = [self._proofs.get(one.key) for one in news]
+            proofs = [proof for proof, one in zip(known, news, strict=True) if proof and proof[0] >= one.sold]
+            if len(proofs) == len(news):
+                events, handovers = tuple(proof[1] for proof in proofs), tuple(self._node.lineage.handovers)
+                stamps = tuple(dict.fromkeys(stamp for proof in proofs for stamp in proof[2]))
+                return TicketSales(self._node.node_id, self.holders.terms.puzzle_bits, events, handovers, stamps)
+            await asyncio.sleep(PROOF_WAIT_S)
+        raise _no_ledger()
+
+    async def _news(self) -> tuple[TicketsSold, ...]:
+        after, until_ms = self._posted
+        ask = AskTickets(self._node.network, after if self._node.now() < until_ms else None, self._draw(DIGEST_BYTES))
+        news = await self._purse.ask(Outgoing(self._node.ports.chain.address, ask), ask.nonce, TicketNews)
+        if news is None:
+            raise _no_ledger()
+        return news.sales
+
+    def _told(self, letter: Letter, turn: Turn) -> None:
+        news = decode(letter.body, TicketNews)
+        self._purse.heard(letter.sender, news.nonce, news)
+
+    def _proved(self, letter: Letter, turn: Turn) -> None:
+        if noun(TicketsSold).encode() not in letter.body or not (proven := self._node.transactions.proven(letter)):
+            return
+        if noun_in(proven.event) != noun(TicketsSold):
+            return
+        sales, now_ms = decode(proven.event, TicketsSold), self._node.ports.clock.now_ms()
+        if sales.key.issuer == self._node.node_id and sales.sold >= self._proofs.get(sales.key, (0,))[0]:
+            self._proofs = {key: one for key, one in self._proofs.items() if valid_until_ms(key.epoch + 1) > now_ms}
+            self._proofs[sales.key] = sales.sold, proven, self._node.stamps.of(proven.checkpoints)
+
+    async def open_sale(self, amount_micro: int) -> TicketSales:
+        """Puts the key for this epoch and amount on the ledger, unless it is there."""
+        self._require_selling()
+        if amount_micro not in AMOUNTS_MICRO:
+            limit = " or ".join(f"{amount:,}" for amount in AMOUNTS_MICRO)
+            raise errors.InvalidField(f"no ticket has {amount_micro:,}", field="amount", limit=limit, fix="choose one")
+        node = self._node
+        async with self._making:
+            epoch = node.ports.clock.now_ms() // EPOCH_MS
+            if all((one.key.epoch, one.key.amount_micro) != (epoch, amount_micro) for one in await self._news()):
+                modulus, prime = await asyncio.to_thread(blind_rsa.new_key, MODULUS_BYTES)
+                sealed = seal_chunks(self._seal_key(modulus), prime, modulus)
+                key = TicketKey(node.network, node.node_id, epoch, MicroCredits(amount_micro), modulus, sealed)
+                await self._post(signed_order(node.identity, node.network, key, self._draw), Status.TICKET_KEY_TAKEN)
+        return await self.sales()
+
+    def _seal_key(self, modulus: bytes) -> bytes:
+        return digest("ticket prime", self._node.identity.to_bytes(), modulus)
+
+    async def _own_key(self, value: BuyTicket | RedeemTicket) -> TicketKey:
+        for one in await self._news():
+            if value_digest(one.key) == value.key:
+                return one.key
+        is_old = valid_until_ms(value.epoch) <= self._node.ports.clock.now_ms()
+        raise _refusal(Status.TICKET_EXPIRED if is_old else Status.TICKET_KEY_UNKNOWN)
+
+    # Tickets
+
+    async def sell(self, order: MoneyOrder) -> SignTicket:
+        """Signs only after the ledger holds the money, and answers only after the ledger has the signature."""
+        node, tx = self._node, read_transaction(order.transaction)
+        if not isinstance(tx.value, BuyTicket):
+            raise errors.InvalidField(tx.signed.noun, field="transaction", limit=noun(BuyTicket))
+        # An older order can only finish a purchase. The ledger's clock decides that, and it may be behind.
+        if tx.value.expires_ms + CLOCK_SKEW_MS_MAX > node.ports.clock.now_ms():
+            self._require_selling()
+            if self.holders.has(tx.signer):
+                self._renewals.take(tx.signer + tx.id, node.now())
+        key = await self._own_key(tx.value)
+        await self._post(order, price_micro=key.amount_micro)
+        prime = open_chunks(self._seal_key(key.modulus), key.sealed_prime, key.modulus)
+        signature = await asyncio.to_thread(blind_rsa.sign_blindly, key.modulus, prime, tx.value.blinded, self._draw)
+        signed = SignTicket(node.network, tx.signer, Digest(tx.id), signature)
+        await self._post(signed_order(node.identity, node.network, signed, self._draw))
+        return signed
+
+    async def redeem(self, asked: Redemption) -> None:
+        node, tx, bits = self._node, read_transaction(asked.ticket), self.holders.terms.puzzle_bits
+        if not solves(ticket_puzzle(node.network, node.node_id), tx.signer, asked.solution, bits):
+            fix = "solve the puzzle that GET /v1/tickets names"
+            raise errors.InvalidField("does not solve the puzzle", field="solution", limit=f"{bits} bits", fix=fix)
+        if not isinstance(tx.value, RedeemTicket) or asked.registration.signer != tx.signer:
+            raise errors.InvalidField(tx.signed.noun, field="ticket", limit="a redeem_ticket of the key that registers")
+        key, message = await self._own_key(tx.value), ticket_message(tx.value.key, tx.value.prefix, tx.signer)
+        if not blind_rsa.verifies(key.modulus, message, tx.value.signature):
+            raise _refusal(Status.TICKET_FORGED)
+        await self.holders.let_in(MoneyOrder(asked.registration, asked.stamp, asked.bundle))
+        await self._post(MoneyOrder(asked.ticket, asked.stamp, asked.bundle))
+
+    async def _post(self, order: MoneyOrder, also_good: str = Status.OK, price_micro: int = 0) -> None:
+        answer = await self._purse.post(order)
+        if answer is None:
+            raise _no_ledger()
+        if answer.status == Status.BALANCE_TOO_LOW:
+            raise await self._purse.too_few_credits(answer.account, price_micro, "ticket")
+        if answer.status not in (Status.OK, also_good):
+            raise _refusal(answer.status, answer.detail)
+        if answer.status == Status.OK and answer.account == self._node.node_id:
+            self._posted = answer.transaction, self._node.now() + LAG_MS
+
+
+def _no_ledger() -> errors.NoNetwork:
+    return errors.NoNetwork("the ledger does not answer", field="ledger", fix="try again; no ticket is lost")
+
+
+def _refusal(status: str, detail: str = "") -> errors.QuorateError:
+    other = "use another one: quorate ticket list"
+    known: dict[str, tuple[type[errors.QuorateError], str, str]] = {
+        Status.TICKET_SPENT: (errors.TicketSpent, "was redeemed before", other),
+        Status.TICKET_EXPIRED: (errors.TicketExpired, "its epoch is over", "buy a new one: quorate ticket buy"),
+        Status.TICKET_KEY_UNKNOWN: (errors.UnknownTicketKey, "the ledger has no such key of this node", other),
+        Status.TICKET_FORGED: (
+            errors.UnknownTicketKey,
+            "the key on the ledger has not signed it for this holder",
+            other,
+        ),
+        Status.TICKET_FUND_EMPTY: (errors.PolicyRefused, "its node has signed more tickets than it sold", "leave it"),
+        Status.TOO_LATE: (errors.ClockSkew, "the order has expired, and nothing was paid", SET_CLOCK),
+        Status.TERM_TOO_LONG: (errors.ClockSkew, "by the ledger's clock the order is not valid now", SET_CLOCK),
+    }
+    if status not in known:
+        return refusal_error(status, detail, "ticket")
+    kind, said, fix = known[status]
+    return kind(said, field="ticket", fix=fix)

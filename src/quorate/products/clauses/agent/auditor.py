@@ -1,0 +1,162 @@
+"""Searches the log of an agent, traces its cases, and checks all of it. Long work pauses, so that cases go on."""
+
+from __future__ import annotations
+
+import asyncio
+import sqlite3
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import msgspec
+
+from quorate.errors import BrokenLog, Gone, InvalidField, LogForked, UnknownCase, WorldError
+from quorate.model.audit_views import CaseLineage, FoundEntries, FoundEntry, IndexView, LogReport
+from quorate.products.clauses.agent.context import AgentTools
+from quorate.products.clauses.agent.log_writer import Logbook
+from quorate.products.clauses.agent.text_store import TextShelf
+from quorate.products.clauses.api.audits import EntryFilter
+from quorate.products.clauses.audit import tiles
+from quorate.products.clauses.audit.entry_files import date_of, kind_of, line_of
+from quorate.products.clauses.audit.index import LogIndex, entries_at, entry_at
+from quorate.products.clauses.audit.lineage import links_of, links_through
+from quorate.products.clauses.audit.orphans import OrphanSearch
+from quorate.products.clauses.rules.log_entries import Entry, FileName, entry_bytes
+
+SHOWN_MAX = 100
+
+
+class Auditor:
+    def __init__(self, tools: AgentTools, logbook: Logbook, shelf: TextShelf) -> None:
+        self._tools, self._logbook, self._shelf, self._log = tools, logbook, shelf, logbook.log
+        self._index: LogIndex | None = None
+        self._using = asyncio.Lock()
+
+    @asynccontextmanager
+    async def index(self) -> AsyncIterator[LogIndex]:
+        """The index, with every entry that is saved. It grows only when somebody needs it."""
+        async with self._using:
+            try:
+                self._index = self._index or LogIndex(self._tools.folder / "index.db", self._log)
+                await self._catch_up(self._index)
+                yield self._index
+            except (sqlite3.Error, OSError) as fault:
+                self._index = None  # opening it again finds the damage, and begins anew
+                raise WorldError(str(fault), field="index", fix="free some space, or ask again") from None
+
+    async def case_entries(self, beginning: str) -> list[tuple[int, Entry]]:
+        """The entries of the case whose id begins like this, with their places. Raises UnknownCase."""
+        async with self.index() as index:
+            return entries_at(self._log, index.search({"case": _one_case(index, beginning)}))
+
+    async def file(self, name: FileName) -> bytes:
+        """A public or private file. Raises Gone, which says when it was deleted."""
+        if (content := self._tools.files.get(name)) is not None:
+            return content
+        async with self.index() as index:
+            deletions = entries_at(self._log, index.search({"kind": "deletion", "digest": name}, 1))
+        raise gone(name, deletions)
+
+    async def search(self, wanted: EntryFilter) -> FoundEntries:
+        filters = msgspec.structs.asdict(wanted) | {"limit": 0, "kind": "" if wanted.kind == "any" else wanted.kind}
+        async with self.index() as index:
+            found, total = entries_at(self._log, index.search(filters, wanted.limit)), index.count(filters)
+        return FoundEntries(tuple(self._found(*each) for each in found), total)
+
+    async def lineage(self, beginning: str) -> CaseLineage:
+        async with self.index() as index:
+            if index.cases({"case": beginning}):
+                cases, through = [_one_case(index, beginning)], ""
+            else:
+                cases, through = index.cases({"job": beginning}) or index.cases({"digest": beginning}), beginning
+            if not cases:
+                raise UnknownCase(f"no case, job or file of a case is {beginning}", field="id", fix="quorate case list")
+            links = links_of(entries_at(self._log, index.search({"case": cases[0]})))
+        return CaseLineage(cases[0], tuple(links_through(links, through) or links), len(cases) - 1)
+
+    async def reindex(self) -> IndexView:
+        async with self.index() as index:
+            before, size = index.digest(), index.size
+            index.clear()
+            while index.catch_up(size):
+                await asyncio.sleep(0)
+            return IndexView(size, index.digest(), before)
+
+    async def check(self) -> LogReport:
+        self._logbook.flush()
+        search, size, present = OrphanSearch(), len(self._log), self._tools.files.names()
+        texts = self._shelf.by_digest
+        of_clauses = {name: text.id for digest, text in texts.items() for name in files_of(self._shelf, digest)}
+        try:
+            for place in tiles.places(tiles.ENTRIES, 0, size):
+                for at, data in enumerate(self._log.entries(place.first, place.first + place.width), place.first):
+                    search.read(at, entry_at(at, data))
+                await asyncio.sleep(0)
+            self._log.check_tiles()
+            await self._logbook.check_anchor()
+        except (BrokenLog, LogForked) as fault:
+            return LogReport(size, search.cases, len(present), 0, 0, (), 1, (f"{fault.field}: {fault.message}",))
+        needed = {name: f"clause {clause}" for name, clause in of_clauses.items() if name not in search.deleted}
+        needed |= {name: f"entry {place}" for name, place in search.files.items()}
+        findings = search.findings + [found async for found in self._file_faults(needed)]
+        unnamed = tuple(sorted(present - needed.keys())[:SHOWN_MAX])
+        counts = (size, search.cases, len(present), len(search.deleted), self._logbook.view().anchored)
+        return LogReport(*counts, unnamed, len(findings), tuple(findings[:SHOWN_MAX]))
+
+    async def _file_faults(self, needed: dict[FileName, str]) -> AsyncIterator[str]:
+        for name, user in needed.items():
+            try:
+                await self.file(name)
+            except Gone as fault:
+                if fault.message.endswith(_LOST):  # else it was deleted during this check
+                    yield f"file {name} of {user} is lost"
+            except BrokenLog:
+                yield f"file {name} of {user} was changed"
+            await asyncio.sleep(0)
+
+    async def _catch_up(self, index: LogIndex) -> None:
+        self._logbook.flush()
+        while index.catch_up(len(self._log)):
+            await asyncio.sleep(0)
+            self._logbook.flush()
+
+    def _found(self, place: int, entry: Entry) -> FoundEntry:
+        anchor = self._logbook.anchored_at(place)
+        return FoundEntry(
+            place=place,
+            kind=kind_of(entry),
+            at_ms=entry.at_ms,
+            clause=entry.labels.clause,
+            case=getattr(entry, "case", ""),
+            step=getattr(entry, "step", ""),
+            line=line_of(entry),
+            text=entry_bytes(entry).decode(),
+            anchored_ms=anchor.time_ms if anchor else 0,
+            anchor_height=anchor.height if anchor else 0,
+        )
+
+
+_LOST = "is lost, and no entry says that it was deleted"
+
+
+def files_of(shelf: TextShelf, digest: FileName) -> set[FileName]:
+    """The programs and inputs that came with a clause. Other texts have none."""
+    text = shelf.by_digest[digest]
+    return {*shelf.clause(digest).files.values(), *text.sealed.values()} if text.facts.kind == "clause" else set()
+
+
+def gone(name: FileName, deletions: list[tuple[int, Entry]]) -> Gone:
+    """The error for a missing file. `deletions` are the entries that have deleted it, with their places."""
+    if not deletions:
+        return Gone(f"{name} {_LOST}", field="file", fix="put it back from a copy")
+    place, entry = deletions[-1]
+    said = f"{name} was deleted on {date_of(entry.at_ms)} (entry {place}: {getattr(entry, 'reason', '')})"
+    return Gone(said, field="file", fix="use an export that was made before")
+
+
+def _one_case(index: LogIndex, beginning: str) -> str:
+    cases = index.cases({"case": beginning}) if beginning else []
+    if not cases:
+        raise UnknownCase(f"the log has no case {beginning!a}", field="case", fix="quorate case list")
+    if len(cases) > 1:
+        raise InvalidField(f"{len(cases)} cases begin with {beginning}", field="case", fix="give more of its id")
+    return cases[0]

@@ -1,0 +1,69 @@
+"""Starts and stops the agents of a machine. Each has a folder in `agents/` under QUORATE_HOME."""
+
+from __future__ import annotations
+
+import socket
+import time
+from pathlib import Path
+
+import msgspec
+
+from quorate.api.error_codes import error_named
+from quorate.client.keyring import USER, keyring_of
+from quorate.errors import ContradictoryOptions, NoNetwork, WorldError
+from quorate.node.config import check_socket_path
+from quorate.node.deployment import processes
+from quorate.node.deployment.agents import agent_folder, in_charge_of, running_agents, spawn_agent
+from quorate.node.deployment.processes import Process
+from quorate.node.home import AGENT_SOCKET, MAIN_AGENT, has_door, start_command
+
+START_S = 60.0
+
+
+class AgentConfig(msgspec.Struct, frozen=True):
+    """`user` is the folder of the owner's keys under QUORATE_HOME."""
+
+    user: str
+
+
+def start_agent(home: Path, name: str = MAIN_AGENT, user: str = "") -> bool:
+    """Returns when the agent answers, and says whether it ran already. An agent keeps the keys of its first start:
+    those of `user`, or else those that QUORATE_AS names."""
+    folder = agent_folder(home, name)
+    check_socket_path(folder / AGENT_SOCKET)
+    if not has_door(str(home)):
+        raise NoNetwork(f"no node runs under {home}", field="QUORATE_HOME", fix=start_command(home))
+    for each in (folder.parent, folder):
+        each.mkdir(mode=0o700, exist_ok=True)
+    with in_charge_of(folder):
+        _configure(home, folder, user)
+        running = running_agents(home, name)
+        _await_socket(folder, running[0] if running else spawn_agent(folder))
+    return bool(running)
+
+
+def _configure(home: Path, folder: Path, user: str) -> None:
+    path = folder / "config.json"
+    if not path.exists():
+        keyring = keyring_of(home, user or USER)
+        keyring.identity()
+        (fresh := folder / "config.new").write_bytes(
+            msgspec.json.encode(AgentConfig(str(keyring.folder.relative_to(home))))
+        )
+        fresh.replace(path)
+    elif user and (had := msgspec.json.decode(path.read_bytes(), type=AgentConfig).user) != user:
+        fix = "leave --as out, or start another agent with --agent NAME"
+        raise ContradictoryOptions(f"the agent {folder.name} has the keys in {had}", field="as", fix=fix)
+
+
+def _await_socket(folder: Path, process: Process) -> None:
+    until = time.monotonic() + START_S
+    while processes.is_alive(process) and time.monotonic() < until:
+        with socket.socket(socket.AF_UNIX) as probe:
+            if not probe.connect_ex(str(folder / AGENT_SOCKET)):
+                return
+        time.sleep(0.03)
+    if error := processes.last_error(folder):
+        raise error_named(error.kind, error.message, field=error.field, limit=error.limit, fix=error.fix)
+    said = f"the agent did not start: {processes.last_line(folder)}"
+    raise WorldError(said, field="agent", limit=f"{START_S:.0f} s", fix=f"see {folder / 'log.txt'}")

@@ -1,0 +1,111 @@
+"""Makes the job of a step. The same case always gives the same draft, so its client key finds the same job."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from functools import lru_cache
+from pathlib import Path
+
+from quorate.client.draft import Draft
+from quorate.client.drafting.builder import Builder
+from quorate.client.drafting.defaults import AskedLimits
+from quorate.client.drafting.programs import is_command
+from quorate.client.drafting.python.script import Script, packed_script
+from quorate.client.drafting.sources import module_of
+from quorate.errors import BadText, NotProvable
+from quorate.execute.native.program import native_program
+from quorate.language.declaration import contract_of
+from quorate.model.program import Program
+from quorate.products.clauses.rules.clause import Clause, Step
+from quorate.products.clauses.rules.step_files import STDIN, step_workspace
+from quorate.products.clauses.rules.wheel_list import read_wheel_list
+from quorate.products.contracts.client.call_drafts import function_named
+
+NOWHERE = Path("/dev/null")
+"""The folder of a step's script. No module lies beside it, because nobody has signed one."""
+CALL_INSTEAD = "deploy the contract, and make the step a `call`"
+MAY_DIFFER = frozenset({"cause", "demands", "call"})
+"""Two agents may have seen other policies, offers or states of a contract. The first job under a key counts."""
+
+
+def run_builder(step: Step, program: bytes, inputs: Mapping[str, bytes], wheels: bytes = b"") -> Builder:
+    """For a script, a module or a function. `wheels` is the signed list of a native step. Raises a UserError."""
+    files, builder = {name: content for name, content in inputs.items() if name != STDIN}, Builder()
+    if step.wheels:
+        builder.program(*native_program(read_wheel_list(wheels, step.wheels)))
+        files[step.program] = program
+    elif step.kind == "script":
+        builder.any_program(*_runtimes(step.program, program, step.runtime, tuple(files), step.memory_bytes))
+        files[step.program] = program
+    elif step.kind == "function":
+        builder.function_named(step.program.removeprefix("fn:"))
+    else:
+        builder.wasm(program)
+    if step.kind != "module" or files or _is_command(program):
+        builder.workspace(step_workspace(step.program.removeprefix("fn:"), files))
+    if step.private:
+        builder.private_input(inputs.get(STDIN, b"")).with_ownership_proof()
+    else:
+        builder.public_input(inputs.get(STDIN, b""))
+    limits = AskedLimits(memory_bytes=step.memory_bytes, fuel=step.fuel)
+    return builder.arguments(*step.arguments).everyday(limits).proof("quorum").away()
+
+
+def proved_builder(step: Step, program: bytes, arguments: Sequence[int | bytes]) -> Builder:
+    """The job names its clause, and the proof names the job. So it holds under no other clause. Raises a UserError."""
+    builder = Builder().bytecode(program, step.function, arguments, public=True)
+    return builder.everyday(AskedLimits(fuel=step.fuel)).proof("stark")
+
+
+def require_provable_step(step: Step, program: bytes) -> None:
+    """Tries the step with arguments of the kinds that its function takes. Raises a UserError."""
+    parameters = function_named(contract_of(program).functions, step.function).parameters
+    if len(parameters) != len(step.values):
+        limit = ", ".join(each.name for each in parameters) or "none"
+        raise BadText(f"{len(step.values)} are given", field=f"step {step.name}.arguments", limit=limit)
+    try:
+        draft = proved_builder(step, program, [b"" if each.kind == "bytes" else 0 for each in parameters]).build()
+    except NotProvable as fault:
+        fault.field = f"step {step.name}: {fault.field}"
+        fault.fix = "give it a lower `fuel`" if fault.limit else CALL_INSTEAD
+        raise
+    if step.fuel not in (None, draft.limits.fuel):
+        limit = f"the {draft.limits.fuel:,} cycles that {step.program} declares"
+        raise BadText(f"{step.fuel:,}", field=f"step {step.name}.fuel", limit=limit, fix="lower it")
+
+
+def step_draft(builder: Builder, clause: Clause, step: Step) -> Draft:
+    labels = {"region": clause.region, "domain": clause.domain, "risk": clause.risk}
+    builder.labels(**labels, data_class=step.data_class, purpose=step.purpose).name(f"{clause.name[:24]}.{step.name}")
+    builder.operators(*step.operators)
+    draft = (builder.budget(step.budget_micro) if step.budget_micro else builder).build()
+    return replace(draft, left_open=draft.left_open | MAY_DIFFER)
+
+
+def require_runnable(clause: Clause, files: Mapping[str, bytes]) -> None:
+    """Refuses a program when it is published, and not at the first flood."""
+    for step in clause.all_steps:
+        if step.kind in ("script", "module", "function"):
+            inputs = {each.name: b"" for each in step.inputs}
+            builder = run_builder(step, files.get(step.program, b""), inputs, files.get(step.wheels, b""))
+            step_draft(builder, clause, step)
+        elif step.kind == "proved":
+            require_provable_step(step, files[step.program])
+
+
+@lru_cache(maxsize=32)
+def _is_command(program: bytes) -> bool:
+    return is_command(module_of(program, "program"))
+
+
+@lru_cache(maxsize=256)
+def _runtimes(
+    path: str, source: bytes, runtime: str, sent: tuple[str, ...], memory_bytes: int | None
+) -> tuple[tuple[Program, bytes], ...]:
+    files, runtimes, _ = packed_script(Script(path, source, NOWHERE, is_alone=True), runtime, sent, lambda line: None)
+    if more := set(files) - {path, *sent}:
+        fix = "import only what the runtime has, or what the step names as an input"
+        raise BadText(f"needs {min(more)}, which the authorities have not signed", field=path, fix=fix)
+    fitting = [each for each in runtimes if memory_bytes is None or memory_bytes >= each.runtime.memory_bytes_min]
+    return tuple((each.program, each.description) for each in fitting or runtimes[-1:])

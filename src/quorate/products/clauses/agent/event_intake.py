@@ -1,0 +1,168 @@
+"""Starts cases: for signed events, for schedules, and after other cases."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+from typing import Literal
+
+import msgspec
+
+from quorate.errors import BadEvent, EventConflict, QuorateError, WorldError
+from quorate.model.case_views import EventAnswer, EventEffect
+from quorate.ports import Row
+from quorate.products.clauses.agent.case_files import CaseFiles
+from quorate.products.clauses.agent.cases import Cases
+from quorate.products.clauses.agent.context import AgentTools
+from quorate.products.clauses.agent.text_store import TextShelf
+from quorate.products.clauses.rules import triggers
+from quorate.products.clauses.rules.case import begin, case_id_of
+from quorate.products.clauses.rules.case_state import CaseState
+from quorate.products.clauses.rules.clause import Clause
+from quorate.products.clauses.rules.conditions import answer_words, is_met, reading_words
+from quorate.products.clauses.rules.events import Event, opened_event, require_for
+from quorate.products.clauses.rules.log_entries import CaseEnded, Entry, EventReceived, FileName, file_name
+
+log = logging.getLogger("quorate.agent")
+
+SEEN, UNFOLLOWED = "event", "unfollowed case"
+CONFLICTS_KEPT = 8
+"""For one event. More of them prove nothing new."""
+
+
+class SeenEvent(msgspec.Struct, frozen=True):
+    """`case` is empty if the condition was not met. `conflicts` are other contents that came under the same id."""
+
+    content: FileName
+    clause: str
+    case: str
+    conflicts: tuple[FileName, ...] = ()
+
+
+class Intake:
+    """An event is known by the name of the clause, so a new version does not start its case again."""
+
+    def __init__(self, tools: AgentTools, shelf: TextShelf, cases: Cases) -> None:
+        self._tools, self._shelf, self._cases = tools, shelf, cases
+        self._next_run_ms: dict[FileName, int] = {}
+        cases.watchers.append(self._follow)
+
+    async def take(self, envelope: bytes) -> EventAnswer:
+        """Nothing is written unless a sender that a clause names has signed the event."""
+        event, now_ms = opened_event(envelope, self._tools.resolve), self._tools.now_ms()
+        takers = self._takers(event, now_ms)
+        seen = [(clause, known) for clause, _ in takers if (known := self._seen(clause, event))]
+        if others := [(clause, known) for clause, known in seen if known.content != event.content]:
+            await self._refuse_conflict(*others[0], event, envelope)
+        self._cases.require_room(sum(met for _, met in takers))
+        effects = [self._effect(clause, event, envelope, met=met) for clause, met in takers]
+        await self._tools.journal.saved()
+        short = (self._cases.short_id(effect.case) for effect in effects)
+        effects = [msgspec.structs.replace(effect, short=name) for effect, name in zip(effects, short, strict=True)]
+        return EventAnswer(event.source, event.id, tuple(effects))
+
+    def _takers(self, event: Event, now_ms: int) -> list[tuple[Clause, bool]]:
+        """The clauses that take the event, and whether it starts a case of each. Raises BadEvent if there are none."""
+        takers, faults = list[tuple[Clause, bool]](), list[BadEvent]()
+        clauses = (
+            each for each in self._shelf.standing_clauses() if each.on.senders and each.on.source == event.source
+        )
+        for clause in sorted(clauses, key=lambda each: each.region != event.region):
+            try:
+                is_new = self._seen(clause, event) is None
+                require_for(clause, event, now_ms if is_new else event.at_ms)  # a repeat is never too old
+                if met := is_new and is_met(clause, event):
+                    triggers.start_ms(clause, event, now_ms)
+                takers.append((clause, met))
+            except BadEvent as fault:
+                faults.append(fault)
+        if not takers:
+            nobody = BadEvent(f"no clause waits for {event.source}", field="source", fix="quorate clause list")
+            raise faults[0] if faults else nobody
+        return takers
+
+    def _effect(self, clause: Clause, event: Event, envelope: bytes, *, met: bool) -> EventEffect:
+        if known := self._seen(clause, event):
+            outcome: Literal["known", "not met"] = "known" if known.case else "not met"
+            return EventEffect(known.clause, outcome, known.case, reading_words(clause, event))
+        case_id = self._begin(clause, event, envelope, met=met)
+        return EventEffect(clause.id, "started" if met else "not met", case_id, answer_words(clause, event, met=met))
+
+    def _begin(self, clause: Clause, event: Event, envelope: bytes, *, met: bool) -> str:
+        now_ms, name = self._tools.now_ms(), self._tools.files.put(envelope)
+        case_id = case_id_of(clause.digest, event.source, event.id) if met else ""
+        if met:
+            self._cases.add(begin(clause, event, name, self._shelf.by_digest[clause.digest].sealed, now_ms))
+        else:
+            self._note(clause, event, name, "not met")
+        self._remember(clause, event, SeenEvent(event.content, clause.id, case_id))
+        return case_id
+
+    async def _refuse_conflict(self, clause: Clause, known: SeenEvent, event: Event, envelope: bytes) -> None:
+        if event.content not in known.conflicts and len(known.conflicts) < CONFLICTS_KEPT:
+            self._note(clause, event, self._tools.files.put(envelope), "conflict")
+            self._remember(clause, event, msgspec.structs.replace(known, conflicts=(*known.conflicts, event.content)))
+        await self._tools.journal.saved()
+        said = f"{event.id} came before with other content; the first one counts, and both are kept as evidence"
+        raise EventConflict(said, field="id", fix="give a new reading a new id")
+
+    def _note(self, clause: Clause, event: Event, name: FileName, outcome: Literal["not met", "conflict"]) -> None:
+        at_ms, labels = self._tools.now_ms(), clause.labels()
+        entry = EventReceived(
+            at_ms=at_ms, labels=labels, source=event.source, event_id=event.id, envelope=name, outcome=outcome
+        )
+        self._tools.journal.add([entry])
+
+    def _seen(self, clause: Clause, event: Event) -> SeenEvent | None:
+        row = self._tools.journal.load(SEEN, _key(clause, event))
+        return None if row is None else msgspec.msgpack.decode(row, type=SeenEvent)
+
+    def _remember(self, clause: Clause, event: Event, seen: SeenEvent) -> None:
+        self._tools.journal.add(rows=[Row(SEEN, _key(clause, event), msgspec.msgpack.encode(seen))])
+
+    # Events that the agent writes itself. Nobody could send them again, so a full queue does not refuse them.
+
+    def _begin_own(self, clause: Clause, event: Event) -> None:
+        if self._seen(clause, event) is None:
+            self._begin(clause, event, event.payload, met=is_met(clause, event))
+
+    def forget_next_runs(self) -> None:
+        self._next_run_ms.clear()
+
+    def start_due(self) -> None:
+        """Starts the runs of schedules, and the cases that a fault of the disk has kept from following another."""
+        for key, row in list(self._tools.store.scan(UNFOLLOWED)):
+            self._tools.journal.add(rows=[Row(UNFOLLOWED, key, None)])
+            self._start_after(msgspec.msgpack.decode(row, type=CaseState))
+        now_ms = self._tools.now_ms()
+        for text in self._shelf.standing("clause"):
+            clause = self._shelf.clause(text.digest)
+            if clause.on.kind == "schedule" and self._next_run_ms.get(clause.digest, 0) <= now_ms:
+                if event := triggers.due_event(clause, text.published_ms, now_ms):
+                    self._begin_own(clause, event)
+                self._next_run_ms[clause.digest] = triggers.next_run_ms(clause, now_ms) or 2**63
+
+    def _follow(self, case: CaseState, entries: Sequence[Entry]) -> None:
+        if any(isinstance(entry, CaseEnded) for entry in entries):
+            self._start_after(case)
+
+    def _start_after(self, case: CaseState) -> None:
+        before = self._shelf.clause(case.start.clause)
+        for clause in self._shelf.standing_clauses():
+            if (clause.on.kind, clause.on.source) != ("after", before.name):
+                continue
+            try:
+                # It bears the time of the first event, so that two agents write the same bytes.
+                files = CaseFiles(self._tools, before, case)
+                if event := triggers.after_event(
+                    clause, before, case.id, case.end or "", files.event.at_ms, files.seen
+                ):
+                    self._begin_own(clause, event)
+            except WorldError:
+                self._tools.journal.add(rows=[Row(UNFOLLOWED, case.id.encode(), msgspec.msgpack.encode(case))])
+            except QuorateError as fault:
+                log.warning("%s does not start after case %s: %s", clause.id, case.id[:16], fault)
+
+
+def _key(clause: Clause, event: Event) -> bytes:
+    return file_name(msgspec.json.encode([clause.name, event.source, event.id])).encode()

@@ -1,0 +1,93 @@
+"""Gathers what the export of a case needs. A private file leaves only if the wish names its step."""
+
+from __future__ import annotations
+
+import asyncio
+
+from quorate.access.caller import Caller
+from quorate.errors import Gone, MissingKey, NotAllowed
+from quorate.products.clauses.agent.auditor import Auditor
+from quorate.products.clauses.agent.cases import Cases
+from quorate.products.clauses.agent.context import AgentTools
+from quorate.products.clauses.agent.log_writer import Logbook
+from quorate.products.clauses.agent.read_access import withheld_from
+from quorate.products.clauses.agent.witness_handler import Witnessing
+from quorate.products.clauses.api.exports import ExportWish
+from quorate.products.clauses.audit import long_term_signature
+from quorate.products.clauses.audit.case_check import CaseRecords
+from quorate.products.clauses.audit.export import Backing, disclosed_files, exported, private_files
+from quorate.products.clauses.rules.case_state import CaseState
+from quorate.products.clauses.rules.log_entries import TextPublished, TextWithdrawn, entry_of
+
+ARCHIVE_KEY_FILE = "archive.key"
+ENTRIES_IN_A_TURN = 2_000
+
+
+class Exporter:
+    def __init__(
+        self, tools: AgentTools, cases: Cases, logbook: Logbook, witnessing: Witnessing, auditor: Auditor
+    ) -> None:
+        self._auditor = auditor
+        self._tools, self._cases, self._logbook, self._witnessing = tools, cases, logbook, witnessing
+        self._texts: dict[int, TextPublished | TextWithdrawn] = {}
+        self._scanned = 0
+
+    async def export(self, caller: Caller, wish: ExportWish) -> bytes:
+        """Anchors the log first, if the case has entries that no anchor covers."""
+        tools, chain = self._tools, self._chain(self._cases.named(wish.case))
+        await tools.journal.saved()
+        case, last = chain[0], chain[0].entries[-1]
+        disclosed = disclosed_files(self._cases.entries(case), wish.disclose.split(",") if wish.disclose else ())
+        if disclosed and (withheld := withheld_from(caller, tools, self._cases.entries(case))):
+            # The input of one sealed step may be the result of another.
+            said = f"reading a sealed result of this case is {min(withheld.values())}"
+            raise NotAllowed(said, field="disclose", fix="leave it out, or ask the operator")
+        secret = self._archive_secret() if wish.archive else b""
+        anchor = await self._logbook.anchor_of(last)
+        places = {0, *await self._texts_for(chain), *(place for one in chain for place in one.entries)}
+        entries = {place: tools.journal.entry(place) for place in sorted(places) if place <= last}
+        hidden = set[str]().union(*private_files(map(entry_of, entries.values())).values()) - disclosed
+
+        def file(name: str) -> bytes | None:
+            if name in hidden:
+                return None
+            if (content := (tools.files.get if name in disclosed else tools.files.public)(name)) is None:
+                raise _Deleted(name)
+            return content
+
+        records = CaseRecords(entries, file, tools.network, tools.trust_folder.trust())
+        backing = Backing(self._logbook.log, tools.client.genesis, anchor, self._witnessing.cosigned().notes)
+        try:
+            return exported(records, case.id, backing, secret)
+        except _Deleted as name:
+            await self._auditor.file(str(name))  # its error has the date of the deletion
+            raise Gone(f"the file {name} is no longer kept", field="case", fix="use an earlier export") from None
+
+    def _chain(self, case: CaseState) -> list[CaseState]:
+        """The case, and those that have led to it."""
+        earlier = self._chain(self._cases.named(case.start.event_id)) if case.start.trigger == "after" else []
+        return [case, *earlier]
+
+    async def _texts_for(self, chain: list[CaseState]) -> list[int]:
+        """The entries of every policy and order, and of every version of these clauses."""
+        while (left := self._tools.journal.size - self._scanned) > 0:
+            entries = self._tools.journal.read(self._scanned, min(ENTRIES_IN_A_TURN, left))
+            for place, data in enumerate(entries, self._scanned):
+                if isinstance(entry := entry_of(data), TextPublished | TextWithdrawn):
+                    self._texts[place] = entry
+            self._scanned += len(entries)
+            await asyncio.sleep(0)
+        names = {"-", *(case.start.labels.clause.partition("@")[0] for case in chain)}
+        return [place for place, entry in self._texts.items() if entry.labels.clause.partition("@")[0] in names]
+
+    def _archive_secret(self) -> bytes:
+        folder = self._tools.own_files
+        if (secret := folder.read(ARCHIVE_KEY_FILE)) is None:
+            folder.write({ARCHIVE_KEY_FILE: (secret := long_term_signature.new_secret())})
+        if len(secret) != 2 * long_term_signature.PUBLIC_BYTES:
+            raise MissingKey("is damaged", field=ARCHIVE_KEY_FILE, fix="put it back from a copy")
+        return secret
+
+
+class _Deleted(Exception):
+    """Leaves the check, which would report a file that is gone as a broken link."""

@@ -1,0 +1,96 @@
+"""Saves entries in one transaction with the rows that they tell of. The log takes the entries from here, in order."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Iterable, Sequence
+
+from quorate.errors import DiskFull
+from quorate.ports import Row, Store
+from quorate.products.clauses.rules.log_entries import Entry, entry_bytes
+
+log = logging.getLogger("quorate.agent")
+
+ENTRIES, SIZE = "entry", "entries"
+FULL_DISK_AGAIN_S = 2.0
+
+
+class AgentJournal:
+    """The place of an entry here is its index in the log. `size` counts the entries that are on the disk."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self.size = self._next = int.from_bytes(store.load(SIZE, b"size") or b"")
+        self._rows: dict[tuple[str, bytes], Row] = {}
+        self._saving: dict[tuple[str, bytes], Row] = {}
+        self._turns_begun = self._turns_saved = 0
+        self._has_work, self._saved = asyncio.Event(), asyncio.Event()
+
+    def add(self, entries: Sequence[Entry] = (), rows: Iterable[Row] = ()) -> range:
+        """Returns the indexes of the entries. All that is added between two awaits is saved together, or not at all.
+        Await `saved` before you tell anybody of it."""
+        places = range(self._next, self._next + len(entries))
+        made = [Row(ENTRIES, _key(place), entry_bytes(entry)) for place, entry in zip(places, entries, strict=True)]
+        self._rows.update({(row.kind, row.key): row for row in (*made, *rows)})
+        self._next = places.stop
+        self._has_work.set()
+        return places
+
+    async def saved(self) -> None:
+        """Returns when all that was added until now would survive a power cut."""
+        turn = self._turns_begun + bool(self._rows)
+        while self._turns_saved < turn:
+            await self._saved.wait()
+
+    async def record(self, entries: Sequence[Entry] = (), rows: Iterable[Row] = ()) -> range:
+        places = self.add(entries, rows)
+        await self.saved()
+        return places
+
+    async def grown(self, size: int) -> None:
+        """Returns when more than `size` entries are on the disk."""
+        while self.size <= size:
+            await self._saved.wait()
+
+    def read(self, start: int, limit: int) -> list[bytes]:
+        """The saved entries from index `start` on."""
+        found = self._store.scan(ENTRIES, after=_key(start - 1) if start else b"", limit=limit)
+        return [entry for _, entry in found]
+
+    def entry(self, place: int) -> bytes:
+        found = self.load(ENTRIES, _key(place))
+        assert found is not None, "an entry is never removed"
+        return found
+
+    def load(self, kind: str, key: bytes) -> bytes | None:
+        """The newest value of a row, also if it is not saved yet."""
+        row = self._rows.get((kind, key)) or self._saving.get((kind, key))
+        return row.value if row else self._store.load(kind, key)
+
+    async def keep_saving(self) -> None:
+        """One save at a time: a later entry must never reach the disk without the earlier ones."""
+        while True:
+            await self._has_work.wait()
+            self._has_work.clear()
+            if not self._rows:
+                continue
+            self._saving, size, self._rows = self._rows, self._next, {}
+            self._turns_begun += 1
+            await self._save([*self._saving.values(), Row(SIZE, b"size", _key(size))])
+            self._saving = {}
+            self.size, self._turns_saved = size, self._turns_begun
+            saved, self._saved = self._saved, asyncio.Event()
+            saved.set()
+
+    async def _save(self, rows: Sequence[Row]) -> None:
+        while True:
+            try:
+                return await self._store.save(rows)
+            except DiskFull:
+                log.warning("the disk is full; the agent waits for room")
+                await asyncio.sleep(FULL_DISK_AGAIN_S)
+
+
+def _key(place: int) -> bytes:
+    return place.to_bytes(8)

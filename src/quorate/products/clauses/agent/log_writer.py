@@ -1,0 +1,206 @@
+"""Keeps the log of an agent: takes the entries from the journal, anchors them on the ledger, and serves them.
+
+Store and log may come back from an old copy. The log would then give other entries the places of those that it has
+lost. So it compares itself with its last anchor before it takes an entry, and the agent does not start if they differ.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from bisect import bisect_right
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
+
+from quorate.crypto.digests import KEY_BYTES, digest
+from quorate.errors import BrokenLog, DiskFull, LogForked, MissingKey, QuorateError, UnknownBlob, WorldError
+from quorate.messaging.signed_transactions import signed_order
+from quorate.model.anchor import Anchor, Anchored, AnchorProof
+from quorate.model.audit_views import LogView
+from quorate.model.codec import decode, encode
+from quorate.model.grant import did_of
+from quorate.model.units import Digest
+from quorate.products.clauses.agent.context import AgentTools
+from quorate.products.clauses.api import logs
+from quorate.products.clauses.audit.log import AuditLog
+from quorate.products.clauses.audit.ownership import anchored_head, checked_opening, log_id, opening
+from quorate.products.clauses.audit.signed_checkpoints import NoteSigner
+from quorate.products.clauses.rules.log_entries import entry_of
+
+log = logging.getLogger("quorate.agent")
+
+KEY_FILE = "log.key"
+BATCH_ENTRIES = 4_096
+GATHER_S = 1.0
+"""Entries of this span share the syncs of one append. They are durable in the journal already."""
+ANCHOR_EVERY_S = 60.0
+AGAIN_S = 2.0
+_RESTORE = "put the newest copy of the agent's folder back, or start an agent with another name"
+T = TypeVar("T")
+
+
+class Logbook:
+    """`log` may lag behind the journal: call `flush` to close the gap."""
+
+    def __init__(self, tools: AgentTools) -> None:
+        self._tools = tools
+        self._folder = tools.own_files
+        try:
+            self.log = AuditLog(tools.log_folder, self._signer())
+        except BrokenLog as fault:
+            fix = f"move {tools.folder / 'log'} away; the agent writes it again from its store, and asks the ledger"
+            raise BrokenLog(fault.message, field=fault.field, fix=fix) from None
+        self._anchored_sizes = [int(name) for name in self._folder.names("anchors")]
+        self._anchoring = asyncio.Lock()
+
+    async def open(self) -> None:
+        """Call it before any part adds an entry. Raises LogForked and BrokenLog."""
+        tools, journal = self._tools, self._tools.journal
+        if len(self.log) > journal.size:
+            said = f"has {len(self.log):,} entries, and the agent's store only {journal.size:,}"
+            raise LogForked(said, field="log", fix=_RESTORE)
+        if self.log:
+            self.log.append(len(self.log) - 1, journal.read(len(self.log) - 1, 1))
+        if not journal.size:
+            entry, binding = opening(tools.owner, tools.network, self.log.key, tools.now_ms())
+            tools.files.put(binding)
+            await journal.record([entry])
+        self.flush()
+        first = entry_of(self.log.entry(0))
+        binding = tools.files.get(getattr(first, "binding", "")) or b""
+        self.opened = checked_opening(first, binding, self.log.key, tools.network)
+        await _patiently(self._compare_with_ledger)
+
+    async def run(self) -> None:
+        async with asyncio.TaskGroup() as duties:
+            duties.create_task(self._keep_appending())
+            duties.create_task(self._keep_anchoring())
+
+    def flush(self) -> None:
+        """Appends all entries that the journal has saved."""
+        journal = self._tools.journal
+        while (size := len(self.log)) < journal.size:
+            self.log.append(size, journal.read(size, min(BATCH_ENTRIES, journal.size - size)))
+
+    async def anchor_of(self, index: int) -> AnchorProof:
+        """The oldest anchor that covers this entry. Anchors the log now if it has none."""
+        async with self._anchoring:
+            if self.anchored_at(index) is None:
+                await self._anchor()
+        return self._proof(self._anchored_sizes[bisect_right(self._anchored_sizes, index)])
+
+    def anchored_at(self, index: int) -> Anchored | None:
+        """The oldest anchor that covers this entry, without its proof."""
+        place = bisect_right(self._anchored_sizes, index)
+        return _event(self._proof(self._anchored_sizes[place])) if place < len(self._anchored_sizes) else None
+
+    async def check_anchor(self) -> None:
+        """Raises LogForked if the ledger has another history, or has lost an anchor whose proof lies here."""
+        proven_size = self._anchored_size
+        if (size := await self._compare_with_ledger()) < proven_size:
+            raise LogForked(f"has {size:,} entries anchored, but has proved {proven_size:,} before", field="the ledger")
+
+    def view(self) -> LogView:
+        self.flush()
+        head, last = self.log.head(), self.anchored_at(self._anchored_size - 1)
+        owner, network = did_of(self._tools.owner.node_id), self._tools.network.hex()
+        dated = (last.size, last.time_ms) if last else (0, 0)
+        return LogView(head.origin, self.log.key, owner, network, head.size, head.root.hex(), *dated)
+
+    def checkpoint(self) -> bytes:
+        self.flush()
+        return self.log.checkpoint()
+
+    def tile(self, path: str) -> bytes:
+        return self.log.tile(path)
+
+    def public_file(self, name: str) -> bytes:
+        content = self._tools.files.public(name)
+        if content is None:
+            raise UnknownBlob("the log has no such public file", field=name)
+        return content
+
+    @property
+    def _anchored_size(self) -> int:
+        return self._anchored_sizes[-1] if self._anchored_sizes else 0
+
+    def _signer(self) -> NoteSigner:
+        seed = self._folder.read(KEY_FILE)
+        if seed is None and not self._tools.journal.size:
+            self._folder.write({KEY_FILE: (seed := self._tools.draw(KEY_BYTES))})
+        if seed is None or len(seed) != KEY_BYTES:
+            raise MissingKey("is missing or damaged", field=KEY_FILE, fix="put it back from a copy")
+        return NoteSigner(f"quorate/{self._tools.network.hex()[:16]}/{digest('log name', seed).hex()[:16]}", seed)
+
+    async def _keep_appending(self) -> None:
+        while True:
+            await self._tools.journal.grown(len(self.log))
+            await asyncio.sleep(GATHER_S)
+            try:
+                self.flush()
+            except DiskFull:
+                log.warning("the disk is full; the log waits for room")
+                await asyncio.sleep(AGAIN_S)
+
+    async def _keep_anchoring(self) -> None:
+        while True:
+            await self._tools.journal.grown(self._anchored_size)
+            try:
+                await self.anchor_of(self._tools.journal.size - 1)
+            except LogForked:
+                raise
+            except QuorateError as fault:
+                log.warning("the log is not anchored yet: %s", fault)
+            await asyncio.sleep(ANCHOR_EVERY_S)
+
+    async def _anchor(self) -> None:
+        tools = self._tools
+        old_size = await self._compare_with_ledger()  # an earlier anchor may have arrived, while its answer was lost
+        self.flush()
+        head, growth = self.log.head(), self.log.growth(old_size)
+        anchor = Anchor(tools.network, log_id(self.log.key), head.size, Digest(head.root), growth)
+        order = signed_order(tools.owner, tools.network, anchor, tools.draw)
+        try:
+            self._keep(await tools.client.proposer.courier.ask(logs.post_anchor, order))
+        except LogForked:
+            if await self._compare_with_ledger() == old_size:
+                raise
+            await self._anchor()
+
+    async def _compare_with_ledger(self) -> int:
+        """The size of the last anchor. Raises LogForked unless the log continues it."""
+        name = logs.LogName(self._tools.owner.node_id.hex(), log_id(self.log.key).hex())
+        try:
+            return self._keep(await self._tools.client.proposer.courier.ask(logs.last_anchor, name))
+        except UnknownBlob:
+            return 0
+
+    def _keep(self, proof: AnchorProof) -> int:
+        event = _event(proof)
+        if event.size > len(self.log) or self.log.head(event.size) != anchored_head(event, self.log.origin):
+            said = f"its {len(self.log):,} entries do not continue the {event.size:,} that are anchored on the ledger"
+            raise LogForked(said, field="log", fix=_RESTORE)
+        if event.size > self._anchored_size:
+            self._folder.write({_anchor_file(event.size): encode(proof)})
+            self._anchored_sizes.append(event.size)
+        return event.size
+
+    def _proof(self, size: int) -> AnchorProof:
+        return decode(self._folder.read(_anchor_file(size)) or b"", AnchorProof)
+
+
+def _anchor_file(size: int) -> str:
+    return f"anchors/{size:012}"
+
+
+def _event(proof: AnchorProof) -> Anchored:
+    return decode(proof.anchored.event, Anchored)
+
+
+async def _patiently(ask: Callable[[], Awaitable[T]]) -> T:
+    while True:
+        try:
+            return await ask()
+        except WorldError as fault:
+            log.warning("the agent waits for the ledger, which has the last anchor of its log: %s", fault)
+            await asyncio.sleep(AGAIN_S)

@@ -1,0 +1,173 @@
+"""The last step of a case: the agent asks for a payment, and waits for it. It cannot move the money itself.
+It believes only receipts and the ledger."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from quorate.errors import BadCommitment
+from quorate.model.codec import encode
+from quorate.model.outcome import Receipt
+from quorate.model.units import DAY_MS
+from quorate.ports import Row
+from quorate.products.clauses.agent.case_files import CaseFiles
+from quorate.products.clauses.agent.cases import Cases
+from quorate.products.clauses.agent.context import AgentTools
+from quorate.products.clauses.agent.text_store import TextShelf
+from quorate.products.clauses.client.covers import read_cover
+from quorate.products.clauses.rules.approvals import Approval, approval_in
+from quorate.products.clauses.rules.case_state import (
+    CaseState,
+    PaidLate,
+    StepGivenUp,
+    StepHeld,
+    StepRun,
+    WitnessesCounted,
+)
+from quorate.products.clauses.rules.clause import Step
+from quorate.products.clauses.rules.conditions import Outputs, amount_of
+from quorate.products.clauses.rules.cover import CoverState, CoverTerms, event_key, payout_of
+from quorate.products.clauses.rules.events import Event
+from quorate.products.clauses.rules.log_entries import (
+    PaymentApproved,
+    PaymentAsked,
+    PaymentMade,
+    entry_bytes,
+    entry_of,
+    trail_of,
+)
+from quorate.texts.cel import Fault
+
+TRANSFERS = "transfer"
+OTHER_RECEIPTS_MS, PAYING_RECEIPT_MS = 600_000, DAY_MS
+"""How long a paid case waits for the receipts of the earlier votes, and for that of the vote that has paid."""
+
+
+def payment_asked(
+    case: CaseState, step: Step, event: Event, outputs: Outputs, entries: Sequence[bytes], now_ms: int
+) -> PaymentAsked | StepGivenUp:
+    """What happens to a run in the stage `asking`. `entries` are all that the case has until now."""
+    amount = amount_of(step, event, outputs)
+    if isinstance(amount, Fault):
+        # The words of a fault may quote a private output, and the log is public.
+        is_private = any(output.private for output in case.outputs.values())
+        return StepGivenUp(step.name, "failed", "`amount` has no answer" + ("" if is_private else f": {amount.reason}"))
+    if not amount:
+        return StepGivenUp(step.name, "paid" if case.paid_micro else "done", "nothing is owed")
+    return PaymentAsked(
+        **case.heading(step.name, now_ms),
+        contract=step.contract,
+        event=event_key(event.source, event.id),
+        to=step.to,
+        amount_micro=amount,
+        trail=trail_of(entries),
+    )
+
+
+def news_of_cover(case: CaseState, run: StepRun, cover: CoverState) -> StepHeld | StepGivenUp:
+    """What the ledger's state means for a run in the stage `owed`."""
+    assert run.asked is not None
+    payout, name = payout_of(run.asked), run.step.name
+    if refusal := cover.refusal(payout):
+        return StepGivenUp(name, "failed", refusal)
+    if (paid := cover.paid(payout.event)) == payout:
+        return StepHeld(name, "the ledger has paid; the receipts of the witnesses are on their way")
+    if paid and not cover.due_micro(payout):
+        said = f"the event has got {paid.amount_micro:,} already, so nothing more is paid"
+        return StepGivenUp(name, "paid" if case.paid_micro else "done", said)
+    if (lack := cover.due_micro(payout) - cover.balance_micro) > 0:
+        return StepHeld(name, f"the cover lacks {lack:,} micro-credits: quorate cover fund")
+    terms = cover.terms
+    return StepHeld(name, f"{len(run.approvers)} of {len(terms.witnesses)} witnesses agree; {terms.needed} are needed")
+
+
+class Payer:
+    """Does the work of the stages `asking` and `owed`. Approvals reach the case from the desk for witnesses."""
+
+    def __init__(self, tools: AgentTools, shelf: TextShelf, cases: Cases) -> None:
+        self._tools, self._shelf, self._cases = tools, shelf, cases
+        self._terms: dict[str, CoverTerms] = {}
+        self._paid_since_ms: dict[bytes, int] = {}
+
+    async def ask(self, case: CaseState, run: StepRun) -> PaymentAsked | StepGivenUp:
+        clause = self._shelf.clause(case.start.clause)
+        step = clause.step(run.step.name)
+        cover = await read_cover(self._tools.client, step.contract)
+        # Nothing is awaited from here on, so the trail has every entry before the payment's own.
+        case = self._cases.tell(case.id, WitnessesCounted(len(cover.terms.witnesses)))
+        files, entries = CaseFiles(self._tools, clause, case), list(map(self._tools.journal.entry, case.entries))
+        return payment_asked(case, step, files.event, files.seen, entries, self._tools.now_ms())
+
+    async def terms(self, contract: str) -> CoverTerms:
+        """They never change, so the ledger is asked once."""
+        if contract not in self._terms:
+            self._terms[contract] = (await read_cover(self._tools.client, contract)).terms
+        return self._terms[contract]
+
+    async def take(self, case: CaseState, run: StepRun, witness: str, receipt: Receipt) -> None:
+        """Records an approval that its receipt proves. Call `terms` first. Raises BadCommitment."""
+        tools, asked = self._tools, run.asked
+        assert asked is not None
+        approval = self._proven(asked, witness, receipt)
+        heading, file = case.heading(asked.step, tools.now_ms()), tools.files.put(encode(receipt))
+        if approval.moved_micro:
+            made = PaymentMade(**heading, job=approval.job, to=asked.to, amount_micro=approval.moved_micro)
+            tools.journal.add(rows=[Row(TRANSFERS, _name(asked), entry_bytes(made))])
+        self._cases.tell(case.id, PaymentApproved(**heading, witness=witness, job=approval.job, receipt=file))
+        if (made_now := self._transfer(asked)) and len(run.approvers) + 1 >= self._terms[asked.contract].needed:
+            self._cases.tell(case.id, made_now)
+        await tools.journal.saved()
+
+    async def take_late(self, case: CaseState, attempt: int, witness: str, receipt: Receipt) -> bool:
+        """For an attempt that is owed no more. The ledger knows no rewinds, so its vote may have paid all the same.
+        Only such a vote is recorded. Raises BadCommitment."""
+        tools, entries = self._tools, self._cases.entries(case)
+        own = [one for one in entries if isinstance(one, PaymentAsked | PaymentMade) and one.attempt == attempt]
+        if not own or not isinstance(asked := own[-1], PaymentAsked):
+            return False
+        approvers = {one.witness for one in entries if isinstance(one, PaymentApproved) and one.attempt == attempt}
+        if witness in approvers or not (approval := self._proven(asked, witness, receipt)).moved_micro:
+            return False
+        heading = case.heading(asked.step, tools.now_ms()) | {"attempt": attempt}
+        vote = PaymentApproved(**heading, witness=witness, job=approval.job, receipt=tools.files.put(encode(receipt)))
+        made = PaymentMade(**heading, job=approval.job, to=asked.to, amount_micro=approval.moved_micro)
+        self._cases.tell(case.id, PaidLate(vote, made))
+        await tools.journal.saved()
+        return True
+
+    def close_paid(self, case: CaseState) -> None:
+        """Records a proven transfer now, and waits no longer for the receipts of the earlier votes."""
+        for run in case.runs:
+            if run.asked and (made := self._transfer(run.asked)):
+                self._cases.tell(case.id, made)
+
+    def _proven(self, asked: PaymentAsked, witness: str, receipt: Receipt) -> Approval:
+        approval = approval_in(receipt, asked, self._tools.network)
+        if approval.witness != witness:
+            raise BadCommitment("is that of another account", field="approval")
+        return approval
+
+    async def collect(self, case: CaseState, run: StepRun) -> StepHeld | StepGivenUp | PaymentMade | None:
+        """A witness that keeps its receipt to itself must not keep a paid case open for ever."""
+        asked, now_ms = run.asked, self._tools.clock.monotonic_ms()
+        assert asked is not None
+        cover = await read_cover(self._tools.client, asked.contract)
+        case = self._cases.named(case.id)
+        if (present := case.run_of(run.step.name)) is None or present.asked != asked:
+            return None
+        if cover.paid((payout := payout_of(asked)).event) == payout:
+            waited_ms = now_ms - self._paid_since_ms.setdefault(_name(asked), now_ms)
+            if (made := self._transfer(asked)) and waited_ms >= OTHER_RECEIPTS_MS:
+                return made
+            if waited_ms >= PAYING_RECEIPT_MS:
+                said = f"the ledger has paid {asked.amount_micro:,}, but no witness has handed in the receipt"
+                return StepGivenUp(asked.step, "paid" if case.paid_micro else "done", said)
+        return news_of_cover(case, present, cover)
+
+    def _transfer(self, asked: PaymentAsked) -> PaymentMade | None:
+        row = self._tools.journal.load(TRANSFERS, _name(asked))
+        return made if row and isinstance(made := entry_of(row), PaymentMade) else None
+
+
+def _name(asked: PaymentAsked) -> bytes:
+    return f"{asked.case}/{asked.attempt}".encode()

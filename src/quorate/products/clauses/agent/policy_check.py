@@ -1,0 +1,131 @@
+"""Asks the policies of this machine before each step of a case, and makes the entry that records their decision.
+
+The question is kept beside the log, so that `compare` can put it to another policy. The node and the client ask the
+same policies again when the job is submitted and when its key is wrapped.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Iterator
+
+import msgspec
+
+from quorate.client.draft import Draft
+from quorate.client.policies import ProvenQuestion
+from quorate.credentials.evidence_bundle import dossier_of
+from quorate.model.policy_views import PolicyChange, PolicyComparison, PolicyVerdict, TriedPlace, TriedPolicy
+from quorate.node.trust_store import TrustFolder
+from quorate.policy.facts import JobQuestion, job_facts
+from quorate.policy.job_start import JobRuling, judged, shadow_lines
+from quorate.policy.read import Policy, read_policy
+from quorate.policy.review import differs, facts_given, reviewed, supposed, tried, under, warnings_of
+from quorate.policy.rulebook import Rulebook
+from quorate.policy.rules import NO_POLICY
+from quorate.products.clauses.agent.context import AgentTools
+from quorate.products.clauses.agent.text_store import TextShelf
+from quorate.products.clauses.rules.case_state import CaseState, Judged, StepPermit, StepRun
+from quorate.products.clauses.rules.log_entries import StepJudged, TextPublished, entry_of
+from quorate.products.clauses.rules.required_credentials import demands_at, presentations_for
+from quorate.texts.signed import read_signed
+from quorate.texts.strict_parsers import json_bytes
+from quorate.verify.methods import method_of
+
+ENTRIES_IN_A_TURN = 200
+CHANGES_SHOWN = 1_000
+
+
+class Judge:
+    def __init__(self, tools: AgentTools, shelf: TextShelf) -> None:
+        self._tools = tools
+        self._policies = tools.client.policies
+        self._shelf = shelf
+        self._one_check = asyncio.Lock()
+        self._papers = TrustFolder(tools.folder.parents[1])
+
+    async def judge(self, case: CaseState, run: StepRun, draft: Draft | None) -> Judged:
+        """A payment has no draft. It is no job of the agent: the witnesses judge it by their own policies."""
+        heading = case.heading(run.step.name, self._tools.now_ms())
+        at_ms, book = heading["at_ms"], self._policies.book() if draft else Rulebook()
+        for digest in (texts := book.in_force(at_ms)):
+            await self._shelf.log_rules(book.texts[digest])
+        asked = await self._asked(case, run, draft, book) if draft else None
+        found = judged(book, asked.question, at_ms) if asked else JobRuling(NO_POLICY)
+        dossiers = self._demanded(case, run, at_ms)
+        dossiers += [dossier_of(one, asked.trust, at_ms) for one in asked.presentations] if asked else []
+        entry = StepJudged(
+            **heading,
+            allowed=found.start.allowed or found.is_full,
+            rule=found.start.rule or "-",
+            policy=found.start.policy,
+            policies=tuple(texts),
+            question=self._tools.files.put(json_bytes(asked.question if asked else None)),
+            providers=found.providers,
+            left_out=found.left_out,
+            credentials=tuple(map(self._tools.files.put, dossiers)),
+            shadow=shadow_lines(book, asked.question, at_ms) if asked else (),
+        )
+        waits_for = found.lack(method_of(draft.proof).places) if draft else ""
+        return Judged(entry, StepPermit(found.start.policy, found.start.rule), waits_for)
+
+    def _demanded(self, case: CaseState, run: StepRun, at_ms: int) -> list[bytes]:
+        """The dossiers of what the clause demands of its programs. Raises BadCredential or RevokedCredential."""
+        clause = self._shelf.clause(case.start.clause)
+        if not any(demands_at(clause, step := clause.step(run.step.name))):
+            return []
+        trust = self._papers.trust()
+        return [
+            dossier_of(one, trust, at_ms) for one in presentations_for(clause, step, self._papers.held(), trust, at_ms)
+        ]
+
+    async def _asked(self, case: CaseState, run: StepRun, draft: Draft, book: Rulebook) -> ProvenQuestion:
+        job = job_facts(self._tools.client.placer.core(draft))
+        job |= {"clause": case.start.labels.clause.partition("@")[0], "step": run.step.name}
+        return await self._policies.question(job, book.issuers) if book else ProvenQuestion(JobQuestion(job, 0, ()))
+
+    async def check(self, text: bytes) -> PolicyVerdict:
+        """In a thread, because many rules take seconds, and the cases must go on."""
+        policy = read_policy(text)
+        async with self._one_check:
+            report = await asyncio.to_thread(reviewed, policy)
+        return PolicyVerdict(policy.id, tuple(one.line for one in report.conflicts), tuple(warnings_of(report)))
+
+    def try_out(self, text: bytes, facts: tuple[str, ...]) -> TriedPolicy:
+        policy, given = read_policy(text), facts_given(facts)
+        found = tried(policy, self._policies.book(), supposed(policy, given), given, self._tools.now_ms())
+        places = (TriedPlace(at, one.allowed, one.line) for at, decisions in found.items() for one in decisions)
+        return TriedPolicy(policy.id, tuple(places))
+
+    async def compare(self, text: bytes) -> PolicyComparison:
+        """Makes each decision of the log again: by the texts that stood then, and with this policy among them."""
+        policy, envelopes = read_policy(text), dict[str, str]()
+        changes = deque[PolicyChange](maxlen=CHANGES_SHOWN)
+        decisions = changed = gone = without_offers = 0
+        for place, data in enumerate(self._entries()):
+            if not place % ENTRIES_IN_A_TURN:
+                await asyncio.sleep(0)
+            if isinstance(entry := entry_of(data), TextPublished):
+                envelopes[entry.digest] = entry.envelope
+            if not isinstance(entry, StepJudged) or (question := self._tools.files.get(entry.question)) == b"null":
+                continue
+            decisions, stood = decisions + 1, [self._tools.files.get(envelopes[one]) for one in entry.policies]
+            if question is None or None in stood:
+                gone += 1
+                continue
+            without_offers += not stood
+            if change := _change(place, entry, question, [one for one in stood if one], policy):
+                changed += 1
+                changes.append(change)
+        return PolicyComparison(decisions, changed, gone, without_offers, tuple(changes))
+
+    def _entries(self) -> Iterator[bytes]:
+        for start in range(0, self._tools.journal.size, ENTRIES_IN_A_TURN):
+            yield from self._tools.journal.read(start, ENTRIES_IN_A_TURN)
+
+
+def _change(place: int, entry: StepJudged, asked: bytes, stood: list[bytes], policy: Policy) -> PolicyChange | None:
+    question = msgspec.json.decode(asked, type=JobQuestion)
+    book = Rulebook.from_bytes(b"\n".join(read_signed(one, None).to_bytes() for one in stood))
+    before, after = judged(book, question, entry.at_ms), under(policy, book, question, entry.at_ms)
+    return PolicyChange(place, entry.case, entry.step, before.line, after.line) if differs(before, after) else None

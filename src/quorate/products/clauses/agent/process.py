@@ -1,0 +1,80 @@
+"""Runs one agent: `python -m quorate.products.clauses.agent.process HOME/agents/NAME/config.json`. SIGTERM and SIGINT stop it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import gc
+import logging
+import os
+import signal
+import sys
+from functools import partial
+from pathlib import Path
+
+import msgspec
+import uvloop
+
+from quorate.adapters.clock import SystemClock
+from quorate.adapters.disk_folder import DiskFolder
+from quorate.adapters.storage.sqlite import SqliteStore
+from quorate.client.api_client import CONNECTIONS_MAX
+from quorate.client.client import aconnect
+from quorate.errors import QuorateError
+from quorate.node.deployment.processes import LastError, leave_error
+from quorate.node.home import AGENT_SOCKET
+from quorate.products.clauses.agent.context import AgentTools
+from quorate.products.clauses.agent.control import AgentConfig
+from quorate.products.clauses.agent.step_runner import JOBS_AT_ONCE
+from quorate.products.clauses.agent.wiring import Agent
+from quorate.products.clauses.api.agent_relay import answer_relayed
+
+BACKLOG = 4_096
+
+
+async def serve(folder: Path) -> None:
+    config = msgspec.json.decode((folder / "config.json").read_bytes(), type=AgentConfig)
+    store = SqliteStore(folder / "store.db")  # its lock keeps a second process out of this folder
+    async with contextlib.AsyncExitStack() as held:
+        held.push_async_callback(store.close)
+        client = await held.enter_async_context(await aconnect(folder.parents[1], config.user))
+        client.proposer.courier.allow_at_once(JOBS_AT_ONCE + CONNECTIONS_MAX)  # each job that runs keeps one waiting
+        agent, is_ready = Agent(AgentTools(folder, client, store, SystemClock(), DiskFolder)), asyncio.Event()
+        gc.freeze()
+        working = asyncio.create_task(agent.run(is_ready.set))
+        door = asyncio.create_task(_listen(agent, is_ready))
+        for number in (signal.SIGTERM, signal.SIGINT):
+            asyncio.get_running_loop().add_signal_handler(number, door.cancel)
+        await asyncio.wait([working, door], return_when=asyncio.FIRST_COMPLETED)
+        working.cancel()
+        door.cancel()
+        for fault in await asyncio.gather(working, door, return_exceptions=True):
+            if isinstance(fault, Exception):
+                raise fault.exceptions[0] if isinstance(fault, ExceptionGroup) else fault
+
+
+async def _listen(agent: Agent, is_ready: asyncio.Event) -> None:
+    await is_ready.wait()
+    path = agent.tools.folder / AGENT_SOCKET
+    path.unlink(missing_ok=True)
+    server = await asyncio.start_unix_server(partial(answer_relayed, agent.desks), path, backlog=BACKLOG)
+    try:
+        await asyncio.Event().wait()
+    finally:
+        server.close()
+        path.unlink(missing_ok=True)
+
+
+def main() -> None:
+    os.umask(0o077)
+    logging.basicConfig(format="%(asctime)s %(message)s", level=logging.INFO)
+    folder = Path(sys.argv[1]).parent
+    try:
+        uvloop.run(serve(folder))
+    except QuorateError as fault:
+        leave_error(folder, LastError(type(fault).__name__, fault.message, fault.field, fault.limit, fault.fix))
+        sys.exit(f"quorate: {type(fault).__name__}: {fault}")
+
+
+if __name__ == "__main__":
+    main()

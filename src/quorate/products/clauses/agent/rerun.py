@@ -1,0 +1,200 @@
+"""Repeats a step from the kept files, and compares the two outputs.
+
+The guest's random numbers follow from program and input. Its clock begins at the time in the first job, which the
+receipt has. So a program that reads either gives the same bytes a year later.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from quorate.access.caller import Caller
+from quorate.client.draft import Draft
+from quorate.client.local_run import arun_here
+from quorate.errors import BadExport, BrokenLog, Gone, InvalidField, NotAllowed, RerunDiffers
+from quorate.model.audit_views import RerunOrder, RerunView
+from quorate.model.codec import decode, encode
+from quorate.model.job import JobCore
+from quorate.model.outcome import Receipt
+from quorate.model.output import Output
+from quorate.model.workspace import RunFile
+from quorate.products.clauses.agent.auditor import Auditor, gone
+from quorate.products.clauses.agent.context import AgentTools
+from quorate.products.clauses.agent.drafts import run_builder
+from quorate.products.clauses.agent.read_access import withheld_from
+from quorate.products.clauses.agent.text_store import TextShelf
+from quorate.products.clauses.audit.differences import first_difference
+from quorate.products.clauses.audit.export_check import ExportPins, check_export
+from quorate.products.clauses.audit.files import unsalted
+from quorate.products.clauses.audit.manifest import contents_of
+from quorate.products.clauses.audit.zips import unzipped
+from quorate.products.clauses.rules.clause import Clause
+from quorate.products.clauses.rules.conditions import event_input
+from quorate.products.clauses.rules.events import kept_event
+from quorate.products.clauses.rules.log_entries import (
+    CaseStarted,
+    Entry,
+    FileDeleted,
+    FileName,
+    StepInput,
+    StepSubmitted,
+    StepVoted,
+    TextPublished,
+    entry_of,
+    file_name,
+)
+from quorate.products.clauses.rules.parser import read_clause
+from quorate.products.clauses.rules.step_files import KeptOutput
+from quorate.receipt.parsed_receipt import Exam
+from quorate.receipt.verify import check_result
+from quorate.texts.signed import CLAUSE_TYPE, read_signed
+
+WAIT_S = 30.0
+_SAME = (
+    "limits",
+    "resources",
+    "proof",
+    "budget_micro",
+    "timeouts",
+    "regions",
+    "demands",
+    "started_ms",
+    "cause",
+    "labels",
+)
+"""What the second job takes from the first. With cause and labels, the policies judge it as they judge the step."""
+
+ReadKept = Callable[[FileName], Awaitable[bytes]]
+"""Gives a file of the case, or raises Gone."""
+
+
+class RepeatedStep(NamedTuple):
+    """`draft` is the work of the step again, and `first` what it gave on the `engine` of that time."""
+
+    vote: StepVoted
+    draft: Draft
+    first: bytes
+    engine: str
+
+    def view(self, job: str, digest: str = "") -> RerunView:
+        vote = self.vote
+        return RerunView(vote.case, vote.attempt, vote.step, vote.job, vote.at_ms, job, digest)
+
+    def compared(self, again: Output, job: str, engine: str) -> RerunView:
+        """Raises RerunDiffers."""
+        if encode(again) == self.first:
+            return self.view(job, file_name(self.first))
+        said = first_difference(decode(self.first, Output), again)
+        said += f"; the engine was {self.engine} and is {engine}" if engine and engine != self.engine else ""
+        fix = f"quorate result {job[:8]} has the new output" if job else ""
+        raise RerunDiffers(said, field=f"step {self.vote.step}", fix=fix)
+
+
+async def repeated_step(
+    clause: Clause, entries: Sequence[Entry], step_name: str, attempt: int, read: ReadKept
+) -> RepeatedStep:
+    """`entries` are those of one case. Raises Gone, and InvalidField for a step that cannot be repeated."""
+    vote = _verified_vote(clause, entries, step_name, attempt)
+    submitted = next(each for each in entries if isinstance(each, StepSubmitted) and each.job == vote.job)
+    start = next(each for each in entries if isinstance(each, CaseStarted))
+    if vote.receipt is None or vote.output is None:
+        raise BrokenLog("is verified, but names no receipt or no output", field=f"step {vote.step}")
+    step = clause.step(vote.step)
+    program = await read(submitted.program) if step.program in clause.files else b""
+    wheels = await read(clause.files[step.wheels]) if step.wheels else b""
+    inputs = {each.name: await _content(clause, each, start, read) for each in submitted.inputs}
+    kept = KeptOutput.of(await read(vote.output), private=submitted.private)
+    exam = Exam(decode(await read(vote.receipt), Receipt))
+    check_result(exam.receipt, kept.canonical, kept.out_key)
+    draft = run_builder(step, program, inputs, wheels).name(f"rerun of {vote.job[:8]}").build()
+    return RepeatedStep(vote, _like(draft, exam.job.core), kept.canonical, exam.agreement.engine)
+
+
+async def rerun_export(data: bytes, step_name: str = "", attempt: int = 0) -> RerunView:
+    """Repeats a step of an export on this machine, in the same jail as at a provider. It needs no network. The zip must
+    hold together, but only `quorate verify` says whose it is. Raises BadExport, Gone and RerunDiffers."""
+    if (report := check_export(data, ExportPins())).outcome == "invalid":
+        raise BadExport(report.line, field="export")
+    files = contents_of(unzipped(data)).files
+    named = (re.fullmatch(r"entries/([0-9]+)\.json", path) for path in files)
+    placed = sorted((int(found[1]), entry_of(files[found[0]])) for found in named if found)
+
+    async def read(name: FileName) -> bytes:
+        if (content := files.get(f"files/{name}")) is not None:
+            return content
+        if deletions := [each for each in placed if isinstance(each[1], FileDeleted) and each[1].file == name]:
+            raise gone(name, deletions)
+        raise Gone(f"{name} is not in this export", field="file", fix="ask for an export that discloses the step")
+
+    entries = [entry for _, entry in placed if getattr(entry, "case", "") == report.case]
+    digest = next(each.clause for each in entries if isinstance(each, CaseStarted))
+    text = next(each for _, each in placed if isinstance(each, TextPublished) and each.digest == digest)
+    clause = read_clause(read_signed(await read(text.envelope), CLAUSE_TYPE).payload)
+    step = await repeated_step(clause, entries, step_name, attempt, read)
+    (ran,) = (await arun_here(step.draft)).elements
+    made = tuple(RunFile(*each) for each in sorted(ran.files.items()))
+    return step.compared(Output(ran.status, ran.exit_code, ran.written, made), "", "")
+
+
+class Reruns:
+    """The desk for reruns. It saves nothing, because the client key finds the job again."""
+
+    def __init__(self, tools: AgentTools, auditor: Auditor, shelf: TextShelf) -> None:
+        self._tools, self._client, self._auditor, self._shelf = tools, tools.client, auditor, shelf
+
+    async def rerun(self, caller: Caller, order: RerunOrder) -> RerunView:
+        entries = [entry for _, entry in await self._auditor.case_entries(order.case)]
+        clause = self._shelf.clause(next(each.clause for each in entries if isinstance(each, CaseStarted)))
+        step = await repeated_step(clause, entries, order.step, order.attempt, self._auditor.file)
+        if refusal := withheld_from(caller, self._tools, entries).get(step.vote.job):
+            # The answer has a digest without a salt, which confirms a guess.
+            raise NotAllowed(f"reading this result is {refusal}", field="policy", fix="ask the operator")
+        job = await self._client.submit(step.draft, file_name(f"rerun/{step.vote.job}/{order.key}".encode()))
+        try:
+            async with asyncio.timeout(WAIT_S):
+                result = await self._client.wait(job)
+        except TimeoutError:
+            return step.view(job)
+        engine = Exam(await self._client.receipt(job)).agreement.engine
+        return step.compared(decode(result.canonical(), Output), job, engine)
+
+
+def _verified_vote(clause: Clause, entries: Sequence[Entry], name: str, attempt: int) -> StepVoted:
+    if name and (kind := clause.step(name).kind) in ("call", "pay"):
+        said = f"{name} is a {'payment' if kind == 'pay' else 'call of a contract'}, and would change the ledger again"
+        raise InvalidField(said, field="step", fix="quorate verify checks it in an export")
+    if name and clause.step(name).kind == "proved":
+        said = f"{name} has a proof, which is checked and not repeated"
+        raise InvalidField(said, field="step", fix="quorate verify checks it in an export")
+    votes = [each for each in entries if isinstance(each, StepVoted) and each.verified]
+    votes = [each for each in votes if clause.step(each.step).kind not in ("call", "proved")]
+    fitting = [each for each in votes if name in ("", each.step) and attempt in (0, each.attempt)]
+    if not fitting:
+        limit = ", ".join(f"{each.step} of attempt {each.attempt}" for each in votes) or "none in this case"
+        raise InvalidField("has no verified result", field=f"step {name}".strip(), limit=limit)
+    return fitting[-1]
+
+
+async def _content(clause: Clause, given: StepInput, start: CaseStarted, read: ReadKept) -> bytes:
+    if given.source.startswith("event"):
+        content = event_input(given.source, kept_event(clause, await read(start.event)))
+        if file_name(content) != given.digest:
+            raise RerunDiffers("the event gives other bytes now", field=f"input {given.name}")
+        return content
+    content = await read(given.digest)
+    if given.source.startswith("steps."):
+        return KeptOutput.of(content, private=given.salted).output.stdout
+    return unsalted(content) if given.salted else content
+
+
+def _like(draft: Draft, first: JobCore) -> Draft:
+    same = next((each for each in draft.variants if each.program.digest == first.program.digest), None)
+    if same is None:
+        said = f"the step ran on {first.program.digest.hex()[:16]}, which this version of Quorate does not have"
+        raise RerunDiffers(said, field="runtime", fix="use the version that ran the case")
+    terms = {name: getattr(first, name) for name in _SAME}
+    return replace(same, program=first.program, choices=(), left_open=frozenset(), usual_proof=None, **terms)

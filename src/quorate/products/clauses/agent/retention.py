@@ -1,0 +1,141 @@
+"""Deletes the files beside the log: when their clause no longer keeps them, or earlier if the owner says so.
+
+The entry of a deletion is durable before the file goes. If the agent is killed between the two, the next sweep removes
+the file.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Iterator, Mapping
+from heapq import merge
+from itertools import groupby
+
+from quorate.api import endpoints
+from quorate.errors import ContradictoryOptions, InvalidField, NotFinished, QuorateError, UnknownBlob
+from quorate.model.audit_views import DeletionOrder, Deletions
+from quorate.products.clauses.agent.auditor import Auditor, files_of
+from quorate.products.clauses.agent.cases import Cases
+from quorate.products.clauses.agent.context import AgentTools
+from quorate.products.clauses.agent.text_store import TextShelf
+from quorate.products.clauses.audit.index import FileUse, LogIndex
+from quorate.products.clauses.audit.retention import FOR_EVER, due_files, since_deletion
+from quorate.products.clauses.rules.log_entries import NO_LABELS, EntryLabels, FileDeleted, FileName
+
+log = logging.getLogger("quorate.agent")
+
+SWEEP_EVERY_S = 3_600.0
+TIME_OVER = "its clause keeps it no longer"
+
+
+class Retention:
+    def __init__(self, tools: AgentTools, auditor: Auditor, shelf: TextShelf, cases: Cases) -> None:
+        self._tools, self._auditor, self._shelf, self._cases = tools, auditor, shelf, cases
+
+    async def run(self) -> None:
+        while True:
+            try:
+                await self.sweep()
+            except QuorateError as fault:
+                log.warning("old files are not deleted yet: %s", fault)
+            await asyncio.sleep(SWEEP_EVERY_S)
+
+    async def sweep(self) -> None:
+        """A deletion cannot be undone. So it waits while most peers of the node have another time."""
+        files = self._tools.files
+        if not self._shelf.by_digest:
+            return
+        network = await self._tools.client.proposer.courier.ask(endpoints.network, None)
+        if 2 * len(network.clocks_off_ms) > network.peers:
+            log.warning("old files are not deleted while the clock of this machine is in doubt")
+            return
+        async with self._auditor.index() as index:
+            # The entry that names a fresh file may not be saved yet.
+            free = files.names() - self._held() - files.fresh
+            files.fresh.clear()
+            uses = [use for use in self._uses(index) if use.name in free]
+            keep_ms = {clause.id: clause.keep_ms for clause in map(self._shelf.clause, self._clause_digests())}
+            due = {use.name: use for use in due_files(uses, self._ends_ms(index), keep_ms, self._tools.clock.now_ms())}
+            for name, of_file in groupby(uses, key=lambda use: use.name):
+                if not since_deletion(of_file):
+                    files.delete(name)
+            await self._delete({name: self._labels(use.clause) for name, use in due.items()}, TIME_OVER)
+
+    async def delete(self, order: DeletionOrder) -> Deletions:
+        """Raises NotFinished while a case needs the file."""
+        if bool(order.file) == bool(order.case):
+            raise ContradictoryOptions("name a file or a case", field="file", fix="give exactly one of the two")
+        if not order.reason.isprintable():
+            raise InvalidField("is not one plain line", field="reason")
+        case = self._cases.named(order.case) if order.case else None
+        if order.file:
+            await self._require_file(order.file)
+        await self._tools.journal.saved()
+        async with self._auditor.index() as index:
+            if case is None:
+                return await self._delete_file(index, order)
+            if case.id in self._cases.live:
+                raise NotFinished("the case is still open", field="case", fix="wait until it has ended")
+            files, held = self._tools.files, self._held()
+            own = [name for name in index.digests({"case": case.id}) if files.is_private(name)]
+            others = {name: {use.case for use in index.uses(name)} - {case.id, ""} for name in own}
+            shared = [name for name in own if name in held or others[name]]
+            deleted = [name for name in own if name not in shared]
+            await self._delete(dict.fromkeys(deleted, case.start.labels), order.reason)
+        return Deletions(tuple(deleted), tuple(shared))
+
+    async def _require_file(self, name: str) -> None:
+        if self._tools.files.has(name):
+            return
+        async with self._auditor.index() as index:
+            if not index.count({"digest": name}):
+                raise UnknownBlob("no such file lies beside the log", field="file", fix="quorate audit lineage CASE")
+        await self._auditor.file(name)
+
+    async def _delete_file(self, index: LogIndex, order: DeletionOrder) -> Deletions:
+        uses = since_deletion(index.uses(order.file))
+        if any(use.kind in FOR_EVER for use in uses):
+            raise InvalidField("is a signed text, and the log cannot be read without it", field="file")
+        if order.file in self._held() or any(use.case in self._cases.live for use in uses):
+            fix = "wait until the cases have ended; withdraw the clause, or publish it again with another sealed file"
+            raise NotFinished("an open case or a standing clause needs it", field="file", fix=fix)
+        self._tools.files.fresh.discard(order.file)
+        await self._delete({order.file: self._labels(uses[-1].clause if uses else "")}, order.reason)
+        return Deletions((order.file,), ())
+
+    async def _delete(self, labels: Mapping[FileName, EntryLabels], reason: str) -> None:
+        files, at_ms = self._tools.files, self._tools.now_ms()
+        files.fresh.difference_update(labels)
+        entries = [FileDeleted(at_ms=at_ms, labels=each, file=name, reason=reason) for name, each in labels.items()]
+        await self._tools.journal.record(entries)
+        for name in labels:
+            if name not in files.fresh:  # else a new case has brought the same bytes meanwhile
+                files.delete(name)
+            await asyncio.sleep(0)
+
+    def _held(self) -> set[FileName]:
+        """What standing clauses and open cases may need, also if no entry names it yet."""
+        live = self._cases.live.values()
+        digests = {text.digest for text in self._shelf.standing("clause")} | {case.start.clause for case in live}
+        of_clauses = (name for digest in digests for name in files_of(self._shelf, digest))
+        return {*of_clauses, *(name for case in live for name in case.sealed.values())}
+
+    def _ends_ms(self, index: LogIndex) -> dict[str, int]:
+        """The index may not know yet that a case was rewound."""
+        return {case: at_ms for case, at_ms in index.ends_ms().items() if case not in self._cases.live}
+
+    def _uses(self, index: LogIndex) -> Iterator[FileUse]:
+        """A clause uses its files when it is published. So they also go if no case has ever run them."""
+        published = (use for digest in self._clause_digests() for use in index.uses(digest) if use.kind == "published")
+        of_clauses = (
+            use._replace(name=name, kind="clause") for use in published for name in files_of(self._shelf, use.name)
+        )
+        return merge(index.uses(), sorted(of_clauses))
+
+    def _clause_digests(self) -> list[FileName]:
+        return [digest for digest, text in self._shelf.by_digest.items() if text.facts.kind == "clause"]
+
+    def _labels(self, clause_id: str) -> EntryLabels:
+        clauses = map(self._shelf.clause, self._clause_digests())
+        return next((clause.labels() for clause in clauses if clause.id == clause_id), NO_LABELS)

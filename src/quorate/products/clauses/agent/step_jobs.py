@@ -1,0 +1,201 @@
+"""Makes a job of a step, and checks its receipt when it has ended."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import NamedTuple
+
+import msgspec
+
+from quorate.client.draft import Draft
+from quorate.client.drafting.builder import Builder
+from quorate.client.results import Result
+from quorate.errors import (
+    BadCommitment,
+    CohortTooLarge,
+    JobError,
+    JobFailed,
+    PeerError,
+    QuorateError,
+    QuotaReached,
+    StateConflict,
+    UnaffordableJob,
+    UserError,
+    WorldError,
+    WrongArguments,
+)
+from quorate.model.cause import Cause
+from quorate.model.codec import encode
+from quorate.model.outcome import Receipt
+from quorate.model.units import JobId
+from quorate.products.clauses.agent.case_files import CaseFiles
+from quorate.products.clauses.agent.context import AgentTools
+from quorate.products.clauses.agent.drafts import proved_builder, run_builder, step_draft
+from quorate.products.clauses.agent.text_store import TextShelf
+from quorate.products.clauses.rules.case_state import CaseState, StepHeld, StepRun, Voted
+from quorate.products.clauses.rules.clause import Step
+from quorate.products.clauses.rules.conditions import arguments_of, goes_on, step_output
+from quorate.products.clauses.rules.log_entries import StepInput, StepSubmitted, StepVoted, file_name
+from quorate.products.clauses.rules.parser import steps_read_by
+from quorate.products.clauses.rules.step_files import KeptOutput
+from quorate.receipt.verify import ProofAtHand, check, check_result
+from quorate.texts.cel import Fault
+
+
+class PreparedStep(NamedTuple):
+    draft: Draft
+    inputs: tuple[StepInput, ...]
+
+
+def _arguments(step: Step, files: CaseFiles) -> list[int | bytes]:
+    values = arguments_of(step, files.event, files.seen)
+    if isinstance(values, Fault):
+        raise WrongArguments(values.reason, field="arguments")
+    return [value.encode() if isinstance(value, str) else value for value in values]
+
+
+class StepJobs:
+    def __init__(self, tools: AgentTools, shelf: TextShelf) -> None:
+        self._tools, self._shelf, self._client = tools, shelf, tools.client
+
+    async def prepared(self, case: CaseState, run: StepRun) -> PreparedStep:
+        """The job before policy has had its say. Raises a UserError if the step cannot be made."""
+        clause = self._shelf.clause(case.start.clause)
+        step, files = clause.step(run.step.name), CaseFiles(self._tools, clause, case)
+        inputs = [files.input(each) for each in step.inputs]
+        if step.kind == "call":
+            given = _arguments(step, files)
+            builder = Builder().call(await self._client.contract(step.contract), step.program, *given)
+        elif step.kind == "proved":
+            builder = proved_builder(step, files.file(clause.files[step.program]), _arguments(step, files))
+        else:
+            program = files.file(clause.files[step.program]) if step.program in clause.files else b""
+            wheels = files.file(clause.files[step.wheels]) if step.wheels else b""
+            builder = run_builder(step, program, {told.name: content for told, content in inputs}, wheels)
+        return PreparedStep(step_draft(builder, clause, step), tuple(told for told, _ in inputs))
+
+    async def submit(self, case: CaseState, run: StepRun, prepared: PreparedStep) -> StepSubmitted | StepHeld:
+        """The client key finds the job if it exists already. A step is held only if it does not."""
+        clause, key = self._shelf.clause(case.start.clause), case.client_key(run)
+        step = clause.step(run.step.name)
+        draft = replace(prepared.draft, cause=self._cause(case, run, step))
+        try:
+            if not await self._client.knows(key, draft):
+                draft, quote = await self._client.fit(draft)
+                if quote.error:
+                    return StepHeld(step.name, quote.detail)
+            job = await self._submitted(draft, key)
+        except (CohortTooLarge, QuotaReached, UnaffordableJob) as lack:
+            return StepHeld(step.name, lack.message)
+        keys = (
+            await self._client.proposer.submitter.keys.unless_public(JobId(bytes.fromhex(job)))
+            if step.private
+            else None
+        )
+        opening = keys and self._tools.files.put(keys.secret.salt, private=True)
+        program = clause.files.get(step.program) or file_name(step.program.encode())
+        heading = case.heading(step.name, self._tools.now_ms())
+        return StepSubmitted(
+            **heading, job=job, program=program, private=step.private, inputs=prepared.inputs, opening=opening
+        )
+
+    async def exists(self, case: CaseState, run: StepRun, prepared: PreparedStep) -> bool:
+        return await self._client.knows(case.client_key(run), prepared.draft)
+
+    async def _submitted(self, draft: Draft, key: str) -> str:
+        try:
+            return await self._client.submit(draft, key)
+        except (JobError, UserError, PeerError):
+            # A job that has ended before its draw is the step's job too.
+            if (job := self._client.proposer.keyring.submitted(key, draft.fingerprint)) is None:
+                raise
+            return job.hex()
+
+    def _cause(self, case: CaseState, run: StepRun, step: Step) -> Cause:
+        text = self._shelf.by_digest[case.start.clause]
+        read = [*(each.step for each in step.inputs), *(name for each in step.values for name in steps_read_by(each))]
+        return Cause(
+            clause=text.id,
+            digest=bytes.fromhex(text.digest),
+            signed=len(text.facts.signers),
+            authorities=len(text.facts.authorities.dids),
+            case=case.id,
+            attempt=case.attempt,
+            step=step.name,
+            parents=tuple(JobId(bytes.fromhex(case.outputs[name].job)) for name in dict.fromkeys(read) if name),
+            policy=run.permit.policy,
+            rule=run.permit.rule,
+        )
+
+    async def vote(self, case: CaseState, run: StepRun) -> Voted:
+        """Waits for the job. Only a result that its receipt proves is verified."""
+        clause = self._shelf.clause(case.start.clause)
+        step, receipt, kept, fault = clause.step(run.step.name), None, None, None
+        proof = None
+        try:
+            result = await self._client.wait(run.job)
+            receipt = await self._client.receipt(run.job)
+            proof = await self._client.proof(run.job) if result.proved else None
+            kept = await self._proven(step, result, receipt, proof)
+        except WorldError:
+            if not (view := await self._client.status(run.job)).settled or view.has_result:
+                raise
+            fault = QuorateError(view.detail)
+        except QuorateError as error:
+            fault = error
+        entry = self._entry(case, run, receipt or await self._any_receipt(run.job), kept, fault)
+        if kept is None:
+            return Voted(entry, "again" if isinstance(fault, StateConflict) else "failed")
+        if proof:
+            entry = msgspec.structs.replace(entry, proof=self._tools.files.put(proof))
+        files = CaseFiles(self._tools, clause, case)
+        seen = {step.name: step_output(step, kept.output.stdout)}
+        answer = step.go_on is None or goes_on(step, files.event, files.seen | seen)
+        if isinstance(answer, Fault):
+            # The words of a fault may quote this output or an earlier one, and the log is public.
+            is_private = step.private or any(output.private for output in case.outputs.values())
+            why = answer.reason + "; the output is not one JSON document" * (seen[step.name] is None)
+            reason = "`go_on` has no answer" + ("" if is_private else f": {why}")
+            return Voted(entry, "failed", step.private, reason)
+        return Voted(entry, "go on" if answer else "not met", step.private, "`go_on` says no")
+
+    async def _proven(self, step: Step, result: Result, receipt: Receipt, proof: bytes | None) -> KeptOutput:
+        report = check(receipt, network=self._tools.network, proof=ProofAtHand(proof))
+        if report.outcome != "valid" or not report.accepted:
+            raise BadCommitment(report.line, field="receipt")
+        keys = await self._client.proposer.submitter.keys.unless_public(JobId(bytes.fromhex(result.job)))
+        kept = KeptOutput(keys.out_key if keys else b"", result.canonical())
+        check_result(receipt, kept.canonical, kept.out_key)
+        if not result.ok:
+            raise JobFailed(f"the program ended with {result.status.replace('_', ' ')}")
+        if step.kind == "call" and (status := result.call().status) != "ok":
+            raise JobFailed(f"the call ended as {status}")
+        return kept
+
+    async def _any_receipt(self, job: str) -> Receipt | None:
+        """A job that never had an agreement has none."""
+        try:
+            return await self._client.receipt(job)
+        except (UserError, JobError):
+            return None
+
+    def _entry(
+        self,
+        case: CaseState,
+        run: StepRun,
+        receipt: Receipt | None,
+        kept: KeptOutput | None,
+        fault: QuorateError | None,
+    ) -> StepVoted:
+        files, last = self._tools.files, receipt.verdict.rounds[-1] if receipt and receipt.verdict.rounds else None
+        others = ", ".join(member.hex()[:8] for member in last.dissented) if last else ""
+        return StepVoted(
+            **case.heading(run.step.name, self._tools.now_ms()),
+            job=run.job,
+            verified=kept is not None,
+            agreed=len(last.agreed) if last else 0,
+            asked=len({*last.agreed, *last.dissented, *last.failed, *last.silent}) if last else 0,
+            receipt=files.put(encode(receipt)) if receipt else None,
+            output=files.put(kept.file, private=bool(kept.out_key)) if kept else None,
+            reason=fault.message[:500] if fault else others and f"{others} found another result",
+        )

@@ -1,0 +1,193 @@
+"""The signed texts of an agent: clauses, policies and orders. Old versions stay, because their cases need them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+import msgspec
+
+from quorate.errors import BadText, PolicyRefused, StaleText, UnknownClause
+from quorate.model.case_views import TextKind, TextState
+from quorate.policy.read import EmergencyOrder
+from quorate.policy.rulebook import content_of
+from quorate.ports import Row
+from quorate.products.clauses.agent.context import AgentTools
+from quorate.products.clauses.agent.drafts import require_runnable
+from quorate.products.clauses.audit.files import SALT_BYTES, salted
+from quorate.products.clauses.rules.clause import SALT, Clause
+from quorate.products.clauses.rules.log_entries import NO_LABELS, EntryLabels, FileName, TextPublished, TextWithdrawn
+from quorate.products.clauses.rules.parser import checked_clause, read_clause
+from quorate.products.clauses.rules.triggers import require_no_circle
+from quorate.texts.authorities import Authorities
+from quorate.texts.signed import CLAUSE_TYPE, SignedText, read_signed
+
+TEXTS = "text"
+
+
+class TextFacts(NamedTuple):
+    """What the check of a signed text has found. `until_ms` is 0 unless the text ends by itself."""
+
+    kind: TextKind
+    name: str
+    version: int
+    authorities: Authorities
+    signers: tuple[str, ...]
+    until_ms: int = 0
+
+
+class KeptText(msgspec.Struct, frozen=True):
+    """`payload` is the text itself. `sealed` has the salted files of a clause's private inputs, by their paths."""
+
+    facts: TextFacts
+    digest: FileName
+    envelope: FileName
+    payload: bytes
+    published_ms: int
+    is_withdrawn: bool = False
+    sealed: dict[str, FileName] = {}
+
+    @property
+    def id(self) -> str:
+        return f"{self.facts.name}@{self.facts.version}"
+
+
+class TextShelf:
+    """Which policies and orders stand is kept by the client, for all commands of this machine."""
+
+    def __init__(self, tools: AgentTools) -> None:
+        self._tools = tools
+        self.by_digest: dict[FileName, KeptText] = {}
+        self.newest: dict[tuple[TextKind, str], KeptText] = {}
+        self._clauses: dict[FileName, Clause] = {}
+        for _, row in tools.store.scan(TEXTS):
+            self._note(msgspec.msgpack.decode(row, type=KeptText))
+
+    def state_of(self, text: KeptText) -> TextState:
+        if text.is_withdrawn:
+            return "withdrawn"
+        if text.facts.kind == "clause":
+            return "stands" if self.newest["clause", text.facts.name].digest == text.digest else "replaced"
+        if text.digest not in self._tools.client.policies.book().texts:
+            return "replaced"
+        return "expired" if 0 < text.facts.until_ms <= self._tools.now_ms() else "stands"
+
+    def standing(self, kind: TextKind) -> list[KeptText]:
+        """In the order of their names."""
+        newest = (self.newest[key] for key in sorted(self.newest) if key[0] == kind)
+        return [text for text in newest if self.state_of(text) == "stands"]
+
+    def clause(self, digest: FileName) -> Clause:
+        if digest not in self._clauses:
+            self._clauses[digest] = read_clause(self.by_digest[digest].payload)
+        return self._clauses[digest]
+
+    def standing_clauses(self) -> list[Clause]:
+        return [self.clause(text.digest) for text in self.standing("clause")]
+
+    def named(self, kind: TextKind, name: str) -> KeptText:
+        """`name` may have a version. Raises UnknownClause."""
+        found = self.newest.get((kind, name)) or next(
+            (text for text in self.by_digest.values() if (text.facts.kind, text.id) == (kind, name)), None
+        )
+        if found is None:
+            raise UnknownClause(f"no {kind} {name!a} was published here", field="name", fix="quorate clause list")
+        return found
+
+    async def publish(self, envelope: bytes, files: Mapping[str, bytes]) -> KeptText:
+        """The same text again changes nothing, except the unpinned sealed files that later cases and attempts get."""
+        signed = read_signed(envelope, None)
+        if signed.payload_type != CLAUSE_TYPE:
+            _require_named(files, ())
+            await self._tools.client.policies.adopt(signed)
+            return await self.log_rules(signed)
+        facts, known = self._checked_clause(signed), self.by_digest.get(signed.digest)
+        if known and known.is_withdrawn:
+            raise StaleText(f"{known.id} is withdrawn", field="version", fix="sign a higher version")
+        sealed = self._keep_files(read_clause(signed.payload), files, known)
+        self._keep(text := msgspec.structs.replace(known or self._logged(signed, facts), sealed=sealed))
+        await self._tools.journal.saved()
+        return text
+
+    async def log_rules(self, signed: SignedText) -> KeptText:
+        """Writes a policy or an order that stands on this machine into the log, unless it is there."""
+        if signed.digest not in self.by_digest:
+            content = content_of(signed)
+            authorities = self._tools.client.policies.book().authorities_for(content) or Authorities((), 0)
+            named = (each.keyid for each in signed.signatures)
+            signers = tuple(did for did in named if did in authorities.dids or not authorities.dids)
+            facts = TextFacts("policy", content.name, content.version, authorities, signers)
+            if isinstance(content, EmergencyOrder):
+                facts = facts._replace(kind="order", until_ms=content.until_ms)
+            self._keep(self._logged(signed, facts))
+            await self._tools.journal.saved()
+        return self.by_digest[signed.digest]
+
+    def _logged(self, signed: SignedText, facts: TextFacts) -> KeptText:
+        envelope = self._tools.files.put(signed.to_bytes())
+        self._note(text := KeptText(facts, signed.digest, envelope, signed.payload, self._tools.now_ms()))
+        self._tools.journal.add([self._published(text)])
+        return text
+
+    async def withdraw(self, kind: TextKind, name: str) -> KeptText:
+        text = self.named(kind, name)
+        if kind != "clause":
+            fix = "let its authorities sign a higher version"
+            raise PolicyRefused(f"nobody lifts {text.id} alone", field="kind", limit="clause", fix=fix)
+        if self.state_of(text) == "replaced":
+            raise StaleText(f"{text.id} is replaced", field="name", fix=f"withdraw {text.facts.name}")
+        if not text.is_withdrawn:
+            self._keep(text := msgspec.structs.replace(text, is_withdrawn=True))
+            entry = TextWithdrawn(at_ms=self._tools.now_ms(), labels=self._labels(text), digest=text.digest)
+            self._tools.journal.add([entry])
+        await self._tools.journal.saved()
+        return text
+
+    def _checked_clause(self, signed: SignedText) -> TextFacts:
+        last = self.newest.get(("clause", read_clause(signed.payload).name))
+        clause, signers = checked_clause(signed, self._tools.resolve, self.clause(last.digest) if last else None)
+        require_no_circle(clause, self.standing_clauses())
+        return TextFacts("clause", clause.name, clause.version, clause.authorities, signers)
+
+    def _keep_files(self, clause: Clause, given: Mapping[str, bytes], known: KeptText | None) -> dict[str, str]:
+        files = self._tools.files
+        _require_named(given, clause.public_paths + clause.sealed_paths + clause.salt_paths)
+        clause.require_files(given)
+        require_runnable(clause, given)
+        for path in clause.public_paths:
+            files.put(given[path])
+        sealed = dict(known.sealed if known else {})
+        for path in clause.pinned_paths:
+            sealed[path] = files.put(salted(given[path + SALT], given[path]), private=True)
+        for path in clause.unpinned_paths:
+            if path not in sealed or (files.get(sealed[path]) or b"")[SALT_BYTES:] != given[path]:
+                sealed[path] = files.put(salted(self._tools.draw(SALT_BYTES), given[path]), private=True)
+        return sealed
+
+    def _published(self, text: KeptText) -> TextPublished:
+        return TextPublished(
+            at_ms=text.published_ms,
+            labels=self._labels(text),
+            text=text.facts.kind,
+            name=text.facts.name,
+            version=text.facts.version,
+            digest=text.digest,
+            envelope=text.envelope,
+        )
+
+    def _labels(self, text: KeptText) -> EntryLabels:
+        return self.clause(text.digest).labels() if text.facts.kind == "clause" else NO_LABELS
+
+    def _keep(self, text: KeptText) -> None:
+        self._note(text)
+        self._tools.journal.add(rows=[Row(TEXTS, text.digest.encode(), msgspec.msgpack.encode(text))])
+
+    def _note(self, text: KeptText) -> None:
+        key, self.by_digest[text.digest] = (text.facts.kind, text.facts.name), text
+        if key not in self.newest or self.newest[key].facts.version <= text.facts.version:
+            self.newest[key] = text
+
+
+def _require_named(given: Mapping[str, bytes], paths: tuple[str, ...]) -> None:
+    if odd := set(given) - set(paths):
+        raise BadText("the text does not name this file", field=min(odd)[:128], fix="leave it out")

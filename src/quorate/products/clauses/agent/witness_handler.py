@@ -1,0 +1,137 @@
+"""Answers witnesses. Who is one is not the agent's choice: the cover of a clause names them on the ledger."""
+
+from __future__ import annotations
+
+from typing import TypeVar
+
+import msgspec
+
+from quorate.crypto.sealing import seal_to
+from quorate.errors import BadContract, BadSignature, Gone, LogForked, NotAllowed, NotFinished, UnknownContract
+from quorate.model.codec import decode
+from quorate.model.grant import account_of
+from quorate.model.outcome import Receipt
+from quorate.model.witness_views import CosignedNote, CosignedNotes, Heard
+from quorate.ports import Row
+from quorate.products.clauses.agent.cases import Cases
+from quorate.products.clauses.agent.context import AgentTools
+from quorate.products.clauses.agent.log_writer import Logbook
+from quorate.products.clauses.agent.payments import Payer
+from quorate.products.clauses.agent.text_store import TextShelf
+from quorate.products.clauses.audit.signed_checkpoints import checked_head, cosigned_at_s
+from quorate.products.clauses.rules.case_state import CaseState, Objected, StepRun
+from quorate.products.clauses.rules.clause import Clause
+from quorate.products.clauses.rules.cover import CoverTerms, steps_behind, steps_deciding
+from quorate.products.clauses.rules.log_entries import StepObjected, StepSubmitted
+from quorate.products.clauses.rules.witness_statements import (
+    AboutStep,
+    Approving,
+    Cosigning,
+    DisclosureWish,
+    Objection,
+    disclosure_context,
+    opened_testimony,
+)
+
+COSIGNED = "cosigned"
+_Said = TypeVar("_Said", bound=AboutStep)
+
+
+class Witnessing:
+    def __init__(self, tools: AgentTools, shelf: TextShelf, cases: Cases, logbook: Logbook, payer: Payer) -> None:
+        self._tools, self._shelf, self._cases, self._logbook, self._payer = tools, shelf, cases, logbook, payer
+        saved = (msgspec.msgpack.decode(row, type=CosignedNote) for _, row in tools.store.scan(COSIGNED))
+        self._notes = {one.witness: one for one in saved}
+
+    def cosigned(self) -> CosignedNotes:
+        return CosignedNotes(tuple(self._notes[witness] for witness in sorted(self._notes)))
+
+    async def cosign(self, envelope: bytes) -> Heard:
+        """Only the newest of each witness is kept, and it makes no entry. An entry would need the next cosignature."""
+        log = self._logbook.log
+        witness, said = opened_testimony(envelope, Cosigning, log.key)
+        if witness not in self._notes and not await self._is_witness_of_any(witness):
+            raise _stranger(witness, "any clause of this agent")
+        head = checked_head(said.note.encode(), log.key)
+        if cosigned_at_s(said.note.encode(), said.key) is None:
+            raise BadSignature("has no cosignature under this key", field="note")
+        if head.size > len(log) or log.head(head.size) != head:
+            raise LogForked("the witness has cosigned another history of this log", field="note")
+        if witness in self._notes and self._notes[witness].size >= head.size:
+            return Heard(is_new=False)
+        self._notes[witness] = note = CosignedNote(witness, said.key, head.size, said.note, envelope)
+        await self._tools.journal.record(rows=[Row(COSIGNED, witness.encode(), msgspec.msgpack.encode(note))])
+        return Heard(is_new=True)
+
+    async def take_objection(self, envelope: bytes) -> Heard:
+        witness, said, terms, case = await self._heard(envelope, Objection)
+        self._shelf.clause(case.start.clause).step(said.step)
+        if case.ended_ms or case.is_waiting or case.attempt != said.attempt or witness in case.objectors:
+            return Heard(is_new=False)
+        heading, file = case.heading(said.step, self._tools.now_ms()), self._tools.files.put(envelope)
+        entry = StepObjected(**heading, witness=witness, rule=said.rule, envelope=file)
+        self._cases.tell(case.id, Objected(entry, terms.objections_needed))
+        await self._tools.journal.saved()
+        return Heard(is_new=True)
+
+    async def disclose(self, envelope: bytes) -> bytes:
+        """Only what the payment rests on, only while it is owed, and only as far as the clause says."""
+        _, said, _, case = await self._heard(envelope, DisclosureWish)
+        if _owed(case, said) is None:
+            raise NotFinished("this step owes nothing now", field="case", fix="ask when the log shows it as owed")
+        files = [self._tools.files.get(name) for name in sorted(self._private_files(case))]
+        if None in files:
+            raise Gone("a private file of this case is no longer kept", field="case")
+        draw = self._tools.client.proposer.draw
+        return seal_to(said.seal_key, msgspec.msgpack.encode(files), disclosure_context(said), draw)
+
+    def _private_files(self, case: CaseState) -> set[str]:
+        clause = self._shelf.clause(case.start.clause)
+        with_inputs = clause.steps[-1].discloses == "inputs"
+        steps = {step.name for step in steps_behind(clause)} if with_inputs else steps_deciding(clause)
+        outputs = {one.job: one.file for name, one in case.outputs.items() if one.private and name in steps}
+        names = set(outputs.values())
+        for entry in self._cases.entries(case) if with_inputs else ():
+            if isinstance(entry, StepSubmitted) and entry.job in outputs:
+                names.update(filter(None, (entry.opening, *(each.digest for each in entry.inputs if each.salted))))
+        return names
+
+    async def take_approval(self, envelope: bytes) -> Heard:
+        witness, said, _, case = await self._heard(envelope, Approving)
+        if (run := _owed(case, said)) is None:
+            return Heard(await self._payer.take_late(case, said.attempt, witness, decode(said.receipt, Receipt)))
+        if witness in run.approvers:
+            return Heard(is_new=False)
+        await self._payer.take(case, run, witness, decode(said.receipt, Receipt))
+        return Heard(is_new=True)
+
+    async def _heard(self, envelope: bytes, kind: type[_Said]) -> tuple[str, _Said, CoverTerms, CaseState]:
+        """The case is as it stands after the last await. Raises NotAllowed unless the signer is its witness."""
+        witness, said = opened_testimony(envelope, kind, self._logbook.log.key)
+        clause = self._shelf.clause(self._cases.named(said.case).start.clause)
+        terms = await self._terms(clause)
+        if terms is None or terms.seat_of(account_of(witness)) is None:
+            raise _stranger(witness, clause.id)
+        return witness, said, terms, self._cases.named(said.case)
+
+    async def _is_witness_of_any(self, witness: str) -> bool:
+        digests = {case.start.clause for case in self._cases.live.values()}
+        for clause in (*self._shelf.standing_clauses(), *map(self._shelf.clause, sorted(digests))):
+            if (terms := await self._terms(clause)) and terms.seat_of(account_of(witness)) is not None:
+                return True
+        return False
+
+    async def _terms(self, clause: Clause) -> CoverTerms | None:
+        try:
+            return await self._payer.terms(clause.steps[-1].contract) if clause.steps[-1].kind == "pay" else None
+        except (UnknownContract, BadContract):
+            return None
+
+
+def _owed(case: CaseState, said: AboutStep) -> StepRun | None:
+    run = case.run_of(said.step)
+    return run if run and run.stage == "owed" and case.attempt == said.attempt else None
+
+
+def _stranger(witness: str, of: str) -> NotAllowed:
+    return NotAllowed(f"{witness} is no witness of {of}", field="signer", fix="use the key that the cover names: --as")

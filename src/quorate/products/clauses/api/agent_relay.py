@@ -1,0 +1,90 @@
+"""Carries the verbs of the role `agent` from the node's door to the agent's Unix socket, and their answers back.
+
+The node has checked scope and rate by then. It keeps nothing of what passes. One connection carries one question.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from pathlib import Path
+from typing import Any, TypeVar
+
+import msgspec
+
+from quorate.api.endpoints import VERBS, Caller, Verb
+from quorate.api.endpoints.registry import Desks
+from quorate.api.error_codes import error_of, problem_of
+from quorate.api.socket_frames import read_message, write_message
+from quorate.errors import InvalidField, NoNetwork, QuorateError, WorldError
+
+log = logging.getLogger("quorate.agent")
+
+ANSWER_S = 120.0
+
+Q = TypeVar("Q")
+A = TypeVar("A")
+
+
+class _Relayed(msgspec.Struct, frozen=True):
+    verb: str
+    caller: Caller
+    question: msgspec.Raw
+
+
+class _Returned(msgspec.Struct, frozen=True):
+    problem: bytes
+    answer: msgspec.Raw
+
+
+class AgentRelay:
+    """The asking end."""
+
+    def __init__(self, socket_path: Path) -> None:
+        self._path = socket_path
+
+    async def relay(self, verb: Verb[Q, A], caller: Caller, ask: Q) -> A:
+        """Raises the verb's error, or NoNetwork if no agent answers."""
+        known = caller.identities if caller.identities is None else frozenset(caller.identities)
+        sent = _Relayed(verb.name, msgspec.structs.replace(caller, identities=known), _raw(ask))
+        try:
+            async with asyncio.timeout(ANSWER_S):
+                reader, writer = await asyncio.open_unix_connection(self._path)
+                with contextlib.closing(writer):
+                    await write_message(writer, sent)
+                    returned = msgspec.msgpack.decode(await read_message(reader), type=_Returned)
+        except TimeoutError:
+            raise WorldError("the agent does not answer in time", field="agent", fix="ask again") from None
+        except (OSError, asyncio.IncompleteReadError):
+            raise NoNetwork("no agent answers at this node", field="agent", fix="quorate agent up") from None
+        if returned.problem:
+            raise error_of(returned.problem, 500)
+        answer: A = msgspec.msgpack.decode(returned.answer, type=verb.gives)
+        return answer
+
+
+async def answer_relayed(desks: Desks, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """The agent's end of one connection. Only the owner can open its socket, so the caller is believed."""
+    with contextlib.closing(writer), contextlib.suppress(OSError, asyncio.IncompleteReadError):
+        try:
+            returned = _Returned(b"", _raw(await _answer(desks, await read_message(reader))))
+        except asyncio.IncompleteReadError:
+            raise
+        except Exception as fault:
+            if not isinstance(fault, QuorateError):
+                log.exception("a verb failed")
+            returned = _Returned(msgspec.json.encode(problem_of(fault)), _raw(None))
+        await write_message(writer, returned)
+
+
+async def _answer(desks: Desks, message: bytes) -> Any:
+    sent = msgspec.msgpack.decode(message, type=_Relayed)
+    verb = next((verb for verb in VERBS if verb.name == sent.verb and verb.role in desks), None)
+    if verb is None:
+        raise InvalidField(f"the agent has no {sent.verb[:40]!a}", field="verb", fix="restart agent and node")
+    return await verb.at_desk(desks, sent.caller, msgspec.msgpack.decode(sent.question, type=verb.takes))
+
+
+def _raw(item: Any) -> msgspec.Raw:
+    return msgspec.Raw(msgspec.msgpack.encode(item))

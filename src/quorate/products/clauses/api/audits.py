@@ -1,0 +1,105 @@
+"""The verbs with which the owner of a log searches and checks it, repeats a step, and deletes files."""
+
+from __future__ import annotations
+
+from typing import Annotated, Protocol, TypeAlias
+
+import msgspec
+
+from quorate.api.body_formats import Parameters
+from quorate.api.endpoints.registry import AUDIT, RERUN, RETENTION, Caller, Scope, verb
+from quorate.model.audit_views import (
+    CaseLineage,
+    DeletionOrder,
+    Deletions,
+    EntryKind,
+    FoundEntries,
+    IndexView,
+    LogReport,
+    RerunOrder,
+    RerunView,
+)
+
+_Label: TypeAlias = Annotated[str, msgspec.Meta(max_length=256)]
+_Beginning: TypeAlias = Annotated[str, msgspec.Meta(pattern="^([0-9a-f]{4,64})?$")]
+_Number: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=2**53 - 1)]
+
+
+class EntryFilter(Parameters, frozen=True):
+    """An entry must fit all filters that are given. `clause` is a name, or name@version. `case`, `job` and `digest` may
+    be the beginning of an id. `until_ms` itself is left out. For older entries, give the lowest place as `before`."""
+
+    kind: EntryKind = "any"
+    clause: _Label = ""
+    region: _Label = ""
+    domain: _Label = ""
+    risk: _Label = ""
+    model: _Label = ""
+    step: _Label = ""
+    case: _Beginning = ""
+    job: _Beginning = ""
+    digest: _Beginning = ""
+    since_ms: _Number = 0
+    until_ms: _Number = 0
+    before: _Number = 0
+    limit: Annotated[int, msgspec.Meta(ge=1, le=1_000)] = 20
+
+
+class TracedName(Parameters, frozen=True):
+    """The id of a case or a job, or the digest of a file, or at least four of its first digits."""
+
+    name: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{4,64}$")]
+
+
+class AuditDesk(Protocol):
+    async def search(self, wanted: EntryFilter) -> FoundEntries: ...
+
+    async def lineage(self, beginning: str) -> CaseLineage: ...
+
+    async def reindex(self) -> IndexView: ...
+
+    async def check(self) -> LogReport: ...
+
+
+class RetentionDesk(Protocol):
+    async def delete(self, order: DeletionOrder) -> Deletions: ...
+
+
+class RerunDesk(Protocol):
+    async def rerun(self, caller: Caller, order: RerunOrder) -> RerunView: ...
+
+
+@verb("GET", "/v1/audit/entries", Scope.CLAUSES_READ, role=AUDIT, weight=5)
+async def search_log(desk: AuditDesk, caller: Caller, ask: EntryFilter) -> FoundEntries:
+    """The newest entries of the log with these labels."""
+    return await desk.search(ask)
+
+
+@verb("GET", "/v1/audit/lineage/{name}", Scope.CLAUSES_READ, role=AUDIT, weight=5)
+async def show_lineage(desk: AuditDesk, caller: Caller, ask: TracedName) -> CaseLineage:
+    """What a case, a job or a file comes from, and what came of it."""
+    return await desk.lineage(ask.name)
+
+
+@verb("POST", "/v1/audit/index", Scope.CLAUSES_WRITE, role=AUDIT, weight=100)
+async def reindex_log(desk: AuditDesk, caller: Caller, ask: None) -> IndexView:
+    """Throws the index away, and makes it again from the log alone."""
+    return await desk.reindex()
+
+
+@verb("GET", "/v1/audit/check", Scope.CLAUSES_READ, role=AUDIT, weight=100)
+async def check_log(desk: AuditDesk, caller: Caller, ask: None) -> LogReport:
+    """Reads the whole log and its files from the disk, and asks the ledger. Lists damage, orphans and lost files."""
+    return await desk.check()
+
+
+@verb("POST", "/v1/audit/deletions", Scope.CLAUSES_WRITE, role=RETENTION, weight=10)
+async def delete_files(desk: RetentionDesk, caller: Caller, ask: DeletionOrder) -> Deletions:
+    """Deletes files of ended cases before their time. Each deletion is an entry of the log."""
+    return await desk.delete(ask)
+
+
+@verb("POST", "/v1/reruns", Scope.CLAUSES_WRITE, role=RERUN, weight=10)
+async def rerun_step(desk: RerunDesk, caller: Caller, ask: RerunOrder) -> RerunView:
+    """Repeats a step as a new job, which the agent's owner pays. It waits up to 30 seconds for the result."""
+    return await desk.rerun(caller, ask)

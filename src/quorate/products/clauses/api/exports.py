@@ -1,0 +1,31 @@
+"""The verb that puts a case into a zip."""
+
+from __future__ import annotations
+
+from typing import Annotated, Protocol
+
+import msgspec
+
+from quorate.api.body_formats import Parameters
+from quorate.api.endpoints.registry import AGENT_EXPORT, Caller, Scope, verb
+from quorate.products.clauses.api.clauses import CaseWord
+
+
+class ExportWish(Parameters, frozen=True):
+    """`disclose` has private steps, or `STEP.output`, with commas between. `archive` adds a seal of SLH-DSA."""
+
+    case: CaseWord
+    disclose: Annotated[str, msgspec.Meta(max_length=1024)] = ""
+    archive: bool = False
+
+
+class ExportDesk(Protocol):
+    async def export(self, caller: Caller, wish: ExportWish) -> bytes: ...
+
+
+@verb("GET", "/v1/cases/{case}/export", Scope.CLAUSES_READ, role=AGENT_EXPORT, weight=20)
+async def export_case(desk: ExportDesk, caller: Caller, ask: ExportWish) -> bytes:
+    """One zip with which an outsider checks the case offline. `disclose` and `archive` need the scope clauses:write."""
+    if ask.disclose or ask.archive:
+        caller.require(Scope.CLAUSES_WRITE, "disclose private files or seal an export")
+    return await desk.export(caller, ask)

@@ -1,0 +1,1 @@
+"""The log of an agent, and what outsiders check with it: tiles, signed notes, the index, exports."""

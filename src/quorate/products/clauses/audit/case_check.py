@@ -1,0 +1,185 @@
+"""Checks one case from its entries and files, and believes nothing that the office says. Auditors and witnesses use it.
+
+    log        entry 0: the owner has signed the key of the log
+    clause     signed by enough of its authorities, and standing when the case started
+    trigger    signed by a sender of the clause, of its region, in time, over the threshold; the id of the case
+    policy     asked again, with the texts that stood and the credentials that held
+    run        the receipt verifies, and names this case, step, program, proof and privacy
+    members    the policy allows those who were asked
+    input      made again from the sources that the clause names, and compared with the job
+    result     the output that won the vote; go_on is asked again
+    amount     worked out again; contract, receiver, event and trail
+    payment    approvals and transfer, from the receipts of the witnesses
+    end        follows from the entries
+
+The first link that fails ends the check. A link that needs a private value is only *stated by the office*, unless that
+value is disclosed. A case that has not ended is checked as far as it has come.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+import msgspec
+
+from quorate.errors import QuorateError
+from quorate.products.clauses.audit.links.context import CaseLink as CaseLink
+from quorate.products.clauses.audit.links.context import CaseRecords as CaseRecords
+from quorate.products.clauses.audit.links.context import Story, printable
+from quorate.products.clauses.audit.links.start import check_clause, check_owner, check_trigger
+from quorate.products.clauses.audit.links.steps import CaseWalk
+from quorate.products.clauses.rules.events import Event
+from quorate.products.clauses.rules.log_entries import CaseStarted, PaymentAsked, entry_of
+from quorate.products.clauses.rules.triggers import after_event
+from quorate.receipt.parsed_receipt import Exam, StepFailed, require
+from quorate.receipt.verify import Finding
+from quorate.texts.strict_parsers import time_text
+
+CHAIN_MAX = 16
+"""How many cases may have started one another."""
+_ODD = (LookupError, TypeError, ValueError, AttributeError, ArithmeticError, RecursionError)
+"""What the office's files can cause in code that expects well-formed facts. No such fault may end a witness."""
+UNSEEN = "While the input of a sealed step is not disclosed, the office could have given it any input, and any script."
+WHOLE = (
+    "No entry is missing between the first and the last one here: each follows from those before it, and a payment's "
+    "trail covers them. Only the whole log shows a later rewind, a withdrawn or replaced clause, or a policy that was "
+    "left out. Not even the log shows jobs that the office ran and never recorded."
+)
+
+
+class CaseCheck(msgspec.Struct, frozen=True, kw_only=True):
+    """Show `line` first. The last link of an `invalid` case is the one that is broken. `end` is empty while the case is
+    open. `owed` is the payment that waits for approvals, and `is_owed_shown` says that its amount and every `go_on`
+    before it were worked out here. A reader must know from elsewhere that the `authorities` are the right ones: anybody
+    can sign a clause of their own. `files` says what each file is that the check has read."""
+
+    outcome: Finding
+    line: str
+    case: str = ""
+    clause: str = ""
+    clause_digest: str = ""
+    authorities: tuple[str, ...] = ()
+    signers: tuple[str, ...] = ()
+    end: str = ""
+    paid_micro: int = 0
+    owed: PaymentAsked | None = None
+    is_owed_shown: bool = False
+    receipts: int = 0
+    links: tuple[CaseLink, ...] = ()
+    trust: tuple[str, ...] = ()
+    files: dict[str, str] = {}
+    dids: tuple[str, ...] = ()
+
+    def to_dict(self) -> dict[str, Any]:
+        plain: dict[str, Any] = msgspec.to_builtins(self)
+        return plain
+
+
+def invalid(link: str, sentence: str, case: str = "", links: tuple[CaseLink, ...] = ()) -> CaseCheck:
+    broken = CaseLink(printable(link), "broken", printable(sentence))
+    line = f"INVALID: {broken.name}: {broken.sentence}"
+    return CaseCheck(outcome="invalid", line=line, case=case, links=(*links, broken))
+
+
+def check_case(records: CaseRecords, case: str) -> CaseCheck:
+    """The report on the case with this whole id. A bad case gives a report too, not an exception. Only errors of
+    `records.file` that are no QuorateError pass through."""
+    story = Story(records, {})
+    try:
+        story.entries = {index: entry_of(records.entries[index]) for index in sorted(records.entries)}
+        check_owner(story)
+        return _report(story, _walked(story, case, max(story.entries) + 1, CHAIN_MAX), case)
+    except (StepFailed, QuorateError) as fault:
+        return invalid(story.link, str(fault), case, tuple(story.links))
+    except _ODD as fault:
+        return invalid(story.link, f"cannot be read: {fault!r}", case, tuple(story.links))
+
+
+def _walked(story: Story, case: str, until: int, depth: int) -> CaseWalk:
+    own = [(at, entry) for at, entry in story.entries.items() if at < until and getattr(entry, "case", "") == case]
+    story.link = "case"
+    if not own or not isinstance(start := own[0][1], CaseStarted) or start.attempt != 1:
+        raise StepFailed(f"no entry starts the case {case[:16]}")
+    check_clause(story, own[0][0], start)
+    after = _after(story, start, own[0][0], depth) if story.clause.on.kind == "after" else None
+    check_trigger(story, start, after)
+    walk = CaseWalk(story, own[0][0])
+    for index, entry in own[1:]:
+        walk.take(index, entry)
+    return walk
+
+
+def _after(story: Story, start: CaseStarted, index: int, depth: int) -> Event | None:
+    """The event that the earlier case gives. That case is checked too, because its results may decide the amount."""
+    story.link = "trigger"
+    require(depth > 0, f"more than {CHAIN_MAX} cases have started one another")
+    earlier = story.earlier()
+    try:
+        end = _walked(earlier, start.event_id, index, depth - 1).attempt.end
+    finally:
+        story.link = f"earlier case: {earlier.link}"
+    stated = sum(link.standing != "shown" for link in earlier.links)
+    story.link = "earlier case"
+    story.found(
+        f"{earlier.clause.id}: {end}" + f"; {stated} of its links are only stated" * bool(stated), is_shown=not stated
+    )
+    return after_event(story.clause, earlier.clause, start.event_id, end, earlier.event.at_ms, earlier.values)
+
+
+def _report(story: Story, walk: CaseWalk, case: str) -> CaseCheck:
+    clause, now = story.clause, walk.attempt
+    is_owed = not now.end and now.place < len(clause.steps)
+    trigger = clause.on.source.partition("/")[0] if clause.on.kind != "schedule" else "schedule"
+    chain = [printable(trigger), *(step.name for step in clause.steps if step.name in story.results)]
+    chain += ["payment"] * bool(walk.paid_micro) + [now.end] * (now.end not in ("", "done", "paid"))
+    count = f"{len(story.receipts)} receipt{'s' * (len(story.receipts) != 1)}"
+    whole = "nothing missing" if now.end else "the case has not ended"
+    return CaseCheck(
+        outcome="valid",
+        line=f"valid: {' -> '.join(chain)}; {count}; {whole}",
+        case=case,
+        clause=clause.id,
+        clause_digest=clause.digest,
+        authorities=clause.authorities.dids,
+        signers=story.signers,
+        end=now.end,
+        paid_micro=walk.paid_micro,
+        owed=now.asked if is_owed else None,
+        is_owed_shown=is_owed and now.is_amount_shown and not now.unasked,
+        receipts=len(story.receipts),
+        links=tuple(story.links),
+        trust=_trust(story, walk),
+        files=story.files,
+        dids=tuple(sorted(story.resolved)),
+    )
+
+
+def _trust(story: Story, walk: CaseWalk) -> tuple[str, ...]:
+    clause, stated = story.clause, [link.name for link in story.links if link.standing != "shown"]
+
+    def named(dids: Iterable[str]) -> str:
+        return ", ".join(did if clause.name_of(did) == did else f"{clause.name_of(did)} ({did})" for did in dids)
+
+    senders = [did for did in story.event.signers if did in clause.on.senders]
+    dated = min((Exam(receipt).opened.time_ms for receipt in story.receipts), default=None)
+    lines = (
+        f"The authorities: {named(story.signers)}. The clause names them itself, so compare these ids with yours.",
+        senders and f"The feed: {named(senders)} has measured what it signed.",
+        walk.attempt.approvals
+        and f"The witnesses: {named(walk.attempt.approvals)}. The contract that the clause names has counted them.",
+        stated and f"The office, for what it only states: {', '.join(dict.fromkeys(stated))}.",
+        any(name.endswith(": input") for name in stated) and UNSEEN,
+        clause.unpinned_paths
+        and f"The office has chosen {', '.join(clause.unpinned_paths)}. No authority has signed that.",
+        "The office dates its entries, counts its quotas and picks the status lists of credentials."
+        + (
+            f" The event is of {time_text(story.event.at_ms)}. The ledger dates the first job {time_text(dated)}."
+            if dated
+            else ""
+        ),
+        story.receipts
+        and "The members and the ledger, as each receipt lists. The office's node chose the providers for the draw.",
+        WHOLE,
+    )
+    return tuple(line for line in lines if isinstance(line, str) and line)

@@ -1,0 +1,192 @@
+"""Checks the zip of a case offline, with the id of a network and the key of a log and nothing else.
+
+First the files are compared with the manifest. Then the entries are proven: by their paths to the checkpoint, and that
+by the ledger's anchor. `products/clauses/audit/case_check.py` then checks what the entries say. Without both pins, a zip is at best
+`unauthenticated`: anybody can make a network and a log of their own.
+"""
+
+from __future__ import annotations
+
+import base64
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from quorate.credentials.dids import documents_of
+from quorate.credentials.verify import TrustFiles
+from quorate.crypto.digests import value_digest
+from quorate.errors import BadExport, MalformedBytes, MissingExtra, OtherVersion, QuorateError
+from quorate.model.anchor import AnchorProof
+from quorate.model.codec import decode, entry_in, noun_in
+from quorate.model.network import read_genesis
+from quorate.model.units import Digest
+from quorate.products.clauses.audit import long_term_signature
+from quorate.products.clauses.audit.case_check import CaseCheck, CaseLink, CaseRecords, check_case, invalid
+from quorate.products.clauses.audit.export import ANCHOR, CHECKPOINT, GENESIS
+from quorate.products.clauses.audit.in_toto import STATEMENT_TYPE, statements_of
+from quorate.products.clauses.audit.manifest import MANIFEST, SEAL, Changed, Contents, contents_of, opened_envelope
+from quorate.products.clauses.audit.ownership import anchored_head, checked_anchor
+from quorate.products.clauses.audit.signed_checkpoints import (
+    TreeHead,
+    check_growth,
+    check_inclusion,
+    checked_head,
+    cosigned_at_s,
+    log_point,
+)
+from quorate.products.clauses.audit.zips import unzipped
+from quorate.products.clauses.rules.log_entries import LogOpened, entry_of
+from quorate.products.clauses.rules.witness_statements import Cosigning, opened_testimony
+from quorate.receipt.newer_releases import refuse_newer
+from quorate.receipt.parsed_receipt import StepFailed, require
+from quorate.texts.strict_parsers import time_text
+
+
+class ExportPins(NamedTuple):
+    """What the reader knows from elsewhere. With an `archive_key`, the zip must have that seal. `trust` has the
+    reader's own DID documents and status lists."""
+
+    network: bytes | None = None
+    log_key: str = ""
+    archive_key: str = ""
+    trust: TrustFiles = TrustFiles()
+
+
+def check_export(data: bytes, pins: ExportPins) -> CaseCheck:
+    """The report on a zip. A changed file or a broken link gives an invalid report. Raises BadExport for a zip with a
+    wrong name or size, or with a file that is missing, doubled or added. Raises OtherVersion and MissingExtra if this
+    program cannot judge it, and InvalidField for a `log_key` that is no key."""
+    if pins.log_key:
+        log_point(pins.log_key)
+    try:
+        reading = _Reading(contents_of(unzipped(data)), pins)
+    except Changed as changed:
+        return invalid(str(changed), "this file was changed")
+    try:
+        report = reading.checked()
+    except (OtherVersion, MissingExtra):
+        raise
+    except BadExport:
+        reading.refuse_newer()
+        raise
+    except (StepFailed, QuorateError, ValueError, ArithmeticError) as fault:
+        report = invalid(reading.path, str(fault), reading.case)
+    if report.outcome == "invalid":
+        reading.refuse_newer()
+    lacking = [name for name, pin in (("network id", pins.network), ("log key", pins.log_key)) if not pin]
+    if report.outcome == "invalid" or not lacking:
+        return report
+    line = f"consistent, unauthenticated: no {' and no '.join(lacking)} was given; it says: "
+    return replace(report, outcome="unauthenticated", line=line + report.line.removeprefix("valid: "))
+
+
+class _Reading:
+    """`path` is the file that is being checked."""
+
+    def __init__(self, contents: Contents, pins: ExportPins) -> None:
+        self._manifest, self._key, self._files = contents
+        self._pins, self._unread = pins, set(self._files) - {MANIFEST}
+        self.path, self.case = MANIFEST, self._manifest.case
+
+    def refuse_newer(self) -> None:
+        """Raises OtherVersion if the genesis, the anchor or a receipt is of a newer protocol."""
+        with suppress(MalformedBytes):
+            read_genesis(self._files.get(GENESIS, b""))
+        with suppress(MalformedBytes):
+            refuse_newer(entry_in(self._files.get(ANCHOR, b""), "anchored"))
+        for content in self._files.values():
+            with suppress(MalformedBytes):
+                if noun_in(content) == "receipt":
+                    refuse_newer([entry_in(content, name) for name in ("escrow", "settlement")])
+
+    def _take(self, path: str) -> bytes:
+        if path not in self._files:
+            raise BadExport("is missing from the zip", field=path, fix="ask for a new export")
+        self.path = path
+        self._unread.discard(path)
+        return self._files[path]
+
+    def _numbers(self, folder: str) -> list[str]:
+        found = (re.fullmatch(rf"{folder}/([0-9]{{1,18}})\.json", path) for path in self._files)
+        return sorted((one[1] for one in found if one), key=int)
+
+    def _hashes(self, path: str) -> list[bytes]:
+        return [base64.b64decode(line, validate=True) for line in self._take(path).splitlines()]
+
+    def checked(self) -> CaseCheck:
+        pins, network = self._pins, Digest(bytes.fromhex(self._manifest.network))
+        require(pins.log_key in ("", self._key), f"another log has signed it: {self._key}")
+        require(pins.network in (None, network), f"it is of another network: {network.hex()}")
+        sealed = tuple(self._sealed())
+        head = checked_head(self._take(CHECKPOINT), self._key)
+        entries = self._entries(head)
+        links = (self._anchored(head, entries, network), *sealed, *self._cosigned(head, max(entries)))
+        told = documents_of(self._take(f"dids/{number}.json") for number in self._numbers("dids"))
+        records = CaseRecords(entries, lambda name: self._files.get(f"files/{name}"), network, pins.trust, told)
+        report = check_case(records, self.case)
+        if report.outcome != "invalid":
+            self._require_statements(entries)
+            if extra := self._unread - {f"files/{name}" for name in report.files}:
+                raise BadExport("has no part in the case", field=min(extra), fix="ask for a new export")
+        return replace(report, links=(*links, *report.links))
+
+    def _entries(self, head: TreeHead) -> dict[int, bytes]:
+        entries: dict[int, bytes] = {}
+        for number in self._numbers("entries"):
+            path = self._hashes(f"entries/{number}.proof")
+            entries[int(number)] = entry = self._take(f"entries/{number}.json")
+            check_inclusion(head, int(number), entry, path)
+        return entries
+
+    def _anchored(self, head: TreeHead, entries: dict[int, bytes], network: Digest) -> CaseLink:
+        """The ledger takes only anchors that continue one another. So this log has one history there."""
+        opened = entry_of(self._take(f"entries/{0:012}.json"))
+        if not isinstance(opened, LogOpened) or opened.key != self._key:
+            raise StepFailed("it does not open the log with this key")
+        genesis = read_genesis(self._take(GENESIS))
+        require(value_digest(genesis) == network, "it is of another network")
+        anchored = checked_anchor(decode(self._take(ANCHOR), AnchorProof), genesis, opened)
+        require(anchored_head(anchored, head.origin) == head, "the ledger has another history of this log")
+        dated = f"on the ledger since {time_text(anchored.time_ms // 1000 * 1000)}"
+        return CaseLink("log", "shown", f"{len(entries)} of its {head.size:,} entries are here; {dated}")
+
+    def _cosigned(self, head: TreeHead, last: int) -> Iterator[CaseLink]:
+        covering: dict[str, bool] = {}
+        for number in self._numbers("cosigned"):
+            proof = self._hashes(f"cosigned/{number}.proof")
+            witness, said = opened_testimony(self._take(f"cosigned/{number}.json"), Cosigning, self._key)
+            seen = checked_head(said.note.encode(), self._key)
+            require(cosigned_at_s(said.note.encode(), said.key) is not None, "it has no cosignature")
+            older, newer = sorted((head, seen), key=lambda one: one.size)
+            check_growth(older, newer, proof)
+            covering[witness] = seen.size > last
+        if covering:
+            who = ", ".join(
+                witness[:28] + ("" if whole else " (not to the end)") for witness, whole in covering.items()
+            )
+            yield CaseLink("log: cosigned", "shown", f"by {who}")
+
+    def _sealed(self) -> Iterator[CaseLink]:
+        key, pinned = self._manifest.archive_key, self._pins.archive_key
+        require(pinned in ("", key), f"it has no seal of this archive key{key and f', but of {key}'}")
+        if not key:
+            return
+        seal = self._take(SEAL)
+        try:
+            require(
+                long_term_signature.is_sealed(bytes.fromhex(key), self._files[MANIFEST], seal), "the seal does not fit"
+            )
+        except MissingExtra:
+            if pinned:
+                raise
+            yield CaseLink("seal", "stated by the office", "not checked: pip install quorate[archive]")
+        else:
+            unpinned = "" if pinned else "; it outlasts Ed25519 only if you know that key"
+            yield CaseLink("seal", "shown", f"SLH-DSA-SHA2-128s by {key}{unpinned}")
+
+    def _require_statements(self, entries: dict[int, bytes]) -> None:
+        for path, due in statements_of(map(entry_of, entries.values()), self.case).items():
+            require(opened_envelope(self._take(path), STATEMENT_TYPE) == (self._key, due), "the entries say otherwise")

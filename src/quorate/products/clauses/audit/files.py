@@ -1,0 +1,79 @@
+"""The files beside a log, each named by its SHA-256.
+
+A private file never leaves the agent unless its owner discloses it. A private value gets a salt, so that nobody can
+guess it from the name in the log. Salt and value are one file, so deleting that file deletes both.
+"""
+
+from __future__ import annotations
+
+import re
+
+from quorate.errors import BrokenLog, InvalidField
+from quorate.ports import Folder
+from quorate.products.clauses.rules.log_entries import FileName, file_name
+
+SALT_BYTES = 32
+_PUBLIC, _PRIVATE = "public", "private"
+
+
+def salted(salt: bytes, value: bytes) -> bytes:
+    """The file of a private value."""
+    if len(salt) != SALT_BYTES:
+        raise InvalidField(f"{len(salt)} bytes", field="salt", limit=f"{SALT_BYTES} bytes")
+    return salt + value
+
+
+def unsalted(content: bytes) -> bytes:
+    return content[SALT_BYTES:]
+
+
+class LogFiles:
+    def __init__(self, folder: Folder) -> None:
+        self._folder = folder
+        self.fresh: set[FileName] = set()
+        """The files that were put since somebody cleared this set."""
+
+    def put(self, content: bytes, *, private: bool = False) -> FileName:
+        """Makes the file durable. Call it before the entry that names the file is saved."""
+        name = file_name(content)
+        self.fresh.add(name)
+        path = _path(_PRIVATE if private else _PUBLIC, name)
+        if self._folder.read(path) != content:
+            self._folder.write({path: content})
+        return name
+
+    def get(self, name: str) -> bytes | None:
+        """The file, public or private, or None. Raises BrokenLog if its content was changed."""
+        content = self.public(name)
+        return self._checked(_PRIVATE, name) if content is None else content
+
+    def public(self, name: str) -> bytes | None:
+        """Like `get`, for outsiders: a private file looks like one that does not exist."""
+        return self._checked(_PUBLIC, name)
+
+    def has(self, name: str) -> bool:
+        return any(self._folder.read(_path(part, name)) is not None for part in (_PUBLIC, _PRIVATE))
+
+    def is_private(self, name: str) -> bool:
+        return self._folder.read(_path(_PRIVATE, name)) is not None
+
+    def delete(self, name: str) -> None:
+        """Removes the file for good. Call it after the entry of the deletion is durable."""
+        for part in (_PUBLIC, _PRIVATE):
+            self._folder.remove(_path(part, name))
+            self._folder.sync(part)
+
+    def names(self) -> set[FileName]:
+        return {*self._folder.names(_PUBLIC), *self._folder.names(_PRIVATE)}
+
+    def _checked(self, part: str, name: str) -> bytes | None:
+        content = self._folder.read(_path(part, name))
+        if content is not None and file_name(content) != name:
+            raise BrokenLog("was changed", field=f"file {name}", fix="put it back from a copy")
+        return content
+
+
+def _path(part: str, name: str) -> str:
+    if not re.fullmatch("[0-9a-f]{64}", name):
+        raise InvalidField("is not a SHA-256", field="file", limit="64 hex digits in lower case")
+    return f"{part}/{name}"

@@ -1,0 +1,51 @@
+"""The steps of a case as in-toto statements, for tools that know nothing of Quorate.
+
+A statement repeats what the entries say: these files went into this program, and that file came out. For other tools it
+is the word of the log's key. Only `quorate verify` compares it with the receipts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from quorate.products.clauses.rules.log_entries import CaseStarted, Entry, StepSubmitted, StepVoted
+from quorate.texts.strict_parsers import json_bytes
+
+STATEMENT_TYPE = "application/vnd.in-toto+json"
+
+
+def statements_of(entries: Iterable[Entry], case: str) -> dict[str, bytes]:
+    """One for each verified step, by its path in an export. The entries have passed the check of the case."""
+    own = [entry for entry in entries if getattr(entry, "case", "") == case]
+    start = next(entry for entry in own if isinstance(entry, CaseStarted))
+    jobs = {entry.job: entry for entry in own if isinstance(entry, StepSubmitted)}
+    votes = (entry for entry in own if isinstance(entry, StepVoted) and entry.verified)
+    return {f"statements/{vote.attempt}-{vote.step}.json": _link(start, jobs[vote.job], vote) for vote in votes}
+
+
+def _link(start: CaseStarted, job: StepSubmitted, vote: StepVoted) -> bytes:
+    materials = [
+        _file(start.labels.clause, start.clause),
+        _file("event", start.event),
+        _file(job.labels.model, job.program),
+        *(_file(each.name, each.digest, source=each.source, salted=each.salted) for each in job.inputs),
+    ]
+    return json_bytes(
+        {
+            "_type": "https://in-toto.io/Statement/v1",
+            "subject": [_file(f"steps.{vote.step}", vote.output, salted=job.private)],
+            "predicateType": "https://in-toto.io/attestation/link/v0.3",
+            "predicate": {
+                "name": vote.step,
+                "command": [job.labels.model],
+                "materials": materials,
+                "byproducts": {"job": vote.job, "receipt": vote.receipt, "agreed": vote.agreed},
+                "environment": {"case": vote.case, "attempt": vote.attempt, "region": vote.labels.region},
+            },
+        }
+    )
+
+
+def _file(name: str, sha256: str | None, **annotations: object) -> dict[str, object]:
+    named: dict[str, object] = {"name": name, "digest": {"sha256": sha256}}
+    return named | ({"annotations": annotations} if annotations else {})

@@ -1,0 +1,68 @@
+"""The credentials that a decision has relied on, as of its time."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from quorate.credentials.dids import documents_of
+from quorate.credentials.evidence_bundle import Dossier, read_dossier
+from quorate.credentials.tokens import read_list
+from quorate.credentials.verify import ProvedClaims, TrustFiles, claims_of, holding, proved
+from quorate.errors import MissingExtra
+from quorate.policy.facts import Fields
+from quorate.policy.rulebook import Rulebook
+from quorate.products.clauses.audit.links.context import Story
+from quorate.products.clauses.rules.clause import Step
+from quorate.products.clauses.rules.log_entries import StepJudged
+from quorate.products.clauses.rules.required_credentials import demands_at, require_demands
+
+UNCHECKED = "this program cannot check credentials: pip install quorate[credentials]"
+
+
+class HeldCredentials(NamedTuple):
+    """`is_checked` is false if the library for credentials is not installed."""
+
+    credentials: tuple[ProvedClaims, ...] = ()
+    is_checked: bool = True
+    dossiers: tuple[Dossier, ...] = ()
+
+    def of(self, provider: object) -> dict[str, Fields]:
+        """What each issuer says about one provider."""
+        return dict(claims_of((one for one in self.credentials if one.subject == provider), "node"))
+
+    def ended_by(self, story: Story, at_ms: int) -> Iterator[str]:
+        """The ids of those that hold no longer at this time."""
+        for held, dossier in zip(self.credentials, self.dossiers, strict=True):
+            trust = _trust(story, dossier, at_ms)
+            if not holding([dossier.presentation], held.subject, trust, [held.issuer], at_ms):
+                yield held.id
+
+
+def check_credentials(story: Story, step: Step, entry: StepJudged, book: Rulebook) -> HeldCredentials:
+    """Each must hold, and come from an issuer that a policy or the clause names."""
+    story.link = f"{step.name}: credentials"
+    dossiers = [read_dossier(story.file(name, "a credential with its status list")) for name in entry.credentials]
+    issuers = {*book.issuers, *(issuer for _, demand in demands_at(story.clause, step) for issuer in demand.issuers)}
+    try:
+        found = tuple(
+            proved(one.presentation, _trust(story, one, entry.at_ms), issuers, entry.at_ms) for one in dossiers
+        )
+    except MissingExtra:
+        story.found(f"{len(dossiers)} credentials; {UNCHECKED}", is_shown=False)
+        return HeldCredentials(is_checked=False)
+    if entry.allowed:
+        require_demands(story.clause, step, found)
+    if found:
+        told = story.told_of(one.issuer for one in found)
+        kinds = ", ".join(sorted({one.kind for one in found}))
+        story.found(f"{len(found)} held at the time of the decision ({kinds}){told}", is_shown=not told)
+    return HeldCredentials(found, dossiers=tuple(dossiers))
+
+
+def _trust(story: Story, dossier: Dossier, at_ms: int) -> TrustFiles:
+    """The reader's own lists count too, since the office may show one from before a revocation."""
+    own = story.records.trust
+    documents = documents_of([dossier.document.encode()] if dossier.document else [])
+    lists = [one for one in own.lists if one.fields.issued_ms <= at_ms]
+    return TrustFiles({**documents, **own.documents}, (read_list(dossier.status_list), *lists))

@@ -1,0 +1,152 @@
+"""The decision before a step: which policies stood, and what they answer when they are asked again."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Iterator
+from typing import NamedTuple
+
+from quorate.model.grant import did_of
+from quorate.policy.facts import JobQuestion, job_facts, offer_facts
+from quorate.policy.job_start import judged, shadow_lines
+from quorate.policy.rulebook import Rulebook
+from quorate.policy.rules import NO_POLICY, Decision, decide_each
+from quorate.products.clauses.audit.links.context import Story
+from quorate.products.clauses.audit.links.credentials import HeldCredentials, check_credentials
+from quorate.products.clauses.audit.links.start import published_text
+from quorate.products.clauses.rules.clause import Step
+from quorate.products.clauses.rules.log_entries import StepJudged, TextPublished, TextWithdrawn
+from quorate.receipt.parsed_receipt import Exam, StepFailed, require, short
+from quorate.texts.strict_parsers import read_json, time_text, typed
+
+QUESTION_BYTES_MAX = 8 << 20
+JUDGING_MS = 10_000
+"""An entry has the time at which the decision was recorded. An order may have ended while it was made."""
+_FAULT = re.compile(r"(?<=, which fails:).*?(?=; [0-9]{1,9} of [0-9]{1,9} providers left out by |\Z)", re.DOTALL)
+"""Finds the place {fault} of the frozen sentence `policy_fails`."""
+
+
+class Permit(NamedTuple):
+    """A decision that was made again, with what it rests on."""
+
+    book: Rulebook
+    open: int
+    at_ms: int
+    start: Decision
+    vouched: HeldCredentials
+
+
+class Rulebooks:
+    """Follows the policies and orders through the log, and checks the signatures of each."""
+
+    def __init__(self, story: Story) -> None:
+        self._story, self._book = story, Rulebook()
+        self._ahead = [
+            (index, entry)
+            for index, entry in story.entries.items()
+            if isinstance(entry, TextWithdrawn) or (isinstance(entry, TextPublished) and entry.text != "clause")
+        ]
+
+    def between(self, first: int, last: int) -> Iterator[Rulebook]:
+        """Each rulebook that has stood between two entries, since a text may arrive while a step is being judged."""
+        while self._ahead and self._ahead[0][0] < last:
+            index, entry = self._ahead.pop(0)
+            if index > first:
+                yield self._book
+            self._book = self._changed(entry)
+        yield self._book
+
+    def _changed(self, entry: TextPublished | TextWithdrawn) -> Rulebook:
+        if isinstance(entry, TextWithdrawn):
+            # Without an order in the book, an older version of it could come back.
+            require(entry.digest not in self._book.texts, "the office has lifted a policy or an order")
+            return self._book
+        text = published_text(self._story, entry)
+        self._book.checked(text, entry.at_ms, self._story.resolver(entry.at_ms))
+        return self._book.taking(text)
+
+
+def check_decision(story: Story, step: Step, entry: StepJudged, books: Collection[Rulebook]) -> Permit | None:
+    """None if the step may not start."""
+    if step.kind == "pay":  # it is no job of the office: each witness asks its own policy
+        require(entry.allowed, "no policy of the office judges a payment")
+        return Permit(Rulebook(), 0, entry.at_ms, NO_POLICY, check_credentials(story, step, entry, Rulebook()))
+    book, at_ms = _standing(entry, books)
+    question, vouched = _question(story, step, entry), check_credentials(story, step, entry, book)
+    story.link = f"{step.name}: policy"
+    for offer in question.offers if vouched.is_checked else ():
+        require(
+            offer.get("claims", {}) == vouched.of(offer.get("provider")), "an offer has other claims than are proven"
+        )
+    again = judged(book, question, at_ms)
+    require(entry.allowed == (again.start.allowed or again.is_full), f"the step is {again.start.line}")
+    counted = (entry.providers, entry.left_out) == (again.providers, again.left_out)
+    named = (entry.policy, entry.rule) == (again.start.policy, again.start.rule or "-")
+    require(counted and named, f"the entry differs from the policy's answer: {again.line}")
+    shadows = _without_faults(shadow_lines(book, question, at_ms))
+    require(_without_faults(entry.shadow) == shadows, "the shadow policies answer otherwise")
+    story.found(again.line)
+    return Permit(book, question.open, at_ms, again.start, vouched) if again.start.allowed else None
+
+
+def _without_faults(lines: Iterable[str]) -> list[str]:
+    """That a rule failed is compared, but not why: those are the words of the CEL library of that day."""
+    return [_FAULT.sub("", line) for line in lines]
+
+
+def _standing(entry: StepJudged, books: Collection[Rulebook]) -> tuple[Rulebook, int]:
+    for at_ms in (entry.at_ms, entry.at_ms - JUDGING_MS):
+        for book in books:
+            if sorted(book.in_force(at_ms)) == sorted(entry.policies):
+                return book, at_ms
+    raise StepFailed("it names other policies and orders than those that stood")
+
+
+def check_permit(story: Story, permit: Permit, exam: Exam) -> None:
+    """The office has written the question. So the policy is asked again about the receipt's job and members."""
+    core, book = exam.job.core, permit.book
+    facts = job_facts(core)
+    again = judged(book, JobQuestion(facts, permit.open, ()), permit.at_ms).start
+    require(again.allowed, f"the job that ran is {again.line}")
+    named = core.cause and (core.cause.policy, core.cause.rule)
+    require(named == (permit.start.policy, permit.start.rule), "the receipt names another rule than the decision")
+    if core.is_drawn_by_ledger or not book.enforced:
+        return
+    offers = [offer_facts(exam.offers[one], exam.operators[one], permit.vouched.of(did_of(one))) for one in exam.asked]
+    unproven = 0
+    for member, offer, decision in zip(
+        exam.asked, offers, decide_each(book.enforced, "offer", facts, offers), strict=True
+    ):
+        # A provider may have shown its credential only after the decision. The log then lacks it.
+        may_have = bool(exam.offers[member].credentials) and not offer["claims"] and _may_yield(book, decision)
+        require(decision.allowed or may_have, f"the member {short(member)} is {decision.line}")
+        unproven += not decision.allowed
+    lack = f"; no credential of {unproven} of them was checked here" if unproven else ""
+    story.found(f"the policy allows all {len(offers)} members that were asked{lack}", is_shown=not lack)
+
+
+def _may_yield(book: Rulebook, refusal: Decision) -> bool:
+    """Whether a credential could have turned this no into a yes."""
+    (policy,) = (one for one in book.enforced if one.id == refusal.policy)
+    rules = [one for one in policy.rules if one.name == refusal.rule] or [one for one in policy.rules if one.allows]
+    return any(one.reads & {("offer", "proven"), ("offer", "")} for one in rules)
+
+
+def check_date(story: Story, permit: Permit, exam: Exam) -> None:
+    """The office dates its decision, and the ledger the job. What has ended between the two rests on the office."""
+    opened_ms = exam.opened.time_ms
+    ended = [f"the order {one.id}" for one in permit.book.orders if permit.at_ms < one.until_ms <= opened_ms]
+    ended += [f"the credential {name}" for name in permit.vouched.ended_by(story, opened_ms)]
+    if ended:
+        dates = f"decided at {time_text(permit.at_ms)}, but the ledger dates the job {time_text(opened_ms)}"
+        story.found(f"{dates}, after the end of {', '.join(ended)}", is_shown=False)
+
+
+def _question(story: Story, step: Step, entry: StepJudged) -> JobQuestion:
+    clause, content = story.clause, story.file(entry.question, f"what the policy was asked about {step.name}")
+    question = typed(read_json(content, "question", bytes_max=QUESTION_BYTES_MAX), JobQuestion, "question")
+    due = {"region": clause.region, "domain": clause.domain, "risk": clause.risk, "clause": clause.name}
+    due |= {"step": step.name, "data_class": step.data_class, "purpose": step.purpose}
+    for name, value in {**due, "private": step.private}.items():
+        require(question.job.get(name) == value, f"the policy was asked about another {name} than that of the clause")
+    return question

@@ -1,0 +1,251 @@
+"""The job of a step: its receipt, its program, its input and its result."""
+
+from __future__ import annotations
+
+import re
+
+from msgspec.structs import replace
+
+from quorate.crypto.commitments import salted
+from quorate.crypto.digests import blob_digest
+from quorate.execute.contracts.outcomes import arguments_value
+from quorate.execute.functions.task import function_program
+from quorate.execute.kinds import kind_of
+from quorate.execute.native.program import native_program
+from quorate.execute.runtimes.published import runtime_of
+from quorate.execute.wasm.policy import ENTRY_DEFAULT
+from quorate.model.cause import Cause, JobLabels
+from quorate.model.codec import decode, encode
+from quorate.model.contract_call import CALL_OUTCOME
+from quorate.model.grant import did_of
+from quorate.model.job import JobCore
+from quorate.model.outcome import Receipt
+from quorate.model.program import BYTECODE
+from quorate.model.workspace import RUN_INPUT
+from quorate.products.clauses.audit.files import unsalted
+from quorate.products.clauses.audit.links.context import Story, VerifiedStep
+from quorate.products.clauses.rules.clause import SEALED_SOURCE, Input, Step
+from quorate.products.clauses.rules.conditions import arguments_of, event_input, output_words, step_output
+from quorate.products.clauses.rules.events import AHEAD_MS_MAX
+from quorate.products.clauses.rules.log_entries import FileName, StepInput, StepSubmitted, StepVoted, file_name
+from quorate.products.clauses.rules.parser import steps_read_by
+from quorate.products.clauses.rules.step_files import KeptOutput, step_input
+from quorate.products.clauses.rules.wheel_list import read_wheel_list
+from quorate.receipt.parsed_receipt import Exam, StepFailed, require
+from quorate.receipt.verify import ProofAtHand, check, check_result
+from quorate.texts.cel import Fault
+from quorate.texts.strict_parsers import time_text
+from quorate.verify.methods import method_named, method_of
+from quorate.verify.stark.statements import BETA
+
+AGREEING_MIN = 3
+"""The smallest quorum that a client chooses by itself."""
+EARLY_MS_MAX = 2 * AHEAD_MS_MAX
+"""The sender's clock may be ahead of the office's, and that of the ledger's."""
+_ANY_EDITION = re.compile(r"python 3\.[0-9]+ [0-9a-f]{16}")
+"""An export outlives the release that ran it, and an honest member runs only the edition that it has."""
+
+
+def receipt_in(story: Story, name: FileName | None, what: str) -> Receipt:
+    story.receipts.append(decode(story.file(name, what), Receipt))
+    return story.receipts[-1]
+
+
+def check_receipt(story: Story, step: Step, vote: StepVoted) -> Exam:
+    """The receipt verifies, and the office has signed its job for this very step, on the terms of the clause."""
+    receipt = receipt_in(story, vote.receipt, f"the receipt of {step.name}")
+    is_proved = vote.verified and step.kind == "proved"
+    require(is_proved or not vote.proof, "the entry names a proof, and the step has none")
+    proof = story.file(vote.proof or None, f"the proof of {step.name}") if is_proved else None
+    report = check(receipt, network=story.records.network, proof=ProofAtHand(proof))
+    # A job that has failed may not be settled yet. Without steps, it has run on the office's own node.
+    is_enough = report.outcome == "valid" or (not vote.verified and report.outcome != "invalid" and bool(report.steps))
+    require(is_enough, f"the receipt is {report.line}")
+    exam, clause = Exam(receipt), story.clause
+    core = exam.job.core
+    require(report.job == vote.job, "the receipt is of another job")
+    require(did_of(core.requester) == story.opened.owner, "the job is not one of the log's owner")
+    if core.cause is None or core.disputes is not None:
+        raise StepFailed("the job names no clause, or is that of a jury")
+    _check_cause(story, step, vote, core.cause)
+    require_after_event(story, exam)
+    labels = JobLabels(clause.region, clause.domain, clause.risk, step.data_class, step.purpose)
+    require(core.labels == labels, "the job has other labels than the clause")
+    privacy = ("private" if step.private else "public", ())
+    require((core.privacy_level, core.privacy) == privacy, f"the clause wants a {privacy[0]} job")
+    _check_method(step, exam)
+    for operator in (exam.operators[member] for member in exam.asked if step.operators):
+        require(operator in step.operators, f"a provider of {operator} has run it, whom the clause does not name")
+    for name, due in (("fuel", step.fuel), ("memory_bytes", step.memory_bytes)):
+        require(due in (None, getattr(core.limits, name)), f"the job has another limit of {name} than the clause")
+    require(
+        core.budget_micro <= (step.budget_micro or core.budget_micro), "the job's budget is over that of the clause"
+    )
+    return exam
+
+
+def _check_method(step: Step, exam: Exam) -> None:
+    method = method_of(exam.agreement.proof)
+    is_named = type(method) is method_named(step.proof)
+    if step.kind == "proved":
+        require(is_named, f"the clause wants the proof {step.proof}")
+    elif step.kind != "call":
+        is_quorum = is_named and method.least >= AGREEING_MIN
+        require(is_quorum, f"the clause wants a {step.proof} in which {AGREEING_MIN} or more agree")
+
+
+def require_after_event(story: Story, exam: Exam) -> None:
+    """The office dates its entries. Without the ledger's clock, it could run next year's schedule today."""
+    opened_ms, at_ms = exam.opened.time_ms, story.event.at_ms
+    said = f"the ledger dates the job {time_text(opened_ms)}, before its event of {time_text(at_ms)}"
+    require(at_ms <= opened_ms + EARLY_MS_MAX, said)
+
+
+def _check_cause(story: Story, step: Step, vote: StepVoted, cause: Cause) -> None:
+    clause = story.clause
+    read = {each.step for each in step.inputs if each.step} | {
+        one for each in step.values for one in steps_read_by(each)
+    }
+    for what, named, due in (
+        ("clause", (cause.clause, cause.digest.hex()), (clause.id, clause.digest)),
+        ("count of signatures", (cause.signed, cause.authorities), (len(story.signers), len(clause.authorities.dids))),
+        ("case", cause.case, vote.case),
+        ("attempt or step", (cause.attempt, cause.step), (vote.attempt, step.name)),
+        ("parent", {job.hex() for job in cause.parents}, {story.results[name].job for name in read}),
+    ):
+        require(named == due, f"the job names another {what}")
+
+
+def check_program(story: Story, step: Step, core: JobCore) -> None:
+    """A script is a file of the job's input, so `check_input` looks at that."""
+    program = core.program
+    form = (core.elements, core.arguments, core.data, program.dependencies, core.output_media)
+    plain = form == (1, (), (), (), CALL_OUTCOME if step.kind == "proved" else "")
+    require(plain, "the job has elements, arguments, data sets or modules that the clause does not name")
+    if step.kind == "call":
+        called = core.call and (core.call.contract.hex(), program.entry, core.call.deposit_micro)
+        require(called == (step.contract, step.program, 0), f"the job is no call of {step.program} in that contract")
+    elif step.kind == "proved":
+        signed = (BYTECODE, blob_digest(_program(story, step)), step.function)
+        said = f"another function ran than {step.function} of {step.program}"
+        require((program.kind, program.digest, program.entry) == signed, said)
+    elif step.kind == "function":
+        due = function_program(step.program.removeprefix("fn:"))
+        require(
+            (program.kind, program.digest, program.entry) == (due.kind, due.digest, due.entry), "another function ran"
+        )
+    elif step.wheels:
+        _check_wheels(story, step, core)
+    elif step.kind == "script":
+        known = runtime_of(program.digest)
+        is_known = known is not None and known.program == program and step.runtime in ("", known.name)
+        require(is_known, "the runtime is not that of the clause, or this version of Quorate does not know it")
+    else:
+        due_module = ("wasm", blob_digest(_module(_program(story, step))), ENTRY_DEFAULT.get(program.profile))
+        require((program.kind, program.digest, program.entry) == due_module, f"another module ran than {step.program}")
+
+
+def _check_wheels(story: Story, step: Step, core: JobCore) -> None:
+    """Cores and the processor's maker can change last digits, so the office must not choose them."""
+    lock = read_wheel_list(story.file(story.clause.files[step.wheels], step.wheels), step.wheels)
+    signed, _ = native_program(lock)
+    require(replace(core.program, entry=signed.entry) == signed, f"other wheels ran than those of {step.wheels}")
+    is_plain = core.resources.cpu_cores == 1 and bool(_ANY_EDITION.fullmatch(core.program.entry))
+    require(is_plain, "the job chooses cores or a processor, which the clause does not name")
+
+
+def _program(story: Story, step: Step) -> bytes:
+    return story.file(story.clause.files[step.program], step.program)
+
+
+def _module(program: bytes) -> bytes:
+    if program.startswith(b"\0asm"):
+        return program
+    import wasmtime
+
+    try:
+        return bytes(wasmtime.wat2wasm(program.decode()))
+    except (wasmtime.WasmtimeError, UnicodeDecodeError):
+        raise StepFailed("the program of the clause is no WebAssembly") from None
+
+
+def check_input(story: Story, step: Step, entry: StepSubmitted, exam: Exam) -> None:
+    """Makes the job's input again from the sources that the clause names."""
+    job, told = exam.job, {each.name: each for each in entry.inputs}
+    named = [(each.name, each.source) for each in entry.inputs]
+    require(named == [(each.name, each.source) for each in step.inputs], "its inputs are not those of the clause")
+    signed = story.clause.files.get(step.program) or file_name(step.program.encode())
+    require((entry.program, entry.private) == (signed, step.private), "its program is not that of the clause")
+    inputs = {each.name: _content(story, each, told[each.name]) for each in step.inputs}
+    script = _program(story, step) if step.kind == "script" else b""
+    salt = story.disclosed(entry.opening, f"the salt of the input of {step.name}") if step.private else b""
+    words = ", ".join(_input_words(story, each) for each in step.inputs) or "no file"
+    shown = {name: content for name, content in inputs.items() if content is not None}
+    if salt is None or len(shown) < len(inputs):
+        inside = f", and the script {step.program}" if script else ""
+        story.found(f"not disclosed: {words}{inside}", is_shown=False)
+        return
+    is_bare = kind_of(job.core.program).is_bare(job.core.program)
+    require(job.core.input_media == ("" if is_bare else RUN_INPUT), "the job reads its input in another form")
+    has_values = step.kind in ("call", "proved")
+    plain = _arguments(story, step) if has_values else step_input(step, script, shown, is_bare=is_bare)
+    is_same = salted(salt, plain) == job.salted if step.private else blob_digest(plain) == job.input_digest
+    require(is_same, "the job has got another input or script than the clause says")
+    story.found("the arguments of the clause" if has_values else words)
+
+
+def _input_words(story: Story, given: Input) -> str:
+    if given.source in ("file", SEALED_SOURCE):
+        return f"{given.name} {'as signed' if given.name in story.clause.files else 'of the office'}"
+    return f"{given.name} from {given.source}"
+
+
+def _content(story: Story, given: Input, told: StepInput) -> bytes | None:
+    """None if it is private and not disclosed."""
+    content: bytes | None
+    if given.is_sealed:
+        require(told.salted, f"{given.name} has no salt")
+        pinned = story.clause.files.get(given.name, told.digest)
+        require(told.digest == pinned, f"{given.name} is not the file that the clause pins")
+        kept = story.disclosed(told.digest, f"{given.name}, with its salt")
+        return kept and unsalted(kept)
+    if given.step:
+        due, content = story.results[given.step].file, story.results[given.step].content
+    elif given.source == "file":
+        content = story.file(due := story.clause.files[given.name], given.name)
+    else:
+        due = file_name(content := event_input(given.source, story.event))
+    require(told.digest == due, f"{given.name} does not come from {given.source}")
+    return content
+
+
+def _arguments(story: Story, step: Step) -> bytes:
+    values = arguments_of(step, story.event, story.values)
+    if isinstance(values, Fault):
+        raise StepFailed(f"the clause gives no arguments: {values.reason}")
+    return encode(arguments_value(tuple(value.encode() if isinstance(value, str) else value for value in values)))
+
+
+def check_output(story: Story, step: Step, vote: StepVoted, exam: Exam) -> None:
+    """The output is the one that won the vote, and the ledger has accepted that vote."""
+    verdict, settlement = exam.receipt.verdict, exam.settlement
+    if verdict.vote is None or settlement is None or not (verdict.accepted and settlement.accepted):
+        raise StepFailed("no result was accepted")
+    require(verdict.vote.status == "success", f"the members agree that the program ended with {verdict.vote.status}")
+    require(not settlement.call or settlement.call.result in ("applied", "read"), "the call has had no effect")
+    agreed = len(verdict.rounds[-1].agreed)
+    require(vote.agreed == agreed, f"{agreed} members have agreed, not {vote.agreed}")
+    how = f"the proof holds; {BETA}" if vote.proof else f"{agreed} of {len(exam.asked)} agree"
+    story.found(f"{step.program}: {how}" + ", sealed" * step.private)
+    story.link, what = f"{step.name}: result", f"the output of {step.name}"
+    content = story.disclosed(vote.output, what) if step.private and vote.output else story.file(vote.output, what)
+    assert vote.output is not None
+    if content is None:
+        story.results[step.name] = VerifiedStep(vote.job, vote.output, None, None)
+        story.found("sealed, and not disclosed", is_shown=False)
+        return
+    kept = KeptOutput.of(content, private=step.private)
+    check_result(exam.receipt, kept.canonical, kept.out_key)
+    stdout = kept.output.stdout
+    story.results[step.name] = result = VerifiedStep(vote.job, vote.output, stdout, step_output(step, stdout))
+    story.found(output_words(step, result.value) or f"{len(stdout):,} bytes")

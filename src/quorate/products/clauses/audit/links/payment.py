@@ -1,0 +1,71 @@
+"""The payment of a case: its amount, the approvals of witnesses, and the transfer on the ledger."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from quorate.products.clauses.audit.links.context import Story
+from quorate.products.clauses.audit.links.job import receipt_in, require_after_event
+from quorate.products.clauses.rules.approvals import Approval, approval_in
+from quorate.products.clauses.rules.clause import Step
+from quorate.products.clauses.rules.conditions import amount_of
+from quorate.products.clauses.rules.cover import event_key
+from quorate.products.clauses.rules.log_entries import (
+    PaymentApproved,
+    PaymentAsked,
+    PaymentMade,
+    StepObjected,
+    trail_of,
+)
+from quorate.products.clauses.rules.witness_statements import Objection, opened_testimony
+from quorate.receipt.parsed_receipt import Exam, require
+from quorate.texts.cel import Fault
+
+
+def amount_due(story: Story, step: Step) -> int | Fault | None:
+    """None if it comes from an output that is not disclosed."""
+    assert step.amount is not None
+    return None if story.hidden_from(step.amount) else amount_of(step, story.event, story.values)
+
+
+def check_asked(story: Story, step: Step, asked: PaymentAsked, before: Sequence[bytes]) -> bool:
+    """Whether the amount was worked out here. `before` are the entries of the case until this one."""
+    require(asked.contract == step.contract, "another contract is asked than that of the clause")
+    require(asked.to == step.to, "the receiver is not that of the clause")
+    require(asked.event == event_key(story.event.source, story.event.id), "it is asked for another event")
+    require(asked.trail == trail_of(before), "its trail is not that of these entries: one is missing, added or changed")
+    require(0 < asked.amount_micro <= (step.amount_micro_max or asked.amount_micro), "the clause allows no such amount")
+    due = amount_due(story, step)
+    gives = due.reason if isinstance(due, Fault) else f"{due or 0:,}"
+    require(due is None or due == asked.amount_micro, f"{asked.amount_micro:,} is asked, but the clause gives {gives}")
+    how = "from a sealed result" if due is None else "as the clause works it out"
+    story.found(f"{asked.amount_micro:,} to {story.clause.name_of(step.to)}, {how}", is_shown=due is not None)
+    return due is not None
+
+
+def check_approval(story: Story, asked: PaymentAsked, entry: PaymentApproved) -> Approval:
+    receipt = receipt_in(story, entry.receipt, "the receipt of an approval")
+    approval = approval_in(receipt, asked, story.records.network)
+    require((approval.witness, approval.job) == (entry.witness, entry.job), "the receipt is of another witness or job")
+    require_after_event(story, exam := Exam(receipt))
+    settlement = exam.settlement
+    transfers = [one for one in (settlement.payments if settlement else ()) if one.reason == "transfer"]
+    require(all(one.account.hex() == asked.to for one in transfers), "the money has gone to another account")
+    return approval
+
+
+def check_paid(story: Story, asked: PaymentAsked, approvals: Mapping[str, Approval], entry: PaymentMade) -> None:
+    """After a rewind, the contract pays only what is still lacking."""
+    moved = [one for one in approvals.values() if one.moved_micro]
+    require([one.job for one in moved] == [entry.job], "no receipt shows this transfer, or two show one")
+    require((entry.to, entry.amount_micro) == (asked.to, moved[0].moved_micro), "the ledger has made another transfer")
+    rest = f", the rest of {asked.amount_micro:,}" if entry.amount_micro != asked.amount_micro else ""
+    paid = f"{entry.amount_micro:,} to {story.clause.name_of(asked.to)}{rest}"
+    story.found(f"the ledger has paid {paid}; {len(approvals)} approvals have this amount and trail")
+
+
+def check_objection(story: Story, entry: StepObjected) -> None:
+    witness, said = opened_testimony(story.file(entry.envelope, "an objection"), Objection, story.opened.key)
+    told = (entry.witness, entry.case, entry.attempt, entry.step, entry.rule)
+    require((witness, said.case, said.attempt, said.step, said.rule) == told, "the witness has signed other words")
+    story.found(f"{story.clause.name_of(witness)[:28]} objects: {said.rule}")

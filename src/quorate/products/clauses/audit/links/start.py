@@ -1,0 +1,81 @@
+"""The first links of a case: whose log it is in, the clause that stood, and what has started it."""
+
+from __future__ import annotations
+
+from quorate.products.clauses.audit.links.context import Story
+from quorate.products.clauses.audit.ownership import checked_opening
+from quorate.products.clauses.rules.case import case_id_of
+from quorate.products.clauses.rules.clause import Clause
+from quorate.products.clauses.rules.conditions import answer_words, is_met
+from quorate.products.clauses.rules.events import Event, checked_event, read_event
+from quorate.products.clauses.rules.log_entries import CaseStarted, LogOpened, TextPublished, TextWithdrawn
+from quorate.products.clauses.rules.parser import checked_clause
+from quorate.products.clauses.rules.triggers import due_event, start_ms
+from quorate.receipt.parsed_receipt import StepFailed, require
+from quorate.texts.signed import SignedText, read_signed
+
+
+def check_owner(story: Story) -> None:
+    first = story.entries.get(0)
+    if not isinstance(first, LogOpened):
+        raise StepFailed("entry 0 is missing, or does not open a log")
+    binding = story.file(first.binding, "the owner's signature of the log's key")
+    story.opened = checked_opening(first, binding, first.key, story.records.network)
+
+
+def published_text(story: Story, entry: TextPublished) -> SignedText:
+    what = f"the {entry.text} {entry.name}@{entry.version}"
+    text = read_signed(story.file(entry.envelope, what), None)
+    require(text.digest == entry.digest, f"{what} is another text than its entry says")
+    return text
+
+
+def check_clause(story: Story, index: int, start: CaseStarted) -> None:
+    """Each version must have been allowed to replace the one before. The last one must be that of the case."""
+    story.link, name = "clause", start.labels.clause.partition("@")[0]
+    clause: Clause | None = None
+    stands = False
+    for entry in (entry for at, entry in story.entries.items() if at < index):
+        if isinstance(entry, TextPublished) and (entry.text, entry.name) == ("clause", name):
+            resolve = story.resolver(entry.at_ms)
+            clause, story.signers = checked_clause(published_text(story, entry), resolve, clause)
+            require(clause.id == f"{name}@{entry.version}", f"the text of {name}@{entry.version} is {clause.id}")
+            stands = True
+        elif isinstance(entry, TextWithdrawn) and clause and entry.digest == clause.digest:
+            stands = False
+    if clause is None or clause.digest != start.clause or not stands:
+        raise StepFailed(f"{start.labels.clause} was not published, or did not stand any more when the case started")
+    story.clause, told = clause, story.told_of(story.signers)
+    signed = f"{len(story.signers)} of {len(clause.authorities.dids)} authorities"
+    names = ", ".join(map(clause.name_of, story.signers))
+    story.found(f"{clause.id}, signed by {signed}: {names}{told}", is_shown=not told)
+
+
+def check_trigger(story: Story, start: CaseStarted, after: Event | None) -> None:
+    """`after` is the event that the end of an earlier case gives, if the reader has checked that case."""
+    clause = story.clause
+    story.link = "trigger"
+    content = story.file(start.event, "the event")
+    require(start.trigger == clause.on.kind, f"{clause.id} is not started by a trigger of the kind {start.trigger}")
+    if clause.on.senders:
+        event = checked_event(content, clause, start.at_ms, story.resolver(start.at_ms))
+        start_ms(clause, event, start.at_ms)
+        senders = [did for did in event.signers if did in clause.on.senders]
+        told = story.told_of(senders)
+        how = f"signed by {', '.join(map(clause.name_of, senders))}{told}"
+    else:
+        event, told = read_event(content), ""
+        due = after if clause.on.kind == "after" else due_event(clause, event.at_ms - 1, event.at_ms)
+        require(due is not None and due.payload == event.payload, f"{clause.id} knows no such run, or no such end")
+        require(after is not None or event.at_ms <= start.at_ms, "the case has started before it was due")
+        how = f"the end of case {event.id[:16]}" if after else f"due at {event.id}"
+    require((event.source, event.id) == (start.source, start.event_id), "the entry names another event than its file")
+    require(
+        start.case == case_id_of(clause.digest, event.source, event.id), "the id is not that of this clause and event"
+    )
+    require(start.labels == clause.labels(), "the labels of the case are not those of its clause")
+    is_due = is_met(clause, event)
+    words = answer_words(clause, event, met=is_due)
+    require(is_due, f"the event does not meet the condition: {words}")
+    story.event = event
+    story.found(f"{event.source} {event.id}: {words}; {how}", is_shown=not told)

@@ -1,0 +1,229 @@
+"""Walks the entries of a case in their order. Each must follow from those before it, so a gap shows."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any
+
+from quorate.products.clauses.audit.links import job, payment
+from quorate.products.clauses.audit.links.context import Story
+from quorate.products.clauses.audit.links.decision import Permit, Rulebooks, check_date, check_decision, check_permit
+from quorate.products.clauses.rules import log_entries as log
+from quorate.products.clauses.rules.approvals import Approval
+from quorate.products.clauses.rules.clause import LATE, Step
+from quorate.products.clauses.rules.conditions import goes_on
+from quorate.products.clauses.rules.parser import steps_read_by
+from quorate.receipt.parsed_receipt import StepFailed, require
+from quorate.texts.cel import Fault
+
+OfStep = log.StepJudged | log.StepSubmitted | log.StepVoted | log.StepLate | log.StepObjected | log.CaseRewound
+OfPayment = log.PaymentAsked | log.PaymentApproved | log.PaymentMade
+
+
+@dataclass
+class Attempt:
+    """`place` counts the steps that are done. `halt` is the end that the entries demand. `unasked` are the steps whose
+    `go_on` reads an output that is not disclosed."""
+
+    number: int = 1
+    place: int = 0
+    unasked: frozenset[str] = frozenset()
+    halt: str = ""
+    end: str = ""
+    is_late: bool = False
+    objectors: set[str] = field(default_factory=set)
+    permits: dict[str, Permit | None] = field(default_factory=dict)
+    running: dict[str, tuple[log.StepSubmitted, Permit]] = field(default_factory=dict)
+    asked: log.PaymentAsked | None = None
+    is_amount_shown: bool = False
+    approvals: dict[str, Approval] = field(default_factory=dict)
+
+
+class CaseWalk:
+    """`trail` has the entries that were taken."""
+
+    def __init__(self, story: Story, index: int) -> None:
+        self.story, self.attempt, self.paid_micro = story, Attempt(), 0
+        self._unpaid: dict[int, Attempt] = {}
+        """The attempts that have asked for money, and have no payment yet. Its receipt may come at any later time."""
+        self.trail = [story.records.entries[index]]
+        self._steps, self._books, self._before, self._index = story.clause.steps, Rulebooks(story), index, index
+
+    def take(self, index: int, entry: log.Entry) -> None:
+        story = self.story
+        self._before, self._index, story.link = self._index, index, f"entry {index}"
+        if not isinstance(entry, OfStep | OfPayment | log.CaseEnded):
+            raise StepFailed("the case starts twice")
+        step = None if isinstance(entry, log.CaseEnded) else story.clause.step(entry.step)
+        require(entry.at_ms >= story.entries[self._before].at_ms, "it is dated before the entry that it follows")
+        require(entry.labels == story.clause.labels(step), "its labels are not those of the clause")
+        is_rewind = isinstance(entry, log.CaseRewound)
+        if not (isinstance(entry, log.PaymentApproved | log.PaymentMade) and entry.attempt in self._unpaid):
+            require(entry.attempt == self.attempt.number + is_rewind, "it is of another attempt: a rewind is missing")
+            require(is_rewind or not self.attempt.end, "it follows the end of the case")
+        name, check = _CHECKS[type(entry)]
+        story.link = f"{step.name}: {name}" if step else name
+        check(self, step, entry)
+        self.trail.append(story.records.entries[index])
+
+    def _require_turn(self, step: Step) -> None:
+        now = self.attempt
+        if step.name == LATE:
+            require(now.is_late and LATE not in self.story.results, "no step was late")
+        else:
+            require(not now.halt, f"the case goes on, although it is {now.halt}")
+            require(
+                self._steps[now.place : now.place + 1] == (step,), "it is not this step's turn: an entry is missing"
+            )
+        require(step.name not in now.running, "the vote on the step's earlier job is missing")
+
+    def _halt(self, step: Step, end: str) -> None:
+        if step.name != LATE:
+            self.attempt.halt = end
+
+    def judged(self, step: Step, entry: log.StepJudged) -> None:
+        self._require_turn(step)
+        books = list(self._books.between(self._before, self._index))
+        self.attempt.permits[step.name] = check_decision(self.story, step, entry, books)
+        if not entry.allowed:
+            self._halt(step, "denied")
+
+    def _permit(self, step: Step) -> Permit:
+        self._require_turn(step)
+        if (permit := self.attempt.permits.get(step.name)) is None:
+            raise StepFailed("no decision has allowed the step")
+        return permit
+
+    def submitted(self, step: Step, entry: log.StepSubmitted) -> None:
+        require(step.kind != "pay", "a payment is no job of the office")
+        self.attempt.running[step.name] = (entry, self._permit(step))
+
+    def voted(self, step: Step, entry: log.StepVoted) -> None:
+        story, (submitted, permit) = self.story, self.attempt.running.pop(step.name, (None, None))
+        if submitted is None or permit is None or submitted.job != entry.job:
+            raise StepFailed("no entry says that this job was submitted")
+        exam = job.check_receipt(story, step, entry) if entry.verified or entry.receipt else None
+        if exam:
+            job.check_program(story, step, exam.job.core)
+            story.link = f"{step.name}: members"
+            check_permit(story, permit, exam)
+            story.link = f"{step.name}: date"
+            check_date(story, permit, exam)
+            story.link = f"{step.name}: input"
+            job.check_input(story, step, submitted, exam)
+            story.link = f"{step.name}: run"
+        if exam and entry.verified:
+            job.check_output(story, step, entry, exam)
+            self._go_on(step)
+            return
+        vote = exam.receipt.verdict.vote if exam else None
+        has_result = vote is not None and vote.status == "success"
+        said = "the members agreed on a result, but the office has not used it" if has_result else "no result"
+        story.found(f"{said}: {entry.reason}", is_shown=exam is not None and not has_result)
+        if step.kind != "call":  # a call that has lost a race is made again
+            self._halt(step, "failed")
+
+    def _go_on(self, step: Step) -> None:
+        story, now = self.story, self.attempt
+        story.link = f"{step.name}: go_on"
+        if step.go_on and story.hidden((step.name, *steps_read_by(step.go_on))):
+            now.unasked |= {step.name}
+            story.found(f"{step.go_on.text}, asked of a sealed result", is_shown=False)
+        elif step.go_on:
+            answer = goes_on(step, story.event, story.values)
+            story.found(f"{step.go_on.text}: {'no answer' if isinstance(answer, Fault) else 'yes' if answer else 'no'}")
+            if answer is not True:
+                self._halt(step, "failed" if isinstance(answer, Fault) else "not met")
+                return
+        now.place += step.name != LATE
+
+    def late(self, step: Step, entry: log.StepLate) -> None:
+        require(step.within_ms is not None and entry.due_ms <= entry.at_ms, "the step was not late")
+        self.attempt.is_late = True
+        self.story.found("the step has missed its time", is_shown=False)
+
+    def objected(self, step: Step, entry: log.StepObjected) -> None:
+        payment.check_objection(self.story, entry)
+        self.attempt.objectors.add(entry.witness)
+
+    def owed(self, step: Step, entry: log.PaymentAsked) -> None:
+        self._permit(step)
+        require(
+            step.kind == "pay" and self.attempt.asked is None, "the clause has no such payment, or it is asked twice"
+        )
+        self.attempt.is_amount_shown = payment.check_asked(self.story, step, entry, self.trail)
+        self.attempt.asked, self._unpaid[entry.attempt] = entry, self.attempt
+
+    def _asked(self, entry: log.PaymentApproved | log.PaymentMade) -> tuple[log.PaymentAsked, Attempt]:
+        attempt = self._unpaid.get(entry.attempt)
+        if attempt is None or attempt.asked is None or attempt.asked.step != entry.step:
+            raise StepFailed("no payment was asked for, or it was made already")
+        return attempt.asked, attempt
+
+    def approved(self, step: Step, entry: log.PaymentApproved) -> None:
+        asked, attempt = self._asked(entry)
+        require(entry.witness not in attempt.approvals, "one witness is counted twice")
+        attempt.approvals[entry.witness] = payment.check_approval(self.story, asked, entry)
+
+    def paid(self, step: Step, entry: log.PaymentMade) -> None:
+        asked, attempt = self._asked(entry)
+        payment.check_paid(self.story, asked, attempt.approvals, entry)
+        self.paid_micro += entry.amount_micro
+        attempt.place += 1
+        del self._unpaid[entry.attempt]
+
+    def rewound(self, step: Step, entry: log.CaseRewound) -> None:
+        now, story = self.attempt, self.story
+        require(bool(now.end or now.asked), "the attempt before it has no end: an entry is missing")
+        require(step in self._steps[: now.place + 1], "the case had not reached this step")
+        kept = [each.name for each in self._steps[: self._steps.index(step)]]
+        story.results = {name: story.results[name] for name in kept}
+        self.attempt = Attempt(entry.attempt, len(kept), now.unasked.intersection(kept))
+        story.found(f"attempt {entry.attempt} begins here: {entry.reason}", is_shown=False)
+
+    def ended(self, step: None, entry: log.CaseEnded) -> None:
+        now, end = self.attempt, entry.end
+        require(not now.running, "the vote on a job is missing")
+        if end == "stopped":
+            require(bool(now.objectors), "no witness has objected")
+        elif now.halt:
+            require(end == now.halt, f"the entries end the case as {now.halt}, not as {end}")
+        # Anybody can sign an objection. The zip does not say who the witnesses are, nor how many must object.
+        is_shown = end != "stopped" and (bool(now.halt) or self._is_end_shown(end))
+        now.end = end
+        self.story.found(end + (f": {entry.reason}" if entry.reason else ""), is_shown=is_shown)
+
+    def _is_end_shown(self, end: str) -> bool:
+        """For an end that no decision, vote or condition has demanded."""
+        now = self.attempt
+        done, rest = self._steps[: now.place], self._steps[now.place :]
+        if done and done[-1].name in now.unasked and end in ("not met", "failed"):
+            return False
+        require(end != "not met", "no condition has said no")
+        if end in ("failed", "denied"):
+            require(bool(rest), f"all steps are done, so the case cannot be {end}")
+            return False
+        require((end == "paid") == bool(self.paid_micro), "the entries show another payment than this end")
+        if not rest:
+            return True
+        require(rest[0].kind == "pay", f"the step {rest[0].name} is missing")
+        due = payment.amount_due(self.story, rest[0])
+        require(
+            due in (None, 0) or now.asked is not None, "the clause owes a payment, and the office has asked for none"
+        )
+        return due == 0
+
+
+_CHECKS: dict[type, tuple[str, Callable[[CaseWalk, Any, Any], None]]] = {
+    log.StepJudged: ("policy", CaseWalk.judged),
+    log.StepSubmitted: ("job", CaseWalk.submitted),
+    log.StepVoted: ("run", CaseWalk.voted),
+    log.StepLate: ("late", CaseWalk.late),
+    log.StepObjected: ("objection", CaseWalk.objected),
+    log.PaymentAsked: ("amount", CaseWalk.owed),
+    log.PaymentApproved: ("approval", CaseWalk.approved),
+    log.PaymentMade: ("payment", CaseWalk.paid),
+    log.CaseRewound: ("rewind", CaseWalk.rewound),
+    log.CaseEnded: ("end", CaseWalk.ended),
+}

@@ -1,0 +1,156 @@
+"""The log of an agent: a folder in the format tlog-tiles, which only grows.
+
+The checkpoint says what the log is. It is written last, when bundles and tiles are durable, and nothing beyond it is
+ever shown. So a crash cannot make the log sign two histories. Only the tree stays in memory, 64 bytes for each entry.
+One thread uses a log.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from quorate.crypto.merkle import SHA256
+from quorate.errors import BrokenLog, InvalidField, LogForked, TooLarge, UnknownBlob
+from quorate.ledger.journal import Journal
+from quorate.model.units import Digest
+from quorate.ports import Folder
+from quorate.products.clauses.audit import tiles
+from quorate.products.clauses.audit.signed_checkpoints import NoteSigner, TreeHead, checked_head
+from quorate.products.clauses.audit.tamper_search import ReadFile, damage_of
+from quorate.products.clauses.audit.tiles import CHECKPOINT, ENTRIES, WIDTH, TilePlace
+from quorate.products.clauses.rules.log_entries import ENTRY_BYTES_MAX
+
+
+def checked_tree(read: ReadFile, head: TreeHead) -> Journal:
+    """The tree of all entries. Raises BrokenLog with the place if they are not those that `head` stands for."""
+    tree = tiles.new_tree()
+    for place in tiles.places(ENTRIES, 0, head.size):
+        try:
+            tree.extend(tiles.checked_entries(read(place.path) or b"", place))
+        except BrokenLog:
+            raise damage_of(read, head) from None
+    if tree.root() != head.root:
+        raise damage_of(read, head)
+    return tree
+
+
+def wrong_tiles(read: ReadFile, tree: Journal) -> dict[str, bytes]:
+    """The right bytes of each tile that is missing or damaged."""
+    right = ((place.path, tiles.tile_of(tree, place)) for place in tiles.hash_places(0, len(tree)))
+    return {path: tile for path, tile in right if read(path) != tile}
+
+
+class AuditLog:
+    """Opens the log in `folder`, or an empty one, and checks all of it. Raises BrokenLog."""
+
+    def __init__(self, folder: Folder, signer: NoteSigner) -> None:
+        self.folder, self.key, self.origin = folder, signer.key, signer.name
+        self.signer = signer
+        self._last_signed = TreeHead(self.origin, 0, SHA256.empty)
+        note = folder.read(CHECKPOINT)
+        if note is None:
+            # An empty log gets its checkpoint first. So entries without one are a loss, and never a crash.
+            if folder.names("tile/entries") or folder.names("tile/entries/000.p"):
+                raise BrokenLog("is missing", field=CHECKPOINT, fix="put the log back from a copy")
+            note = signer.checkpoint(self._last_signed)
+            folder.write({CHECKPOINT: note})
+        self._tree = checked_tree(folder.read, checked_head(note, self.key))
+        folder.write(wrong_tiles(folder.read, self._tree))
+
+    def __len__(self) -> int:
+        return len(self._tree)
+
+    def append(self, first: int, entries: Sequence[bytes]) -> None:
+        """Makes `entries` durable from index `first` on. Those that the log has already are skipped, so a caller may
+        repeat a batch after a crash. Raises LogForked if the log has other entries there."""
+        old_size = len(self)
+        new = self._news(first, entries)
+        if not new:
+            return
+        open_bundle = list(self.entries(old_size - old_size % WIDTH)) + new
+        self._tree.extend(new)
+        try:
+            self._write(old_size, open_bundle)
+        except BaseException:
+            self._tree.truncate(old_size)
+            raise
+        self._remove_partials(old_size)
+
+    def entries(self, start: int = 0, stop: int | None = None) -> Iterator[bytes]:
+        """The entries from `start` up to `stop`. Each is compared with the tree, because the disk may have changed."""
+        stop = len(self) if stop is None else min(stop, len(self))
+        for place in tiles.places(ENTRIES, start, stop):
+            yield from self._bundle(place, max(0, start - place.first))
+
+    def entry(self, index: int) -> bytes:
+        if not 0 <= index < len(self):
+            raise InvalidField(str(index), field="index", limit=f"below {len(self)}")
+        return next(self.entries(index, index + 1))
+
+    def head(self, size: int | None = None) -> TreeHead:
+        """The present state of the log, or the one that it had with `size` entries."""
+        return TreeHead(self.origin, len(self) if size is None else size, self._tree.root(size))
+
+    def checkpoint(self, size: int | None = None) -> bytes:
+        """The signed note of `head`. The same size always gives the same bytes."""
+        return self.signer.checkpoint(self.head(size))
+
+    def inclusion(self, index: int, size: int | None = None) -> tuple[Digest, ...]:
+        """The path for `notes.check_inclusion`."""
+        return self._tree.path(index, size)
+
+    def growth(self, old_size: int, size: int | None = None) -> tuple[Digest, ...]:
+        """The proof for `notes.check_growth`."""
+        return self._tree.growth(old_size, size)
+
+    def tile(self, path: str) -> bytes:
+        """The tile or bundle under a standard path, in any width that it has ever had."""
+        place = tiles.place_of(path)
+        if place.first + place.width > tiles.count_at(place.level, len(self)):
+            raise UnknownBlob(f"the log has only {len(self):,} entries", field=path, fix="fetch the checkpoint first")
+        return tiles.bundle_of(self._bundle(place)) if place.level == ENTRIES else tiles.tile_of(self._tree, place)
+
+    def check_tiles(self) -> None:
+        """Raises BrokenLog if the disk has other tiles or another checkpoint. Opening the log mends its tiles."""
+        if self.folder.read(CHECKPOINT) != self.checkpoint():
+            raise BrokenLog("is not the one that the log has signed last", field=CHECKPOINT)
+        if wrong := wrong_tiles(self.folder.read, self._tree):
+            raise BrokenLog("was changed or removed", field=min(wrong), fix="start the agent again")
+
+    def _news(self, first: int, entries: Sequence[bytes]) -> list[bytes]:
+        if not 0 <= first <= len(self):
+            raise LogForked(f"it has {len(self):,} entries, and the next is number {first:,}", field="log")
+        known = len(self) - first
+        for index, entry in enumerate(entries[:known], first):
+            if SHA256.leaf(entry) != self._tree.nodes(0, index, index + 1):
+                raise LogForked("the log has another entry at this place", field=f"entry {index}")
+        if (longest := max(map(len, entries), default=0)) > ENTRY_BYTES_MAX:
+            raise TooLarge(f"{longest:,} bytes", field="entry", limit=f"{ENTRY_BYTES_MAX:,} bytes")
+        return list(entries[known:])
+
+    def _write(self, old_size: int, open_bundle: list[bytes]) -> None:
+        # A checkpoint whose write has failed may still be on the disk. So the log has to continue that one too.
+        if (signed := self._last_signed).size > len(self) or self.head(signed.size) != signed:
+            raise LogForked(f"it has signed {signed.size:,} entries, and these do not continue them", field="log")
+        files = {place.path: tiles.tile_of(self._tree, place) for place in tiles.hash_places(old_size, len(self))}
+        for at, place in enumerate(tiles.places(ENTRIES, old_size, len(self))):
+            files[place.path] = tiles.bundle_of(open_bundle[at * WIDTH : (at + 1) * WIDTH])
+        self.folder.write(files)
+        self._last_signed = self.head()
+        self.folder.write({CHECKPOINT: self.checkpoint()})
+
+    def _remove_partials(self, old_size: int) -> None:
+        """The disk keeps only the widest form of a tile. `tile` cuts the others from it."""
+        size = len(self)
+        for place in (*tiles.places(ENTRIES, old_size, size), *tiles.hash_places(old_size, size)):
+            partials = f"{place.full_path}.p"
+            for width in self.folder.names(partials):
+                if width != str(place.width):
+                    self.folder.remove(f"{partials}/{width}")
+
+    def _bundle(self, place: TilePlace, skipped: int = 0) -> list[bytes]:
+        stored = place._replace(width=min(WIDTH, len(self) - place.first))
+        entries = tiles.entries_in(self.folder.read(stored.path) or b"")[skipped : place.width]
+        if b"".join(map(SHA256.leaf, entries)) != self._tree.nodes(0, place.first + skipped, place.first + place.width):
+            raise damage_of(self.folder.read, self.head())
+        return entries

@@ -1,0 +1,109 @@
+"""The manifest of an export has the SHA-256 of every other file, and the log's key signs it. So a changed byte is
+found, and so is its file."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Annotated, Literal, NamedTuple
+
+import msgspec
+
+from quorate.errors import BadExport, BadText, QuorateError
+from quorate.model.units import MIB
+from quorate.products.clauses.audit import long_term_signature
+from quorate.products.clauses.audit.signed_checkpoints import NoteSigner, log_point
+from quorate.products.clauses.rules.log_entries import FileName, file_name
+from quorate.receipt.newer_releases import refuse_newer_file
+from quorate.texts.signed import read_signed, signers_of
+from quorate.texts.strict_parsers import json_bytes, read_json, typed
+
+MANIFEST, SIGNATURE, SEAL = "manifest.json", "manifest.sig", "archive.sig"
+MANIFEST_TYPE = "application/vnd.quorate.export+json"
+_AGAIN = "ask for a new export"
+
+
+class ListedFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """`what` is for people. No check reads it."""
+
+    sha256: FileName
+    what: str
+
+
+class Manifest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """`archive_key` is the SLH-DSA key of the seal, or empty."""
+
+    format: Literal["quorate export 1"] = "quorate export 1"
+    network: FileName
+    case: FileName
+    archive_key: Annotated[str, msgspec.Meta(pattern=r"^([0-9a-f]{64})?\Z")] = ""
+    files: dict[str, ListedFile] = {}
+
+
+class Contents(NamedTuple):
+    """The files that the manifest lists, as the log with this `key` has signed them."""
+
+    manifest: Manifest
+    key: str
+    files: dict[str, bytes]
+
+
+class Changed(Exception):
+    """A file of the zip is not the one that was signed. The argument is its name."""
+
+
+def with_manifest(
+    head: Manifest, files: Mapping[str, tuple[bytes, str]], signer: NoteSigner, archive_secret: bytes = b""
+) -> dict[str, bytes]:
+    """All files of the zip. `files` has the content of each, and what it is."""
+    listed = {path: ListedFile(file_name(content), what) for path, (content, what) in files.items()}
+    whole = msgspec.structs.replace(head, files=listed, archive_key=long_term_signature.public_of(archive_secret).hex())
+    signed = {MANIFEST: msgspec.json.format(json_bytes(whole), indent=1) + b"\n"}
+    if archive_secret:
+        signed[SEAL] = long_term_signature.seal_of(archive_secret, signed[MANIFEST])
+    digests = json_bytes({path: file_name(content) for path, content in signed.items()})
+    contents = {path: content for path, (content, _) in files.items()}
+    return contents | signed | {SIGNATURE: signer.envelope(MANIFEST_TYPE, digests).to_bytes()}
+
+
+def contents_of(files: Mapping[str, bytes | None]) -> Contents:
+    """Raises Changed, OtherVersion, or BadExport if a file is missing or was added. The caller compares the key."""
+    try:
+        key, digests = opened_envelope(_present(files, SIGNATURE), MANIFEST_TYPE)
+        signed = typed(read_json(digests, SIGNATURE), dict[str, FileName], SIGNATURE)
+    except BadExport:
+        raise
+    except QuorateError:
+        refuse_newer_file(files.get(MANIFEST) or b"")  # a newer format may be signed in another way
+        raise Changed(SIGNATURE) from None
+    text = _unchanged(files, MANIFEST, signed.get(MANIFEST, ""))
+    refuse_newer_file(text)
+    manifest = typed(read_json(text, MANIFEST, BadExport, 8 * MIB), Manifest, MANIFEST, BadExport)
+    due = {path: listed.sha256 for path, listed in manifest.files.items()} | {MANIFEST: file_name(text)}
+    if manifest.archive_key:
+        due[SEAL] = signed.get(SEAL, "")
+    if extra := files.keys() - due.keys() - {SIGNATURE}:
+        raise BadExport("is not in the manifest", field=min(extra), fix=_AGAIN)
+    return Contents(manifest, key, {path: _unchanged(files, path, due[path]) for path in sorted(due)})
+
+
+def opened_envelope(data: bytes, payload_type: str) -> tuple[str, bytes]:
+    """The key of the log that has signed it, and the payload. Only one spelling counts. Raises a QuorateError."""
+    text = read_signed(data, payload_type)
+    if text.to_bytes() != data or len(text.signatures) != 1 or text.signatures[0].key:
+        raise BadText("is not in canonical form", field="envelope")
+    (key,) = signers_of(text, lambda key: (log_point(key),))
+    return key, text.payload
+
+
+def _present(files: Mapping[str, bytes | None], path: str) -> bytes:
+    if path not in files:
+        raise BadExport("is missing from the zip", field=ascii(path[:120])[1:-1], fix=_AGAIN)
+    if (content := files[path]) is None:
+        raise Changed(path)
+    return content
+
+
+def _unchanged(files: Mapping[str, bytes | None], path: str, sha256: str) -> bytes:
+    if file_name(content := _present(files, path)) != sha256:
+        raise Changed(path)
+    return content

@@ -1,0 +1,83 @@
+"""Whose a log is, and since when its entries exist. Both can be checked without a network.
+
+Entry 0 names a file in which the owner's identity signs the key of the log. An anchor is the word of the ledger that
+the owner has shown it a size and a root of that log.
+"""
+
+from __future__ import annotations
+
+import hashlib
+
+from quorate.crypto.checkpoints import Lineage, last_era
+from quorate.crypto.digests import value_digest
+from quorate.crypto.signing import Identity
+from quorate.errors import BadSignature, BrokenLog, QuorateError
+from quorate.model.anchor import Anchored, AnchorProof
+from quorate.model.grant import did_of
+from quorate.model.network import Genesis
+from quorate.model.units import Digest
+from quorate.products.clauses.audit.signed_checkpoints import TreeHead
+from quorate.products.clauses.rules.log_entries import NO_LABELS, Entry, LogOpened, file_name
+from quorate.receipt.events import event_in
+from quorate.texts.signed import read_signed, sign, signers_of
+from quorate.texts.strict_parsers import json_bytes
+
+BINDING_TYPE = "application/vnd.quorate.log-key+json"
+
+
+def log_id(key: str) -> Digest:
+    """The name of a log on the ledger."""
+    return Digest(hashlib.sha256(key.encode()).digest())
+
+
+def opening(owner: Identity, network: Digest, key: str, at_ms: int) -> tuple[LogOpened, bytes]:
+    """Entry 0 of the log with this key, and the file that it names."""
+    origin = key.partition("+")[0]
+    binding = sign(BINDING_TYPE, _bound(origin, key, network.hex()), owner).to_bytes()
+    entry = LogOpened(
+        at_ms=at_ms,
+        labels=NO_LABELS,
+        origin=origin,
+        key=key,
+        network=network.hex(),
+        owner=did_of(owner.node_id),
+        binding=file_name(binding),
+    )
+    return entry, binding
+
+
+def checked_opening(entry: Entry, binding: bytes, key: str, network: bytes) -> LogOpened:
+    """Raises BrokenLog unless `entry` opens the log with this key on this network, and its `owner` has signed that."""
+    if not isinstance(entry, LogOpened) or (entry.origin, entry.key) != (key.partition("+")[0], key):
+        raise BrokenLog("does not open the log with this key", field="entry 0")
+    if entry.network != network.hex():
+        raise BrokenLog(f"is of network {entry.network[:64]}, not of {network.hex()}", field="entry 0")
+    try:
+        text = read_signed(binding, BINDING_TYPE, "binding")
+        found = (file_name(binding), text.payload, signers_of(text))
+    except QuorateError as fault:
+        raise BrokenLog(str(fault), field="entry 0") from None
+    if found != (entry.binding, _bound(entry.origin, key, entry.network), (entry.owner,)):
+        raise BrokenLog("its owner has not signed the key of the log", field="entry 0")
+    return entry
+
+
+def checked_anchor(proof: AnchorProof, genesis: Genesis, opened: LogOpened) -> Anchored:
+    """The event in `proof`. Raises a PeerError unless the ledger of `genesis` has it, as an anchor of this log by its
+    owner. The caller compares `anchored_head` with the log."""
+    proven, stamps = proof.anchored, {value_digest(stamp) for stamp in proof.stamps}
+    needed = {signed.stamp for signed in proven.checkpoints}
+    if (stamps, len(proof.stamps), len(proof.handovers)) != (needed, len(needed), last_era((proven,))):
+        raise BadSignature("has other stamps or handovers than it needs", field="anchor")
+    event = event_in(proven, Anchored, Lineage(genesis, proof.handovers), proof.stamps)
+    if (event.network.hex(), did_of(event.account), event.log) != (opened.network, opened.owner, log_id(opened.key)):
+        raise BrokenLog("is of another log, owner or network", field="anchor")
+    return event
+
+
+def anchored_head(event: Anchored, origin: str) -> TreeHead:
+    return TreeHead(origin, event.size, event.root)
+
+
+def _bound(origin: str, key: str, network: str) -> bytes:
+    return json_bytes({"key": key, "network": network, "origin": origin})

@@ -1,0 +1,125 @@
+"""Consent, purpose, retention, deletion and access for one file of personal data. They make no claim about any law.
+
+A consent is a credential that the person issues for the file. Its claim `purposes` lists the labels of the jobs that
+may use it, and its end is the end of retention. The person withdraws it by revoking it. The agent does not call these
+functions: whoever controls the data does. Nothing proves that another party has deleted its copy. It can only say so.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable, Sequence
+from typing import NamedTuple
+
+import msgspec
+
+from quorate.credentials.openvc import require_library
+from quorate.credentials.tokens import subject_of_file
+from quorate.credentials.verify import ProvedClaims, TrustFiles, holding
+from quorate.crypto.signing import Identity
+from quorate.errors import BadText, PolicyRefused
+from quorate.products.clauses.audit.files import unsalted
+from quorate.products.clauses.rules.log_entries import (
+    Entry,
+    FileDeleted,
+    FileName,
+    StepJudged,
+    StepSubmitted,
+    file_name,
+)
+from quorate.texts.signed import read_signed, require_signed, sign
+from quorate.texts.strict_parsers import json_bytes, read_json, typed
+
+DELETION_TYPE = "application/vnd.quorate.deletion+json"
+GetFile = Callable[[str], bytes | None]
+
+
+class Consents(NamedTuple):
+    """`person` is the DID with which the person issues. `held` are credentials of any kind."""
+
+    person: str
+    held: Sequence[str]
+    trust: TrustFiles
+
+    def standing(self, data: bytes, at_ms: int) -> list[ProvedClaims]:
+        require_library()  # without it, every consent would look withdrawn
+        found = holding(self.held, subject_of_file(file_name(data)), self.trust, [self.person], at_ms)
+        return [one for one in found.values() if one.kind == "consent"]
+
+    def require(self, data: bytes, purpose: str, at_ms: int) -> ProvedClaims:
+        """The consent that allows this use. `purpose` is the label of the job, which policies read as `job.purpose`."""
+        for consent in self.standing(data, at_ms):
+            if purpose and purpose in map(str.strip, consent.claims.get("purposes", "").split(",")):
+                return consent
+        raise PolicyRefused(f"no consent allows {purpose[:64]!r}", field="purpose", fix=f"ask {self.person} for one")
+
+    def overdue(self, data: bytes, entries: Iterable[Entry], get: GetFile, at_ms: int) -> list[FileName]:
+        """The copies beside a log that no consent covers any more. Delete them through the agent, which records it."""
+        return [] if self.standing(data, at_ms) else copies_of(data, entries, get)
+
+
+class DataUsed(msgspec.Struct, frozen=True):
+    """`entry` is a place in the log. `purpose` is empty if the question of the decision was deleted."""
+
+    entry: int
+    at_ms: int
+    clause: str
+    case: str
+    step: str
+    job: str
+    private: bool
+    purpose: str
+    rule: str
+
+
+class AccessExport(msgspec.Struct, frozen=True):
+    """`deleted` has the place of each entry that records the deletion of a copy. The log proves those entries."""
+
+    copies: tuple[FileName, ...]
+    uses: tuple[DataUsed, ...]
+    deleted: dict[FileName, int]
+
+
+def copies_of(data: bytes, entries: Iterable[Entry], get: GetFile) -> list[FileName]:
+    """The names under which steps have read the data, and under which it is still kept."""
+    inputs = {(one.digest, one.salted) for entry in entries if isinstance(entry, StepSubmitted) for one in entry.inputs}
+    kept = ((name, content, is_salted) for name, is_salted in inputs if (content := get(name)) is not None)
+    return sorted(name for name, content, is_salted in kept if (unsalted(content) if is_salted else content) == data)
+
+
+def access_export(copies: Sequence[FileName], entries: Iterable[Entry], get: GetFile) -> AccessExport:
+    """What a log says about these copies, and nothing about other people's data. Keep the names from `copies_of`: once
+    a salted copy is deleted, nothing links its name to the data."""
+    decisions: dict[tuple[str, int, str], StepJudged] = {}
+    uses, deleted = list[DataUsed](), dict[FileName, int]()
+    for place, entry in enumerate(entries):
+        if isinstance(entry, StepJudged):
+            decisions[entry.case, entry.attempt, entry.step] = entry
+        elif isinstance(entry, FileDeleted) and entry.file in copies:
+            deleted[entry.file] = place
+        elif isinstance(entry, StepSubmitted) and any(one.digest in copies for one in entry.inputs):
+            decision = decisions[entry.case, entry.attempt, entry.step]
+            purpose = json.loads(question)["job"]["purpose"] if (question := get(decision.question)) else ""
+            where = entry.labels.clause, entry.case, entry.step, entry.job
+            uses.append(DataUsed(place, entry.at_ms, *where, entry.private, purpose, decision.rule))
+    return AccessExport(tuple(copies), tuple(uses), deleted)
+
+
+class _DeletionWord(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    deleted: FileName
+    at_ms: int
+
+
+def word_of_deletion(holder: Identity, copy: FileName, at_ms: int) -> bytes:
+    """The holder's signed statement that it has deleted this copy."""
+    return sign(DELETION_TYPE, json_bytes(_DeletionWord(copy, at_ms)), holder).to_bytes()
+
+
+def said_deleted_ms(word: bytes, holder: str, copy: FileName) -> int:
+    """When `holder` says that it deleted the copy. Raises unless it has signed that. It may have lied."""
+    text = read_signed(word, DELETION_TYPE, "word of deletion")
+    require_signed(text, [holder], 1, name="word of deletion")
+    said = typed(read_json(text.payload, "word of deletion"), _DeletionWord, "word of deletion")
+    if said.deleted != copy:
+        raise BadText(f"is about the file {said.deleted[:12]}", field="word of deletion", limit=copy[:12])
+    return said.at_ms

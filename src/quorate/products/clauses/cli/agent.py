@@ -1,0 +1,68 @@
+"""`quorate agent`: starts, shows and stops the process that runs cases."""
+
+from __future__ import annotations
+
+import os
+
+from cyclopts import App
+
+from quorate import errors
+from quorate.cli import render
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+from quorate.node.home import MAIN_AGENT
+from quorate.products.clauses.cli.agent_requests import AgentName, with_agent
+
+app = App(
+    name="agent",
+    help="The agent holds your keys, and runs the cases of your clauses while nobody is at the keyboard.",
+    help_epilogue=epilogue("quorate agent up\nquorate agent status", *WORLD),
+)
+
+
+@app.command(
+    help_epilogue=epilogue(
+        "quorate agent up\nquorate agent up --agent spare", errors.ContradictoryOptions, errors.LogForked, *WORLD
+    )
+)
+def up(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
+    """Start the agent. Its open cases go on where they were.
+
+    It keeps the keys of its first start, and pays for steps from their account. --as names other keys than yours.
+    """
+    from quorate.client.keyring import AS_VARIABLE, pseudonym_folder
+    from quorate.node.config import home_folder
+    from quorate.products.clauses.agent.control import start_agent
+
+    purpose = os.environ.get(AS_VARIABLE)
+    if start_agent(home_folder(), agent or MAIN_AGENT, pseudonym_folder(purpose) if purpose else ""):
+        render.note("the agent was running already")
+    return status(agent=agent, output=output)
+
+
+@app.command(help_epilogue=epilogue("quorate agent status", *WORLD))
+def status(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
+    """Show whose the agent is, and how many cases it has in hand."""
+    view = with_agent(agent, lambda clauses: clauses.agent())
+    if output.json:
+        render.say_json(view)
+        return 0
+    render.say_field("agent", f"{view.name} runs with the keys of {view.owner[:12]}")
+    render.say_field("texts", f"{view.texts:,} in force")
+    render.say_field("cases", f"{view.cases_open:,} open, {view.cases_waiting:,} waiting, {view.cases_owed:,} owed")
+    render.say_field("log", f"{view.entries:,} {'entry' if view.entries == 1 else 'entries'}")
+    return 0
+
+
+@app.command(help_epilogue=epilogue("quorate agent down", errors.InvalidField, done="the agent does not run"))
+def down(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
+    """Stop the agent. Its jobs run on, and it loses nothing. Events are refused until it is up again."""
+    from quorate.node.config import home_folder
+    from quorate.node.deployment.agents import stop_agents
+
+    stopped = stop_agents(home_folder(), agent or MAIN_AGENT)
+    if output.json:
+        render.say_json({"stopped": stopped})
+    else:
+        render.say(f"stopped agent {stopped[0]}" if stopped else "the agent is not running")
+    return 0

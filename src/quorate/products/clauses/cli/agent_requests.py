@@ -1,0 +1,51 @@
+"""Asks an agent on behalf of a command."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Annotated, TypeVar
+
+from cyclopts import Parameter
+
+from quorate.cli import foreground, render
+from quorate.errors import NoNetwork
+
+if TYPE_CHECKING:
+    from quorate.products.clauses.client.clauses import Clauses
+
+T = TypeVar("T")
+AgentName = Annotated[str, Parameter(help="A further agent of this machine (default: main, which the node relays to).")]
+
+
+def with_agent(agent: str, work: Callable[[Clauses], Awaitable[T]]) -> T:
+    from quorate.client.address import courier_for
+    from quorate.node.config import home_folder
+    from quorate.products.clauses.client.clauses import Clauses
+
+    async def inside() -> T:
+        async with courier_for(home := home_folder()) as courier:
+            return await work(Clauses(courier).of_agent(home, agent) if agent else Clauses(courier))
+
+    try:
+        return foreground.run(inside)
+    except NoNetwork as fault:
+        if agent and fault.field == "agent":
+            raise NoNetwork(f"{agent} does not run", field="agent", fix=f"quorate agent up --agent {agent}") from None
+        raise
+
+
+def say_next(words: str) -> None:
+    """Only a person at a terminal gets it. Nothing is wrong, so the log of a script does not need it."""
+    if sys.stderr.isatty():
+        render.note(f"next: {words}")
+
+
+def start_if_needed(agent: str) -> None:
+    """The machine of a tenant has no agent of its own."""
+    from quorate.node.config import home_folder
+    from quorate.node.home import MAIN_AGENT, is_of_tenant
+    from quorate.products.clauses.agent.control import start_agent
+
+    if not is_of_tenant(str(home := home_folder())):
+        start_agent(home, agent or MAIN_AGENT)

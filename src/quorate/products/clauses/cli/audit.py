@@ -1,0 +1,192 @@
+"""`quorate audit`: searches and checks the log of an agent, and deletes files beside it."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Annotated, TypeVar
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import render
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+from quorate.model.audit_views import EntryKind
+from quorate.products.clauses.cli.agent_requests import AgentName, with_agent
+from quorate.products.clauses.cli.times import typed_time_ms
+
+if TYPE_CHECKING:
+    from quorate.products.clauses.client.audits import Audits
+
+T = TypeVar("T")
+FINDINGS_SHOWN = 10
+
+app = App(
+    name="audit",
+    help="The log has an entry for every event, decision, step, vote, payment and deletion.",
+    help_epilogue=epilogue(
+        "quorate audit search --clause flood\nquorate audit lineage 7c1e\nquorate audit check", *WORLD
+    ),
+)
+
+
+def with_audits(agent: str, work: Callable[[Audits], Awaitable[T]]) -> T:
+    from quorate.products.clauses.client.audits import Audits
+
+    return with_agent(agent, lambda clauses: work(Audits(clauses)))
+
+
+@app.command(help_epilogue=epilogue("quorate audit key", *WORLD))
+def key(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
+    """Print the public key of the log. Auditors and witnesses need it, and should get it from you."""
+    view = with_audits(agent, lambda audits: audits.log())
+    if output.json:
+        render.say_json(view)
+    else:
+        render.say(view.key)
+    return 0
+
+
+@app.command(
+    help_epilogue=epilogue(
+        "quorate audit search --region TG --kind payment --since 2027-01-01", errors.InvalidField, *WORLD
+    )
+)
+def search(
+    *,
+    clause: Annotated[str, Parameter(help="A name, or name@version.")] = "",
+    region: Annotated[str, Parameter(help="The region of the clause.")] = "",
+    domain: Annotated[str, Parameter(help="The domain of the clause.")] = "",
+    risk: Annotated[str, Parameter(help="The risk of the clause.")] = "",
+    model: Annotated[str, Parameter(help="The program of a step, such as flood.py.")] = "",
+    kind: Annotated[EntryKind, Parameter(help="What the entry records.")] = "any",
+    case: Annotated[str, Parameter(help="The id of a case, or its first digits.")] = "",
+    step: Annotated[str, Parameter(help="The name of a step.")] = "",
+    job: Annotated[str, Parameter(help="The id of a job, or its first digits.")] = "",
+    digest: Annotated[str, Parameter(help="The SHA-256 of a file that the entry names, or its first digits.")] = "",
+    since: Annotated[str, Parameter(help="A day in UTC, or a time such as 2027-01-31T06:00:00Z.")] = "",
+    until: Annotated[str, Parameter(help="The same. This moment is left out.")] = "",
+    before: Annotated[int, Parameter(help="Only entries below this place.")] = 0,
+    limit: Annotated[int, Parameter(help="The most to show.")] = 10,
+    agent: AgentName = "",
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Show the newest entries that fit all filters, and when the ledger has dated each."""
+    from quorate.products.clauses.audit.entry_files import date_of
+
+    labels = {"clause": clause, "region": region, "domain": domain, "risk": risk, "model": model, "kind": kind}
+    ids = {"case": case, "step": step, "job": job, "digest": digest}
+    span = {f"{name}_ms": typed_time_ms(text, name) for name, text in (("since", since), ("until", until)) if text}
+    span["before"] = before
+    found = with_audits(agent, lambda audits: audits.search(**labels, **ids, **span, limit=limit))
+    if output.json:
+        render.say_json(found)
+    elif not found.entries:
+        render.say("no entry fits")
+    else:
+        rows = (
+            (one.place, date_of(one.at_ms), one.kind, one.clause, one.case[:8], one.step, one.line[:80], anchor)
+            for one in found.entries
+            for anchor in [f"block {one.anchor_height}" if one.anchored_ms else "not yet"]
+        )
+        render.say_table(("entry", "time", "kind", "clause", "case", "step", "what", "anchored"), rows)
+        if found.total > len(found.entries):
+            render.note(f"{found.total:,} fit; for older ones add --before {found.entries[0].place}")
+    return 0
+
+
+@app.command(help_epilogue=epilogue("quorate audit lineage 7c1e", errors.UnknownCase, errors.InvalidField, *WORLD))
+def lineage(
+    name: Annotated[str, Parameter(name="ID", help="A case, a job, or the SHA-256 of a file. Four digits are enough.")],
+    /,
+    *,
+    agent: AgentName = "",
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Walk from the trigger over input, code, run and proof to the payment. Each line names what it comes from."""
+    found = with_audits(agent, lambda audits: audits.lineage(name))
+    if output.json:
+        render.say_json(found)
+        return 0
+    rows = (
+        (link.step, link.role, _short(link.id), link.line[:60], " ".join(map(_short, link.parents)))
+        for link in found.links
+    )
+    render.say_table(("step", "role", "id", "what", "from"), rows)
+    if found.other_cases:
+        more = f"quorate audit search --digest {name}"
+        render.note(f"this is case {found.case[:8]}; {found.other_cases:,} older cases name it too: {more}")
+    return 0
+
+
+@app.command(help_epilogue=epilogue("quorate audit reindex", errors.BrokenLog, *WORLD))
+def reindex(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
+    """Throw the search index away, and make it again from the log alone."""
+    view = with_audits(agent, lambda audits: audits.reindex())
+    if output.json:
+        render.say_json(view)
+    else:
+        was = "the same as before" if view.digest == view.digest_before else "the old index was damaged"
+        render.say(f"{view.entries:,} entries indexed; digest {view.digest[:16]}, {was}")
+    return 0
+
+
+@app.command(help_epilogue=epilogue("quorate audit check", errors.BrokenLog, *WORLD))
+def check(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
+    """Check the whole log against its checkpoint and the ledger. Find entries without a cause, and lost files."""
+    from quorate.client.formatting.units import plural
+
+    report = with_audits(agent, lambda audits: audits.check())
+    if output.json:
+        render.say_json(report)
+    elif report.faults:
+        render.say("\n".join(report.findings[:FINDINGS_SHOWN]))
+    else:
+        files = f"{plural(report.files, 'file')}, {report.deleted:,} deleted"
+        render.say(
+            f"whole: {report.entries:,} entries, {report.anchored:,} anchored; {plural(report.cases, 'case')}; {files}"
+        )
+    if report.unnamed and not output.json:
+        render.note(f"no entry names {plural(len(report.unnamed), 'file')}; --json lists them")
+    if report.faults:
+        raise errors.BrokenLog(f"has {plural(report.faults, 'fault')}", field="log", fix="put back what a copy has")
+    return 0
+
+
+@app.command(
+    help_epilogue=epilogue(
+        'quorate audit delete --case 7c1e --reason "consent was withdrawn"',
+        errors.UnknownCase,
+        errors.UnknownBlob,
+        errors.NotFinished,
+        errors.Gone,
+        errors.ContradictoryOptions,
+        *WORLD,
+    )
+)
+def delete(*, reason: str, case: str = "", file: str = "", agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
+    """Delete private values and their salts before their time. The log stays whole, and gets an entry for each.
+
+    It cannot be undone. Exports, backups and the members of a job may still have copies.
+
+    Parameters
+    ----------
+    reason
+        Why. It goes into the public log.
+    case
+        All private files that only this case has used.
+    file
+        The whole SHA-256 of one file, also a public one.
+    """
+    done = with_audits(agent, lambda audits: audits.delete(reason, file=file, case=case))
+    if output.json:
+        render.say_json(done)
+        return 0
+    render.say(f"deleted: {' '.join(map(_short, done.deleted)) or 'nothing'}")
+    for name in done.shared:
+        render.say(f"kept for a standing clause or another case: {name}")
+    return 0
+
+
+def _short(name: str) -> str:
+    return f"#{name[6:]}" if name.startswith("entry ") else name[:8]

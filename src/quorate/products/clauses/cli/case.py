@@ -1,0 +1,238 @@
+"""`quorate case`: shows, exports and rewinds cases."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Literal
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import broken_pipe, foreground, render
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+from quorate.model.case_views import CaseLine, CaseStanding, CaseView
+from quorate.products.clauses.cli import rerun
+from quorate.products.clauses.cli.agent_requests import AgentName, say_next, with_agent
+
+if TYPE_CHECKING:
+    from quorate.products.clauses.client.clauses import Clauses
+
+CaseId = Annotated[str, Parameter(help="The id of the case, or its first digits.")]
+
+OWED_QUIET_S = 10
+app = App(
+    name="case",
+    help="A case is one event under one clause.",
+    help_epilogue=epilogue("quorate case list\nquorate case show 7c1e --watch", *WORLD),
+)
+rerun.add_commands(app)
+
+
+@app.command(
+    help_epilogue=epilogue(
+        "quorate case show 7c1e --watch",
+        errors.UnknownCase,
+        errors.InvalidField,
+        errors.PolicyRefused,
+        errors.JobFailed,
+        *WORLD,
+    )
+)
+def show(case: CaseId, /, *, watch: bool = False, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
+    """Show the story of a case: its event, what policy said, each step, and the payment.
+
+    Parameters
+    ----------
+    watch
+        Print each line when it is certain, until the case ends. The exit code then says if it was denied or failed.
+    """
+    foreground.on_interruption(f"interrupted; the case goes on: quorate case show {case[:64]}")
+    if not watch:
+        return _say_case(with_agent(agent, lambda clauses: clauses.case(case)), output)
+    view = with_agent(agent, lambda clauses: broken_pipe.while_read(_watched(clauses, case, output)))
+    if view.state in ("denied", "stopped", "failed"):
+        from quorate.api.error_codes import exit_code
+
+        return exit_code(errors.JobFailed("") if view.state == "failed" else errors.PolicyRefused(""))
+    return 0
+
+
+@app.command(name="list", help_epilogue=epilogue("quorate case list --clause flood --state owed", *WORLD))
+def listing(
+    *,
+    clause: str = "",
+    state: Literal["any", CaseStanding] = "any",
+    limit: int = 20,
+    agent: AgentName = "",
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Show the cases that owe money, and then the newest.
+
+    Parameters
+    ----------
+    clause
+        Only those of this name, or name@version.
+    state
+        Only those in this state.
+    limit
+        The most to show.
+    """
+    from quorate.texts.strict_parsers import time_text
+
+    found = with_agent(agent, lambda clauses: clauses.cases(clause, state, limit))
+    if output.json:
+        render.say_json(found)
+    elif not found.cases:
+        render.say("no cases")
+    else:
+        rows = (
+            (one.short, one.clause, one.event_id[:24], one.state, one.step, time_text(one.started_ms // 1000 * 1000))
+            for one in found.cases
+        )
+        render.say_table(("case", "clause", "event", "state", "step", "started"), rows)
+        if found.more:
+            render.note("there are more: raise --limit")
+    return 0
+
+
+@app.command(
+    help_epilogue=epilogue(
+        'quorate case rewind 7c1e --to loss --reason "a parcel was missing"',
+        errors.UnknownCase,
+        errors.NotFinished,
+        errors.InvalidField,
+        errors.Gone,
+        *WORLD,
+    )
+)
+def rewind(case: CaseId, /, *, to: str, reason: str, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
+    """Go on from an earlier step, as a new attempt. Nothing is erased.
+
+    The new attempt gets the sealed files that were published last. If it finds a higher amount, the difference is paid.
+    If it finds a lower one, nothing is paid or taken back.
+
+    Parameters
+    ----------
+    to
+        The first step that runs again.
+    reason
+        Why. It goes into the public log.
+    """
+    view = with_agent(agent, lambda clauses: clauses.rewind(case, to, reason))
+    if output.json:
+        render.say_json(view)
+    else:
+        render.say(f"case {view.short} goes on at {to}, as attempt {view.attempt}")
+    return 0
+
+
+@app.command(
+    help_epilogue=epilogue(
+        "quorate case export 7c1e -o case.zip\nquorate case export 7c1e -o case.zip --disclose loss --archive",
+        errors.UnknownCase,
+        errors.InvalidField,
+        errors.Gone,
+        errors.BrokenLog,
+        *WORLD,
+    )
+)
+def export(
+    case: CaseId,
+    /,
+    *,
+    out: Annotated[Path, Parameter(name=("--out", "-o"))] = Path("case.zip"),
+    disclose: tuple[str, ...] = (),
+    archive: bool = False,
+    agent: AgentName = "",
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Write one zip with which an outsider checks the whole case offline: `quorate verify`.
+
+    Parameters
+    ----------
+    out
+        The file to write.
+    disclose
+        A private step whose inputs and output go into the zip, or STEP.output for its output alone. Repeat it for each.
+    archive
+        Seal the zip with SLH-DSA too, for checks in decades.
+    """
+    from quorate.cli.files_out import write_whole
+    from quorate.products.clauses.audit.manifest import contents_of
+    from quorate.products.clauses.audit.zips import unzipped
+
+    before = with_agent(agent, lambda clauses: clauses.case(case))
+    data = with_agent(agent, lambda clauses: clauses.export(case, disclose, archive=archive))
+    manifest, key, _ = contents_of(unzipped(data))
+    write_whole(out, data, secret=bool(disclose))
+    pins = {"network_id": manifest.network, "log_key": key} | ({"archive_key": manifest.archive_key} if archive else {})
+    if output.json:
+        render.say_json({"file": str(out), "case": manifest.case, "bytes": len(data), "disclosed": disclose, **pins})
+    else:
+        private = f"discloses {', '.join(disclose)}" if disclose else "no private value"
+        render.say(f"{out}: case {manifest.case[:16]}, {len(data):,} bytes, {private}")
+        options = " ".join(f"--{name.replace('_', '-')} {value}" for name, value in pins.items())
+        render.say(f"quorate verify {shlex.quote(str(out))} {options}")
+        if not before.ended:
+            render.note(f"the case was {before.state} and had not ended; export it again after its end")
+    return 0
+
+
+async def _watched(clauses: Clauses, case: str, output: OutputOptions) -> CaseView:
+    import asyncio
+
+    printed, reason, hint = 0, "", None
+    async for view in clauses.watch(case):
+        if output.json:
+            render.say_json_line(view)
+            continue
+        final = [line for line in view.lines if line.final]
+        _say_lines(final[printed:])
+        if view.reason not in ("", reason) and not view.ended and view.state != "owed":
+            render.note(f"waits: {view.reason}")
+        if hint:
+            hint.cancel()
+        if view.state == "owed":  # witnesses that follow the log answer sooner than this
+            said = "; ".join(filter(None, (f"waits: {view.reason}", _way_on(view))))
+            hint = asyncio.get_running_loop().call_later(OWED_QUIET_S, render.note, said)
+        printed, reason = len(final), view.reason
+    if not output.json:
+        _say_end(view)
+    return view
+
+
+def _say_case(view: CaseView, output: OutputOptions) -> int:
+    if output.json:
+        render.say_json(view)
+    else:
+        _say_lines(view.lines)
+        _say_end(view)
+    return 0
+
+
+def _say_lines(lines: Iterable[CaseLine]) -> None:
+    for line in lines:
+        render.say(f"{line.name:<7} {line.what:<22}  {line.how}".rstrip())
+
+
+def _say_end(view: CaseView) -> None:
+    """The lines tell of a payment and of a step in progress themselves."""
+    if view.state not in ("open", "owed") and (view.state != "paid" or view.reason):
+        render.say(f"{view.state:<7} {view.reason}".rstrip())
+    if way_on := _way_on(view):
+        render.note(way_on)
+    elif view.state == "paid":
+        say_next(f"quorate case export {view.short} -o case.zip")
+
+
+def _way_on(view: CaseView) -> str:
+    """What to type when a case does not come to a good end by itself."""
+    jobs = [line.job for line in view.lines if line.kind == "step" and line.name == view.step]
+    if view.state == "failed" and jobs and jobs[-1]:
+        return f"what the step wrote: quorate result {jobs[-1][:8]}; its errors: quorate logs {jobs[-1][:8]}"
+    if view.state == "owed" and "witnesses agree" in view.reason:
+        return "witnesses must follow the log; on a localnet: quorate witness follow --clause FILE --as WITNESS &"
+    return ""

@@ -1,0 +1,16 @@
+"""`quorate clause`: all commands for clauses."""
+
+from __future__ import annotations
+
+from cyclopts import App
+
+from quorate.cli.help_pages import WORLD, epilogue
+from quorate.products.clauses.cli import clause_files, publish
+
+app = App(
+    name="clause",
+    help="A clause is a signed rule that starts jobs and payments.",
+    help_epilogue=epilogue("quorate clause new flood\nquorate clause publish flood.toml\nquorate clause list", *WORLD),
+)
+clause_files.add_commands(app)
+publish.add_commands(app)

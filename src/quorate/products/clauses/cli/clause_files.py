@@ -1,0 +1,303 @@
+"""`quorate clause new`, `check` and `sign`: what happens to the file of a clause before it is published."""
+
+from __future__ import annotations
+
+import os
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+
+if TYPE_CHECKING:
+    from quorate.products.clauses.rules.clause import Clause
+    from quorate.products.clauses.rules.dry_run import TriedEvent
+
+ClauseFile = Annotated[Path, Parameter(help="The file of the clause.")]
+EVENTS_BYTES_MAX = 64 << 20
+SHOWN_MAX = 3
+NO_MODEL = "no language model writes clauses here: no weights for one come with this program"
+
+
+def add_commands(app: App) -> None:
+    unread = (errors.UnreadableFile, errors.BadText, errors.BadScript)
+    example = "quorate clause new flood"
+    app.command(new, help_epilogue=epilogue(example, errors.InvalidField, errors.NameTaken, *WORLD))
+    example = "quorate clause check flood.toml --try events.jsonl"
+    app.command(check, help_epilogue=epilogue(example, *unread, errors.BadEvent))
+    example = "quorate clause sign flood.toml --as office"
+    app.command(sign, help_epilogue=epilogue(example, *unread, errors.MissingKey))
+
+
+def new(
+    template: str = "", /, *, files_only: bool = False, describe: str | None = None, output: OutputOptions = PLAIN
+) -> int:
+    """Write a clause and its programs into this folder, from a template. No file of yours is replaced.
+
+    On a localnet it also makes the keys that the template names, and a cover with play money.
+
+    Parameters
+    ----------
+    template
+        flood (an event), warning (a forecast), daily (a schedule) or notice (after another clause).
+    files_only
+        Make no keys and no cover.
+    describe
+        Refused: no language model writes clauses here.
+    """
+    if describe is not None:
+        raise errors.InvalidField(NO_MODEL, field="describe", fix="change a template: quorate clause new flood")
+    from quorate.cli.files_out import write_whole
+    from quorate.node.config import home_folder
+    from quorate.node.deployment.control import is_up
+    from quorate.node.home import is_local
+    from quorate.products.clauses.cli import templates
+
+    chosen, home = templates.template_named(template), home_folder()
+    contracts = [templates.COVER] if chosen.witnesses else []
+    bare = templates.template_files(template, {})
+    for name, data in templates.template_files(template, templates.known_names(home, chosen.keys, contracts)).items():
+        if Path(name).exists() and not (Path(name).is_file() and Path(name).read_bytes() in (data, bare[name])):
+            raise errors.NameTaken(f"{name} is here already", field="template", fix="run it in an empty folder")
+    furnishes = not files_only and is_local(str(home)) and is_up(home)
+    made = foreground.run(lambda: templates.furnish(home, chosen)) if furnishes else []
+    names = templates.known_names(home, chosen.keys, contracts)
+    files = templates.template_files(template, names)
+    for name, data in files.items():
+        write_whole(Path(name), data, secret=False, field="template")
+    missing = [name for name in (*chosen.keys, *contracts) if name not in names]
+    if output.json:
+        render.say_json({"files": list(files), "made": made, "names": names, "missing": missing})
+        return 0
+    render.say(f"wrote {', '.join(files)}")
+    if keys := [name for name in made if name not in contracts]:
+        render.say(f"made keys for --as: {', '.join(keys)}; in real use each party keeps its own")
+    if templates.COVER in made:
+        agree = f"{templates.COVER_NEEDS} of {', '.join(chosen.witnesses)} agree"
+        render.say(f"made a cover with {render.money(templates.COVER_HOLDS_MICRO)}; it pays when {agree}")
+    if chosen.witnesses and not missing and is_local(str(home)):
+        render.say(f"after publishing, start {templates.COVER_NEEDS} witnesses, or nothing is paid:")
+        for name in chosen.witnesses[: templates.COVER_NEEDS]:
+            render.say(f"  quorate witness follow --clause {template}.toml --as {name} > {name}.txt 2>&1 &")
+    if missing:
+        render.say(f"these names stand for nothing yet: {', '.join(missing)}")
+        render.say(f"write them under [names]; or, to try it out: quorate localnet up; quorate clause new {template}")
+    tried = " --try events.jsonl" if "events.jsonl" in files else ""
+    render.say(f"next: quorate clause check {template}.toml{tried}")
+    return 0
+
+
+def check(
+    file: ClauseFile,
+    /,
+    *,
+    events: Annotated[Path | None, Parameter(name="--try")] = None,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Read a clause and its programs, and say what a case costs at most. It sends nothing.
+
+    Parameters
+    ----------
+    events
+        A file with one event on each line: which of them would start a case? Signatures and age are not judged.
+    """
+    from quorate.client.drafting.sources import content_of
+    from quorate.client.formatting.units import plural
+    from quorate.client.signed_text_files import text_at
+    from quorate.products.clauses.cli.wheels import new_wheel_lists
+    from quorate.products.clauses.rules.dry_run import tried_events
+    from quorate.products.clauses.rules.parser import read_clause
+
+    unbound: list[str] = []
+    clause = read_clause(text_at(file), str(file), unbound)
+    digests = _checked_files(file, clause, new_wheel_lists(file, clause)) | _pinned_files(file, clause, salts=False)
+    notes = _notes(file, clause, digests, unbound)
+    lines = None if events is None else content_of(events, "try", EVENTS_BYTES_MAX)
+    tried = [] if lines is None else list(tried_events(clause, lines, time.time_ns() // 1_000_000))
+    starting, refused = ([one for one in tried if one.outcome == word] for word in ("starts", "refused"))
+    if refused and len(refused) == len(tried):
+        said = f"{clause.id} would refuse every event; line {refused[0].line}: {refused[0].words}"
+        raise errors.BadEvent(said, field=str(events), fix="write one event on each line, with what `when` reads")
+    cost = clause.cost_micro_max
+    if output.json:
+        found = {"clause": clause.id, "digest": clause.digest, "cost_micro_max": cost}
+        render.say_json({**found, "starting": len(starting), "events": tried, "notes": notes})
+        return 0
+    counted = [] if events is None else [f"{len(starting):,} of {plural(len(tried), 'event')} would start it"]
+    counted += [f"{len(refused):,} would be refused"] if refused else []
+    price = "a step has no budget" if cost is None else f"at most {render.money(cost)} a case"
+    render.say("; ".join(["good", *counted, price]))
+    _say_some(refused or starting)
+    for note in notes:
+        render.note(note)
+    return 0
+
+
+def _say_some(tried: list[TriedEvent]) -> None:
+    for one in tried[:SHOWN_MAX]:
+        render.say(f"  {one.id or f'line {one.line}'}: {one.words}")
+    if len(tried) > SHOWN_MAX:
+        render.say(f"  and {len(tried) - SHOWN_MAX:,} more; --json has all")
+
+
+def _checked_files(file: Path, clause: Clause, unwritten: dict[str, bytes]) -> dict[str, str]:
+    """The digests of the public files. Each program is checked as `quorate run` would check it."""
+    from quorate.client.drafting.sources import content_of, module_of
+    from quorate.client.signed_text_files import FILE_BYTES_MAX
+    from quorate.products.clauses.cli.wheels import files_of_script
+    from quorate.products.clauses.rules.log_entries import file_name
+
+    written = (name for name in clause.public_paths if name not in unwritten)
+    contents = {name: content_of(file.parent / name, name, FILE_BYTES_MAX) for name in written} | unwritten
+    for step in clause.all_steps:
+        inputs = [each.name for each in step.inputs]
+        if step.kind == "module":
+            module_of(file.parent / step.program, step.program)
+        elif step.kind == "proved":
+            from quorate.products.clauses.agent.drafts import require_provable_step
+
+            require_provable_step(step, contents[step.program])
+        elif step.kind == "script":
+            packed = files_of_script(file, step)
+            if loose := sorted(packed - {step.program, *inputs}):
+                said = f"{step.program} imports {loose[0]}, which no signature would bind"
+                raise errors.BadText(said, field=f"{file}: step {step.name}", fix=f'add "{loose[0]}" = "file" to input')
+    return {name: file_name(content) for name, content in contents.items()}
+
+
+def _pinned_files(file: Path, clause: Clause, *, salts: bool) -> dict[str, str]:
+    """The salted digests of the pinned files. With `salts`, a file that has no digest yet gets its salt. Then each file
+    must be here, because a signer vouches for its content."""
+    from quorate.cli.files_out import write_whole
+    from quorate.client.drafting.sources import content_of
+    from quorate.client.signed_text_files import FILE_BYTES_MAX
+    from quorate.products.clauses.audit.files import SALT_BYTES
+    from quorate.products.clauses.rules.clause import SALT
+
+    digests = {}
+    for path in clause.pinned_paths:
+        pair = {name: file.parent / name for name in (path, path + SALT)}
+        if salts and path not in clause.files and pair[path].exists() and not pair[path + SALT].exists():
+            write_whole(pair[path + SALT], os.urandom(SALT_BYTES), secret=True, field="salt")
+        if salts or all(each.exists() for each in pair.values()):
+            contents = {name: content_of(each, name, FILE_BYTES_MAX) for name, each in pair.items()}
+            if len(contents[path + SALT]) != SALT_BYTES:
+                raise errors.BadText("is no salt", field=path + SALT, limit=f"{SALT_BYTES} bytes", fix="restore it")
+            digests[path] = clause.digest_of(path, contents)
+    return digests
+
+
+def _payment_notes(clause: Clause) -> list[str]:
+    from quorate.products.clauses.rules.cover import office_choice, steps_behind
+
+    pay, behind = clause.steps[-1], steps_behind(clause)
+    notes = [f"amount and receiver of step {pay.name} are public on the ledger, also after a sealed step"]
+    if pay.discloses == "inputs" and (private := [step.name for step in behind if step.private]):
+        notes.append(f"the witnesses of the cover can read the sealed inputs of: {', '.join(private)}")
+    if choice := office_choice(clause):
+        notes.append(f"{choice}, so a witness serves this clause only with --trust-sealed")
+    if free := [step.name for step in behind if step.kind not in ("call", "proved") and not step.operators]:
+        notes.append(f"the office's node chooses the providers of: {', '.join(free)}; name `operators` that you trust")
+    return notes
+
+
+def _notes(file: Path, clause: Clause, digests: dict[str, str], unbound: list[str]) -> list[str]:
+    from quorate.client.signed_text_files import kept_signatures
+
+    notes = _payment_notes(clause) if clause.steps[-1].kind == "pay" else []
+    if chosen := ", ".join(clause.unpinned_paths):
+        notes.append(f"no signature binds a sealed file without `pin`, so whoever publishes chooses it: {chosen}")
+    if unbound:
+        notes.append(
+            f"not under [names] yet: {', '.join(unbound)}; `clause sign` adds your keys and covers of these names"
+        )
+    if changed := _changed(clause, digests):
+        notes.append(f"{changed} has changed since its digest was written: quorate clause sign {file} --pin --as NAME")
+    if (kept := kept_signatures(file)) and kept.digest != clause.digest:
+        notes.append(f"{file} has changed since it was signed, so its signatures are void")
+    return notes
+
+
+def _changed(clause: Clause, digests: dict[str, str]) -> str:
+    return next((path for path, digest in digests.items() if clause.files.get(path, digest) != digest), "")
+
+
+def sign(file: ClauseFile, /, *, pin: bool = False, output: OutputOptions = PLAIN) -> int:
+    """Sign a clause as one of its authorities. The signatures lie beside it, and are void if it changes.
+
+    First it writes the digests of the programs into the clause, and the DIDs of those of your keys that it names.
+
+    Parameters
+    ----------
+    pin
+        A program or a pinned file has changed on purpose: write its new digest. Earlier signatures become void.
+    """
+    from quorate.cli.files_out import write_whole
+    from quorate.client.keyring import keyring_of
+    from quorate.client.signed_text_files import kept_signatures, own_name, signatures_path, text_at, with_signatures
+    from quorate.node.config import home_folder
+    from quorate.node.trust_store import TrustFolder
+    from quorate.products.clauses.rules.parser import read_clause
+    from quorate.texts.signed import CLAUSE_TYPE, signers_of
+
+    home, before = home_folder(), text_at(file)
+    identity, data = keyring_of(home).identity(), _completed(file, before, home, pin=pin)
+    clause, resolve = read_clause(data, str(file)), TrustFolder(home).trust().resolver(time.time_ns() // 1_000_000)
+    dids, needed = clause.authorities
+    me = own_name(identity, dids, resolve)
+    if me not in dids and clause.version == 1:
+        limit = ", ".join(map(clause.name_of, dids))
+        raise errors.BadText(
+            f"{clause.name_of(me)} is no authority of {clause.id}", field="as", limit=limit, fix="--as NAME"
+        )
+    kept, text = kept_signatures(file), with_signatures(file, CLAUSE_TYPE, data).signed_by(identity, me)
+    signers = [clause.name_of(did) for did in signers_of(text, resolve) if did in dids]
+    if data != before:
+        write_whole(file, data, secret=False, field="file")
+    write_whole(signatures_path(file), text.to_bytes(), secret=False, field="file")
+    if kept and kept.payload != data:
+        render.note(f"{file} has changed, so its earlier signatures are void")
+    if me not in dids:
+        render.note(f"you are no authority of {clause.id}; your signature counts only for the version that it replaces")
+    if output.json:
+        found = {"clause": clause.id, "digest": clause.digest, "signatures": str(signatures_path(file))}
+        render.say_json({**found, "signers": signers, "needed": needed})
+        return 0
+    others = [name for name in map(clause.name_of, dids) if name not in signers]
+    then = f"publish {file}" if len(signers) >= needed else f"sign {file} --as {others[0]}"
+    count = f"{len(signers)} of {len(dids)} authorities"
+    render.say(f"{clause.id} is signed by {count} and needs {needed}; next: quorate clause {then}")
+    return 0
+
+
+def _completed(file: Path, data: bytes, home: Path, *, pin: bool) -> bytes:
+    """A second signer must not bind another program than the first one did, unless that is meant."""
+    from quorate.cli.files_out import write_whole
+    from quorate.products.clauses.cli.templates import known_names
+    from quorate.products.clauses.cli.wheels import new_wheel_lists
+    from quorate.products.clauses.rules.name_pins import pinned
+    from quorate.products.clauses.rules.parser import read_clause
+
+    unbound: list[str] = []
+    draft = read_clause(data, str(file), unbound)
+    lists = new_wheel_lists(file, draft)
+    digests = _checked_files(file, draft, lists) | _pinned_files(file, draft, salts=True)
+    if (changed := _changed(draft, digests)) and not pin:
+        fix = "restore it; or add --pin, and let every authority sign again"
+        raise errors.BadText(f"is not the file that {draft.id} names", field=changed, fix=fix)
+    contracts = [word for word in unbound if any(step.contract == word for step in draft.all_steps)]
+    names = known_names(home, [word for word in unbound if word not in contracts], contracts)
+    if word := next((word for word in unbound if word not in names), None):
+        make, value = ("cover new", "ID") if word in contracts else ("key new", "did:...")
+        fix = f'write {word} = "{value}" under [names], or make it here: quorate {make} {word}'
+        raise errors.BadText(f"{word} stands for nothing", field=f"{file}: names", fix=fix)
+    completed = pinned(data, names, digests, str(file))
+    for path, content in lists.items():
+        write_whole(file.parent / path, content, secret=False, field="file")
+        render.note(f"wrote {path}; pass it on with the clause")
+    return completed

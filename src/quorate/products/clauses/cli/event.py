@@ -1,0 +1,117 @@
+"""`quorate event`: signs an event, and hands it to the agent or writes it for a sender that posts it."""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+from typing import Annotated
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import render
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+from quorate.products.clauses.cli.agent_requests import AgentName, say_next, with_agent
+
+EXAMPLE = "quorate event send rain.json --as met-office"
+app = App(name="event", help="Signed events start the cases of clauses.", help_epilogue=epilogue(EXAMPLE, *WORLD))
+
+
+@app.command(
+    help_epilogue=epilogue(
+        EXAMPLE,
+        errors.UnreadableFile,
+        errors.BadEvent,
+        errors.EventConflict,
+        errors.QueueFull,
+        errors.MissingKey,
+        *WORLD,
+    )
+)
+def send(file: Path, /, *, did: str = "", agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
+    """Sign an event and send it. The same event never starts a second case, so you may always send it again.
+
+    Parameters
+    ----------
+    file
+        A CloudEvent in JSON. Without `time` it gets the present one. An event that is signed already is sent as it is.
+    did
+        Sign under this did:web, whose document names your key.
+    """
+    envelope = _envelope(file, did)
+    answer = with_agent(agent, lambda clauses: clauses.send_event(envelope))
+    if output.json:
+        render.say_json(answer)
+        return 0
+    for effect in answer.effects:
+        under = f" under {effect.clause}" if len(answer.effects) > 1 else ""
+        if effect.outcome == "known":
+            render.say(f"known: case {effect.short}{under}")
+        else:
+            done = f"case {effect.short} started" if effect.case else "no case"
+            render.say(f"{answer.id}: {effect.reading}: {done}{under}")
+            if effect.case:
+                say_next(f"quorate case show {effect.short} --watch" + f" --agent {agent}" * bool(agent))
+    return 0
+
+
+@app.command(
+    help_epilogue=epilogue(
+        "quorate event sign rain.json --as met-office",
+        errors.UnreadableFile,
+        errors.BadEvent,
+        errors.MissingKey,
+    )
+)
+def sign(
+    file: Path,
+    /,
+    *,
+    out: Annotated[Path | None, Parameter(name=("--out", "-o"))] = None,
+    did: str = "",
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Sign an event, and send nothing. Anybody can then post the signed file to the office. It needs no network.
+
+    Parameters
+    ----------
+    file
+        A CloudEvent in JSON. Without `time` it gets the present one.
+    out
+        The file to write (default: FILE.signed).
+    did
+        Sign under this did:web, whose document names your key.
+    """
+    from quorate.cli.files_out import write_whole
+    from quorate.client.signed_text_files import signatures_path
+
+    out = out or signatures_path(file)
+    write_whole(out, _envelope(file, did, takes_signed=False), secret=False)
+    if output.json:
+        render.say_json({"file": str(out)})
+    else:
+        from quorate.products.clauses.api.clauses import send_event
+
+        render.say(f"wrote {out}; post it to {send_event.path} at the office's node, or: quorate event send {out}")
+    return 0
+
+
+def _envelope(file: Path, did: str, *, takes_signed: bool = True) -> bytes:
+    from quorate.client.drafting.sources import content_of
+    from quorate.client.keyring import keyring_of
+    from quorate.node.config import home_folder
+    from quorate.products.clauses.rules.events import signed_event
+    from quorate.texts.signed import ENVELOPE_BYTES_MAX
+    from quorate.texts.strict_parsers import read_json
+
+    content = content_of(file, "file", ENVELOPE_BYTES_MAX)
+    fields = read_json(content, str(file), errors.BadEvent, ENVELOPE_BYTES_MAX)
+    if isinstance(fields, dict) and "payloadType" in fields:
+        if not takes_signed:
+            raise errors.BadEvent("is signed already", field=str(file), fix=f"quorate event send {file}")
+        if did:
+            raise errors.ContradictoryOptions("the event is signed already", field="did", fix="leave it out")
+        return content
+    sender = keyring_of(home_folder()).identity()
+    return signed_event(content, sender, time.time_ns() // 1_000_000, str(file), did).to_bytes()

@@ -1,0 +1,183 @@
+"""`quorate demo flood`: types the commands of an office, its authorities and its witnesses, and shows what they print.
+
+Each command and each witness is a process. All parties share one machine here, and so one folder of keys.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import shlex
+import subprocess
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from quorate import errors
+from quorate.cli.demo.prompt import COMMAND_S_MAX, QUORATE, Prompt
+from quorate.cli.demo.stage import Telling
+from quorate.cli.files_out import write_whole
+from quorate.client.blocking import connect
+from quorate.client.keyring import pseudonym_keyring
+from quorate.node.addresses import LOOPBACK, kept_or_free
+from quorate.node.config import TcpDoor
+from quorate.node.deployment import control, localnet
+from quorate.node.deployment.configs import Switches
+from quorate.products.clauses.cli.templates import TEMPLATES
+
+REGIONS = ("TG", "TG", "TG", "TG", "GH", "")
+"""What the ministry certifies of provider-1 to provider-6. The last one has no credential."""
+WITNESSES = TEMPLATES["flood"].witnesses
+LOSS_MICRO = 412_000
+WITNESS_POLICY = """\
+policy = "witness"
+version = 1
+
+[[rule]]
+name = "four providers vote on each step"
+allow = "job.replicas >= 4"
+"""
+TRUST_LINES = ("What you still trust", "- ", "  ")
+PAUSE_S, STOP_S = 0.2, 5
+
+
+@dataclass(frozen=True)
+class FloodPlayed:
+    """The commands with their output, what each witness has printed, and how to check the export."""
+
+    commands: list[dict[str, str]]
+    witnesses: dict[str, list[str]]
+    paid_micro: int
+    file: str
+    network: str
+    log_key: str
+    verify: str
+
+
+def play(home: Path, tell: Telling, out: Path) -> FloodPlayed:
+    """Plays the story on a new network under `home`. Raises WorldError if it does not go as told."""
+    prompt = Prompt(home, tell)
+    tell.step(f"A local network with {len(REGIONS)} providers. The office writes a clause")
+    address = _free_address()
+    net = localnet.up(home, len(REGIONS), switches=Switches(door=TcpDoor(address)))
+    prompt.show("clause new flood", without=("next: ", "after publishing", "  quorate witness"))
+    prompt.show("clause check flood.toml --try events.jsonl", expect="good; ")
+    _credentials(prompt)
+    _texts(prompt)
+    key = prompt.quietly("audit key").strip()
+    with _witnesses(prompt, f"http://{address}", key):
+        case = _case(prompt)
+        said = {name: _last_words(prompt, name) for name in WITNESSES}
+        paid_micro = _again(prompt, case)
+    tell.step("The office exports the case")
+    prompt.show(f"case export {case} -o case.zip --disclose loss.output", without=("quorate verify", "check "))
+    stopped = control.down(home)
+    tell.step(f"An auditor checks it. All {len(stopped)} processes are stopped")
+    pins = f"--network-id {net.network.hex()} --log-key {key}"
+    prompt.show(f"verify case.zip {pins}", expect="valid: rain -> flood -> loss -> payment", without=TRUST_LINES)
+    tell.line("it also lists what you still trust: the authorities, the feed, the witnesses, and the sealed input")
+    write_whole(out, (prompt.folder / "case.zip").read_bytes(), secret=False, field="out")
+    verify = f"quorate verify {shlex.quote(out.name if out.parent == Path.cwd() else str(out))} {pins}"
+    return FloodPlayed(prompt.typed, said, paid_micro, str(out), net.network.hex(), key, verify)
+
+
+def _free_address() -> str:
+    """The witnesses come through a door on TCP, as strangers without a token."""
+    return kept_or_free(LOOPBACK, [""])[0]
+
+
+def _credentials(prompt: Prompt) -> None:
+    prompt.tell.step("The ministry certifies where the providers stand. Each shows its region, and hides its owner")
+    prompt.quietly("credential issuer --web did:web:ministry.example --as ministry")
+    for number, region in enumerate(REGIONS, 1):
+        if region:
+            claims = f"--claim region={region} --claim owner=owner-{number}"
+            issue = f"credential issue node provider-{number} {claims} -o {number}.jwt --as ministry"
+            typed = partial(prompt.show, without=("node ", "issuer ", "until ")) if number == 1 else prompt.quietly
+            typed(issue)
+            typed(f"credential present {number}.jwt --claim region")
+    prompt.tell.line("and so on: provider-1 to provider-4 stand in TG, provider-5 in GH; provider-6 has no credential")
+
+
+def _texts(prompt: Prompt) -> None:
+    prompt.tell.step("Two of three authorities sign the clause and the policy")
+    for noun, file in (("clause", "flood.toml"), ("policy", "policy.toml")):
+        for authority in ("office", "insurer"):
+            prompt.show(f"{noun} sign {file} --as {authority}")
+        prompt.show(f"{noun} publish {file}", expect="stands")
+
+
+@contextlib.contextmanager
+def _witnesses(prompt: Prompt, url: str, key: str) -> Iterator[None]:
+    prompt.tell.step("Three witnesses follow the log, each with its own key and account")
+    (prompt.folder / "witness.toml").write_text(WITNESS_POLICY)
+    with contextlib.ExitStack() as running:
+        for name in WITNESSES:
+            command = f"witness follow {url} --as {name} --clause flood.toml --policy witness.toml"
+            prompt.tell.line(f"$ quorate {command} --log-key KEY &")
+            with _diary(prompt, name).open("wb") as diary:
+                child = subprocess.Popen(
+                    [*QUORATE, *shlex.split(command), "--log-key", key],
+                    cwd=prompt.folder,
+                    env=prompt.environment,
+                    stdin=subprocess.DEVNULL,
+                    stdout=diary,
+                    stderr=diary,
+                )
+            running.callback(_stop, child)
+        for name in WITNESSES:
+            _await_words(prompt, name, ("cosigned ",))
+        yield
+
+
+def _stop(child: subprocess.Popen[bytes]) -> None:
+    child.terminate()
+    try:
+        child.wait(STOP_S)
+    except subprocess.TimeoutExpired:
+        child.kill()
+        child.wait()
+
+
+def _diary(prompt: Prompt, name: str) -> Path:
+    return prompt.folder / f"{name}.txt"
+
+
+def _await_words(prompt: Prompt, name: str, words: tuple[str, ...]) -> list[str]:
+    """All lines of a witness, once one of them begins with one of `words`."""
+    until = time.monotonic() + COMMAND_S_MAX
+    while True:
+        lines = _diary(prompt, name).read_text().splitlines() or ["nothing"]
+        if any(line.startswith(words) for line in lines):
+            return lines
+        if time.monotonic() > until or lines[-1].startswith("quorate: error"):
+            raise errors.WorldError(f"the witness {name} has said {lines[-1]}", field="demo", fix="report it")
+        time.sleep(PAUSE_S)
+
+
+def _last_words(prompt: Prompt, name: str) -> list[str]:
+    lines = _await_words(prompt, name, ("cosigned ",))
+    said = next((line for line in lines if line.startswith("approved ")), "was not needed: two had agreed first")
+    prompt.tell.line(f"{name:<14} {said}")
+    return lines
+
+
+def _case(prompt: Prompt) -> str:
+    prompt.tell.step("It rains")
+    prompt.show("event send rain.json --as met-office", expect="started")
+    case: str = prompt.asked("case list")["cases"][0]["short"]
+    prompt.show(f"case show {case} --watch", expect=f"{LOSS_MICRO:,} to farmers-fund, once")
+    return case
+
+
+def _again(prompt: Prompt, case: str) -> int:
+    """What the ledger says that the farmers have."""
+    prompt.tell.step("The same event comes again, and starts nothing")
+    prompt.show("event send rain.json --as met-office", expect=f"known: case {case}")
+    with connect(prompt.home) as client:
+        farmers = client.account(pseudonym_keyring(prompt.home, "farmers-fund").identity().node_id.hex())
+    prompt.tell.line(f"the ledger says: farmers-fund has {farmers.balance_micro:,} micro-credits")
+    if farmers.balance_micro != LOSS_MICRO:
+        raise errors.QuorateError(f"the farmers have {farmers.balance_micro:,}, not {LOSS_MICRO:,}", field="demo")
+    return farmers.balance_micro

@@ -1,0 +1,98 @@
+"""`quorate clause publish`, `list`, `show` and `withdraw`: the texts that stand at an agent."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import render
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+from quorate.model.case_views import TextKind, TextView
+from quorate.products.clauses.cli.agent_requests import AgentName, say_next, start_if_needed, with_agent
+
+TextWord = Annotated[str, Parameter(help="The name of the text, or name@version.")]
+KindWord = Annotated[TextKind, Parameter(help="What kind of text it is.")]
+
+
+def add_commands(app: App) -> None:
+    refusals = (errors.UnreadableFile, errors.BadText, errors.BadScript, errors.TooFewSignatures, errors.StaleText)
+    app.command(publish, help_epilogue=epilogue("quorate clause publish flood.toml", *refusals, *WORLD))
+    app.command(listing, name="list", help_epilogue=epilogue("quorate clause list", *WORLD))
+    app.command(show, help_epilogue=epilogue("quorate clause show flood@1", errors.UnknownClause, *WORLD))
+    refusals_too = (errors.UnknownClause, errors.StaleText)
+    app.command(withdraw, help_epilogue=epilogue("quorate clause withdraw flood", *refusals_too, *WORLD))
+
+
+def publish(file: Path, /, *, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
+    """Let a signed clause stand. This starts the agent if it does not run.
+
+    A higher version replaces a lower one, and open cases end under the version that started them. Publish the same
+    version again to replace the sealed files that it does not pin.
+
+    Parameters
+    ----------
+    file
+        The clause. Its signatures, programs and inputs lie beside it.
+    """
+    from quorate.client.signed_text_files import files_beside, signed_at
+    from quorate.products.clauses.rules.parser import read_clause
+    from quorate.texts.signed import CLAUSE_TYPE
+
+    signed = signed_at(file, CLAUSE_TYPE)
+    clause = read_clause(signed.payload, str(file))
+    files = files_beside(file, clause)
+    start_if_needed(agent)
+    say_text(with_agent(agent, lambda clauses: clauses.publish(signed.to_bytes(), files)), output)
+    if not output.json:
+        if clause.steps[-1].kind == "pay":
+            say_next(f"for each witness that must approve: quorate witness follow --clause {file} --as NAME &")
+        senders = [clause.name_of(did) for did in clause.on.senders]
+        say_next(f"quorate {f'event send FILE --as {senders[0]}' if senders else 'case list'}")
+    return 0
+
+
+def listing(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
+    """Show the newest version of each clause, policy and order."""
+    views = with_agent(agent, lambda clauses: clauses.texts())
+    if output.json:
+        render.say_json({"texts": views})
+    elif not views:
+        render.say("nothing is published: quorate clause publish FILE")
+    else:
+        rows = ((f"{one.name}@{one.version}", one.kind, one.state, _signed(one), one.waits_for) for one in views)
+        render.say_table(("name", "kind", "state", "signed", "waits for"), rows)
+    return 0
+
+
+def show(name: TextWord, /, *, kind: KindWord = "clause", agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
+    """Show a published text as it was signed."""
+    view = with_agent(agent, lambda clauses: clauses.text(name, kind))
+    say_text(view, output)
+    if not output.json:
+        for line in ("", *view.text.splitlines()):
+            render.say(line)
+    return 0
+
+
+def withdraw(name: TextWord, /, *, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
+    """End a clause. Its open cases go on. Only a higher version can bring it back."""
+    return say_text(with_agent(agent, lambda clauses: clauses.withdraw(name)), output)
+
+
+def say_text(view: TextView, output: OutputOptions) -> int:
+    if output.json:
+        render.say_json(view)
+    elif view.state != "stands":
+        render.say(f"{view.name}@{view.version} is {view.state}")
+    else:
+        waits = f"; it waits for {view.waits_for}" if view.waits_for else ""
+        render.say(f"{view.name}@{view.version} stands: {_signed(view)} authorities signed{waits}")
+    return 0
+
+
+def _signed(view: TextView) -> str:
+    return f"{len(view.signers)} of {len(view.authorities)}"

@@ -1,0 +1,101 @@
+"""The templates of `quorate clause new`, and the keys and the cover that they name."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.cli.examples import example
+from quorate.client.client import aconnect
+from quorate.client.keyring import pseudonym_keyring
+from quorate.client.pseudonyms import fund_pseudonym, new_pseudonym, open_pseudonym
+from quorate.errors import InvalidField, MissingKey, UnknownContract
+from quorate.model.contract import ID_BYTES
+from quorate.model.grant import did_of
+from quorate.products.clauses.client import covers
+from quorate.products.clauses.rules.cover import CoverTerms
+from quorate.products.clauses.rules.name_pins import pinned
+
+COVER, COVER_NEEDS, COVER_PAYS_MICRO_MAX, COVER_HOLDS_MICRO = "cover", 2, 500_000, 5_000_000
+
+
+class Template(NamedTuple):
+    """`signers` need only a key, `accounts` also an account on the ledger, and `witnesses` also credits."""
+
+    folder: str
+    purpose: str
+    signers: tuple[str, ...] = ("office",)
+    accounts: tuple[str, ...] = ()
+    witnesses: tuple[str, ...] = ()
+
+    @property
+    def keys(self) -> tuple[str, ...]:
+        return tuple(dict.fromkeys((*self.signers, *self.accounts, *self.witnesses)))
+
+
+TEMPLATES = {
+    "flood": Template(
+        "flood",
+        "a signed reading starts two models and a payment",
+        ("office", "insurer", "ministry"),
+        ("met-office", "farmers-fund"),
+        ("auditor", "insurer", "farmers-union"),
+    ),
+    "warning": Template("clauses/warning", "a forecast starts a job before the storm", accounts=("met-office",)),
+    "daily": Template("clauses/daily", "a schedule starts a private job"),
+    "notice": Template("clauses/notice", "the end of another clause's case starts a job"),
+}
+
+
+def template_named(name: str) -> Template:
+    if name not in TEMPLATES:
+        fix = "; ".join(f"{each}: {template.purpose}" for each, template in TEMPLATES.items())
+        raise InvalidField(
+            f"{name[:48]!r} is no template" if name else "missing", field="template", fix=f"name one. {fix}"
+        )
+    return TEMPLATES[name]
+
+
+def template_files(name: str, names: Mapping[str, str]) -> dict[str, bytes]:
+    """The files of a template, the clause first. Its texts get those of `names` that they use."""
+    first = example(template_named(name).folder, f"{name}.toml")
+    files = {path.name: path.read_bytes() for path in (first, *sorted(first.parent.iterdir())) if path.is_file()}
+    for path, data in files.items():
+        used = {word: value for word, value in names.items() if f'"{word}"'.encode() in data}
+        if path.endswith(".toml") and used:
+            files[path] = pinned(data, used, {}, path)
+    return files
+
+
+def known_names(home: Path, keys: Iterable[str], contracts: Iterable[str]) -> dict[str, str]:
+    """What these names stand for on this machine. Unknown ones are left out."""
+    found = {}
+    for name in keys:
+        with suppress(MissingKey):
+            found[name] = did_of(pseudonym_keyring(home, name).identity().node_id)
+    for name in contracts:
+        with suppress(UnknownContract):
+            found[name] = covers.cover_called(home, name)
+    return found
+
+
+async def furnish(home: Path, template: Template) -> list[str]:
+    """Makes the keys and the cover that are missing, and returns their names. After a failure it can run again."""
+    known = known_names(home, template.keys, [COVER])
+    made = [name for name in template.keys if name not in known]
+    async with await aconnect(home) as client:
+        for name in made:
+            new_pseudonym(name, home)
+        for name in template.accounts:
+            await open_pseudonym(name, home)
+        if not template.witnesses or COVER in known:
+            return made
+        for name in template.witnesses:
+            await fund_pseudonym(name, home)
+        witnesses = [(await covers.account_called(client, home, name))[:ID_BYTES] for name in template.witnesses]
+        contract = await covers.deploy_cover(client, CoverTerms(tuple(witnesses), COVER_NEEDS, COVER_PAYS_MICRO_MAX))
+        await covers.fund_cover(client, contract, COVER_HOLDS_MICRO)
+        covers.name_cover(home, COVER, contract)
+    return [*made, COVER]

@@ -1,0 +1,57 @@
+"""Locks the wheels of a clause's native steps. That happens once: later signers and the agent only read the list."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from quorate.cli import render
+from quorate.client.drafting.python.native.packing import native_packing
+from quorate.client.drafting.python.script import ReadScript, Script, packed_for, read_script
+from quorate.client.drafting.sources import content_of
+from quorate.client.signed_text_files import FILE_BYTES_MAX
+from quorate.errors import BadText, MissingPackage
+from quorate.execute.native.program import lock_of
+from quorate.model.workspace import PACKAGES
+from quorate.products.clauses.rules.clause import Clause, Step
+from quorate.products.clauses.rules.log_entries import file_name
+from quorate.products.clauses.rules.wheel_list import read_wheel_list, wheel_list
+
+
+def files_of_script(file: Path, step: Step) -> set[str]:
+    """The script and what it imports, beside runtime and wheels. Raises a UserError."""
+    read = _read(file, step)
+    try:
+        return set(read.sources.files if step.wheels else packed_for(read, step.runtime, lambda line: None).files)
+    except MissingPackage as fault:
+        fault.fix = f'if a wheel has it, write runtime = "native" in step {step.name}'
+        raise
+
+
+def _read(file: Path, step: Step) -> ReadScript:
+    path = file.parent / step.program
+    source = content_of(path, step.program, FILE_BYTES_MAX)
+    script = Script(step.program, source, path.resolve().parent, is_alone=True)
+    return read_script(script, [each.name for each in step.inputs], lambda line: None)
+
+
+def new_wheel_lists(file: Path, clause: Clause) -> dict[str, bytes]:
+    """The lists that are missing, or whose script has changed, by their paths. Checks the others."""
+    lists = {}
+    for step in (step for step in clause.all_steps if step.wheels):
+        read, path = _read(file, step), file.parent / step.wheels
+        digest = file_name(read.script.source)
+        if path.exists() and clause.files.get(step.program, digest) == digest:
+            read.report(read.sources.problems_of(is_native=True), lambda line: None)
+            read_wheel_list(content_of(path, step.wheels, FILE_BYTES_MAX), step.wheels)
+        else:
+            lists[step.wheels] = _locked(read)
+    return lists
+
+
+def _locked(read: ReadScript) -> bytes:
+    packing = native_packing(read, render.note)
+    if packing.files:
+        package = packing.files[0].path.removeprefix(PACKAGES).partition("/")[0]
+        fix = "take it from an index, or name its files as inputs"
+        raise BadText(f"needs {package}, which no signature would bind", field=read.script.path, fix=fix)
+    return wheel_list(lock_of(packing.choices[0][1]))

@@ -1,0 +1,166 @@
+"""`quorate witness follow`: runs a witness in the foreground."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import broken_pipe, foreground, render
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+    from quorate.products.clauses.witness.log_follower import Deed
+    from quorate.products.clauses.witness.policy import Charter
+
+EXAMPLE = (
+    "quorate witness follow --clause flood.toml --as auditor\n"
+    "quorate witness follow https://office.example:8443 --log-key $KEY \\\n"
+    "    --clause flood.toml --policy mine.toml --as auditor"
+)
+PAGE = epilogue(
+    EXAMPLE,
+    errors.UnreadableFile,
+    errors.InvalidField,
+    errors.BadText,
+    errors.BadContract,
+    errors.NotAllowed,
+    errors.MissingKey,
+    errors.LogForked,
+    *WORLD,
+)
+AUTHORITY_BYTES_MAX = 1 << 20
+
+app = App(name="witness", help="Follow the log of an office; approve its payments.", help_epilogue=PAGE)
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class FollowOptions:
+    """What a witness agrees to."""
+
+    log_key: Annotated[str, Parameter(show_default=False)] = ""
+    """The key of the office's log; needed with a URL. Get it from the office by another way than the URL."""
+    clause: tuple[Path, ...]
+    """A clause that you have read and accept, byte for byte. Repeat it for others, and for each new version."""
+    policy: tuple[Path, ...] = ()
+    """Your own policy. You object to each step that it refuses, and approve no payment after such a step."""
+    compare: tuple[Path, ...] = ()
+    """A file in which another witness's checkpoint arrives. It is read again at each look."""
+    no_corrections: bool = False
+    """Approve nothing more for an event that was paid, not even the difference after a rewind."""
+    trust_sealed: bool = False
+    """Serve a clause that does not pin its sealed files, or hides them from you. The office can then choose the amount,
+    up to the cap."""
+    since: Annotated[str, Parameter(show_default=False)] = ""
+    """Approve nothing for events that were too old at this time, such as 2026-03-01T00:00:00Z (default: your first
+    start)."""
+    authority: Annotated[Path | None, Parameter(show_default=False)] = None
+    """Certificates in PEM that vouch for the office's https (default: those of the system)."""
+
+
+@app.command(help_epilogue=PAGE)
+def follow(
+    url: Annotated[str, Parameter(show_default=False)] = "", /, *, options: FollowOptions, output: OutputOptions = PLAIN
+) -> int:
+    """Follow a log until you are stopped: cosign it, object to steps, and approve payments from your own account.
+
+    It prints one line for each thing that it does. It ends by itself only when it has evidence of two histories.
+
+    Parameters
+    ----------
+    url
+        The node of the office: https://HOST:PORT, or unix:PATH on this machine. On a localnet, leave it out to follow
+        your own agent.
+    """
+    import signal
+
+    url, log_key = _office(url, options.log_key)
+    charter = _charter(options, log_key)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    foreground.on_interruption("the witness has stopped; it goes on where it was when you start it again")
+    return foreground.with_client(lambda client: broken_pipe.while_read(_follow(client, url, charter, options, output)))
+
+
+def _office(url: str, log_key: str) -> tuple[str, str]:
+    """On a localnet one person plays all parties. Anywhere else, an office's own word for its key proves nothing."""
+    from quorate.node.config import home_folder
+    from quorate.node.home import DOOR, is_local
+    from quorate.products.clauses.cli.audit import with_audits
+
+    if url and log_key:
+        return url, log_key
+    if url:
+        raise errors.InvalidField("missing", field="log-key", fix="ask the office what `quorate audit key` prints")
+    if not is_local(str(home := home_folder())):
+        raise errors.InvalidField("missing", field="URL", fix="name the node of the office, and its --log-key")
+    return f"unix:{home / DOOR}", log_key or with_audits("", lambda audits: audits.log()).key
+
+
+def _charter(options: FollowOptions, log_key: str) -> Charter:
+    from quorate.client.signed_text_files import text_at
+    from quorate.policy.read import read_policy
+    from quorate.products.clauses.audit.signed_checkpoints import log_point
+    from quorate.products.clauses.rules.parser import read_clause
+    from quorate.products.clauses.witness.policy import Charter
+
+    log_point(log_key)
+    clauses = [read_clause(text_at(path), str(path)) for path in options.clause]
+    policies = tuple(read_policy(text_at(path), str(path)) for path in options.policy)
+    accepted = {one.digest: one for one in clauses}
+    return Charter(log_key, accepted, policies, not options.no_corrections, trusts_sealed=options.trust_sealed)
+
+
+async def _follow(client: Client, url: str, charter: Charter, options: FollowOptions, output: OutputOptions) -> int:
+    import dataclasses
+
+    from quorate.client.api_client import Courier
+    from quorate.client.drafting.sources import content_of
+    from quorate.model.access import DoorAddress
+    from quorate.products.clauses.witness.process import run_witness, witness_folder
+    from quorate.texts.strict_parsers import time_ms
+
+    pem = content_of(options.authority, "authority", AUTHORITY_BYTES_MAX) if options.authority else b""
+    courier = Courier(DoorAddress(url, authority=pem.decode(errors="replace")))
+    since_ms = time_ms(options.since, "since", errors.InvalidField) if options.since else None
+    await _require_seats(client, charter)
+    charter = dataclasses.replace(charter, trust=client.policies.trust)
+    if not output.json:
+        render.note(f"your checkpoint and any evidence are kept in {witness_folder(client, charter.log_key)}")
+    async with courier:
+        await run_witness(
+            client, courier, charter, lambda deed: _say(deed, output), lambda: _peers(options.compare), since_ms
+        )
+    return 0
+
+
+async def _require_seats(client: Client, charter: Charter) -> None:
+    from quorate.products.clauses.client.covers import read_cover
+
+    for clause in charter.clauses.values():
+        if (await read_cover(client, clause.steps[-1].contract)).terms.seat_of(client.parties.requester) is None:
+            said = f"the cover of {clause.id} does not name your key as a witness"
+            raise errors.NotAllowed(said, field="as", fix="choose the key that it names: --as NAME")
+
+
+def _peers(paths: tuple[Path, ...]) -> dict[str, bytes]:
+    """A file may arrive later."""
+    from quorate.products.clauses.audit.signed_checkpoints import NOTE_BYTES_MAX
+
+    found = {}
+    for path in (path for path in paths if path.is_file()):
+        with path.open("rb") as file:
+            found[f"the checkpoint in {path}"] = file.read(NOTE_BYTES_MAX + 1)
+    return found
+
+
+def _say(deed: Deed, output: OutputOptions) -> None:
+    if output.json:
+        render.say_json_line(deed)
+    else:
+        render.say(f"{deed.kind:<9} " + (f"case {deed.case[:8]}: " if deed.case else "") + deed.text)

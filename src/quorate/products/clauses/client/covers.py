@@ -1,0 +1,105 @@
+"""Deploys, funds and reads covers (`contracts/cover`), and keeps the names that clauses know them by."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+from quorate.client.client import Client
+from quorate.client.drafting.builder import Builder
+from quorate.client.keyring import USER, pseudonym_keyring
+from quorate.errors import (
+    BadContract,
+    InvalidField,
+    JobFailed,
+    MissingKey,
+    StateConflict,
+    StateUnresolved,
+    UnaffordableJob,
+    UnknownContract,
+)
+from quorate.files.private import make_private_folder, replace_file
+from quorate.language.state import ContractState
+from quorate.model.grant import account_of
+from quorate.model.transaction import Head
+from quorate.model.units import NodeId
+from quorate.products.clauses.rules.cover import CoverState, CoverTerms, first_state, program_of, terms_of
+
+FOLDER = "covers"
+TRIES = 5
+_ID, _NAME = re.compile(r"[0-9a-f]{64}"), re.compile(r"[a-z0-9][a-z0-9_-]{0,47}")
+
+
+async def deploy_cover(client: Client, terms: CoverTerms) -> str:
+    """The id of a new, empty cover. Its calls need the network's usual quorum."""
+    return await client.deploy(program_of(terms), first_state(terms).encode())
+
+
+async def fund_cover(client: Client, contract: str, amount_micro: int) -> None:
+    """Raises BadContract before any money goes to a contract that is no cover."""
+    await read_cover(client, contract)
+    if amount_micro > (balance_micro := (await client.account()).balance_micro):
+        said, limit = f"{amount_micro:,} micro-credits", f"your balance of {balance_micro:,}"
+        raise UnaffordableJob(said, field="amount", limit=limit, fix="put in less now, and the rest later")
+    for tries_left in reversed(range(TRIES)):
+        draft = Builder().call(await client.contract(contract), "fund", deposit_micro=amount_micro).build()
+        try:
+            outcome = (await client.wait(await client.submit(draft))).call()
+        except StateConflict:
+            if tries_left:
+                continue
+            raise
+        if outcome.status != "ok":
+            raise JobFailed(f"the call ended as {outcome.status}", field="fund", fix="try again")
+        return
+
+
+async def read_cover(client: Client, contract: str) -> CoverState:
+    """Raises UnknownContract, StateUnresolved, or BadContract for a contract that is no cover."""
+    head, state = await _head_and_state(client, contract)
+    terms = terms_of(head.deployment.contract.program, state)
+    proof = head.deployment.proof
+    if proof.replicas < 2:
+        said = "one provider alone runs this cover, and could empty it"
+        raise BadContract(said, field="pay", fix="make one with quorate cover new")
+    return CoverState(terms, head.balance_micro, head.version, state)
+
+
+async def _head_and_state(client: Client, contract: str) -> tuple[Head, dict[bytes, bytes]]:
+    for _ in range(TRIES):
+        state, head = await client.contract_state(contract), (await client.contract(contract)).head
+        if head is not None and ContractState.of(state).key == head.state:
+            return head, state
+    raise StateUnresolved("the cover changes faster than it is read", field="cover", fix="try again")
+
+
+async def account_called(client: Client, home: Path, name: str) -> NodeId:
+    """An account by its did or id, by the name of a key under `home`, or by the name of a member."""
+    if name.startswith("did:"):
+        return account_of(name)
+    try:
+        return pseudonym_keyring(home, name).identity().node_id
+    except (MissingKey, InvalidField):
+        return NodeId(bytes.fromhex((await client.account(name)).account))
+
+
+def name_cover(home: Path, name: str, contract: str) -> None:
+    path = name_file(home, name)
+    make_private_folder(path.parent)
+    replace_file(path, contract.encode())
+
+
+def cover_called(home: Path, name: str) -> str:
+    """The id of a cover. `name` may be the id itself. Raises UnknownContract."""
+    if _ID.fullmatch(name):
+        return name
+    try:
+        return name_file(home, name).read_text(encoding="ascii").strip()
+    except (OSError, UnicodeDecodeError):
+        raise UnknownContract(f"no cover is called {name}", field="cover", fix=f"quorate cover new {name}") from None
+
+
+def name_file(home: Path, name: str) -> Path:
+    if not _NAME.fullmatch(name):
+        raise InvalidField(ascii(name[:80]), field="cover", limit="1 to 48 of a-z, 0-9, `_` or `-`, or an id")
+    return home / USER / FOLDER / name

@@ -1,0 +1,33 @@
+"""Checks the zip of a case on this machine. No node is asked."""
+
+from __future__ import annotations
+
+import os
+
+from quorate.errors import UnreadableFile
+from quorate.model.units import digest_named
+from quorate.node.config import home_folder
+from quorate.node.trust_store import TrustFolder
+from quorate.products.clauses.audit.case_check import CaseCheck
+from quorate.products.clauses.audit.export_check import ExportPins, check_export
+from quorate.products.clauses.audit.zips import EXPORT_BYTES_MAX
+
+
+def verify_case(
+    export: bytes | str | os.PathLike[str], *, network_id: str, log_key: str, archive_key: str = ""
+) -> CaseCheck:
+    """The report on a zip, or on the file with this path. Look at its `outcome`: a case that does not hold raises
+    nothing. DID documents and status lists under QUORATE_HOME count before those in the zip. Raises BadExport."""
+    network = digest_named(network_id.strip().lower(), "network-id") if network_id else None
+    sealer = digest_named(archive_key.strip().lower(), "archive-key").hex() if archive_key else ""
+    pins = ExportPins(network, log_key.strip(), sealer, TrustFolder(home_folder()).trust())
+    return check_export(export if isinstance(export, bytes) else _read(export), pins)
+
+
+def _read(path: str | os.PathLike[str]) -> bytes:
+    try:
+        with open(path, "rb") as file:
+            return file.read(EXPORT_BYTES_MAX + 1)
+    except OSError as fault:
+        fix = "quorate case export CASE writes one"
+        raise UnreadableFile(f"{path}: {fault.strerror}", field="export", fix=fix) from None

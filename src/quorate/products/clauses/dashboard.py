@@ -1,0 +1,90 @@
+"""The page of clauses, and the page of one case. The agent tells both; it shows a finding only once it is verified."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from quorate.client.formatting.units import money, plural
+from quorate.dashboard.page import Asking, Care, Download, Headline, Page, Tone, if_allowed, sentence
+from quorate.errors import NoNetwork
+from quorate.model.case_views import AgentView, CaseLine, CaseView
+
+ROWS = 50
+CARE_MAX = 3
+ENTRIES_MAX = 200
+TONES: Mapping[str, Tone] = {
+    **dict.fromkeys(("done", "paid", "stands"), "good"),
+    **dict.fromkeys(("waiting", "open"), "busy"),
+    **dict.fromkeys(("not met", "replaced", "withdrawn", "expired"), "plain"),
+    **dict.fromkeys(("denied", "stopped", "failed"), "bad"),
+    "owed": "warn",
+}
+NO_AGENT = Headline("plain", "No agent runs here", "quorate clause publish starts it, and so does quorate agent up.")
+NOT_YOURS = Headline("plain", "Clauses belong to the owner of this node", "Your role may not read them.")
+_STANDINGS = {
+    "waiting": "waits to start",
+    "open": "is under way",
+    "owed": "owes a payment",
+    "done": "is done",
+    "not met": "has ended: a condition was not met",
+    "denied": "was denied",
+    "stopped": "was stopped",
+    "failed": "has failed",
+}
+
+
+async def listing(asking: Asking) -> Page:
+    clauses, chosen = asking.client.clauses, asking.text("clause")
+    try:
+        agent = await if_allowed(clauses.agent())
+    except NoNetwork as lack:
+        if lack.field != "agent":
+            raise
+        return Page("clauses", NO_AGENT, {"texts": None, "text": None})
+    if agent is None:
+        return Page("clauses", NOT_YOURS, {"texts": None, "text": None})
+    text = await clauses.text(chosen) if chosen else None
+    texts, found = await clauses.texts(), await clauses.cases(chosen, limit=ROWS)
+    standing = sum((one.kind, one.state) == ("clause", "stands") for one in texts)
+    care = [_owed(one) for one in found.cases if one.state == "owed"][:CARE_MAX]
+    facts = {"texts": texts, "text": text, "found": found, "tones": TONES}
+    return Page("clauses", _overview(agent, standing), facts, care)
+
+
+def _overview(agent: AgentView, standing: int) -> Headline:
+    more = f"{plural(agent.cases_open, 'case')} open, {agent.cases_waiting:,} waiting."
+    if owed := agent.cases_owed:
+        return Headline("warn", f"{plural(owed, 'case')} {'owes' if owed == 1 else 'owe'} a payment", more)
+    said = f"{plural(standing, 'clause')} {'stands' if standing == 1 else 'stand'}" if standing else "No clause stands"
+    return Headline("busy" if agent.cases_open else "good" if standing else "plain", said, more)
+
+
+def _owed(view: CaseView) -> Care:
+    said = f"{view.clause} owes a payment for {view.event_id}. {sentence(view.reason)}"
+    return Care("warn", f"case {view.short}", said, f"/clauses/cases/{view.case}")
+
+
+async def show_case(asking: Asking) -> Page:
+    view = await asking.client.clauses.case(asking.text("case"))
+    entries = await asking.client.audit.search(case=view.case, limit=ENTRIES_MAX)
+    standing = f"has paid {money(view.paid_micro)}" if view.state == "paid" else _STANDINGS[view.state]
+    more = f"Event {view.event_id} from {view.source}, under {view.clause}. {sentence(view.reason)}"
+    rows = [(line, *mark_of(line, view.attempt)) for line in view.lines]
+    headline = Headline(TONES[view.state], f"Case {view.short} {standing}", more)
+    return Page("case", headline, {"case": view, "rows": rows, "entries": entries}, again_s=10 if view.ended else 2)
+
+
+def mark_of(line: CaseLine, attempt: int) -> tuple[Tone, str]:
+    """How far a line can be relied on."""
+    if line.kind == "step" and line.verified:
+        return "good", "verified" if line.attempt == attempt else f"verified in attempt {line.attempt}"
+    if line.kind == "step":
+        return ("bad", "not verified") if line.final else ("busy", "not verified yet")
+    if line.kind == "payment":
+        return ("good", "paid") if line.final else ("warn", "owed")
+    return ("warn" if line.kind in ("late", "objection") else "plain"), line.kind
+
+
+async def save_export(asking: Asking) -> Download:
+    view = await asking.client.clauses.case(asking.text("case"))
+    return Download(f"case-{view.short}.zip", await asking.client.clauses.export(view.case))

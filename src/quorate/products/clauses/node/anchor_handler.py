@@ -1,0 +1,90 @@
+"""The desk for anchors, which every node has. It brings anchors to the ledger, and fetches their proofs."""
+
+from __future__ import annotations
+
+from quorate import errors
+from quorate.crypto.checkpoints import last_era
+from quorate.jobs.ledger_refusals import refusal_error
+from quorate.ledger.rule import read_transaction
+from quorate.ledger.status import Status
+from quorate.messaging.envelopes import Letter, Outgoing
+from quorate.model.anchor import LOGS_MAX, Anchor, Anchored, AnchorNews, AnchorProof, AskAnchor
+from quorate.model.codec import decode, encode, noun, noun_in
+from quorate.model.evidence import Proven
+from quorate.model.money import MoneyOrder
+from quorate.model.transaction import Answer
+from quorate.model.units import DIGEST_BYTES, Digest, NodeId
+from quorate.node.ledger_client import Purse
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+
+TRIES = 3
+
+
+class AnchorDesk:
+    """Belongs to one node. It asks through the node's `purse`."""
+
+    def __init__(self, node: Shell, purse: Purse) -> None:
+        self._node = node
+        self._purse = purse
+        self._proofs: dict[AskAnchor, dict[bytes, AnchorProof]] = {}
+        """For each open question, the proofs that have come meanwhile, by their events."""
+        node.read(Proven, self._proven)
+        node.read(AnchorNews, self._told)
+
+    async def post(self, order: MoneyOrder) -> AnchorProof:
+        """The proof of this anchor, or of a later one of the same log. Raises LogForked."""
+        tx = read_transaction(order.transaction)
+        if not isinstance(tx.value, Anchor):
+            raise errors.InvalidField(tx.signed.noun, field="transaction", limit="anchor")
+        answer = await self._purse.post(order)
+        if answer is None:
+            raise _silent()
+        if answer.status != Status.OK:
+            raise _refusal(answer)
+        return await self.last(tx.signer, tx.value.log, tx.value.size)
+
+    async def last(self, account: NodeId, log: Digest, size_min: int = 0) -> AnchorProof:
+        """Raises UnknownBlob if the log has no anchor, and NoNetwork."""
+        node = self._node
+        ask = AskAnchor(node.network, account, log, size_min, node.ports.entropy.draw(DIGEST_BYTES))
+        proofs = self._proofs[ask] = {}
+        try:
+            for _ in range(TRIES):
+                news = await self._purse.ask(Outgoing(node.ports.chain.address, ask), ask.nonce, AnchorNews)
+                if news is None:
+                    break
+                if news.anchored is None:
+                    raise errors.UnknownBlob("this account has anchored no such log", field="log")
+                if proof := proofs.get(encode(news.anchored)):
+                    return proof
+        finally:
+            del self._proofs[ask]
+        raise _silent()
+
+    def _proven(self, letter: Letter, turn: Turn) -> None:
+        proven = self._node.transactions.proven(letter) if self._proofs else None
+        if proven is None or noun_in(proven.event) != noun(Anchored):
+            return
+        node, event = self._node, decode(proven.event, Anchored)
+        handovers = tuple(node.lineage.handovers[: last_era((proven,))])
+        for ask, proofs in self._proofs.items():
+            if (ask.account, ask.log) == (event.account, event.log):
+                proofs[proven.event] = AnchorProof(proven, handovers, node.postbox.stamps.of(proven.checkpoints))
+
+    def _told(self, letter: Letter, turn: Turn) -> None:
+        news = decode(letter.body, AnchorNews)
+        self._purse.heard(letter.sender, news.nonce, news)
+
+
+def _silent() -> errors.NoNetwork:
+    return errors.NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status")
+
+
+def _refusal(answer: Answer) -> errors.QuorateError:
+    if answer.status == Status.LOG_FORKED:
+        return errors.LogForked(f"the ledger knows another history: {answer.detail}", field="log")
+    if answer.status == Status.TOO_MANY_LOGS:
+        limit, fix = f"{LOGS_MAX} for each account", "go on with one of its logs, or use another account"
+        return errors.QuotaReached("no further log can be anchored", field="log", limit=limit, fix=fix)
+    return refusal_error(answer.status, answer.detail, "anchor")

@@ -1,0 +1,307 @@
+"""The machine of a case: one event under one clause.
+
+    waiting -> step n: judging -> starting -> running -> step n+1 ... -> judging -> asking -> owed -> paid
+                       denied                 failed | not met | cancelling -> stopped         ended -> rewound
+
+Its effects are the entries that `step` returns, and the stage of each run, which says what the agent has to do. So a
+restarted agent needs only the state. An event that does not fit the stage changes nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, TypeAlias
+
+import msgspec
+from msgspec.structs import replace
+
+from quorate.errors import InvalidField, NotFinished
+from quorate.model.units import DAY_MS
+from quorate.products.clauses.rules.case_state import (
+    CaseEnd,
+    CaseEvent,
+    CaseOpened,
+    CaseState,
+    CaseTick,
+    Judged,
+    Objected,
+    PaidLate,
+    PlannedStep,
+    Rewind,
+    StepGivenUp,
+    StepHeld,
+    StepOutput,
+    StepRun,
+    StepStage,
+    Voted,
+    WitnessesCounted,
+)
+from quorate.products.clauses.rules.clause import Clause, Step
+from quorate.products.clauses.rules.events import Event
+from quorate.products.clauses.rules.log_entries import (
+    CaseEnded,
+    CaseRewound,
+    CaseStarted,
+    Entry,
+    FileName,
+    PaymentApproved,
+    PaymentAsked,
+    PaymentMade,
+    StepJudged,
+    StepLate,
+    StepSubmitted,
+    file_name,
+)
+from quorate.products.clauses.rules.triggers import start_ms
+
+PATIENCE_MS = DAY_MS
+"""How long a step without `within` waits for providers or money."""
+TRIES_MAX = 16
+ATTEMPTS_MAX = 100
+AGEING_MS = 60_000
+"""A waiting case gains one priority in this time."""
+
+CaseChange: TypeAlias = tuple[CaseState, tuple[Entry, ...]]
+
+
+def case_id_of(clause_digest: str, source: str, event_id: str) -> str:
+    return file_name(msgspec.json.encode(["quorate case", clause_digest, source, event_id]))
+
+
+def begin(clause: Clause, event: Event, envelope: FileName, sealed: dict[str, FileName], now_ms: int) -> CaseState:
+    """The case waits for its turn. Its first entry is its `start`."""
+
+    def planned(each: Step) -> PlannedStep:
+        called = each.contract if each.kind == "call" else ""
+        return PlannedStep(each.name, clause.labels(each).model, each.within_ms or 0, each.kind == "pay", called)
+
+    start = CaseStarted(
+        at_ms=now_ms,
+        labels=clause.labels(),
+        case=case_id_of(clause.digest, event.source, event.id),
+        attempt=1,
+        clause=clause.digest,
+        trigger=clause.on.kind,
+        source=event.source,
+        event_id=event.id,
+        event=envelope,
+    )
+    steps, late = tuple(map(planned, clause.steps)), planned(clause.late) if clause.late else None
+    return CaseState(start, steps, late, clause.priority, now_ms, start_ms(clause, event, now_ms), sealed)
+
+
+def rank(case: CaseState) -> int:
+    """The lowest goes first. All cases age alike, so their order never changes."""
+    return case.due_ms - case.priority * AGEING_MS
+
+
+def deadline(case: CaseState) -> int | None:
+    return min((due for run in case.runs if (due := _due_ms(run)) is not None), default=None)
+
+
+def step(case: CaseState, event: CaseEvent, now_ms: int) -> CaseChange:
+    """Raises NotFinished or InvalidField for a rewind that cannot be."""
+    timed = replace(case, last_ms=max(case.last_ms, now_ms))
+    after, entries = _handled(timed, event)
+    if after.end and not after.runs and not after.ended_ms:
+        start, at_ms = after.start, after.last_ms
+        ended = CaseEnded(
+            at_ms=at_ms, labels=start.labels, case=start.case, attempt=after.attempt, end=after.end, reason=after.reason
+        )
+        after, entries = replace(after, ended_ms=at_ms), (*entries, ended)
+    if after == timed and not entries:
+        return case, ()
+    stamped = tuple(replace(entry, at_ms=after.last_ms) for entry in entries)
+    return replace(after, changes=case.changes + 1), stamped
+
+
+def _handled(case: CaseState, event: CaseEvent) -> CaseChange:
+    match event:
+        case CaseOpened():
+            return (_opened(case) if case.is_waiting else case), ()
+        case CaseTick():
+            return _ticked(case)
+        case Objected():
+            return _objected(case, event)
+        case WitnessesCounted():
+            return replace(case, witnesses=event.witnesses), ()
+        case PaidLate(approval, payment):
+            return replace(case, paid_micro=case.paid_micro + payment.amount_micro), (approval, payment)
+        case Rewind():
+            return _rewound(case, event)
+    about = event.entry if isinstance(event, Judged | Voted) else event
+    stages, handler = _TABLE[type(event)]
+    run = case.run_of(about.step)
+    if run is None or run.stage not in stages or getattr(about, "attempt", case.attempt) != case.attempt:
+        return case, ()
+    return handler(case, run, event)
+
+
+# Steps
+
+
+def _opened(case: CaseState) -> CaseState:
+    first = next((each for each in case.steps if each.name == case.last_step), case.steps[0])
+    return _begun(replace(case, is_waiting=False), first)
+
+
+def _begun(case: CaseState, planned: PlannedStep) -> CaseState:
+    run = StepRun(planned, "judging", case.last_ms)
+    return replace(case, runs=(*case.runs, run), last_step=case.last_step if planned == case.late else planned.name)
+
+
+def _with(case: CaseState, run: StepRun, **changes: Any) -> CaseState:
+    return replace(case, runs=tuple(replace(each, **changes) if each.step == run.step else each for each in case.runs))
+
+
+def _left(case: CaseState, run: StepRun, end: CaseEnd | None = None, reason: str = "") -> CaseState:
+    """The run is over. Without an `end` the next step follows. The late step never decides how the case ends."""
+    case = replace(case, runs=tuple(each for each in case.runs if each.step != run.step))
+    if run.step == case.late or case.end:
+        return case
+    following = case.steps[case.steps.index(run.step) + 1 :]
+    if end is None and following:
+        return _begun(case, following[0])
+    return replace(case, end=end or ("paid" if case.paid_micro and _pays(case) else "done"), reason=reason)
+
+
+def _pays(case: CaseState) -> bool:
+    return any(each.pays for each in case.steps)
+
+
+def _judged(case: CaseState, run: StepRun, event: Judged) -> CaseChange:
+    entry = event.entry
+    # A step that waits is judged again and again. Only a decision that says something new is recorded.
+    is_new = run.decision is None or _gist(run.decision) != _gist(entry)
+    entries = (entry,) if is_new else ()
+    if not entry.allowed:
+        return _left(case, run, "denied", f"step {run.step.name}: {entry.rule}"), (entry,)
+    stage: StepStage = "judging" if event.waits_for else "asking" if run.step.pays else "starting"
+    decision = entry if is_new else run.decision
+    waits_for = event.waits_for or run.waits_for
+    return _with(case, run, stage=stage, permit=event.permit, waits_for=waits_for, decision=decision), entries
+
+
+def _gist(entry: StepJudged) -> StepJudged:
+    return replace(entry, at_ms=0, question="")
+
+
+def _held(case: CaseState, run: StepRun, event: StepHeld) -> CaseChange:
+    if case.end == "stopped":
+        return _left(case, run), ()
+    return _with(case, run, stage="judging" if run.stage == "starting" else run.stage, waits_for=event.waits_for), ()
+
+
+def _given_up(case: CaseState, run: StepRun, event: StepGivenUp) -> CaseChange:
+    is_last = run.step == case.steps[-1]
+    end = event.end if is_last or event.end in ("denied", "failed") else None
+    return _left(case, run, end, f"step {run.step.name}: {event.reason}"), ()
+
+
+def _submitted(case: CaseState, run: StepRun, entry: StepSubmitted) -> CaseChange:
+    stage = "cancelling" if case.end == "stopped" else "running"
+    return _with(case, run, stage=stage, job=entry.job, waits_for=""), (entry,)
+
+
+def _voted(case: CaseState, run: StepRun, event: Voted) -> CaseChange:
+    entry, name = event.entry, run.step.name
+    if entry.job != run.job:
+        return case, ()
+    if event.verdict == "again" and run.tries < TRIES_MAX and case.end != "stopped":
+        return _with(case, run, stage="judging", job="", decision=None, tries=run.tries + 1), (entry,)
+    if not entry.verified or entry.output is None:
+        return _left(case, run, "failed", f"step {name}: {entry.reason}"), (entry,)
+    case = replace(case, outputs=case.outputs | {name: StepOutput(entry.job, entry.output, event.private)})
+    if event.verdict == "go on":
+        return _left(case, run), (entry,)
+    end: CaseEnd = "not met" if event.verdict == "not met" else "failed"
+    return _left(case, run, end, f"step {name}: {event.reason}"), (entry,)
+
+
+# Money
+
+
+def _asked(case: CaseState, run: StepRun, entry: PaymentAsked) -> CaseChange:
+    return _with(case, run, stage="owed", asked=entry, waits_for=""), (entry,)
+
+
+def _approved(case: CaseState, run: StepRun, entry: PaymentApproved) -> CaseChange:
+    if entry.witness in run.approvers:
+        return case, ()
+    return _with(case, run, approvers=(*run.approvers, entry.witness)), (entry,)
+
+
+def _paid(case: CaseState, run: StepRun, entry: PaymentMade) -> CaseChange:
+    case = replace(case, paid_micro=case.paid_micro + entry.amount_micro)
+    return _left(case, run, "paid" if run.step == case.steps[-1] else None), (entry,)
+
+
+# Time, objections and rewinds
+
+
+def _due_ms(run: StepRun) -> int | None:
+    if run.step.within_ms and not run.is_late:
+        return run.began_ms + run.step.within_ms
+    gives_up = run.stage == "judging" and run.waits_for and not run.step.pays
+    return run.began_ms + (run.step.within_ms or PATIENCE_MS) if gives_up else None
+
+
+def _ticked(case: CaseState) -> CaseChange:
+    """A late job runs on, and a late payment stays owed. Only a step that still cannot start is given up."""
+    entries: list[Entry] = []
+    for run in case.runs:
+        if (due_ms := _due_ms(run)) is None or due_ms > case.last_ms:
+            continue
+        if run.step.within_ms and not run.is_late:
+            entries.append(StepLate(**case.heading(run.step.name, case.last_ms), due_ms=due_ms))
+            case = _with(case, run, is_late=True)
+            if case.late and not case.has_breach and case.end != "stopped":
+                case = _begun(case, case.late)
+            case = replace(case, has_breach=True)
+        if run.stage == "judging" and run.waits_for and not run.step.pays:
+            case = _left(case, run, "failed", f"step {run.step.name} waited in vain: {run.waits_for}")
+    return case, tuple(entries)
+
+
+def _objected(case: CaseState, event: Objected) -> CaseChange:
+    entry = event.entry
+    if case.ended_ms or case.is_waiting or entry.attempt != case.attempt or entry.witness in case.objectors:
+        return case, ()
+    case = replace(case, objectors=(*case.objectors, entry.witness))
+    if len(case.objectors) < event.needed or case.end == "stopped":
+        return case, (entry,)
+    # A job that is being submitted may exist already. So its run stays, and is cancelled when its id is known.
+    with_jobs = (run for run in case.runs if run.stage in ("starting", "running"))
+    runs = tuple(replace(run, stage="cancelling") if run.job else run for run in with_jobs)
+    reason = f"{len(case.objectors)} witnesses objected, the last at step {entry.step}: {entry.rule}"
+    return replace(case, runs=runs, end="stopped", reason=reason), (entry,)
+
+
+def _rewound(case: CaseState, event: Rewind) -> CaseChange:
+    if not case.ended_ms and (case.is_waiting or any(run.stage != "owed" for run in case.runs)):
+        raise NotFinished("the case is still open", field="case", fix="wait until it has ended or is owed")
+    if case.attempt >= ATTEMPTS_MAX:
+        raise InvalidField(f"the case has had {case.attempt} attempts", field="case", limit=f"{ATTEMPTS_MAX}")
+    names = [each.name for each in case.steps]
+    reached = names[: names.index(case.last_step) + 1]
+    if event.step not in reached:
+        said = f"the case has not reached a step {event.step[:40]!a}"
+        raise InvalidField(said, field="step", limit=", ".join(reached), fix="name one of them")
+    kept = {name: case.outputs[name] for name in reached[: reached.index(event.step)] if name in case.outputs}
+    fresh = CaseState(case.start, case.steps, case.late, case.priority, case.last_ms, case.due_ms, event.sealed)
+    fresh = replace(fresh, attempt=case.attempt + 1, outputs=kept)
+    fresh = replace(fresh, last_step=event.step, paid_micro=case.paid_micro, entries=case.entries)
+    fresh = replace(fresh, witnesses=case.witnesses)
+    return fresh, (CaseRewound(**fresh.heading(event.step, case.last_ms), reason=event.reason),)
+
+
+_TABLE: dict[type, tuple[tuple[StepStage, ...], Callable[[CaseState, StepRun, Any], CaseChange]]] = {
+    Judged: (("judging",), _judged),
+    StepHeld: (("judging", "starting", "asking", "owed"), _held),
+    StepGivenUp: (("judging", "starting", "asking", "owed"), _given_up),
+    StepSubmitted: (("starting",), _submitted),
+    Voted: (("running", "cancelling"), _voted),
+    PaymentAsked: (("asking",), _asked),
+    PaymentApproved: (("owed",), _approved),
+    PaymentMade: (("owed",), _paid),
+}

@@ -1,0 +1,145 @@
+"""Events: CloudEvents 1.0 in JSON, signed in a DSSE envelope. The extension `region` says where an event belongs."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Annotated, Any, Literal
+
+import msgspec
+from msgspec import Meta
+
+from quorate.crypto.signing import Identity
+from quorate.errors import BadEvent, BadSignature
+from quorate.products.clauses.rules.clause import Clause
+from quorate.products.clauses.rules.log_entries import FileName, file_name
+from quorate.texts.signed import EVENT_TYPE, Resolver, SignedText, no_resolver, read_signed, signers_of
+from quorate.texts.strict_parsers import json_bytes, read_json, time_ms, time_text, typed
+
+EVENT_BYTES_MAX = 16_384
+AHEAD_MS_MAX = 300_000
+"""The sender's clock may be so far ahead."""
+_Word = Annotated[str, Meta(pattern=r"^[!-~]{1,200}\Z")]
+_SIGN = "quorate event sign FILE --as SENDER, and send the file that it writes"
+
+
+class _Attributes(msgspec.Struct, frozen=True, kw_only=True):
+    specversion: Literal["1.0"]
+    id: _Word
+    source: _Word
+    type: _Word
+    time: str
+    region: _Word
+    data: dict[str, Any]
+    domain: _Word | None = None
+    datacontenttype: Literal["application/json"] = "application/json"
+
+
+class Event(msgspec.Struct, frozen=True, kw_only=True):
+    """`fields` is what a condition sees as `event`, and `payload` the bytes that `signers` have signed."""
+
+    id: str
+    source: str
+    at_ms: int
+    region: str
+    fields: Mapping[str, Any]
+    payload: bytes
+    signers: tuple[str, ...] = ()
+
+    @property
+    def data(self) -> Mapping[str, Any]:
+        data: Mapping[str, Any] = self.fields["data"]
+        return data
+
+    @property
+    def content(self) -> FileName:
+        """Tells a repeated event from another one under the same id. Spacing and the order of keys do not count. Nor
+        does `time`, because a sender that tries again may stamp the event again."""
+        return file_name(json_bytes({key: value for key, value in self.fields.items() if key != "time"}))
+
+
+def read_event(payload: bytes, name: str = "event") -> Event:
+    """An event without its signatures. Raises BadEvent."""
+    fields = read_json(payload, name, BadEvent, EVENT_BYTES_MAX)
+    known = typed(fields, _Attributes, name, BadEvent)
+    for key, value in fields.items():
+        if not re.fullmatch("[a-z0-9]{1,20}", key) or (key != "data" and isinstance(value, dict | list | float)):
+            limit = "1 to 20 of a-z and 0-9, with a text, an integer or a boolean"
+            raise BadEvent(
+                f"{key[:40]!r} is no attribute of a CloudEvent", field=name, limit=limit, fix="put it in data"
+            )
+    at_ms = time_ms(known.time, f"{name}: time", BadEvent)
+    return Event(id=known.id, source=known.source, at_ms=at_ms, region=known.region, fields=fields, payload=payload)
+
+
+def stamped(payload: bytes, now_ms: int, name: str = "event") -> bytes:
+    """An event without `time` gets the present one."""
+    fields = read_json(payload, name, BadEvent, EVENT_BYTES_MAX)
+    if isinstance(fields, dict) and "time" not in fields:
+        return json_bytes({**fields, "time": time_text(now_ms)})
+    return payload
+
+
+def signed_event(payload: bytes, sender: Identity, now_ms: int, name: str = "event", did: str = "") -> SignedText:
+    """The envelope to send. Raises BadEvent, so that nobody signs what no agent would read."""
+    return SignedText(EVENT_TYPE, read_event(stamped(payload, now_ms, name), name).payload).signed_by(sender, did)
+
+
+def opened_event(envelope: bytes, resolve: Resolver = no_resolver) -> Event:
+    """The event in an envelope, with its proven signers. Raises BadEvent. `require_for` fits it to a clause."""
+    try:
+        text = read_signed(envelope, EVENT_TYPE, "event", BadEvent)
+    except BadEvent:
+        if b'"specversion"' in envelope:
+            raise BadEvent("is not signed", field="event", fix=_SIGN) from None
+        raise
+    event = read_event(text.payload)
+    try:
+        signers = signers_of(text, resolve)
+    except BadSignature as fault:
+        raise BadEvent(fault.message, field="event", fix=_SIGN) from None
+    if not signers:
+        raise BadEvent("is not signed", field="event", fix=_SIGN)
+    return msgspec.structs.replace(event, signers=signers)
+
+
+def kept_event(clause: Clause, content: bytes) -> Event:
+    """The event of a case from its file, unchecked. Only the event of a sender has an envelope."""
+    return read_event(read_signed(content, EVENT_TYPE).payload if clause.on.senders else content)
+
+
+def require_labels(clause: Clause, event: Event) -> None:
+    wanted = {"source": clause.on.source, "region": clause.region, "domain": clause.domain}
+    for key, value in wanted.items():
+        if event.fields.get(key, value) != value:
+            raise BadEvent(f"is {event.fields[key]}, and {clause.id} is for {value}", field=key)
+
+
+def require_for(clause: Clause, event: Event, now_ms: int) -> None:
+    """Raises BadEvent unless sender, source, region, domain and time fit the clause."""
+    if not set(event.signers) & set(clause.on.senders):
+        senders = ", ".join(map(clause.name_of, clause.on.senders)) or "none"
+        said = (
+            f"{clause.id} takes no events from {clause.name_of(event.signers[0])[:80] if event.signers else 'nobody'}"
+        )
+        raise BadEvent(said, field="sender", limit=senders, fix="sign it with a key that the clause names: --as NAME")
+    require_labels(clause, event)
+    if event.at_ms > now_ms + AHEAD_MS_MAX:
+        limit = f"until {time_text(now_ms + AHEAD_MS_MAX)}"
+        raise BadEvent(f"{event.fields['time']} is in the future", field="time", limit=limit, fix="check both clocks")
+    if event.at_ms < now_ms - clause.on.late_ms:
+        limit = f"since {time_text(now_ms - clause.on.late_ms)}"
+        raise BadEvent(f"{event.fields['time']} is too old for {clause.id}", field="time", limit=limit)
+
+
+def checked_event(envelope: bytes, clause: Clause, now_ms: int, resolve: Resolver = no_resolver) -> Event:
+    """Raises BadEvent. `conditions.is_met` then says whether the event starts a case."""
+    event = opened_event(envelope, resolve)
+    require_for(clause, event, now_ms)
+    return event
+
+
+def own_event(clause: Clause, source: str, event_id: str, at_ms: int, data: Mapping[str, Any]) -> Event:
+    """What the agent writes for a schedule, or for the end of another case."""
+    fields = {"specversion": "1.0", "id": event_id, "source": source, "type": f"quorate.{clause.on.kind}"}
+    return read_event(json_bytes({**fields, "time": time_text(at_ms), "region": clause.region, "data": data}))

@@ -1,0 +1,30 @@
+"""The wheels of a native step as a text that an authority can read: file name, size and SHA-256 of one wheel a line."""
+
+from __future__ import annotations
+
+import re
+
+from quorate.errors import BadText, InvalidField
+from quorate.model.wheel_lock import Wheel, WheelLock
+
+_LINE = re.compile(rb"([!-~]{1,255}) ([1-9][0-9]{0,11}) ([0-9a-f]{64})")
+WRITE_AGAIN = "delete it; `quorate clause sign --pin` writes it anew"
+
+
+def wheel_list(lock: WheelLock) -> bytes:
+    return "".join(f"{wheel.file_name} {wheel.size_bytes} {wheel.sha256.hex()}\n" for wheel in lock.wheels).encode()
+
+
+def read_wheel_list(text: bytes, path: str) -> WheelLock:
+    """Raises BadText."""
+    try:
+        return WheelLock(wheels=tuple(map(_wheel, text.splitlines())))
+    except InvalidField as fault:
+        raise BadText(fault.message, field=path, limit=fault.limit, fix=WRITE_AGAIN) from None
+
+
+def _wheel(line: bytes) -> Wheel:
+    found = _LINE.fullmatch(line)
+    if found is None:
+        raise InvalidField(f"has the line {line[:60].decode(errors='replace')!a}", limit="NAME SIZE SHA-256")
+    return Wheel(file_name=found[1].decode(), size_bytes=int(found[2]), sha256=bytes.fromhex(found[3].decode()))

@@ -1,0 +1,80 @@
+"""What a witness tells an agent. Each statement is JSON in a DSSE envelope with one signature, that of the witness's
+account. It names the key of the log, so that it counts for no other office."""
+
+from __future__ import annotations
+
+from typing import Annotated, TypeVar
+
+import msgspec
+from msgspec import Meta
+
+from quorate.crypto.signing import Identity
+from quorate.errors import BadSignature, BadText
+from quorate.model.grant import DID
+from quorate.texts.signed import ENVELOPE_BYTES_MAX, read_signed, sign, signers_of
+from quorate.texts.strict_parsers import json_bytes, read_json, typed
+
+TESTIMONY_TYPE = "application/vnd.quorate.witness+json"
+RULE_CHARACTERS_MAX = 200
+_Key = Annotated[str, Meta(pattern=r"^[!-~]{1,300}\Z")]
+
+
+class Testimony(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, tag_field="kind"):
+    log: _Key
+
+
+class Cosigning(Testimony, frozen=True, kw_only=True, tag="cosignature"):
+    """`note` is a checkpoint of the log with one cosignature, which `key` verifies."""
+
+    key: _Key
+    note: Annotated[str, Meta(max_length=2048)]
+
+
+class AboutStep(Testimony, frozen=True, kw_only=True):
+    case: Annotated[str, Meta(pattern=r"^[0-9a-f]{4,64}\Z")]
+    attempt: Annotated[int, Meta(ge=0, le=1 << 32)]
+    step: Annotated[str, Meta(pattern=r"^[a-z][a-z0-9_]{0,31}\Z")]
+
+
+class Objection(AboutStep, frozen=True, kw_only=True, tag="objection"):
+    """`rule` is the rule of the witness's own policy that refuses the step."""
+
+    rule: Annotated[str, Meta(pattern=rf"^[ -~]{{1,{RULE_CHARACTERS_MAX}}}\Z")]
+
+
+class DisclosureWish(AboutStep, frozen=True, kw_only=True, tag="disclosure"):
+    """Asks for the private files that a payment rests on. They are sealed to `seal_key`. So neither the node nor
+    somebody who repeats the question can read them."""
+
+    seal_key: Annotated[bytes, Meta(max_length=2048)]
+
+
+class Approving(AboutStep, frozen=True, kw_only=True, tag="approval"):
+    """`receipt` is that of the witness's call of the cover, in its canonical bytes."""
+
+    receipt: bytes
+
+
+_T = TypeVar("_T", bound=Testimony)
+
+
+def signed_testimony(said: Testimony, witness: Identity) -> bytes:
+    return sign(TESTIMONY_TYPE, json_bytes(said), witness).to_bytes()
+
+
+def opened_testimony(envelope: bytes, kind: type[_T], log_key: str) -> tuple[str, _T]:
+    """The did of the signer, and what it says. Raises BadText or BadSignature."""
+    text = read_signed(envelope, TESTIMONY_TYPE)
+    if len(text.signatures) != 1 or not text.signatures[0].keyid.startswith(DID):
+        raise BadSignature("is not signed by one account", field="statement", limit="one did:quorate")
+    (witness,) = signers_of(text)
+    said = typed(read_json(text.payload, "statement", BadText, ENVELOPE_BYTES_MAX), kind, "statement")
+    if json_bytes(said) != text.payload:
+        raise BadText("is not in canonical form", field="statement", limit="one line with sorted keys")
+    if said.log != log_key:
+        raise BadText("is about another log", field="log", limit=log_key)
+    return witness, said
+
+
+def disclosure_context(wish: DisclosureWish) -> bytes:
+    return f"quorate disclosure {wish.log} {wish.case} {wish.attempt} {wish.step}".encode()

@@ -1,0 +1,59 @@
+"""The questions of a witness to the node of an office. No answer is believed before it is checked."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TypeVar
+
+from quorate.api.endpoints import Verb
+from quorate.client.api_client import Courier
+from quorate.errors import BrokenLog, QuorateError, UnknownBlob, WorldError
+from quorate.model.units import MIB
+from quorate.products.clauses.api import logs, witnesses
+from quorate.products.clauses.rules.log_entries import file_name
+
+ANSWER_BYTES_MAX = 64 * MIB
+ANSWER_S_MAX = 120.0
+NOTES_MAX = 256
+
+Q = TypeVar("Q")
+A = TypeVar("A")
+
+
+class OfficeLine:
+    def __init__(self, courier: Courier) -> None:
+        self._courier = courier
+        courier.answer_bytes_max = ANSWER_BYTES_MAX
+
+    async def ask(self, verb: Verb[Q, A], question: Q) -> A:
+        """Every refusal but UnknownBlob becomes a WorldError. So an office cannot end the witness by answering with an
+        error such as LogForked."""
+        try:
+            async with asyncio.timeout(ANSWER_S_MAX):
+                return await self._courier.ask(verb, question)
+        except TimeoutError:
+            raise WorldError("answers too slowly", field="office", limit=f"{ANSWER_S_MAX:.0f} s") from None
+        except UnknownBlob:
+            raise
+        except QuorateError as fault:
+            raise WorldError(f"{verb.name}: {str(fault)[:300]}", field="office") from None
+
+    async def checkpoint(self) -> bytes:
+        return (await self.ask(logs.log_checkpoint, None)).encode(errors="replace")
+
+    async def tile(self, path: str) -> bytes:
+        return await self.ask(logs.log_tile, logs.TileName(path.removeprefix("tile/")))
+
+    async def file(self, name: str) -> bytes | None:
+        """A public file, or None if the office does not show it."""
+        try:
+            content = await self.ask(logs.log_file, logs.LogFileName(name))
+        except UnknownBlob:
+            return None
+        if file_name(content) != name:
+            raise BrokenLog("the office shows other bytes under this name", field=f"file {name}")
+        return content
+
+    async def cosigned_notes(self) -> list[bytes]:
+        found = await self.ask(witnesses.cosignatures, None)
+        return [one.note.encode(errors="replace") for one in found.notes[:NOTES_MAX]]

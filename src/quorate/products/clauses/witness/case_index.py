@@ -1,0 +1,95 @@
+"""Sorts the entries of a log by their cases, and says what a witness has to do."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import NamedTuple
+
+from quorate.errors import BrokenLog
+from quorate.products.clauses.rules.log_entries import (
+    CaseEnded,
+    CaseRewound,
+    CaseStarted,
+    Entry,
+    LogOpened,
+    PaymentApproved,
+    PaymentAsked,
+    PaymentMade,
+    StepJudged,
+    StepObjected,
+    TextPublished,
+    TextWithdrawn,
+    entry_of,
+)
+
+
+class SeenCase(NamedTuple):
+    """`entries` are by their index in the log."""
+
+    start: CaseStarted
+    entries: dict[int, Entry]
+
+    @property
+    def present(self) -> list[Entry]:
+        """The entries of the last attempt."""
+        entries = list(self.entries.values())
+        return entries[max(at for at, one in enumerate(entries) if at == 0 or isinstance(one, CaseRewound)) :]
+
+    def decisions(self) -> list[StepJudged]:
+        """The last decision about each step that the office has let begin."""
+        return list({one.step: one for one in self.present if isinstance(one, StepJudged) and one.allowed}.values())
+
+    def has_word_of(self, witness: str) -> bool:
+        """Whether the log has an objection or an approval of this witness, in the last attempt."""
+        first, *later = self.present
+        assert isinstance(first, CaseStarted | CaseRewound)
+        words = (one for one in later if isinstance(one, StepObjected | PaymentApproved))
+        return any((one.witness, one.attempt) == (witness, first.attempt) for one in words)
+
+
+class CaseIndex:
+    """It keeps only indexes. `texts` are those of entry 0 and of all texts. `envelopes` has the file of each text.
+    `owing` has the index of the entry in which a case asks for money. `unproven` has such an index for each
+    attempt whose transfer the log does not show, also after a rewind or an end."""
+
+    def __init__(self, accepted: Collection[str]) -> None:
+        self._accepted = accepted
+        self.size = 0
+        self.texts: list[int] = []
+        self.envelopes: dict[str, str] = {}
+        self.places: dict[str, list[int]] = {}
+        self.open: dict[str, None] = {}
+        self.owing: dict[str, int] = {}
+        self.unproven: dict[tuple[str, int], int] = {}
+
+    def take(self, data: bytes) -> str:
+        """Takes the next entry. Says what is odd about it, if anything."""
+        index, self.size = self.size, self.size + 1
+        try:
+            entry = entry_of(data)
+        except BrokenLog as fault:
+            return f"entry {index} {fault.message}"
+        if isinstance(entry, LogOpened | TextPublished | TextWithdrawn):
+            self.texts.append(index)
+        if isinstance(entry, TextPublished):
+            self.envelopes[entry.digest] = entry.envelope
+            if entry.text == "clause" and entry.digest not in self._accepted:
+                return f"{entry.name}@{entry.version} is not a text that this witness accepts"
+        if isinstance(entry, CaseStarted) and entry.clause in self._accepted:
+            self.places.setdefault(entry.case, [])
+        if (case := getattr(entry, "case", "")) in self.places:
+            self._note(case, index, entry)
+        return ""
+
+    def _note(self, case: str, index: int, entry: Entry) -> None:
+        self.places[case].append(index)
+        if isinstance(entry, CaseStarted | CaseRewound):
+            self.open[case] = None
+        if isinstance(entry, CaseEnded):
+            self.open.pop(case, None)
+        if isinstance(entry, CaseEnded | CaseRewound):
+            self.owing.pop(case, None)
+        if isinstance(entry, PaymentAsked):
+            self.owing[case] = self.unproven[case, entry.attempt] = index
+        if isinstance(entry, PaymentMade):
+            self.unproven.pop((case, entry.attempt), None)

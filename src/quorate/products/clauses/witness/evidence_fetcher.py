@@ -1,0 +1,137 @@
+"""Fetches what a judgement needs from the office: the question about a step, or all files of a case that asks for
+money. The case is then checked as an auditor checks it."""
+
+from __future__ import annotations
+
+import contextlib
+
+import msgspec
+
+from quorate.client.client import Client
+from quorate.crypto.sealing import open_from
+from quorate.crypto.wrapping import SealKey
+from quorate.errors import TooLarge
+from quorate.model.codec import decode
+from quorate.model.outcome import Receipt
+from quorate.model.units import MIB
+from quorate.policy.facts import JobQuestion
+from quorate.policy.read import Policy, read_policy
+from quorate.products.clauses.api import witnesses
+from quorate.products.clauses.audit.case_check import CaseCheck, CaseRecords, check_case
+from quorate.products.clauses.audit.entry_files import kept_files
+from quorate.products.clauses.rules.clause import Clause
+from quorate.products.clauses.rules.cover import steps_behind
+from quorate.products.clauses.rules.events import kept_event
+from quorate.products.clauses.rules.log_entries import PaymentAsked, StepJudged, StepVoted, file_name
+from quorate.products.clauses.rules.witness_statements import DisclosureWish, disclosure_context, signed_testimony
+from quorate.products.clauses.witness.agent_client import OfficeLine
+from quorate.products.clauses.witness.case_index import CaseIndex, SeenCase
+from quorate.products.clauses.witness.log_mirror import History
+from quorate.products.clauses.witness.policy import Charter, objection_to, objection_to_run, refusal_of_time
+from quorate.receipt.parsed_receipt import Exam
+from quorate.texts.signed import POLICY_TYPE, read_signed
+
+FILES_BYTES_MAX = 512 * MIB
+"""Of one case."""
+
+
+class _NotFetched(Exception):
+    """Leaves the check, which cannot wait for a file."""
+
+
+def _unseen_step(clause: Clause, report: CaseCheck) -> str:
+    """A script is part of its job's input. So a step whose input is not shown could have printed anything."""
+    last = {link.name: link.standing for link in report.links}
+    steps = steps_behind(clause) if clause.steps[-1].discloses == "inputs" else ()
+    return next((step.name for step in steps if last.get(f"{step.name}: input") != "shown"), "")
+
+
+class Examiner:
+    def __init__(
+        self, charter: Charter, client: Client, office: OfficeLine, history: History, docket: CaseIndex, since_ms: int
+    ) -> None:
+        self._charter, self._client, self._office = charter, client, office
+        self._history, self._docket, self._since_ms = history, docket, since_ms
+
+    async def objection(self, case: SeenCase, decisions: list[StepJudged]) -> tuple[StepJudged, str] | None:
+        """The first of these steps that the witness's policy refuses, and the rule."""
+        clause = self._charter.clauses[case.start.clause]
+        for entry in decisions if self._charter.policies else ():
+            question, theirs = await self._question(entry), await self._policies(entry)
+            if rule := objection_to(self._charter, clause, clause.step(entry.step), question, theirs):
+                return entry, rule
+        return None
+
+    async def refusal(self, case: SeenCase, asked: PaymentAsked, now_ms: int) -> str:
+        """Why the case does not earn this payment, or nothing."""
+        # The payment may rest on steps of earlier attempts.
+        last = {one.step: one for one in case.entries.values() if isinstance(one, StepJudged) and one.allowed}
+        if found := await self.objection(case, list(last.values())):
+            return f"step {found[0].step}: {found[1]}"
+        files = await self._disclosed(asked)
+        report = await self._checked(case, files)
+        if report.outcome != "valid":
+            return report.line
+        if (report.owed, report.clause_digest) != (asked, case.start.clause):
+            return "the case does not owe this payment"
+        if not report.is_owed_shown:
+            return "the office does not disclose the outputs that the payment rests on"
+        if unseen := _unseen_step(self._charter.clauses[case.start.clause], report):
+            return f"the office does not disclose the input of step {unseen}"
+        if found_rule := await self._objection_to_runs(case, files):
+            return found_rule
+        clause = self._charter.clauses[case.start.clause]
+        return refusal_of_time(clause, kept_event(clause, files[case.start.event] or b""), self._since_ms, now_ms)
+
+    async def _objection_to_runs(self, case: SeenCase, files: dict[str, bytes | None]) -> str:
+        decisions: dict[str, StepJudged] = {}
+        for entry in case.entries.values() if self._charter.policies else ():
+            if isinstance(entry, StepJudged):
+                decisions[entry.step] = entry
+            elif isinstance(entry, StepVoted) and entry.verified:
+                exam = Exam(decode(files[entry.receipt or ""] or b"", Receipt))
+                if rule := objection_to_run(self._charter, exam, await self._question(decisions[entry.step])):
+                    return f"step {entry.step} as it ran: {rule}"
+        return ""
+
+    async def _question(self, entry: StepJudged) -> JobQuestion | None:
+        with contextlib.suppress(msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+            return msgspec.json.decode(await self._office.file(entry.question) or b"", type=JobQuestion)
+        return None
+
+    async def _policies(self, entry: StepJudged) -> list[Policy]:
+        """The office's policies. One that it does not show lets every provider through, as far as the witness knows."""
+        names = (self._docket.envelopes[digest] for digest in entry.policies if digest in self._docket.envelopes)
+        texts = [read_signed(content, None) for name in names if (content := await self._office.file(name))]
+        policies = [read_policy(text.payload) for text in texts if text.payload_type == POLICY_TYPE]
+        return [policy for policy in policies if not policy.shadow]
+
+    async def _disclosed(self, asked: PaymentAsked) -> dict[str, bytes | None]:
+        """They stay in memory only, and only during the check."""
+        tools = self._client.proposer
+        key = SealKey.generate(tools.draw)
+        wish = DisclosureWish(
+            log=self._charter.log_key, case=asked.case, attempt=asked.attempt, step=asked.step, seal_key=key.public
+        )
+        sealed = await self._office.ask(witnesses.disclose, signed_testimony(wish, tools.notary.identity))
+        contents = msgspec.msgpack.decode(open_from(key, sealed, disclosure_context(wish)), type=list[bytes])
+        return {file_name(content): content for content in contents}
+
+    async def _checked(self, case: SeenCase, files: dict[str, bytes | None]) -> CaseCheck:
+        def fetched(name: str) -> bytes | None:
+            if name not in files:
+                raise _NotFetched(name)
+            return files[name]
+
+        entries = {index: self._history.entry(index) for index in (*self._docket.texts, *case.entries)}
+        records = CaseRecords(entries, fetched, self._client.parties.network, self._charter.trust())
+        wanted = [name for entry in case.entries.values() for name in kept_files(entry)]
+        while True:
+            for name in wanted:
+                files[name] = files[name] if name in files else await self._office.file(name)
+                if sum(len(content or b"") for content in files.values()) > FILES_BYTES_MAX:
+                    raise TooLarge("its files are too large", field="case", limit=f"{FILES_BYTES_MAX:,} bytes")
+            try:
+                return check_case(records, case.start.case)
+            except _NotFetched as missing:
+                wanted = [missing.args[0]]

@@ -1,0 +1,313 @@
+"""Runs a witness. One task follows the log, cosigns and objects. Another approves payments, which takes longer.
+
+The log says what is left to do: a witness speaks again until its word is an entry. So a restart forgets nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable, Iterator
+from dataclasses import dataclass
+from typing import Literal, NamedTuple
+
+import msgspec
+
+from quorate.api.endpoints import Verb
+from quorate.client.client import Client
+from quorate.crypto.digests import KEY_BYTES
+from quorate.errors import BrokenLog, JobError, QuorateError, StateConflict, UnknownBlob
+from quorate.model.codec import encode
+from quorate.model.grant import account_of, did_of
+from quorate.model.witness_views import Heard
+from quorate.ports import Clock, Folder, Store
+from quorate.products.clauses.api import logs, witnesses
+from quorate.products.clauses.audit.ownership import anchored_head, checked_anchor, checked_opening, log_id
+from quorate.products.clauses.audit.signed_checkpoints import NoteSigner, TreeHead, checked_head, with_cosignatures
+from quorate.products.clauses.client.covers import read_cover
+from quorate.products.clauses.rules.cover import payout_of
+from quorate.products.clauses.rules.log_entries import CaseStarted, LogOpened, PaymentAsked, entry_of
+from quorate.products.clauses.rules.witness_statements import (
+    Approving,
+    Cosigning,
+    Objection,
+    Testimony,
+    signed_testimony,
+)
+from quorate.products.clauses.witness.agent_client import OfficeLine
+from quorate.products.clauses.witness.approver import Approver
+from quorate.products.clauses.witness.case_index import CaseIndex, SeenCase
+from quorate.products.clauses.witness.evidence_fetcher import Examiner
+from quorate.products.clauses.witness.log_mirror import History
+from quorate.products.clauses.witness.policy import Charter, refusal_of_money
+
+LOOK_S = 0.5
+AGAIN_MS, AGAIN_MS_MAX = 500, 30_000
+COSTLY_AGAIN_MS_MAX = 600_000
+"""A call that fails costs a fee, and a check that fails costs time."""
+CONFLICT_AGAIN_MS_MAX = 4_000
+ANCHOR_MS = 10_000
+KEY_FILE, SINCE_FILE, NOTE_FILE = "cosigning.key", "since", "checkpoint"
+
+DeedKind = Literal["follows", "cosigned", "objected", "approved", "paid", "refused", "waits", "warning"]
+
+
+class Deed(msgspec.Struct, frozen=True):
+    """One thing that a witness reports. `case` is empty if it is about the whole log."""
+
+    kind: DeedKind
+    case: str
+    text: str
+
+
+@dataclass(frozen=True)
+class WitnessTools:
+    """`client` has the witness's own keys, at a node that it trusts. `peers` gives checkpoints that other witnesses
+    have handed over, by the name of each. A `since_ms` replaces the time of the first start."""
+
+    client: Client
+    office: OfficeLine
+    store: Store
+    folder: Folder
+    clock: Clock
+    tell: Callable[[Deed], None]
+    peers: Callable[[], dict[str, bytes]] = dict
+    since_ms: int | None = None
+
+
+class _Elsewhere(NamedTuple):
+    head: TreeHead
+    shown: str
+    found_in: str
+
+
+class _NotNow(Exception):
+    """The payment is looked at again, after a pause of at most `longest_ms`."""
+
+    def __init__(self, deed: Deed, longest_ms: int) -> None:
+        self.deed, self.longest_ms = deed, longest_ms
+
+
+class Witness:
+    """`is_sound` says that the last look has found one history, and nobody who has seen more of it."""
+
+    def __init__(self, charter: Charter, tools: WitnessTools) -> None:
+        self._charter, self._tools, self._office = charter, tools, tools.office
+        self._identity = tools.client.proposer.notary.identity
+        self.did = did_of(self._identity.node_id)
+        seed = self._kept(KEY_FILE, tools.client.proposer.draw(KEY_BYTES))
+        self.signer = NoteSigner(f"quorate/witness/{self._identity.node_id.hex()[:16]}", seed, witness=True)
+        began_ms = int(self._kept(SINCE_FILE, b"%d" % tools.clock.now_ms()))
+        self.history, self._docket = History(tools.store, charter.log_key), CaseIndex(charter.clauses)
+        since_ms = began_ms if tools.since_ms is None else tools.since_ms
+        self._examiner = Examiner(charter, tools.client, tools.office, self.history, self._docket, since_ms)
+        self._approver = Approver(tools.client, tools.store)
+        self.is_sound = False
+        self._opened: LogOpened | None = None
+        self._anchor: list[_Elsewhere] = []
+        self._anchor_due_ms = self._cosigned_size = 0
+        self._judged_up_to: dict[str, int] = {}
+        self._checked: set[int] = set()
+        self._answered: set[int] = set()
+        self._pauses: dict[str, tuple[int, int]] = {}
+        self._told: dict[str, Deed] = {}
+
+    async def run(self) -> None:
+        """Works until it is cancelled. Raises LogForked, once the evidence lies in the folder `fork`."""
+        try:
+            self.history.require_one()
+            self._say("start", Deed("follows", "", f"{self._charter.log_key.partition('+')[0]} as {self.did}"))
+            async with asyncio.TaskGroup() as duties:
+                duties.create_task(self._repeat(self._look))
+                duties.create_task(self._repeat(self._pay))
+        except ExceptionGroup as faults:
+            raise faults.exceptions[0] from None
+        finally:
+            if fork := self.history.fork:
+                sides = {"fork/ours": fork.ours.encode(), "fork/theirs": fork.theirs.encode()}
+                self._tools.folder.write({**sides, "fork/proof.json": msgspec.json.encode(fork)})
+
+    async def _repeat(self, duty: Callable[[], Awaitable[None]]) -> None:
+        while True:
+            await duty()
+            await asyncio.sleep(LOOK_S)
+
+    # The log
+
+    async def _look(self) -> None:
+        if self._is_due("log"):
+            with self._trying("log"):
+                await self._follow()
+        if self.is_sound and self._cosigned_size < len(self.history) and self._is_due("cosign"):
+            with self._trying("cosign"):
+                await self._cosign()
+        for case in list(self._docket.open):
+            if self._judged_up_to.get(case) != len(self._docket.places[case]) and self._is_due(f"judge {case}"):
+                with self._trying(f"judge {case}", case):
+                    await self._judge(self._case(case))
+
+    async def _follow(self) -> None:
+        """What others have seen is asked for first. So the office's own checkpoint cannot be older by chance."""
+        history, is_sound = self.history, False
+        try:
+            others = await self._elsewhere()
+            await history.follow(await self._office.checkpoint(), self._office.tile)
+            while self._docket.size < len(history):
+                if odd := self._docket.take(history.entry(self._docket.size)):
+                    self._say("entry", Deed("warning", "", odd))
+            if self._opened is None:
+                self._opened = await self._opening()
+                return
+            if ahead := [one.found_in for one in others if not await history.compare(*one)]:
+                raise BrokenLog(f"the office shows fewer entries than {ahead[0]}", field="log")
+            is_sound = True
+        finally:
+            self.is_sound = is_sound
+
+    async def _opening(self) -> LogOpened:
+        first = entry_of(self.history.entry(0)) if len(self.history) else None
+        if not isinstance(first, LogOpened):
+            raise BrokenLog("does not open a log", field="entry 0")
+        binding = await self._office.file(first.binding) or b""
+        return checked_opening(first, binding, self._charter.log_key, self._tools.client.parties.network)
+
+    async def _elsewhere(self) -> list[_Elsewhere]:
+        """The log's own signature is the evidence, so it does not matter who has brought a checkpoint."""
+        notes, now_ms = dict(self._tools.peers()), self._tools.clock.monotonic_ms()
+        if self._opened and (now_ms >= self._anchor_due_ms or not self.is_sound):
+            self._anchor, self._anchor_due_ms = await self._anchored(self._opened), now_ms + ANCHOR_MS
+            cosigned = await self._office.cosigned_notes()
+            notes |= {f"the cosigned checkpoint number {at}": note for at, note in enumerate(cosigned, 1)}
+        found = list(self._anchor)
+        for found_in, note in notes.items():
+            try:
+                found.append(_Elsewhere(checked_head(note, self._charter.log_key), note.decode(), found_in))
+            except BrokenLog as fault:
+                self._say(found_in, Deed("warning", "", f"{found_in}: {fault}"))
+        return found
+
+    async def _anchored(self, opened: LogOpened) -> list[_Elsewhere]:
+        client, name = self._tools.client, logs.LogName(account_of(opened.owner).hex(), log_id(opened.key).hex())
+        try:
+            proof = await client.proposer.courier.ask(logs.last_anchor, name)
+        except UnknownBlob:
+            return []
+        head = anchored_head(checked_anchor(proof, client.genesis, opened), opened.origin)
+        return [_Elsewhere(head, msgspec.json.encode(proof).decode(), "the ledger's anchor")]
+
+    async def _cosign(self) -> None:
+        head = checked_head(self.history.note, self._charter.log_key)
+        line = self.signer.cosignature(head, self._tools.clock.now_ms() // 1000)
+        note = with_cosignatures(self.history.note, [line])
+        self._tools.folder.write({NOTE_FILE: note})
+        await self._testify(
+            witnesses.cosign, Cosigning(log=self._charter.log_key, key=self.signer.key, note=note.decode())
+        )
+        self._cosigned_size = head.size
+        self._say("cosign", Deed("cosigned", "", f"{head.size:,} entries"))
+
+    # Cases
+
+    async def _judge(self, case: SeenCase) -> None:
+        name = case.start.case
+        if not case.has_word_of(self.did) and (found := await self._examiner.objection(case, case.decisions())):
+            judged, rule = found
+            about = {"log": self._charter.log_key, "case": name, "attempt": judged.attempt, "step": judged.step}
+            await self._testify(witnesses.object_to_step, msgspec.convert({**about, "rule": rule}, Objection))
+            self._say(f"judge {name}", Deed("objected", name, f"to step {judged.step}: {rule}"))
+        self._judged_up_to[name] = len(case.entries)
+
+    async def _pay(self) -> None:
+        for name, index in list(self._docket.owing.items()):
+            if not self.is_sound or index in self._answered or not self._is_due(f"pay {index}"):
+                continue
+            with self._trying(f"pay {index}", name):
+                case = self._case(name)
+                if self._docket.owing.get(name) == index and not case.has_word_of(self.did):
+                    self._say(f"pay {index}", await self._answer(case, index))
+                self._answered.add(index)
+        for (name, _), index in list(self._docket.unproven.items()):
+            if self._docket.owing.get(name) != index and index not in self._answered and self._is_due(f"late {index}"):
+                with self._trying(f"late {index}", name):
+                    asked = entry_of(self.history.entry(index))
+                    # The vote may have paid, although the case has gone on.
+                    if isinstance(asked, PaymentAsked) and self._approver.has_counted(asked):
+                        await self._approve(asked)
+                    self._answered.add(index)
+
+    async def _answer(self, case: SeenCase, index: int) -> Deed:
+        """A call that has begun is finished first, because the office needs its receipt also after the payment."""
+        asked, name, tools = case.entries[index], case.start.case, self._tools
+        assert isinstance(asked, PaymentAsked)
+        if not self._approver.has_begun(asked):
+            if index not in self._checked:
+                if refusal := await self._examiner.refusal(case, asked, tools.clock.now_ms()):
+                    raise _NotNow(Deed("refused", name, refusal), COSTLY_AGAIN_MS_MAX)
+                self._checked.add(index)
+            cover, payout = await read_cover(tools.client, asked.contract), payout_of(asked)
+            if cover.paid(payout.event) == payout:
+                return Deed("paid", name, "other witnesses were enough")
+            if cover.terms.seat_of(self._identity.node_id) is None:
+                return Deed("refused", name, f"the cover does not name {self.did} as a witness")
+            if refusal := refusal_of_money(self._charter, cover, asked, list(case.entries.values())):
+                return Deed("refused", name, refusal)
+            if (lack := cover.due_micro(payout) - cover.balance_micro) > 0:
+                raise _NotNow(Deed("waits", name, f"the cover lacks {lack:,} micro-credits"), AGAIN_MS_MAX)
+            self.history.require_one()
+        await self._approve(asked)
+        to = self._charter.clauses[case.start.clause].name_of(asked.to)
+        return Deed("approved", name, f"{asked.amount_micro:,} to {to}")
+
+    async def _approve(self, asked: PaymentAsked) -> None:
+        receipt, key = encode(await self._approver.approve(asked)), self._charter.log_key
+        said = Approving(log=key, case=asked.case, attempt=asked.attempt, step=asked.step, receipt=receipt)
+        await self._testify(witnesses.hand_in_approval, said)
+
+    def _case(self, name: str) -> SeenCase:
+        entries = {index: entry_of(self.history.entry(index)) for index in self._docket.places[name]}
+        start = next(iter(entries.values()))
+        assert isinstance(start, CaseStarted)
+        return SeenCase(start, entries)
+
+    async def _testify(self, verb: Verb[bytes, Heard], said: Testimony) -> None:
+        await self._office.ask(verb, signed_testimony(said, self._identity))
+
+    # Patience
+
+    def _is_due(self, matter: str) -> bool:
+        return self._pauses.get(matter, (0, 0))[0] <= self._tools.clock.monotonic_ms()
+
+    def _pause(self, matter: str, longest_ms: int) -> None:
+        """Each pause is longer, and of random length, so that witnesses whose calls have met do not meet again."""
+        pause_ms = min(longest_ms, 2 * self._pauses.get(matter, (0, AGAIN_MS // 2))[1])
+        drawn_ms = pause_ms * (128 + self._tools.client.proposer.draw(1)[0] // 2) // 256
+        self._pauses[matter] = (self._tools.clock.monotonic_ms() + drawn_ms, pause_ms)
+
+    @contextlib.contextmanager
+    def _trying(self, matter: str, case: str = "") -> Iterator[None]:
+        """Only evidence of a fork ends the witness. The office chooses the bytes, so any other fault is one case's."""
+        try:
+            yield
+        except _NotNow as reason:
+            self._say(matter, reason.deed)
+            self._pause(matter, reason.longest_ms)
+        except StateConflict:
+            self._pause(matter, CONFLICT_AGAIN_MS_MAX)
+        except Exception as fault:
+            self.history.require_one()
+            said = str(fault) if isinstance(fault, QuorateError) else f"{type(fault).__name__}: {fault}"
+            self._say(matter, Deed("warning", case, said))
+            self._pause(matter, COSTLY_AGAIN_MS_MAX if isinstance(fault, JobError) else AGAIN_MS_MAX)
+        else:
+            self._pauses.pop(matter, None)
+
+    def _say(self, matter: str, deed: Deed) -> None:
+        if self._told.get(matter) != deed:
+            self._told[matter] = deed
+            text = "".join(letter if letter.isprintable() else "?" for letter in deed.text[:500])
+            self._tools.tell(Deed(deed.kind, deed.case[:64], text))
+
+    def _kept(self, name: str, first: bytes) -> bytes:
+        if (found := self._tools.folder.read(name)) is None:
+            self._tools.folder.write({name: (found := first)})
+        return found

@@ -1,0 +1,116 @@
+"""The witness's own copy of a log. It takes only entries that a signed checkpoint stands for, and it only grows."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+import msgspec
+
+from quorate.errors import BrokenLog, LogForked, TooLarge
+from quorate.ledger.journal import Journal
+from quorate.ports import Row, Store
+from quorate.products.clauses.audit import tiles
+from quorate.products.clauses.audit.signed_checkpoints import TreeHead, checked_head
+
+ENTRY, STANDING = "entry", "log"
+NEWS_BYTES_MAX = 1 << 28
+"""Entries cannot be checked before the last one has come. So an office could fill the memory without this limit."""
+
+FetchTile = Callable[[str], Awaitable[bytes]]
+
+
+class Fork(msgspec.Struct, frozen=True):
+    """Evidence of two histories. `ours` is a signed checkpoint. `theirs` is another, or the words of the ledger's
+    anchor. The longer history had the root `prefix_root` at the size of the shorter one, as `proof` shows (RFC 6962).
+    The shorter one has another root."""
+
+    found_in: str
+    ours: str
+    theirs: str
+    size: int
+    prefix_root: bytes
+    proof: tuple[bytes, ...]
+
+    def error(self) -> LogForked:
+        said = f"{self.found_in} shows other entries among the first {self.size:,} than this witness has seen"
+        return LogForked(said, field="log", fix="give the evidence in the witness's folder `fork` to the others")
+
+
+class History:
+    """`note` is the newest checkpoint. After a `fork`, nothing more is taken."""
+
+    def __init__(self, store: Store, log_key: str) -> None:
+        self._store, self._key = store, log_key
+        self._tree = tiles.new_tree()
+        self._tree.extend([entry for _, entry in store.scan(ENTRY)])
+        self.note = store.load(STANDING, b"checkpoint") or b""
+        found = store.load(STANDING, b"fork")
+        self.fork = msgspec.json.decode(found, type=Fork) if found else None
+        if self.note and checked_head(self.note, log_key)[1:] != (len(self), self._tree.root()):
+            raise BrokenLog("the witness's copy is damaged", field="witness", fix="put its folder back from a copy")
+
+    def __len__(self) -> int:
+        return len(self._tree)
+
+    def entry(self, index: int) -> bytes:
+        found = self._store.load(ENTRY, index.to_bytes(8))
+        assert found is not None
+        return found
+
+    def require_one(self) -> None:
+        if self.fork:
+            raise self.fork.error()
+
+    async def follow(self, note: bytes, fetch: FetchTile) -> list[bytes]:
+        """The new entries up to this checkpoint, once they are durable. Raises
+        LogForked with evidence, and BrokenLog for bytes that prove nothing."""
+        head, old_size = checked_head(note, self._key), len(self)
+        if head.size <= old_size:
+            await self.compare(head, note.decode(), "the office's checkpoint")
+            return []
+        self.require_one()
+        news = await _fetched(fetch, old_size, head.size)
+        self._tree.extend(news)
+        try:
+            if self._tree.root() == head.root:
+                rows = [Row(ENTRY, index.to_bytes(8), entry) for index, entry in enumerate(news, old_size)]
+                await self._store.save([*rows, Row(STANDING, b"checkpoint", note)])
+                self.note, old_size = note, head.size
+                return news
+        finally:
+            self._tree.truncate(old_size)
+        raise await self._mismatch(head, note, fetch)
+
+    async def compare(self, head: TreeHead, shown: str, found_in: str) -> bool:
+        """Raises LogForked if `head` is of another history. False if it is longer than this copy."""
+        self.require_one()
+        if head.size > len(self):
+            return False
+        if self._tree.root(head.size) != head.root:
+            raise await self._forked(self._tree, head.size, shown, found_in)
+        return True
+
+    async def _mismatch(self, head: TreeHead, note: bytes, fetch: FetchTile) -> LogForked | BrokenLog:
+        """Only the other history as a whole tells a fork from bytes that were changed on their way."""
+        theirs = tiles.new_tree()
+        theirs.extend(await _fetched(fetch, 0, head.size))
+        if theirs.root() != head.root or theirs.root(len(self)) == self._tree.root():
+            return BrokenLog("the entries are not those of the checkpoint", field="log")
+        return await self._forked(theirs, len(self), note.decode(), "the office's checkpoint")
+
+    async def _forked(self, longer: Journal, size: int, theirs: str, found_in: str) -> LogForked:
+        self.fork = Fork(found_in, self.note.decode(), theirs, size, longer.root(size), longer.growth(size))
+        await self._store.save([Row(STANDING, b"fork", msgspec.json.encode(self.fork))])
+        return self.fork.error()
+
+
+async def _fetched(fetch: FetchTile, start: int, stop: int) -> list[bytes]:
+    entries: list[bytes] = []
+    size_bytes = 0
+    for place in tiles.places(tiles.ENTRIES, start, stop):
+        bundle = await fetch(place.path)
+        size_bytes += len(bundle) + 64 * place.width
+        if size_bytes > NEWS_BYTES_MAX:
+            raise TooLarge("the log has grown too much at once", field="log", limit=f"{NEWS_BYTES_MAX:,} bytes")
+        entries += tiles.checked_entries(bundle, place)[max(0, start - place.first) :]
+    return entries

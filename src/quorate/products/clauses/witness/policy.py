@@ -1,0 +1,116 @@
+"""What a witness has agreed to, and what follows from it for a step and for a payment. Nothing here asks anybody.
+
+A clause is accepted by the digest of its text, which names authorities, senders, programs, cover and receiver. So no
+text that an office publishes by itself ever leads to an approval.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+
+from quorate.credentials.verify import TrustFiles
+from quorate.errors import BadText
+from quorate.model.grant import did_of
+from quorate.policy.facts import SAMPLE, JobQuestion, job_facts, offer_facts
+from quorate.policy.job_start import judged
+from quorate.policy.read import Policy
+from quorate.policy.rulebook import Rulebook
+from quorate.policy.rules import decide_each
+from quorate.products.clauses.rules.clause import Clause, Step
+from quorate.products.clauses.rules.cover import CoverState, office_choice, payout_of
+from quorate.products.clauses.rules.events import AHEAD_MS_MAX, Event
+from quorate.products.clauses.rules.log_entries import Entry, PaymentAsked
+from quorate.products.clauses.rules.triggers import start_ms
+from quorate.products.clauses.rules.witness_statements import RULE_CHARACTERS_MAX
+from quorate.receipt.parsed_receipt import Exam
+from quorate.texts.strict_parsers import time_text
+
+
+@dataclass(frozen=True)
+class Charter:
+    """`clauses` are by their digests. `trust` gives the witness's own DID documents and status lists. Only a
+    witness that `trusts_sealed` serves a clause whose amount the office could steer through a private step."""
+
+    log_key: str
+    clauses: Mapping[str, Clause]
+    policies: tuple[Policy, ...] = ()
+    corrections: bool = True
+    trust: Callable[[], TrustFiles] = TrustFiles
+    trusts_sealed: bool = False
+
+    def __post_init__(self) -> None:
+        for clause in self.clauses.values():
+            if clause.steps[-1].kind != "pay":
+                raise BadText("pays nothing, so it has no witnesses", field=clause.id, fix="leave it out")
+            if clause.on.kind == "after":
+                said = "starts after another case, and an office could make two such cases of one event"
+                raise BadText(said, field=clause.id, fix="pay in the clause that takes the signed event")
+            if (choice := office_choice(clause)) and not self.trusts_sealed:
+                fix = "ask for a version that pins and discloses its sealed inputs, or add --trust-sealed"
+                raise BadText(f"{choice}, so the office could choose the amount", field=clause.id, fix=fix)
+        if shadow := next((policy for policy in self.policies if policy.shadow), None):
+            raise BadText("is a shadow policy, and a witness enforces its own", field=shadow.id, fix="remove `shadow`")
+
+
+def objection_to(
+    charter: Charter, clause: Clause, step: Step, asked: JobQuestion | None, theirs: Sequence[Policy]
+) -> str:
+    """The rule by which the witness refuses a step, or nothing. `asked` is the office's question to its own policies,
+    which are `theirs`. What the clause says of the job counts more than what the office says."""
+    if step.kind == "pay":
+        return ""
+    said = asked.job if asked else {}
+    job = {name: said[name] if type(said.get(name)) is type(one) else one for name, one in SAMPLE["job"].items()}
+    job |= {"region": clause.region, "domain": clause.domain, "risk": clause.risk, "clause": clause.name}
+    job |= {"step": step.name, "data_class": step.data_class, "purpose": step.purpose, "private": step.private}
+    job |= {"here": False, "drawn_by_ledger": step.kind == "call"}
+    job |= {"privacy": "sealed" if step.private else "none", "simulated": False}
+    job |= {} if step.kind == "call" else {"proof": step.proof}  # the owner of a contract has chosen that of a call
+    question = JobQuestion(job, asked.open if asked else 0, asked.offers if asked else ())
+    return _refusing_rule(charter, question, theirs)
+
+
+def objection_to_run(charter: Charter, exam: Exam, asked: JobQuestion | None) -> str:
+    """The same for a job that has run. Its receipt shows the job and its members, whatever the office has asked. Only
+    the claims of their credentials come from the question, which the check of the case has proven."""
+    claims = {offer.get("provider"): offer.get("claims", {}) for offer in (asked.offers if asked else ())}
+    members = (offer_facts(exam.offers[one], exam.operators[one], claims.get(did_of(one), {})) for one in exam.asked)
+    return _refusing_rule(charter, JobQuestion(job_facts(exam.job.core), 0, tuple(members)), ())
+
+
+def _refusing_rule(charter: Charter, question: JobQuestion, theirs: Sequence[Policy]) -> str:
+    own = judged(Rulebook(charter.policies), question, 0)
+    refusals = [] if own.start.allowed else [own.start]
+    if own.offers:
+        allowed = decide_each(theirs, "offer", question.job, question.offers)
+        refusals += [
+            mine for mine, other in zip(own.offers, allowed, strict=True) if other.allowed and not mine.allowed
+        ]
+    rule = refusals[0].reason if refusals else ""
+    return "".join(letter if " " <= letter <= "~" else "?" for letter in rule[:RULE_CHARACTERS_MAX])
+
+
+def refusal_of_time(clause: Clause, event: Event, since_ms: int, now_ms: int) -> str:
+    """The dates in a log are the office's word. Without its own clock, a witness would pay for a flood of ten years
+    ago, or for next year's runs of a schedule."""
+    if event.at_ms > now_ms + AHEAD_MS_MAX:
+        return f"the event is dated {time_text(event.at_ms)}, which is in the future"
+    if start_ms(clause, event, event.at_ms) < since_ms - clause.on.late_ms:
+        return f"the event of {time_text(event.at_ms)} was too old when this witness began; --since moves that time"
+    return ""
+
+
+def refusal_of_money(charter: Charter, cover: CoverState, asked: PaymentAsked, entries: Sequence[Entry]) -> str:
+    """An event that has been paid gets more only as a correction: by a later attempt of the very case that paid it."""
+    payout = payout_of(asked)
+    if refusal := cover.refusal(payout):
+        return refusal
+    if (paid := cover.paid(payout.event)) is None:
+        return ""
+    if not cover.due_micro(payout):
+        return f"the event has got {paid.amount_micro:,} already"
+    earlier = (one.trail for one in entries if isinstance(one, PaymentAsked) and one.attempt < asked.attempt)
+    if paid.trail.hex() not in earlier:
+        return "the event was paid in another case: under another version, another clause or another log"
+    return "" if charter.corrections else "this witness approves no corrections"

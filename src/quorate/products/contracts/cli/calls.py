@@ -1,0 +1,303 @@
+"""The commands of `quorate contract` that need a network: deploy, call, state."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, Literal
+
+from cyclopts import Group, Parameter
+
+from quorate import errors
+from quorate.api import error_codes
+from quorate.cli import foreground, render
+from quorate.cli.foreground import with_client
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import ASKED, ENDED, PAID, WORLD, epilogue
+from quorate.cli.job_options import CLOCKS
+from quorate.client.formatting.units import PARTS, odds, readable
+from quorate.errors import InvalidField
+from quorate.model.demands import ProofMethod
+from quorate.products.contracts.cli.inputs import arguments_of, read_file
+from quorate.products.contracts.cli.outcomes import exit_code, plain, show
+from quorate.products.contracts.client.call_drafts import function_named
+from quorate.verify.methods import method_of
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+    from quorate.client.draft import Draft
+    from quorate.model.contract import FunctionSignature
+    from quorate.model.demands import Proof
+    from quorate.model.transaction import ContractHead
+    from quorate.model.views import Risk
+
+CHECKED = Group("Proof", sort_key=2)
+ContractId = Annotated[str, Parameter(show_default=False)]
+DEPLOY_PAGE = epilogue(
+    "quorate contract build naming.py\nquorate contract deploy naming.mhb",
+    errors.UnreadableFile,
+    errors.BadContract,
+    errors.TooLarge,
+    errors.PolicyRefused,
+    errors.CohortTooLarge,
+    errors.ContradictoryOptions,
+    *WORLD,
+    done="the ledger has the contract; the last word printed is its id",
+)
+CALL_PAGE = epilogue(
+    "quorate contract call $CONTRACT register \\\n"
+    "    --arg name=maryam --arg target=node --arg epochs=10\n"
+    "quorate contract call $CONTRACT resolve --arg name=maryam",
+    errors.UnknownContract,
+    errors.UnknownFunction,
+    errors.WrongArguments,
+    *ASKED,
+    *PAID,
+    *ENDED,
+    errors.StateConflict,
+    errors.TransferRefused,
+    errors.StateUnresolved,
+    *WORLD,
+    done="the call took effect (or only read)",
+    others="51 the contract trapped or aborted: nothing was changed",
+)
+STATE_PAGE = epilogue(
+    "quorate contract state $CONTRACT\nquorate contract state $CONTRACT --json",
+    errors.UnknownContract,
+    errors.InvalidField,
+    errors.StateUnresolved,
+    *WORLD,
+)
+
+
+def deploy(
+    file: Annotated[Path, Parameter(show_default=False)],
+    *,
+    state: Annotated[Path | None, Parameter(show_default=False)] = None,
+    replication: Annotated[int | None, Parameter(group=CHECKED, show_default=False)] = None,
+    threshold: Annotated[int, Parameter(group=CHECKED, show_default=False)] = 0,
+    proof: Annotated[ProofMethod | None, Parameter(group=CHECKED, show_choices=False)] = None,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Put a contract on the ledger of the running network; the last word printed is its id.
+
+    You pay for its place there, once. From then on anyone may call it. Its code, its state and its calls are public.
+    The ledger draws the providers that run its calls. You decide now how many of them must agree; this cannot be
+    changed later.
+
+    Parameters
+    ----------
+    file
+        The binary, as `quorate contract build` writes it.
+    state
+        A file with the contract's first state, as `quorate contract run --state` writes it. It must be the state that
+        the contract declares (default: empty).
+    replication
+        How many providers run each call (default: four; three where there are only three operators).
+    threshold
+        How many of them must agree (default: the network's share, usually 7 in 10, rounded up).
+    proof
+        quorum (the default), or trust. With trust, one provider alone decides about the contract's state and money.
+    """
+    from quorate.execute.contract_declaration import contract_of
+    from quorate.language.state import EMPTY_STATE
+    from quorate.products.contracts.client.call_drafts import check_born_with
+    from quorate.products.contracts.client.deployment import chosen_proof
+
+    program = read_file(file)
+    born = read_file(state, "state") if state else EMPTY_STATE
+    declared = contract_of(program)
+    check_born_with(declared, born)
+    chosen = chosen_proof(proof, replication, threshold)
+
+    async def work(client: Client) -> int:
+        rule = method_of(chosen or await client.usual_proof(declared)).agreed(client.genesis)
+        contract = await client.deploy(program, born, rule)
+        quoted = await client.deployment_quote(declared, rule)
+        risk, price = quoted.calls.risk, quoted.storage_micro
+        if output.json:
+            functions = [function.name for function in declared.functions]
+            named = {"contract": contract, "program": declared.program.hex(), "functions": functions}
+            render.say_json({**named, "proof": plain_proof(rule), "risk": risk, "storage_micro": price})
+            return error_codes.OK
+        render.note(f"calls are run by {members(rule)}")
+        if risk:
+            render.note(who_could_own(risk))
+        render.note(f"its place on the ledger cost {render.money(price)}")
+        render.note(f"deployed; to call it: quorate contract call {contract} {example_of(declared.functions[0])}")
+        render.say(contract)
+        return error_codes.OK
+
+    return with_client(work)
+
+
+def example_of(function: FunctionSignature) -> str:
+    """The function and its arguments, as `quorate contract call` takes them."""
+    return " ".join((function.name, *(f"--arg {parameter.name}=..." for parameter in function.parameters)))
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class CallOptions:
+    """The options of a call."""
+
+    arg: Annotated[tuple[str, ...], Parameter(allow_leading_hyphen=True)] = ()
+    """One argument as NAME=VALUE. Repeat it for each parameter. Write bytes as text, or as hexadecimal after 0x."""
+    account: tuple[str, ...] = ()
+    """An account whose balance the contract may ask for: 16 bytes, hexadecimal after 0x. May be given several times."""
+    replication: Annotated[int | None, Parameter(group=CHECKED, show_default=False)] = None
+    """Refuse the call unless at least so many providers run it, and as many must agree as 7 in 10 of that number."""
+    proof: Annotated[Literal["trust", "rerun", "quorum"] | None, Parameter(group=CHECKED, show_choices=False)] = None
+    """Refuse the call unless it is checked at least so well: trust (not at all), rerun or quorum."""
+    deposit: Annotated[int, Parameter(group=CLOCKS)] = 0
+    """Micro-credits for the contract, paid when the call takes effect."""
+    cycles: Annotated[int, Parameter(group=CLOCKS)] = 0
+    """The most cycles to pay for (default: what the contract declares, up to 10^9)."""
+    budget: Annotated[int | None, Parameter(group=CLOCKS)] = None
+    """The most that may be held for the run until it is paid, in micro-credits (default 100,000,000)."""
+
+
+def call(
+    contract: ContractId, function: str, *, options: CallOptions = CallOptions(), output: OutputOptions = PLAIN
+) -> int:
+    """Call a function of a deployed contract, and print its results once the ledger has settled the call.
+
+    The call sees the latest state. If another call is settled first, this one fails with a state conflict and changes
+    nothing. Call again then. The owner has fixed how many providers run a call, and you pay them all.
+
+    Parameters
+    ----------
+    contract
+        The id, as `quorate contract deploy` printed it.
+    function
+        An exported function.
+    """
+    accounts = tuple(_account(text) for text in options.account)
+
+    async def work(client: Client) -> int:
+        head = await client.contract(contract, *accounts)
+        draft = _draft(head, function, options)
+        if options.replication is not None or options.proof is not None:
+            render.note(f"as its owner chose, the call is run by {members(draft.proof)}")
+        foreground.on_interruption("interrupted while submitting; quorate list shows whether the call was made")
+        job = await client.submit(draft)
+        foreground.follow(job)
+        if not output.json:
+            render.note(f"job {job}")
+        result = await client.wait(job)
+        outcome = result.call()
+        if output.json:
+            render.say_json({"job": job, "contract": contract, "paid_micro": result.paid_micro, **plain(outcome)})
+        else:
+            show(outcome, "name it with --account")
+            render.say(f"{'paid':<9} {render.money(result.paid_micro)}")
+        return exit_code(outcome)
+
+    return with_client(work)
+
+
+def _draft(head: ContractHead, function: str, options: CallOptions) -> Draft:
+    from quorate.client.drafting.builder import Builder
+
+    assert head.head is not None
+    signature = function_named(head.head.deployment.contract.functions, function)
+    arguments = arguments_of(signature, options.arg)
+    builder = Builder().call(head, function, *arguments, deposit_micro=options.deposit, cycles=options.cycles)
+    if options.replication is not None:
+        builder.replication(options.replication)
+    if options.proof is not None:
+        builder.proof(options.proof)
+    if options.budget is not None:
+        builder.budget(options.budget)
+    return builder.build()
+
+
+def _account(text: str) -> bytes:
+    try:
+        account = bytes.fromhex(text.removeprefix("0x"))
+    except ValueError:
+        account = b""
+    if len(account) != 16:
+        raise InvalidField(
+            f"{text[:80]!r}", field="account", limit="16 bytes, hexadecimal", fix="such as 0x" + "0f" * 16
+        )
+    return account
+
+
+def state(contract: ContractId, *, output: OutputOptions = PLAIN) -> int:
+    """Show the version, the balance, the functions and the whole state of a deployed contract.
+
+    Parameters
+    ----------
+    contract
+        The id, as `quorate contract deploy` printed it.
+    """
+
+    async def work(client: Client) -> int:
+        head = await client.contract(contract)
+        entries = await client.contract_state(contract)
+        if output.json:
+            render.say_json(_standing(head, entries))
+        else:
+            _show_standing(head, entries)
+        return error_codes.OK
+
+    return with_client(work)
+
+
+def _standing(answer: ContractHead, entries: dict[bytes, bytes]) -> dict[str, Any]:
+    assert answer.head is not None
+    contract = answer.head.deployment.contract
+    return {
+        "contract": answer.contract.hex(),
+        "program": contract.program.hex(),
+        "deployer": answer.head.deployment.deployer.hex(),
+        "version": answer.head.version,
+        "epoch": answer.epoch,
+        "balance_micro": answer.head.balance_micro,
+        "state_key": answer.head.state.hex(),
+        "proof": plain_proof(answer.head.deployment.proof),
+        "members": [member.hex() for member in answer.head.panel.members],
+        "max_cycles": contract.max_cycles,
+        "max_state_bytes": contract.max_state_bytes,
+        "functions": {
+            function.name: {parameter.name: parameter.kind for parameter in function.parameters}
+            for function in contract.functions
+        },
+        "state": {key.hex(): value.hex() for key, value in entries.items()},
+    }
+
+
+def plain_proof(proof: Proof) -> dict[str, Any]:
+    return {"method": proof.method, "replicas": proof.replicas, "threshold": method_of(proof).least}
+
+
+def members(proof: Proof) -> str:
+    """Who runs a call. The text completes a sentence."""
+    if proof.replicas == 1:
+        return "one provider, drawn by the ledger, and nobody checks it"
+    least = method_of(proof).least
+    return f"{proof.replicas} providers, drawn by the ledger; {'all' if least == proof.replicas else least} must agree"
+
+
+def who_could_own(risk: Risk) -> str:
+    """How many operators could take over the calls, and how likely that is, in one line."""
+    together, pool = risk.colluders, risk.operators
+    chance = "" if risk.wrong_ppb == PARTS else f" with a chance of {odds(risk.wrong_ppb)} on any one day"
+    return f"if {together} of the {pool} operators work together, they decide its calls{chance}"
+
+
+def _show_standing(answer: ContractHead, entries: dict[bytes, bytes]) -> None:
+    assert answer.head is not None
+    head, contract = answer.head, answer.head.deployment.contract
+    render.say(f"contract  {answer.contract.hex()}")
+    render.say(f"version   {head.version}, at epoch {answer.epoch}")
+    render.say(f"balance   {render.money(head.balance_micro)}")
+    render.say(f"calls     run by {members(head.deployment.proof)}")
+    for function in contract.functions:
+        parameters = ", ".join(f"{parameter.name}: {parameter.kind}" for parameter in function.parameters)
+        render.say(f"function  {function.name}({parameters})")
+    render.say(f"state     {len(entries)} entries, key {head.state.hex()}")
+    if entries:
+        rows = [(readable(key), readable(value)) for key, value in entries.items()]
+        render.say_table(("key", "value"), rows)

@@ -1,0 +1,241 @@
+"""`quorate contract`: contracts of the contract machine. The commands in this file work on this machine and send
+nothing. Those that need a network are in `calls.py`.
+
+Contracts run here on the reference interpreter. It decides what a contract does and what it costs.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.api import error_codes
+from quorate.cli import render
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import epilogue
+from quorate.errors import InvalidField
+from quorate.products.contracts.cli import calls
+from quorate.products.contracts.cli.inputs import (
+    NO_ONE,
+    context_of,
+    load_contract,
+    local_arguments,
+    read_state,
+    read_text,
+    write_file,
+)
+from quorate.products.contracts.cli.outcomes import exit_code, plain, show
+
+app = App(
+    name="contract",
+    help="Build, inspect and run contracts; deploy and call them on a network.",
+    help_epilogue=epilogue(
+        "quorate contract build naming.py\nquorate contract run counter.mhb add --arg amount=5",
+        errors.UnreadableFile,
+        errors.BadContract,
+        errors.WrongArguments,
+    ),
+)
+
+app.command(
+    "quorate.products.contracts.cli.test_command:app", name="test", help="Run the tests that lie beside a contract."
+)
+app.command("quorate.products.contracts.cli.cost:app", name="cost", help="What calls of a contract cost, in cycles.")
+app.command(
+    "quorate.products.contracts.cli.vectors:app",
+    name="verify-vectors",
+    help="Hold this machine's engines to the vectors.",
+)
+
+
+app.command(calls.deploy, help_epilogue=calls.DEPLOY_PAGE)
+app.command(calls.call, help_epilogue=calls.CALL_PAGE)
+app.command(calls.state, name="state", help_epilogue=calls.STATE_PAGE)
+
+
+@app.command(
+    help_epilogue=epilogue(
+        "quorate contract assemble counter.mha\nquorate contract assemble counter.mha --out build/counter.mhb",
+        errors.UnreadableFile,
+        errors.InvalidField,
+        errors.BadContract,
+        errors.WorldError,
+    )
+)
+def assemble(
+    source: Annotated[Path, Parameter(show_default=False)],
+    *,
+    out: Annotated[Path | None, Parameter(show_default=False)] = None,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Turn assembly into a binary, and check it as every engine will.
+
+    Parameters
+    ----------
+    source
+        The assembly file, in the form that `quorate contract disasm` prints (docs/spec/bytecode.md, section 10).
+    out
+        The file to write (default: beside the source, with the suffix .mhb).
+    """
+    from quorate.language.assembler import assemble as assembled
+
+    return _keep(assembled(read_text(source)), source, out, output)
+
+
+def _keep(program: bytes, source: Path, out: Path | None, output: OutputOptions) -> int:
+    """Checks the contract as every engine will, writes it, and says its address."""
+    from quorate.execute.contract_declaration import contract_of
+    from quorate.execute.kinds import kind_of
+
+    contract = contract_of(program)
+    path = out or source.with_suffix(kind_of(contract.called()).suffix)
+    if path == source:
+        raise InvalidField("this is the source file itself", field="out", fix="name another file")
+    write_file(path, program)
+    address = contract.program.hex()
+    if output.json:
+        told = {"file": str(path), "address": address, "bytes": len(program), "wasm_tier": contract.wasm_tier}
+        render.say_json(told)
+    else:
+        tier = f", tier {contract.wasm_tier}" if contract.wasm_tier != "none" else ""
+        render.say(f"wrote {path}, {len(program)} bytes{tier}")
+        render.say(f"address {address}")
+    return error_codes.OK
+
+
+@app.command(
+    help_epilogue=epilogue(
+        "quorate contract build naming.py\n"
+        "quorate contract build naming.py --wasm\n"
+        "quorate contract build naming.py --out build/naming.mhb",
+        errors.UnreadableFile,
+        errors.InvalidField,
+        errors.CompileError,
+        errors.TooLarge,
+    )
+)
+def build(
+    source: Annotated[Path, Parameter(show_default=False)],
+    *,
+    wasm: bool = False,
+    out: Annotated[Path | None, Parameter(show_default=False)] = None,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Compile a contract written in the Python subset of docs/spec/contract-python.md.
+
+    Parameters
+    ----------
+    source
+        The contract. If a line is outside the subset, the error names it and says what to write instead.
+    wasm
+        Build a WebAssembly contract (docs/spec/contract-wasm.md) instead of a binary. It does the same, but its cycles
+        differ.
+    out
+        The file to write (default: beside the source, with the suffix .mhb or .wasm).
+    """
+    if wasm:
+        from quorate.execute.contract_wasm.from_bytecode.source import build as built
+
+        return _keep(built(read_text(source), source.name), source, out, output)
+    from quorate.language.compiler.program import compile_contract
+
+    return _keep(compile_contract(read_text(source), source.name).binary, source, out, output)
+
+
+@app.command(
+    help_epilogue=epilogue(
+        "quorate contract disasm counter.mhb\nquorate contract disasm counter.mhb > counter.mha",
+        errors.UnreadableFile,
+        errors.BadContract,
+    )
+)
+def disasm(file: Annotated[Path, Parameter(show_default=False)], *, output: OutputOptions = PLAIN) -> int:
+    """Print a binary as assembly. Assembling it again gives the same bytes.
+
+    Parameters
+    ----------
+    file
+        The binary.
+    """
+    from quorate.language.disassembler import disassemble
+
+    contract = load_contract(file)
+    text = disassemble(contract)
+    if output.json:
+        render.say_json({"address": contract.address.hex(), "assembly": text})
+    else:
+        print(text, end="")
+    return error_codes.OK
+
+
+@app.command(
+    help_epilogue=epilogue(
+        "quorate contract run counter.mhb add --arg amount=5\n"
+        "quorate contract run counter.mhb add --arg amount=5 --state counter.state",
+        errors.UnreadableFile,
+        errors.BadContract,
+        errors.UnknownFunction,
+        errors.WrongArguments,
+        errors.InvalidField,
+        done="the function returned",
+        others="51 the contract trapped or aborted, or needed a balance that was not given",
+    )
+)
+def run(
+    file: Annotated[Path, Parameter(show_default=False)],
+    function: str,
+    *,
+    arg: Annotated[tuple[str, ...], Parameter(allow_leading_hyphen=True)] = (),
+    state: Annotated[Path | None, Parameter(show_default=False)] = None,
+    sender: str = NO_ONE,
+    self_id: Annotated[str, Parameter(name="--self", show_default=False)] = "",
+    balance: Annotated[int | None, Parameter(show_default=False)] = None,
+    epoch: int = 0,
+    cycles: int = 1_000_000_000,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Call one function of a contract on this machine, and print its results, its changes and its exact cycles.
+
+    Parameters
+    ----------
+    file
+        The binary.
+    function
+        An exported function.
+    arg
+        One argument as NAME=VALUE. Repeat it for each parameter. Write bytes as text, or as hexadecimal after 0x.
+    state
+        The file that keeps the contract's state from call to call; it is made if it does not exist. Without this option
+        the state starts empty and changes are only shown.
+    sender
+        The caller's id: 16 bytes, hexadecimal after 0x.
+    self_id
+        The contract's own id: the first 16 bytes of its id on a ledger (default: of its address).
+    balance
+        The contract's balance, including the deposit of this call. Without it, a contract that asks for its balance
+        stops.
+    epoch
+        The epoch to show the contract.
+    cycles
+        The most cycles to pay for. The contract's own limit holds too.
+    """
+    from quorate.execute.contracts.outcomes import outcome_value
+    from quorate.language import reference
+    from quorate.language.host import Call
+
+    contract = load_contract(file)
+    before = read_state(state)
+    context = context_of(contract, self_id, sender, epoch, balance)
+    call = Call(function, local_arguments(contract, function, arg), cycles)
+    outcome = reference.run(contract, call, before, context)
+    if outcome.status == "ok" and state is not None and outcome.changes:
+        write_file(state, before.updated(outcome.changes).encode())
+    value = outcome_value(outcome, before)
+    if output.json:
+        render.say_json(plain(value))
+    else:
+        show(value, "give it with --balance")
+    return exit_code(value)

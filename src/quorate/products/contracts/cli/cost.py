@@ -1,0 +1,189 @@
+"""`quorate contract cost`: what calls of a contract cost, from its code or from one run of the reference
+interpreter."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.api import error_codes
+from quorate.cli import render
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import epilogue
+from quorate.errors import InvalidField
+from quorate.products.contracts.cli.inputs import NO_ONE, context_of, load_or_compile, local_arguments, read_state
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+    from quorate.language.host import CallEnd
+    from quorate.language.verify import VerifiedContract
+    from quorate.products.contracts.cli.prices import Tariff
+
+PRICE_MAX = 10**15
+
+app = App(
+    name="cost",
+    help_epilogue=epilogue(
+        "quorate contract cost counter.mhb\n"
+        "quorate contract cost counter.mhb add --arg amount=5\n"
+        "quorate contract cost counter.mhb --price-per-mega-cycle 40\n"
+        "quorate contract cost counter.mhb add --arg amount=5 --providers",
+        errors.UnreadableFile,
+        errors.InvalidField,
+        errors.BadContract,
+        errors.UnknownFunction,
+        errors.WrongArguments,
+        errors.CompileError,
+        errors.NoNetwork,
+        others="51 the call that was asked for did not return",
+    ),
+)
+
+
+@app.default
+def cost(
+    file: Annotated[Path, Parameter(show_default=False)],
+    function: Annotated[str, Parameter(show_default=False)] = "",
+    *,
+    arg: Annotated[tuple[str, ...], Parameter(allow_leading_hyphen=True)] = (),
+    state: Annotated[Path | None, Parameter(show_default=False)] = None,
+    sender: str = NO_ONE,
+    self_id: Annotated[str, Parameter(name="--self", show_default=False)] = "",
+    balance: Annotated[int | None, Parameter(show_default=False)] = None,
+    epoch: int = 0,
+    price_per_mega_cycle: Annotated[int | None, Parameter(show_default=False)] = None,
+    price_base: Annotated[int, Parameter(show_default=False)] = 0,
+    providers: bool = False,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Show what calls cost. With a function and its arguments: the exact cycles of that call. Without: for each
+    function the fewest cycles that a successful call can take, and the most that the contract allows.
+
+    Parameters
+    ----------
+    file
+        The binary, or the Python source (.py).
+    function
+        An exported function.
+    arg
+        One argument as NAME=VALUE, as for quorate contract run.
+    state
+        The state that the call begins with. The file is not changed.
+    sender
+        The caller's id: 16 bytes, hexadecimal after 0x.
+    self_id
+        The contract's own id: 16 bytes, hexadecimal after 0x (default: the start of its address).
+    balance
+        The contract's balance, including the deposit of this call.
+    epoch
+        The epoch to show the contract.
+    price_per_mega_cycle
+        Show prices too, at this many micro-credits for each 10^6 cycles begun.
+    price_base
+        Add this many micro-credits to the price of each run.
+    providers
+        Show the prices of the providers on the running network that could run the contract now.
+    """
+    from quorate.language import reference
+    from quorate.language.host import Call
+
+    contract = load_or_compile(file)
+    tariffs = _tariffs(price_base, price_per_mega_cycle) + (_tariffs_of_network(contract) if providers else [])
+    if not function:
+        if arg:
+            raise InvalidField("arguments of no function", field="arg", fix="name the function")
+        _say_all(contract, tariffs, output)
+        return error_codes.OK
+    call = Call(function, local_arguments(contract, function, arg))
+    outcome = reference.run(contract, call, read_state(state), context_of(contract, self_id, sender, epoch, balance))
+    _say_call(function, outcome, contract.binary.max_cycles, tariffs, output)
+    return error_codes.OK if outcome.status == "ok" else error_codes.TABLE[errors.JobFailed].exit_code
+
+
+def _tariffs(base: int, per_mega_cycle: int | None) -> list[Tariff]:
+    from quorate.products.contracts.cli.prices import tariff
+
+    for field, amount in (("price_base", base), ("price_per_mega_cycle", per_mega_cycle or 0)):
+        if not 0 <= amount <= PRICE_MAX:
+            raise InvalidField(str(amount), field=field, limit=f"0 to {PRICE_MAX} micro-credits")
+    if per_mega_cycle is None:
+        if base:
+            raise InvalidField("without --price-per-mega-cycle", field="price_base", fix="give both")
+        return []
+    return [tariff("price", base, per_mega_cycle)]
+
+
+def _tariffs_of_network(contract: VerifiedContract) -> list[Tariff]:
+    from quorate.cli.foreground import with_client
+    from quorate.language.binary import encode
+    from quorate.language.declaration import contract_of
+    from quorate.products.contracts.cli.network_prices import tariffs_of_network
+
+    found: list[Tariff] = []
+
+    async def work(client: Client) -> int:
+        found.extend(await tariffs_of_network(client, contract_of(encode(contract.binary))))
+        return error_codes.OK
+
+    with_client(work)
+    return found
+
+
+def _say_all(contract: VerifiedContract, tariffs: list[Tariff], output: OutputOptions) -> None:
+    """A row for each function; then, a row for each tariff, the price of the fewest and of the most cycles."""
+    from quorate.language.costs import least_cycles
+
+    most = contract.binary.max_cycles
+    least = least_cycles(contract)
+    if output.json:
+        functions = [
+            {"function": name, "at_least": cycles, "at_most": most, "prices": _priced(tariffs, most, cycles, most)}
+            for name, cycles in least.items()
+        ]
+        render.say_json({"address": contract.address.hex(), "functions": functions})
+        return
+    render.say_table(
+        ["function", "cycles at least", "at most"], [[name, _known(cycles), most] for name, cycles in least.items()]
+    )
+    if tariffs:
+        render.say("")
+        titles = ["micro-credits", *least]
+        rows = [[one.provider, *(_range(one, cycles, most) for cycles in least.values())] for one in tariffs]
+        render.say_table(titles, rows)
+
+
+def _range(tariff: Tariff, least: int | None, most: int) -> str:
+    from quorate.products.contracts.cli.prices import prices_of
+
+    (low,), (high,) = prices_of(least, most, [tariff]), prices_of(most, most, [tariff])
+    return f"{_known(low)} to {high}" if low != high else str(low)
+
+
+def _priced(tariffs: list[Tariff], limit: int, *cycles: int | None) -> list[dict[str, object]]:
+    """What each provider asks for so many cycles, in micro-credits."""
+    from quorate.products.contracts.cli.prices import prices_of
+
+    asked = [prices_of(one, limit, tariffs) for one in cycles]
+    return [{"provider": one.provider, "micro": [row[i] for row in asked]} for i, one in enumerate(tariffs)]
+
+
+def _say_call(function: str, outcome: CallEnd, limit: int, tariffs: list[Tariff], output: OutputOptions) -> None:
+    from quorate.products.contracts.cli.prices import prices_of
+
+    if output.json:
+        told = {"function": function, "status": outcome.status.value, "trap": outcome.trap.name, "code": outcome.code}
+        render.say_json({**told, "cycles": outcome.cycles, "prices": _priced(tariffs, limit, outcome.cycles)})
+        return
+    if outcome.status != "ok":
+        why = outcome.trap.name if outcome.status == "trap" else "state or a balance is not here"
+        render.say(f"{outcome.status.value}: {why}" + (f", code {outcome.code}" if outcome.code else ""))
+    render.say(f"cycles    {outcome.cycles}")
+    for one, price in zip(tariffs, prices_of(outcome.cycles, limit, tariffs), strict=True):
+        render.say(f"{one.provider:<9} {price} micro-credits")
+
+
+def _known(amount: int | None) -> str:
+    return "never returns" if amount is None else str(amount)

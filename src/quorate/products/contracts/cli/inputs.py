@@ -1,0 +1,149 @@
+"""Reads what a user gives to the commands about contracts: files, states, ids and arguments. Errors name the option."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from quorate.errors import (
+    BadContract,
+    InvalidField,
+    MalformedBytes,
+    TooLarge,
+    UnreadableFile,
+    WrongArguments,
+)
+from quorate.products.contracts.client.call_drafts import function_named, require_parameters, usage
+
+if TYPE_CHECKING:
+    from quorate.language.host import Argument, Context
+    from quorate.language.state import ContractState
+    from quorate.language.verify import VerifiedContract
+    from quorate.model.contract import FunctionSignature, Parameter
+
+FILE_BYTES_MAX = 32 << 20
+SOURCE_SUFFIX = ".py"
+BUILT_BY = {SOURCE_SUFFIX: "build", ".mha": "assemble"}
+"""The command that builds a contract from a source file, by the end of its name."""
+NO_ONE = "0x" + bytes(16).hex()
+_NUMBER = re.compile(r"-?[0-9]{1,19}")
+_HEX = re.compile(r"0x(?:[0-9a-fA-F]{2})*")
+
+
+def read_file(file: Path, field: str = "file") -> bytes:
+    """The bytes of a file. Raises UnreadableFile or TooLarge for `field`."""
+    try:
+        with file.open("rb") as opened:
+            data = opened.read(FILE_BYTES_MAX + 1)
+    except OSError as fault:
+        raise UnreadableFile(f"{file}: {fault.strerror}", field=field, fix="name a file that can be read") from None
+    if len(data) > FILE_BYTES_MAX:
+        raise TooLarge(f"{file} is too large", field=field, limit=f"{FILE_BYTES_MAX} bytes", fix="name a contract")
+    return data
+
+
+def read_text(source: Path, field: str = "source") -> str:
+    """The text in a file. Raises the errors of `read_file`, and InvalidField if the file is not text."""
+    try:
+        return read_file(source, field).decode()
+    except UnicodeDecodeError:
+        raise InvalidField(f"{source} is no text", field=field, fix="name the source of a contract") from None
+
+
+def write_file(file: Path, data: bytes) -> None:
+    """Writes the whole file or nothing. The bytes are on the disk when this returns."""
+    from quorate.cli.files_out import write_whole
+
+    write_whole(file, data, secret=False)
+
+
+def load_contract(file: Path) -> VerifiedContract:
+    """Loads the contract in a binary. Raises BadContract, also for a WebAssembly contract: those run only in the jailed
+    workers of a network's nodes."""
+    from quorate.execute.contract_declaration import WASM_MAGIC
+    from quorate.language.binary import MAGIC
+    from quorate.language.verify import load
+
+    program = read_file(file)
+    if file.suffix in BUILT_BY and not program.startswith(MAGIC):
+        raise BadContract(
+            f"{file} is the source of a contract",
+            field="file",
+            limit="a binary",
+            fix=f"quorate contract {BUILT_BY[file.suffix]} {file}",
+        )
+    if program.startswith(WASM_MAGIC):
+        raise BadContract(
+            f"{file} is a WebAssembly contract; those run on the nodes of a network",
+            field="file",
+            limit="the bytes of a contract",
+            fix=f"quorate contract deploy {file}, then quorate contract call; or build it without --wasm",
+        )
+    return load(program)
+
+
+def load_or_compile(file: Path) -> VerifiedContract:
+    """Loads a binary, or compiles a source file, whose name ends in .py. Raises BadContract or CompileError."""
+    if file.suffix != SOURCE_SUFFIX:
+        return load_contract(file)
+    from quorate.language.compiler.program import compile_contract
+    from quorate.language.verify import load
+
+    return load(compile_contract(read_text(file), file.name).binary)
+
+
+def read_state(file: Path | None) -> ContractState:
+    """The state in a file. Without a file, the state is empty."""
+    from quorate.language.state import ContractState
+
+    if file is None or not file.exists():
+        return ContractState.of({})
+    try:
+        return ContractState.decode(read_file(file, "state"))
+    except MalformedBytes as fault:
+        raise InvalidField(
+            f"{file}: {fault.message}", field="state", fix="name a file that this command wrote"
+        ) from None
+
+
+def bytes_of(text: str) -> bytes:
+    """The bytes of an argument: hexadecimal digits after 0x, or else text."""
+    return bytes.fromhex(text[2:]) if _HEX.fullmatch(text) else text.encode()
+
+
+def context_of(contract: VerifiedContract, self_id: str, sender: str, epoch: int, balance: int | None) -> Context:
+    """Everything that the call may know. If `self_id` is empty, the contract's id is the beginning of its address. If
+    `balance` is None, a contract that asks for its balance stops."""
+    from quorate.language.host import Context
+
+    own = bytes_of(self_id) if self_id else contract.address[:16]
+    return Context.of(own, bytes_of(sender), epoch, {} if balance is None else {own: balance})
+
+
+def arguments_of(function: FunctionSignature, given: tuple[str, ...]) -> tuple[Argument, ...]:
+    """Turns arguments of the form NAME=VALUE into values, in the order of the parameters. Raises WrongArguments, which
+    names the parameter."""
+    named: dict[str, str] = {}
+    for one in given:
+        name, equals, value = one.partition("=")
+        if not equals or name in named:
+            raise WrongArguments(f"{one[:80]!r}", field="arg", limit="NAME=VALUE, each name once", fix=usage(function))
+        named[name] = value
+    require_parameters(function, named)
+    return tuple(_argument(parameter, named[parameter.name]) for parameter in function.parameters)
+
+
+def _argument(parameter: Parameter, text: str) -> Argument:
+    if parameter.kind == "bytes":
+        return bytes_of(text)
+    if _NUMBER.fullmatch(text) is None or not -(1 << 63) <= int(text) < 1 << 63:
+        raise WrongArguments(f"{text[:80]!r} is no integer", field=parameter.name, limit="-2^63 to 2^63 - 1")
+    return int(text)
+
+
+def local_arguments(contract: VerifiedContract, function: str, given: tuple[str, ...]) -> tuple[Argument, ...]:
+    """The arguments for a function of a loaded binary. Raises UnknownFunction or WrongArguments."""
+    from quorate.language.declaration import signatures_of
+
+    return arguments_of(function_named(signatures_of(contract.binary), function), given)

@@ -1,0 +1,59 @@
+"""Shows how a contract call ended: as text for people and as data for scripts. Local and network calls look the
+same."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from quorate import errors
+from quorate.api import error_codes
+from quorate.cli import render
+from quorate.client.formatting.units import readable
+
+if TYPE_CHECKING:
+    from quorate.model.contract_call import CallOutcome
+
+
+def exit_code(outcome: CallOutcome) -> int:
+    """A call that failed has the exit code of a failed job."""
+    return error_codes.OK if outcome.status == "ok" else error_codes.TABLE[errors.JobFailed].exit_code
+
+
+def plain(outcome: CallOutcome) -> dict[str, Any]:
+    """The outcome as data for JSON, with bytes in hexadecimal."""
+    changes = [(change.key.hex(), None if change.value is None else change.value.hex()) for change in outcome.changes]
+    return {
+        "status": outcome.status,
+        "trap": outcome.trap,
+        "code": outcome.code,
+        "pc": outcome.pc,
+        "cycles": outcome.cycles,
+        "results": list(outcome.results),
+        "logs": [record.hex() for record in outcome.logs],
+        "emitted": outcome.emitted.hex(),
+        "state": outcome.state.hex(),
+        "changes": changes,
+        "transfers": [[transfer.to.hex(), transfer.amount_micro] for transfer in outcome.transfers],
+    }
+
+
+def show(outcome: CallOutcome, unresolved: str) -> None:
+    """Prints the outcome. `unresolved` tells the user how to give a balance that the contract asked for and did not
+    get."""
+    if outcome.status == "trap":
+        where = f"code {outcome.code}" if outcome.trap == "aborted" else f"at {outcome.pc}"
+        render.say(f"{outcome.trap.replace('_', ' ')}, {where}: nothing was changed")
+    elif outcome.status == "unresolved":
+        render.say(f"unresolved: the contract asked for a balance that was not given; {unresolved}")
+    render.say(f"{'cycles':<9} {outcome.cycles}")
+    if outcome.results:
+        render.say(f"{'results':<9} {', '.join(map(str, outcome.results))}")
+    for record in outcome.logs:
+        render.say(f"{'log':<9} {readable(record)}")
+    if outcome.emitted:
+        render.say(f"{'emitted':<9} {readable(outcome.emitted)}")
+    for change in outcome.changes:
+        value = "removed" if change.value is None else readable(change.value)
+        render.say(f"{'changed':<9} {readable(change.key)} = {value}")
+    for transfer in outcome.transfers:
+        render.say(f"{'paid out':<9} {render.money(transfer.amount_micro)} to 0x{transfer.to.hex()}")

@@ -1,0 +1,136 @@
+"""Makes the parts of a job that calls a contract, and checks a contract before it is deployed. Nothing is sent here;
+mistakes that can be found without the network are refused."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import NamedTuple
+
+from quorate.errors import InvalidField, TooLarge, UnknownFunction, WrongArguments
+from quorate.execute.contracts.outcomes import arguments_value
+from quorate.language.host import Argument
+from quorate.language.state import ContractState
+from quorate.model.codec import encode
+from quorate.model.contract import CONTRACT_STATE_MAX, ID_BYTES, Contract, FunctionSignature
+from quorate.model.contract_call import ARGUMENT_BYTES_MAX, Balance, ContractCall
+from quorate.model.demands import Proof
+from quorate.model.job import JobLimits
+from quorate.model.program import TIER_LIMITS, Program
+from quorate.model.transaction import ContractHead
+from quorate.model.units import AMOUNT_MAX, KIB, Fuel, MicroCredits, Millis
+
+MEMORY_BYTES_MIN = 64 * KIB
+"""The smallest memory limit that a provider accepts."""
+OUTPUT_BYTES = 256 * KIB
+"""The largest outcome that the ledger accepts, with room for its frame."""
+CYCLES_MAX = 10**10
+"""The most cycles that a network allows, unless its caps are lower."""
+
+
+class Called(NamedTuple):
+    """The parts of a job that make it a call."""
+
+    program: Program
+    call: ContractCall
+    input: bytes
+    limits: JobLimits
+    proof: Proof
+
+
+def function_named(functions: Sequence[FunctionSignature], name: str) -> FunctionSignature:
+    """The function called `name`. Raises UnknownFunction, which lists the functions of the contract."""
+    for function in functions:
+        if function.name == name:
+            return function
+    names = ", ".join(function.name for function in functions)
+    raise UnknownFunction(f"the contract has no function {name[:80]!r}", field="function", limit=names)
+
+
+def usage(function: FunctionSignature) -> str:
+    """The arguments of a function, as a sentence for errors."""
+    wanted = " ".join(f"--arg {parameter.name}=..." for parameter in function.parameters)
+    return f"{function.name} takes {wanted}" if wanted else f"{function.name} takes no argument"
+
+
+def require_parameters(function: FunctionSignature, given: Collection[str]) -> None:
+    """Raises WrongArguments unless `given` has the names of all parameters, and no other."""
+    wanted = [parameter.name for parameter in function.parameters]
+    if unknown := [name for name in given if name not in wanted]:
+        raise WrongArguments(f"{function.name} has no parameter {unknown[0][:80]!r}", field="arg", fix=usage(function))
+    if missing := [name for name in wanted if name not in given]:
+        raise WrongArguments(f"{', '.join(missing)} missing", field="arg", fix=usage(function))
+
+
+def called(
+    head: ContractHead, function: str, arguments: tuple[Argument, ...], deposit_micro: int, cycles: int
+) -> Called:
+    """A call on the head that the ledger reported. `cycles` 0 means as many as the contract declares, up to the
+    default.
+
+    Raises UnknownFunction, WrongArguments, InvalidField.
+    """
+    assert head.head is not None
+    contract = head.head.deployment.contract
+    signature = function_named(contract.functions, function)
+    _check_kinds(signature, arguments)
+    if not 0 <= deposit_micro <= AMOUNT_MAX:
+        raise InvalidField(str(deposit_micro), field="deposit", limit=f"0 to {AMOUNT_MAX} micro-credits")
+    if not 0 <= cycles <= CYCLES_MAX:
+        raise InvalidField(str(cycles), field="cycles", limit=f"1 to {CYCLES_MAX}")
+    data = encode(arguments_value(arguments))
+    if len(data) > ARGUMENT_BYTES_MAX:
+        raise TooLarge(f"{len(data)} bytes", field="arguments", limit=f"{ARGUMENT_BYTES_MAX} bytes")
+    # Bytecode has no tier. It may run as long as a program of tier full.
+    _, _, run_ms = TIER_LIMITS.get(contract.wasm_tier, TIER_LIMITS["full"])
+    return Called(
+        program=contract.called(function),
+        call=_on_head(head, deposit_micro),
+        input=data,
+        limits=JobLimits(
+            memory_bytes=max(MEMORY_BYTES_MIN, contract.max_memory_bytes),
+            fuel=Fuel(min(cycles, contract.max_cycles) if cycles else contract.cycles_by_default),
+            run_ms=Millis(run_ms),
+            output_bytes=OUTPUT_BYTES,
+        ),
+        proof=head.head.deployment.proof,
+    )
+
+
+def _on_head(head: ContractHead, deposit_micro: int) -> ContractCall:
+    assert head.head is not None
+    own = bytes(head.contract[:ID_BYTES])
+    amounts = {balance.account: int(balance.amount_micro) for balance in head.balances}
+    amounts[own] = head.head.balance_micro + deposit_micro
+    return ContractCall(
+        contract=head.contract,
+        state=head.head.state,
+        version=head.head.version,
+        epoch=head.epoch,
+        engine=head.head.panel.engine,
+        deposit_micro=MicroCredits(deposit_micro),
+        balances=tuple(Balance(account=key, amount_micro=MicroCredits(amounts[key])) for key in sorted(amounts)),
+    )
+
+
+def _check_kinds(function: FunctionSignature, arguments: tuple[Argument, ...]) -> None:
+    if len(arguments) != len(function.parameters):
+        raise WrongArguments(f"{len(arguments)} given", field="arguments", fix=usage(function))
+    for parameter, argument in zip(function.parameters, arguments, strict=True):
+        if isinstance(argument, bytes) != (parameter.kind == "bytes") or isinstance(argument, bool):
+            raise WrongArguments(f"a {type(argument).__name__}", field=parameter.name, limit=parameter.kind)
+
+
+def check_born_with(contract: Contract, state: bytes) -> ContractState:
+    """The first state of a contract, decoded. Raises MalformedBytes, TooLarge, or InvalidField if the contract declares
+    another first state."""
+    if len(state) > CONTRACT_STATE_MAX:
+        raise TooLarge(f"{len(state)} bytes", field="state", limit=f"{CONTRACT_STATE_MAX} bytes")
+    born = ContractState.decode(state)
+    if born.key != contract.state:
+        raise InvalidField(
+            f"has key {born.key.hex()[:16]}",
+            field="state",
+            limit=f"{contract.state.hex()[:16]}, which the contract declares",
+            fix="give the first state that the contract declares",
+        )
+    return born

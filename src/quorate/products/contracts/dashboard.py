@@ -1,0 +1,27 @@
+"""The contracts that this device has deployed, and the state of one contract."""
+
+from __future__ import annotations
+
+from quorate.client.formatting.units import money, plural, short
+from quorate.dashboard.page import Asking, Headline, Page
+from quorate.verify.methods import method_of
+
+
+async def show(asking: Asking) -> Page:
+    client = asking.client
+    await client.node_state()  # so that this page too says when the node is gone
+    deployed, chosen = client.contracts(), asking.text("contract").lower()
+    if not chosen:
+        said = f"This device has deployed {plural(len(deployed), 'contract') if deployed else 'no contract'}"
+        more = "Open one to see its state." if deployed else "quorate contract deploy FILE puts one on the ledger."
+        return Page(
+            "contracts", Headline("good" if deployed else "plain", said, more), {"deployed": deployed, "head": None}
+        )
+    head = (await client.contract(chosen)).head
+    assert head is not None
+    entries = list((await client.contract_state(chosen)).items())
+    needed = method_of(head.deployment.proof).least
+    said = f"Contract {short(chosen)} is at version {head.version:,}"
+    headline = Headline("good", said, f"It holds {money(head.balance_micro)} and {plural(len(entries), 'entry')}.")
+    facts = {"deployed": deployed, "chosen": chosen, "head": head, "entries": entries, "needed": needed}
+    return Page("contracts", headline, facts, again_s=5)

@@ -1,0 +1,239 @@
+"""Handles contracts for a requester's node: asks the ledger for heads, fetches programs and states, posts deployments,
+and stores the new states of its own calls.
+
+If no answering node has the state of a contract, the user gets StateUnresolved and should try again. The contract is
+never treated as empty.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import OrderedDict, defaultdict
+
+import msgspec
+
+from quorate.crypto.digests import blob_digest, body_digest
+from quorate.crypto.sealing import public_result_tag
+from quorate.errors import InvalidField, NoNetwork, PolicyRefused, QuorateError, StateUnresolved, UnknownContract
+from quorate.execute.contracts.outcomes import next_state
+from quorate.jobs.ledger_refusals import refusal_error
+from quorate.jobs.requester.state import JobState
+from quorate.language.state import EMPTY_STATE, ContractState
+from quorate.ledger.contracts import succeeded
+from quorate.ledger.status import Status
+from quorate.market.pricing import storage_price
+from quorate.messaging.envelopes import Letter
+from quorate.model.codec import Value, decode
+from quorate.model.contract import Deployment
+from quorate.model.effects import Post
+from quorate.model.evidence import Signed
+from quorate.model.offer import Prices
+from quorate.model.submission import DeployOrder
+from quorate.model.transaction import Answer, AskContract, ContractHead, Deploy, DrawPanel, Panel, Settle
+from quorate.model.units import Digest
+from quorate.node.ledger_client import Purse
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.products.contracts.node.state_retention import hold_head
+
+log = logging.getLogger("quorate.node")
+
+ASK_AGAIN_S = 1.0
+ANSWER_S = 10.0
+PANELS_MAX = 1_000
+"""Of how many contracts a node remembers the prices of the panel."""
+DEPLOYING = b"deploying "
+DEPLOYED = ("ok", "already_deployed")
+HOLDER_ABSENCE_S = 5.0
+"""A user waits at the door for a contract, and its last holders may be gone for ever."""
+
+
+class ContractDesk:
+    """Belongs to one requester's node, `shell`."""
+
+    def __init__(self, shell: Shell) -> None:
+        self._shell = shell
+        self._asking: defaultdict[Digest, list[asyncio.Future[ContractHead]]] = defaultdict(list)
+        self._posting: dict[bytes, asyncio.Future[Answer]] = {}
+        self._prices: OrderedDict[Digest, tuple[Prices, ...]] = OrderedDict()
+        for one in shell.genesis.contracts:  # no other node has their bytes yet
+            hold_head(shell.calendar, one.contract, one.version, one.deployment.contract.program, one.state)
+
+    async def head(self, ask: AskContract) -> ContractHead:
+        """The head of a contract. Its program and state are in the local store when this returns. Raises
+        UnknownContract, StateUnresolved, and NoNetwork if the ledger does not answer."""
+        answer = await self._ask(ask)
+        if answer.head and answer.head.panel.due:
+            answer = await self._with_panel(ask, answer.head.panel)
+        if answer.head is None:
+            raise UnknownContract(
+                f"no contract {ask.contract.hex()[:16]} on this ledger", field="contract", fix="deploy it first"
+            )
+        await self._shell.ports.blobs.put(EMPTY_STATE)
+        contract, head = answer.head.deployment.contract, answer.head
+        hold_head(self._shell.calendar, ask.contract, head.version, contract.program, head.state)
+        others = (*head.holders, head.deployment.deployer, *sorted(self._shell.peers()))
+        sources = tuple(dict.fromkeys(peer for peer in others if peer != self._shell.node_id))
+        for field, digest in (("program", contract.program), ("state", head.state)):
+            if await self._shell.fetcher.bring((digest,), sources, absence_s=HOLDER_ABSENCE_S):
+                raise StateUnresolved(
+                    f"no node that answers has the {field} of contract {ask.contract.hex()[:16]}",
+                    field=field,
+                    fix="try again later, when the nodes that have it are back",
+                )
+        return answer
+
+    async def _with_panel(self, ask: AskContract, before: Panel) -> ContractHead:
+        """The head, after the ledger has drawn a panel for the contract. If the ledger cannot draw one, the contract
+        can still be read."""
+        transaction = DrawPanel(network=ask.network, contract=ask.contract, after_ms=before.drawn_ms)
+        answer = await self._answer_to(ask.contract + before.drawn_ms.to_bytes(8, "big"), transaction)
+        if answer.status != "ok":
+            log.info("panel of contract %s: %s %s", ask.contract.hex()[:8], answer.status, answer.detail)
+        return await self._ask(ask)
+
+    async def _ask(self, ask: AskContract) -> ContractHead:
+        waiting: asyncio.Future[ContractHead] = asyncio.get_running_loop().create_future()
+        self._asking[ask.contract].append(waiting)
+        try:
+            async with asyncio.timeout(ANSWER_S):
+                while True:
+                    self._shell.put(lambda turn: turn.send(self._shell.ports.chain.address, ask, after_save=False))
+                    done, _ = await asyncio.wait([waiting], timeout=ASK_AGAIN_S)
+                    if done:
+                        return waiting.result()
+        except TimeoutError:
+            raise NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status") from None
+        finally:
+            self._asking[ask.contract].remove(waiting)
+            if not self._asking[ask.contract]:
+                del self._asking[ask.contract]
+
+    def answered_head(self, letter: Letter, turn: Turn) -> None:
+        """Ignored unless the ledger sent it."""
+        if not self._shell.ports.chain.speaks(letter.sender):
+            return
+        head = decode(letter.body, ContractHead)
+        self._prices[head.contract] = head.head.panel.prices if head.head else ()
+        self._prices.move_to_end(head.contract)
+        if len(self._prices) > PANELS_MAX:
+            self._prices.popitem(last=False)
+        for waiting in self._asking.get(head.contract, ()):
+            if not waiting.done():
+                waiting.set_result(head)
+
+    def panel_prices(self, contract: Digest) -> tuple[Prices, ...] | None:
+        """The prices of the members that run the next call, as the ledger reported them last. Empty if there is no
+        panel, None if this node has not asked."""
+        return self._prices.get(contract)
+
+    async def deploy(self, order: DeployOrder) -> ContractHead:
+        """Puts a contract on the ledger. Repeating the order gives the same answer. Raises InvalidField if the bytes do
+        not match the digests in the contract, and PolicyRefused with the ledger's reason."""
+        shell = self._shell
+        shell.require_room()
+        for bundle in order.bundles:
+            shell.postbox.directory.bring(bundle)
+        shell.stamps.bring(order.stamps, shell.node_id)
+        shell.postbox.verify(order.deployment)
+        shell.kept.keep((order.deployment,))
+        contract = decode(order.deployment.body, Deployment).contract
+        for field, data, digest in (
+            ("program", order.program, contract.program),
+            ("state", order.state, contract.state),
+        ):
+            if blob_digest(data) != digest:
+                raise InvalidField("has another digest than the contract names", field=field)
+        await shell.ports.blobs.put_many((order.program, order.state))
+        key = body_digest("deployment", order.deployment.body)
+        # If this node never hears the answer, the contract may still exist, and nobody else has its bytes.
+        shell.calendar.hold(DEPLOYING + key, (contract.program, contract.state))
+        await self._post(key, order.deployment)
+        return await self.head(AskContract(network=shell.network, contract=key, accounts=()))
+
+    async def _post(self, key: Digest, signed: Signed) -> None:
+        """Returns once the ledger has the contract."""
+        transaction = Deploy(network=self._shell.network, deployment=signed)
+        answer = await self._answer_to(key, transaction)
+        if answer.status == Status.BALANCE_TOO_LOW:
+            price_micro, purse = storage_price(self._shell.genesis, len(signed.body)), self._shell.part(Purse)
+            raise await purse.too_few_credits(signed.signer, price_micro, "contract", PolicyRefused)
+        if answer.status not in DEPLOYED:
+            raise refusal_error(answer.status, answer.detail, "contract")
+
+    async def _answer_to(self, key: bytes, transaction: Deploy | DrawPanel) -> Answer:
+        """Posts `transaction` under `key` and returns the ledger's answer. If several callers wait for it, it is still
+        posted only once."""
+        waiting = self._posting.get(key)
+        if waiting is None:
+            waiting = self._posting[key] = asyncio.get_running_loop().create_future()
+            self._shell.put(lambda turn: self._post_in(turn, key, transaction))
+        try:
+            async with asyncio.timeout(ANSWER_S):
+                return await asyncio.shield(waiting)
+        except TimeoutError:
+            raise NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status") from None
+
+    def _post_in(self, turn: Turn, key: bytes, transaction: Deploy | DrawPanel) -> None:
+        turn.saves_side_rows = True  # what is held for the transaction is on disk before it is sent
+        self._shell.transactions.post(self, key, Post(transaction), turn)
+
+    def answered(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
+        self.note_prices(answer)
+        if isinstance(transaction, Deploy):
+            self._end_deploying(Digest(key), transaction, answer, turn)
+        if waiting := self._posting.pop(key, None):
+            waiting.set_result(answer)
+
+    def _end_deploying(self, key: Digest, transaction: Deploy, answer: Answer, turn: Turn) -> None:
+        """Ends the hold of a deployment, also if nobody waits for the answer any more."""
+        if answer.status in DEPLOYED:
+            contract = decode(transaction.deployment.body, Deployment).contract
+            hold_head(self._shell.calendar, key, 0, contract.program, contract.state)
+        self._shell.calendar.hold(DEPLOYING + key, ())
+        turn.saves_side_rows = True
+
+    def spoke(self, key: bytes, beside: Signed) -> None:
+        """Its transactions are posted alone."""
+
+    def note_prices(self, answer: Answer) -> None:
+        """Forgets the prices of panels if a member has changed its own."""
+        if answer.status == Status.PRICE_BELOW_OFFER:
+            self._prices.clear()
+
+    # Calls of this node's own jobs
+
+    async def agreed_output(self, state: JobState) -> bytes:
+        """The agreed output of a call, from a copy in the local store. Empty if there is none."""
+        vote = state.verdict.vote if state.verdict else None
+        for arrival in state.arrivals:
+            data = await self._shell.ports.blobs.get(arrival.result_digest) if arrival.stored else None
+            if vote is not None and data is not None and public_result_tag(data) == vote.tag:
+                return data
+        return b""
+
+    async def filled(self, state: JobState, wish: Post) -> Post:
+        """Adds the output of a call to the transaction that settles it, because the ledger applies its effects."""
+        if not isinstance(wish.transaction, Settle) or not state.verdict or not state.verdict.accepted:
+            return wish
+        outcome = await self.agreed_output(state)
+        return Post(msgspec.structs.replace(wish.transaction, outcome=outcome), own=wish.own)
+
+    async def keep_state(self, state: JobState) -> None:
+        """Stores the new state after a call, so that the next call finds it here."""
+        call, ruled = state.value.core.call, state.settled
+        if call is None or ruled is None or ruled.call is None or ruled.call.result != "applied":
+            return
+        outcome = succeeded(await self.agreed_output(state))
+        before = await self._shell.ports.blobs.get(call.state)
+        if outcome is None or before is None:
+            return
+        try:
+            after = next_state(ContractState.decode(before), outcome)
+        except QuorateError as fault:
+            log.warning("state of contract %s: %s", call.contract.hex()[:8], fault)
+            return
+        if after:
+            # Store it in a turn: a turn waits while the disk is full.
+            self._shell.put(lambda turn: turn.blobs.append(after))

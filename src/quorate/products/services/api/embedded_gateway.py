@@ -1,0 +1,80 @@
+"""The gateway inside a node. A node that was never asked for it has no such port, and does not load its code."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import os
+
+from quorate.api.rest import listen_unix
+from quorate.errors import InvalidField, QuorateError
+from quorate.model.addresses import PORT_MAX
+from quorate.node.config import GATEWAY_SOCKET, NodeConfig
+from quorate.node.node import Shell
+from quorate.products.services.api.gateway_endpoints import GatewayAddress
+
+log = logging.getLogger("quorate.gateway")
+
+PORT_VARIABLE = "QUORATE_GATEWAY_PORT"
+PORT_FILE = "gateway.port"
+
+
+class OwnGateway:
+    def __init__(self, config: NodeConfig, node: Shell) -> None:
+        self._config, self._node = config, node
+        self._address: GatewayAddress | None = None
+        self._serving: list[asyncio.Task[None]] = []
+        self._held = contextlib.ExitStack()
+
+    def resume(self) -> None:
+        """Opens the gateway if it was open before. The node runs without it, if it must."""
+        try:
+            if self._last_port():
+                self.open()
+        except QuorateError as fault:
+            log.warning("the gateway stays closed: %s", fault)
+
+    def open(self) -> GatewayAddress:
+        if self._address is not None:
+            return self._address
+        from quorate.node.deployment.tcp_listener import listen_near, note_port
+        from quorate.products.services.api.gateway.app import serve_gateway
+        from quorate.products.services.api.gateway.relay import serve_front
+        from quorate.products.services.node.proxy.backend import NetworkFront
+
+        folder, wished = self._config.folder, self._wished_port()
+        with contextlib.ExitStack() as held:
+            listener = held.enter_context(listen_near(wished, self._last_port(), PORT_VARIABLE))
+            inner = held.enter_context(listen_unix(folder / GATEWAY_SOCKET))
+            held.callback((folder / GATEWAY_SOCKET).unlink, missing_ok=True)
+            port = listener.getsockname()[1]
+            if port != self._last_port():
+                note_port(folder / PORT_FILE, port)
+            self._held = held.pop_all()
+        front = self._node.part(NetworkFront)
+        self._serving = [
+            asyncio.create_task(one) for one in (serve_gateway(listener, front), serve_front(inner, front))
+        ]
+        note = "" if wished in (0, port) else f"port {wished} is in use, so the gateway has port {port}"
+        self._address = GatewayAddress(port, note)
+        return self._address
+
+    async def close(self) -> None:
+        for task in self._serving:
+            task.cancel()
+        await asyncio.gather(*self._serving, return_exceptions=True)
+        self._held.close()
+
+    def _wished_port(self) -> int:
+        text = os.environ.get(PORT_VARIABLE) or str(self._config.gateway_port)
+        if not (text.isascii() and text.isdigit() and int(text) <= PORT_MAX):
+            fix = "0 takes a free one; start the node again"
+            raise InvalidField(ascii(text[:20]), field=PORT_VARIABLE, limit=f"0 to {PORT_MAX}", fix=fix)
+        return int(text)
+
+    def _last_port(self) -> int:
+        try:
+            return int((self._config.folder / PORT_FILE).read_text()) % (PORT_MAX + 1)
+        except (OSError, ValueError):
+            return 0

@@ -1,0 +1,187 @@
+"""The ASGI app of a gateway. `serve_gateway(listener, front)` answers at NAME.localhost."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import re
+import secrets
+import socket
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import ExitStack
+from functools import partial
+from ssl import SSLContext
+from typing import TypeAlias
+
+from starlette.requests import ClientDisconnect, Request
+from starlette.types import Receive, Scope, Send
+
+from quorate.api.bodies import FREE_BYTES, SENT_BYTES, SharedBytes, declared_size, whole_body
+from quorate.api.server_sent_events import send_until_gone
+from quorate.api.uvicorn_server import USUAL, Patience, affordable, answer_on
+from quorate.errors import QuorateError, TooFast, TooLarge
+from quorate.model.service import is_service_name
+from quorate.model.units import DIGEST_BYTES, MIB
+from quorate.model.web import OWN_PATHS, READING_METHODS, REQUEST_BYTES_MAX, is_own_path, sentence, steps_of
+from quorate.products.services.api.gateway.address_limits import Portions, visitor_of
+from quorate.products.services.api.gateway.http_filter import (
+    has_body,
+    headers_for_visitor,
+    is_opened_from_outside,
+    message_of,
+    refusal_of,
+    request_of,
+)
+from quorate.products.services.rules.backend import Front, Served
+
+log = logging.getLogger("quorate.gateway")
+
+LOCAL_DOMAIN = "localhost"
+CONNECTIONS = 16_384
+ADDRESSES_MIN = 8
+"""It takes at least so many addresses to use all connections."""
+BODIES_BYTES = 256 * MIB
+SPARE_BYTES = 256 * MIB
+"""For the replies to messages that find no other room. Unlike reads, these have had their effect."""
+NO_ROOM = sentence(
+    503,
+    "the message counts, but this gateway has no room for its answer now: "
+    "with an Idempotency-Key it is safe to send it again",
+)
+NameOfHost: TypeAlias = Callable[[str], Awaitable[str | None]]
+"""The service that a host name stands for."""
+_STATUS: dict[type[QuorateError], int] = {TooLarge: 413, TooFast: 429}
+_PORT = re.compile(r"\.?(:[0-9]{1,5})?\Z")
+_NUMBER = re.compile(r"[0-9]{1,15}")
+
+
+class Gateway:
+    """Serves the service NAME at NAME.`domain`, and at the hosts that `others` knows."""
+
+    def __init__(self, front: Front, domain: str, patience: Patience, others: NameOfHost | None = None) -> None:
+        self._front, self._domain, self._others = front, domain, others
+        # Streams never give way to a newcomer, so they get only a part of the places.
+        self._streams, self._streams_max = 0, patience.connections * 3 // 4
+        self._portions, self._proxy = Portions(patience.per_address), patience.proxy
+        self._room, self._spare = SharedBytes(BODIES_BYTES, "bodies"), SharedBytes(SPARE_BYTES, "replies")
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        with ExitStack() as held:
+            try:
+                served = await self._served(Request(scope, receive), held)
+            except ClientDisconnect:
+                return
+            except QuorateError as fault:
+                served = Served(sentence(_STATUS.get(type(fault), 503), str(fault)))
+            headers = headers_for_visitor(served, scope["method"], scope["scheme"])
+            await send({"type": "http.response.start", "status": served.reply.status, "headers": headers})
+            if not has_body(served.reply.status, scope["method"]):
+                await send({"type": "http.response.body"})
+            elif served.rest is None:
+                await _send_whole(served.reply.body, send)
+            else:
+                await _send_while_read(served.rest, receive, send)
+
+    async def _served(self, asked: Request, held: ExitStack) -> Served:
+        scope, method = asked.scope, asked.method
+        query, visitor = scope["query_string"], visitor_of(asked, self._proxy)
+        self._portions.requests.take(visitor, held)
+        target = (scope["raw_path"] + (b"?" + query if query else b"")).decode("latin-1")
+        if (name := await self._name_at(asked.headers.get("host", ""))) is None:
+            return Served(sentence(421, f"this gateway does not know that Host: a service is at NAME.{self._domain}"))
+        # Browsers and tools for developers trust pages of localhost, and any stranger's service is one here.
+        if self._domain == LOCAL_DOMAIN and is_opened_from_outside(scope["headers"]):
+            return Served(sentence(403, "a page of another site has led you here: if you trust it, type the address"))
+        if refusal := refusal_of(method, target, scope["headers"]):
+            return Served(refusal)
+        if is_own_path(target):
+            return await self._listened(visitor, name, asked, steps_of(target)[1:], held)
+        return await self._answered(visitor, name, asked, target, held)
+
+    async def _answered(self, visitor: str, name: str, asked: Request, target: str, held: ExitStack) -> Served:
+        scope, portions, is_read = asked.scope, self._portions, asked.method in READING_METHODS
+        if (size := declared_size(asked)) is None or FREE_BYTES < size <= REQUEST_BYTES_MAX:
+            portions.bodies.take(visitor, held, size=size or REQUEST_BYTES_MAX)
+        body = await whole_body(asked, REQUEST_BYTES_MAX, self._room, name.encode(), held)
+        request, mark = request_of(asked.method, target, scope["headers"], body, scope["scheme"])
+        if is_read:
+            ask = partial(self._front.read, name, request, mark)
+        else:
+            ask = partial(self._front.send, name, message_of(request, secrets.token_bytes(DIGEST_BYTES)))
+        served = await portions.visit(visitor, name, ask)
+        if (size := len(served.reply.body)) <= FREE_BYTES:
+            return served
+        with contextlib.suppress(*() if is_read else (TooFast,)):
+            portions.bodies.take(visitor, held, size=size)
+            self._room.take(name.encode(), size, held)
+            return served
+        with contextlib.suppress(TooFast):
+            self._spare.take(name.encode(), size, held)
+            return served
+        return served._replace(reply=NO_ROOM)
+
+    async def _name_at(self, header: str) -> str | None:
+        host = _PORT.sub("", header.lower())
+        label, _, domain = host.partition(".")
+        if domain == self._domain and is_service_name(label):
+            return label
+        return await self._others(host) if self._others else None
+
+    async def _listened(self, visitor: str, name: str, asked: Request, steps: list[str], held: ExitStack) -> Served:
+        if asked.method != "GET" or len(steps) != 2 or steps[0] != "stream" or len(steps[1].encode()) > 64:
+            return Served(sentence(404, f"{OWN_PATHS} belongs to the gateway: it has only GET {OWN_PATHS}stream/NAME"))
+        after = asked.headers.get("last-event-id") or asked.query_params.get("after", "")
+        if after and not _NUMBER.fullmatch(after):
+            return Served(sentence(400, "Last-Event-ID and ?after= take the number of a message"))
+        if self._streams >= self._streams_max:
+            return Served(sentence(503, f"this gateway has {self._streams_max} open streams: try again later"))
+        self._portions.streams.take(visitor, held, (name, steps[1]))
+        self._streams += 1
+        held.callback(self._stream_ended)
+        listen = partial(self._front.listen, name, steps[1], int(after) if after else None)
+        return await self._portions.visit(visitor, name, listen)
+
+    def _stream_ended(self) -> None:
+        self._streams -= 1
+
+
+async def serve_gateway(
+    listener: socket.socket,
+    front: Front,
+    domain: str = LOCAL_DOMAIN,
+    tls: SSLContext | None = None,
+    others: NameOfHost | None = None,
+    proxy: str = "",
+) -> None:
+    """Answers until it is cancelled. The address `proxy` names its visitors in X-Forwarded-For."""
+    connections = affordable(CONNECTIONS)
+    per_address = min(USUAL.per_address, connections // ADDRESSES_MIN)
+    patience = Patience(connections=connections, per_address=per_address, proxy=proxy)
+    await answer_on(listener, Gateway(front, domain, patience, others), tls, patience)
+
+
+async def _send_whole(body: bytes, send: Send) -> None:
+    """A large body counts as held until the reader has taken nearly all of it."""
+    if len(body) > FREE_BYTES:
+        for start in range(0, len(body), SENT_BYTES):
+            await send({"type": "http.response.body", "body": body[start : start + SENT_BYTES], "more_body": True})
+        body = b""
+    await send({"type": "http.response.body", "body": body})
+
+
+async def _send_while_read(parts: AsyncGenerator[bytes, None], receive: Receive, send: Send) -> None:
+    """Asks for the next part only when the reader has taken the last. Without its end, the connection is broken."""
+
+    async def send_all() -> None:
+        try:
+            async with contextlib.aclosing(parts):
+                async for part in parts:
+                    await send({"type": "http.response.body", "body": part, "more_body": True})
+                    await asyncio.sleep(0)  # a fast reader of a large file must not hold the loop
+        except QuorateError as fault:
+            log.warning("an answer broke off: %s", fault)
+        else:
+            await send({"type": "http.response.body"})
+
+    await send_until_gone(send_all(), receive)

@@ -1,0 +1,85 @@
+"""What only a public gateway needs: certificates that change, and domains of the services' owners."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import os
+import ssl
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from cryptography import x509
+
+from quorate.errors import InvalidField
+from quorate.products.services.api.gateway.relay import RelayedFront
+
+log = logging.getLogger("quorate.gateway")
+
+
+class _Certificate:
+    def __init__(self, chain: Path, key: Path) -> None:
+        self._files = chain, key
+        self._stamp = self._stamped()
+        self.context, self.names = _loaded(chain, key)
+
+    def reload(self) -> None:
+        """A renewal writes two files, one after the other. The old pair serves until the new one fits."""
+        if (stamp := self._stamped()) != self._stamp:
+            self._stamp = stamp
+            try:
+                self.context, self.names = _loaded(*self._files)
+            except InvalidField as fault:
+                log.warning("the former certificate stays: %s", fault)
+
+    def fits(self, host: str) -> bool:
+        return host in self.names or f"*.{host.partition('.')[2]}" in self.names
+
+    def _stamped(self) -> list[tuple[int, int]]:
+        with contextlib.suppress(OSError):
+            return [(found.st_ino, found.st_ctime_ns) for found in map(os.stat, self._files)]
+        return []
+
+
+class Certificates:
+    """Each handshake gets the first certificate that fits its host name, as the files are then. Raises InvalidField."""
+
+    def __init__(self, pairs: Sequence[tuple[Path, Path]]) -> None:
+        self._all = [_Certificate(chain, key) for chain, key in pairs]
+        self.context = _loaded(*pairs[0])[0]
+        self.context.sni_callback = self._choose
+
+    def require(self, host: str) -> None:
+        if not any(one.fits(host) for one in self._all):
+            raise InvalidField(f"no certificate is for {host}", field="cert", fix="add one with --cert and --key")
+
+    def _choose(self, connection: ssl.SSLObject | ssl.SSLSocket, host: str | None, first: ssl.SSLContext) -> None:
+        for one in self._all:
+            one.reload()
+        connection.context = next((one for one in self._all if one.fits((host or "").lower())), self._all[0]).context
+
+
+def _loaded(chain: Path, key: Path) -> tuple[ssl.SSLContext, list[str]]:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    try:
+        if key.stat().st_mode & 0o007:
+            raise InvalidField("every user can reach it", field="key", fix=f"chmod 600 {key}")
+        named = x509.load_pem_x509_certificates(chain.read_bytes())[0].extensions
+        names = named.get_extension_for_class(x509.SubjectAlternativeName).value.get_values_for_type(x509.DNSName)
+        context.load_cert_chain(chain, key, password=b"")
+        return context, names
+    except (OSError, ValueError, x509.ExtensionNotFound) as fault:
+        limit = "a certificate with subjectAltName, and its key without a password, both in PEM"
+        raise InvalidField(str(fault)[:160], field="cert", limit=limit, fix="check both files") from None
+
+
+class OwnDomains:
+    """Any owner can write any domain into a record, and any operator can wish for any service. Both must agree."""
+
+    def __init__(self, front: RelayedFront, allowed: Mapping[str, str]) -> None:
+        self._front, self._allowed = front, allowed
+
+    async def __call__(self, host: str) -> str | None:
+        name = self._allowed.get(host)
+        return name if name and await self._front.claims(name, host) else None

@@ -1,0 +1,142 @@
+"""What passes between a visitor and an app, and what does not. Neither of them is trusted."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from typing import TypeAlias
+
+from quorate.crypto.digests import digest
+from quorate.model.service_slot import ServiceMessage
+from quorate.model.web import (
+    HEADERS_BYTES_MAX,
+    HEADERS_MAX,
+    HOP_HEADERS,
+    LINE_CHARACTERS_MAX,
+    OWN_PATHS,
+    WEB_METHODS,
+    WebHeader,
+    WebReply,
+    WebRequest,
+    is_plain_header,
+    is_plain_path,
+    sentence,
+)
+from quorate.products.services.rules.backend import Served, mark_of
+
+RawHeaders: TypeAlias = list[tuple[bytes, bytes]]
+
+MARK_COOKIE = "quorate-seen"
+MARK_KEPT_S = 3_600
+ADDED_HEADERS = 2
+"""The gateway adds so many to a request."""
+_HOP = (*HOP_HEADERS, "content-length")
+# In CGI, `Proxy` would become the variable HTTP_PROXY, and `Quorate_Origin` the same variable as `Quorate-Origin`.
+_NOT_FOR_APPS = re.compile(
+    "|".join(
+        (*_HOP, "proxy(-.*)?", "quorate-.*", "expect", "forwarded", "x-forwarded-.*", "x-real-ip", ".*[^a-z0-9-].*")
+    )
+)
+# These speak for the whole server or for the domain that all services share, or give orders to a proxy in front.
+_NOT_OF_ONE_APP = ("alt-svc", "clear-site-data", "origin-agent-cluster", "x-accel-(?!buffering).*", "x-sendfile")
+_NOT_FOR_VISITORS = re.compile("|".join((*_HOP, "proxy-.*", "quorate-.*", "date", *_NOT_OF_ONE_APP)))
+_LOCAL_PAGE = re.compile(rb"https?://(127\.0\.0\.1|\[::1\]|([a-z0-9-]+\.)?localhost)(:[0-9]+)?/")
+_PAGES = (b"document", b"iframe", b"frame", b"embed", b"object", b"fencedframe")
+_DIGITS = re.compile(r"[0-9]{1,18}")
+
+
+def refusal_of(method: str, target: str, headers: RawHeaders) -> WebReply | None:
+    """Why no app gets this request."""
+    if any(name == b"upgrade" and b"websocket" in value.lower() for name, value in headers):
+        return sentence(501, f"a service has no WebSocket: send with POST, and listen at {OWN_PATHS}stream/NAME")
+    if method not in WEB_METHODS:
+        return sentence(501, f"a service knows only these methods: {', '.join(WEB_METHODS)}")
+    if len(target) > LINE_CHARACTERS_MAX:
+        return sentence(414, f"path and query may have {LINE_CHARACTERS_MAX} bytes: send the rest as a body")
+    if not is_plain_path(target):
+        return sentence(400, "a path must begin with / and have neither .. nor a zero byte in it")
+    count_max, bytes_max = HEADERS_MAX - ADDED_HEADERS, HEADERS_BYTES_MAX // 2
+    sizes = [len(name) + len(value) for name, value in headers]
+    if len(sizes) > count_max or sum(sizes) > bytes_max or max(sizes, default=0) > LINE_CHARACTERS_MAX:
+        limit = f"{count_max} headers, each of {LINE_CHARACTERS_MAX} bytes and together of {bytes_max}"
+        return sentence(431, f"a request may have {limit}: send less, or delete cookies")
+    return None
+
+
+def is_opened_from_outside(headers: RawHeaders) -> bool:
+    """Whether a page that is not of this machine has led the browser here, or shows this page in a frame."""
+    named = dict(headers)
+    is_led = named.get(b"sec-fetch-site") == b"cross-site" and named.get(b"sec-fetch-dest") in _PAGES
+    return is_led and not _LOCAL_PAGE.match(named.get(b"referer", b""))
+
+
+def request_of(method: str, target: str, raw: RawHeaders, body: bytes, scheme: str) -> tuple[WebRequest, str]:
+    """The request for the app, and the mark from the visitor's cookie. The app does not learn the visitor's address."""
+    mark, kept = "", []
+    for header in _passing([WebHeader(n.decode("latin-1"), v.decode("latin-1")) for n, v in raw], _NOT_FOR_APPS):
+        if header.name != "cookie":
+            kept.append(header)
+            continue
+        cookies = [one.strip(" \t") for one in header.value.split(";")]
+        mark = next((one.partition("=")[2] for one in cookies if _is_mark(one)), mark)
+        if others := "; ".join(one for one in cookies if not _is_mark(one)):
+            kept.append(WebHeader("cookie", others[:LINE_CHARACTERS_MAX]))
+    kept.append(WebHeader("x-forwarded-proto", scheme))
+    if body:
+        kept.append(WebHeader("content-length", str(len(body))))
+    return WebRequest(method, target, tuple(kept), body), mark
+
+
+def message_of(request: WebRequest, nonce: bytes) -> ServiceMessage:
+    """An `Idempotency-Key` names it, or else the nonce. Who guesses the key of a signed-in visitor gets nothing."""
+    named = ("idempotency-key", "authorization", "cookie")
+    key, *who = ("\n".join(one.value for one in request.headers if one.name == name).encode() for name in named)
+    return ServiceMessage(digest("idempotency key", key, *who) if key else nonce, "visitor", request, b"")
+
+
+def headers_for_visitor(served: Served, method: str, scheme: str) -> RawHeaders:
+    """The gateway alone says how long a body is, and a cookie holds only for the host that has set it."""
+    reply, headers = served.reply, []
+    for header in _passing(reply.headers, _NOT_FOR_VISITORS):
+        if header.name != "set-cookie":
+            headers.append((header.name, header.value))
+        elif not _is_mark(header.value):
+            first, *rest = header.value.split(";")
+            kept = (one for one in rest if one.partition("=")[0].strip().lower() != "domain")
+            headers.append((header.name, ";".join((first, *kept)).strip(" \t")))
+    if (length := _length(served, method)) is not None:
+        headers.append(("content-length", length))
+    headers.append(("origin-agent-cluster", "?1"))  # or two services could share an origin by `document.domain`
+    if served.number is not None:
+        cookie = f"{MARK_COOKIE}={mark_of(served.service, served.number)}; Max-Age={MARK_KEPT_S}; Path=/; HttpOnly"
+        headers.append(("set-cookie", f"{cookie}; SameSite=Lax{'; Secure' if scheme == 'https' else ''}"))
+        headers.append(("Quorate-Message", str(served.number)))
+    return [(name.encode(), value.encode("latin-1")) for name, value in headers]
+
+
+def has_body(status: int, method: str) -> bool:
+    return method != "HEAD" and status not in (204, 304)
+
+
+def _length(served: Served, method: str) -> str | None:
+    reply = served.reply
+    if reply.status in (204, 304):
+        return None
+    if served.rest is None and (reply.body or method != "HEAD"):
+        return str(len(reply.body))
+    return next(
+        (one.value for one in reply.headers if one.name == "content-length" and _DIGITS.fullmatch(one.value)), None
+    )
+
+
+def _is_mark(cookie: str) -> bool:
+    return cookie.partition("=")[0].strip() == MARK_COOKIE
+
+
+def _passing(headers: Sequence[WebHeader], barred: re.Pattern[str]) -> Iterable[WebHeader]:
+    hops = {name.strip().lower() for one in headers if one.name == "connection" for name in one.value.split(",")}
+    for header in headers:
+        clean = WebHeader(header.name.lower(), header.value.strip(" \t"))
+        is_hop = clean.name in hops and clean.name != "host"
+        if is_plain_header(clean) and not barred.fullmatch(clean.name) and not is_hop:
+            yield clean

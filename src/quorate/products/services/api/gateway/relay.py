@@ -1,0 +1,142 @@
+"""A `Front` over the node's Unix socket, so that a public gateway is a process of its own and holds no key of the node.
+
+One connection carries one question. The answer is a head, and then the parts of its body. An empty part ends it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+from collections.abc import AsyncGenerator
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from quorate.api.socket_frames import read_message, write_message
+from quorate.errors import NoNetwork, QuorateError
+from quorate.model.service_slot import ServiceMessage
+from quorate.model.web import WebReply, WebRequest, sentence
+from quorate.products.services.rules.backend import Served
+
+if TYPE_CHECKING:
+    from quorate.products.services.node.proxy.backend import NetworkFront
+
+BACKLOG = 4_096
+_GONE = (OSError, asyncio.IncompleteReadError)
+
+
+class _FrontRead(msgspec.Struct, frozen=True, tag=True):
+    name: str
+    request: WebRequest
+    mark: str
+
+
+class _FrontSend(msgspec.Struct, frozen=True, tag=True):
+    name: str
+    message: ServiceMessage
+
+
+class _FrontListen(msgspec.Struct, frozen=True, tag=True):
+    name: str
+    stream: str
+    after: int | None
+
+
+class _FrontClaim(msgspec.Struct, frozen=True, tag=True):
+    name: str
+    domain: str
+
+
+class _ServedHead(msgspec.Struct, frozen=True):
+    reply: WebReply
+    service: bytes
+    number: int | None
+    has_rest: bool
+
+
+class _ServedPart(msgspec.Struct, frozen=True):
+    data: bytes
+
+
+_QUESTIONS = msgspec.msgpack.Decoder(_FrontRead | _FrontSend | _FrontListen | _FrontClaim)
+
+
+class RelayedFront:
+    """The end in the public gateway. Raises NoNetwork while the node is away."""
+
+    def __init__(self, socket_path: Path) -> None:
+        self._path = socket_path
+
+    async def read(self, name: str, request: WebRequest, mark: str) -> Served:
+        return await self._ask(_FrontRead(name, request, mark))
+
+    async def send(self, name: str, message: ServiceMessage) -> Served:
+        return await self._ask(_FrontSend(name, message))
+
+    async def listen(self, name: str, stream: str, after: int | None) -> Served:
+        return await self._ask(_FrontListen(name, stream, after))
+
+    async def claims(self, name: str, domain: str) -> bool:
+        return (await self._ask(_FrontClaim(name, domain))).reply.status == 200
+
+    async def _ask(self, question: msgspec.Struct) -> Served:
+        parts = self._parts(question)
+        head = msgspec.msgpack.decode(await anext(parts), type=_ServedHead)
+        if not head.has_rest:
+            await parts.aclose()
+        return Served(head.reply, head.service, head.number, parts if head.has_rest else None)
+
+    async def _parts(self, question: msgspec.Struct) -> AsyncGenerator[bytes, None]:
+        try:
+            reader, writer = await asyncio.open_unix_connection(self._path)
+            with contextlib.closing(writer):
+                await write_message(writer, question)
+                yield await read_message(reader)
+                while data := msgspec.msgpack.decode(await read_message(reader), type=_ServedPart).data:
+                    yield data
+        except _GONE:
+            raise NoNetwork("the node of this gateway does not answer; a message may still count") from None
+
+
+async def serve_front(listener: socket.socket, front: NetworkFront) -> None:
+    """The node's end. Answers until it is cancelled. Only the owner can open the socket."""
+    answering: set[asyncio.Task[None]] = set()
+
+    def connected(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        answering.add(task := asyncio.create_task(_answer(front, reader, writer)))
+        task.add_done_callback(answering.discard)
+
+    server = await asyncio.start_unix_server(connected, sock=listener.dup(), backlog=BACKLOG)
+    try:
+        await asyncio.Event().wait()
+    finally:
+        server.close()
+        for task in answering:
+            task.cancel()
+
+
+async def _answer(front: NetworkFront, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    with contextlib.closing(writer), contextlib.suppress(*_GONE, QuorateError, msgspec.MsgspecError):
+        served = await _served(front, _QUESTIONS.decode(await read_message(reader)))
+        await write_message(writer, _ServedHead(served.reply, served.service, served.number, served.rest is not None))
+        if served.rest is None:
+            return
+        async with contextlib.aclosing(served.rest) as parts:
+            # A stream has a sign of life now and then. Writing it shows when the reader is gone.
+            async for data in parts:
+                await write_message(writer, _ServedPart(data))
+        await write_message(writer, _ServedPart(b""))
+
+
+async def _served(front: NetworkFront, asked: _FrontRead | _FrontSend | _FrontListen | _FrontClaim) -> Served:
+    match asked:
+        case _FrontRead():
+            return await front.read(asked.name, asked.request, asked.mark)
+        case _FrontSend():
+            return await front.send(asked.name, asked.message)
+        case _FrontListen():
+            return await front.listen(asked.name, asked.stream, asked.after)
+        case _FrontClaim():
+            return Served(sentence(200 if await front.claims(asked.name, asked.domain) else 421, ""))

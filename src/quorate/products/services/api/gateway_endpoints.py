@@ -1,0 +1,30 @@
+"""The verb that opens the node's own gateway."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+import msgspec
+
+from quorate.api.endpoints.registry import GATEWAY, Caller, Scope, verb
+
+
+class GatewayAddress(msgspec.Struct, frozen=True):
+    """The service NAME is at http://NAME.localhost:PORT/ on the node's machine. `note` says why the port is not the
+    one that was wished for, or is empty."""
+
+    port: int
+    note: str
+
+    def url_of(self, name: str) -> str:
+        return f"http://{name}.localhost:{self.port}/"
+
+
+class GatewayDesk(Protocol):
+    def open(self) -> GatewayAddress: ...
+
+
+@verb("POST", "/v1/gateway", Scope.NODE_OPERATE, role=GATEWAY)
+async def open_gateway(desk: GatewayDesk, caller: Caller, ask: None) -> GatewayAddress:
+    """From now on the node shows all services to the browsers of its machine, also after a restart."""
+    return desk.open()

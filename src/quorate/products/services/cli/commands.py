@@ -1,0 +1,321 @@
+"""`quorate service`: everything after `quorate serve`."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, TypeVar
+
+from cyclopts import App, Parameter
+
+from quorate import errors
+from quorate.cli import broken_pipe, foreground, render
+from quorate.cli.files_out import require_place, write_whole
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+from quorate.model.web import REQUEST_BYTES_MAX, header_of
+from quorate.products.services.cli import output as lines
+from quorate.products.services.cli.output import SpendDay
+
+if TYPE_CHECKING:
+    from quorate.model.service import ServiceRecord
+    from quorate.products.services.client.health import ServiceStanding
+    from quorate.products.services.client.hosting_options import Serving
+    from quorate.products.services.client.services import Services
+
+T = TypeVar("T")
+OfService = Annotated[str, Parameter(help="A name from `quorate service list`.")]
+FOUND = (errors.UnknownContract, errors.NotAllowed, *WORLD)
+CALLED = (*FOUND, errors.MissingKey, errors.NotServing)
+RECEIPT = Path("receipt.json")
+PROGRESS_S = 2.0
+
+app = App(
+    name="service",
+    help="Look after the services that `quorate serve` has put up.",
+    help_epilogue=epilogue("quorate service list\nquorate service logs book -f", *FOUND),
+)
+
+
+def _ask(work: Callable[[Services], Awaitable[T]]) -> T:
+    from quorate.client.client import aconnect
+
+    async def inside() -> T:
+        async with await aconnect() as client:
+            return await work(client.services)
+
+    return foreground.run(inside)
+
+
+def _change(name: str, work: Callable[[Services], Awaitable[T]]) -> T:
+    foreground.on_interruption(f"interrupted; quorate service show {name} shows whether it is done")
+    return _ask(work)
+
+
+def _done(record: ServiceRecord, sentence: str, output: OutputOptions) -> int:
+    if output.json:
+        render.say_json(lines.plain_record(record))
+    else:
+        render.say(sentence)
+    return 0
+
+
+@app.command(name="list", help_epilogue=epilogue("quorate service list", *WORLD))
+def list_(*, output: OutputOptions = PLAIN) -> int:
+    """Show your services. One is running only if enough of its members answer now, and its money lets them work."""
+    found = _ask(lambda services: services.standings())
+    if output.json:
+        render.say_json({"services": [lines.plain_standing(one) for one in found]})
+    elif found:
+        rows = [
+            (one.record.name, lines.standing(one), lines.operators(one.record), f"{one.record.balance_micro:,}")
+            for one in found
+        ]
+        render.say_table(("service", "state", "runs on", "micro-credits"), rows)
+    else:
+        render.say("no services; quorate serve app.py --name NAME puts one up")
+    return 0
+
+
+@app.command(help_epilogue=epilogue("quorate service show book", *CALLED))
+def show(name: OfService, /, *, output: OutputOptions = PLAIN) -> int:
+    """Show members, version, size and money of a service."""
+
+    async def shown(services: Services) -> tuple[Serving, ServiceStanding, str]:
+        serving = await services.show(name)
+        return serving, await services.standing(serving.record), await lines.address(services, name)
+
+    serving, found, url = _ask(shown)
+    if output.json:
+        render.say_json({**lines.plain_serving(serving, url), "state": found.state})
+    else:
+        lines.say_serving(serving, found, url)
+    return 0
+
+
+@app.command(
+    help_epilogue=epilogue(
+        'quorate service send ring \'{"turn": "left"}\'\nquorate service send book line=hello --path /sign',
+        errors.TooLarge,
+        errors.JobFailed,
+        *WORLD,
+        done="the service has answered with a status below 400",
+    )
+)
+def send(
+    name: OfService,
+    body: Annotated[str, Parameter(allow_leading_hyphen=True)] = "",
+    /,
+    *,
+    path: str = "/",
+    method: str = "POST",
+    header: tuple[str, ...] = (),
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Send a request to anybody's service, and print the body of its reply.
+
+    Parameters
+    ----------
+    body
+        What to send; - is standard input. Its type is JSON if it begins with { or [, and else that of a form.
+    path
+        The path, with its query.
+    method
+        GET reads, and gets no number.
+    header
+        Such as 'Content-Type: text/plain'. Repeat it for each.
+    """
+    data = sys.stdin.buffer.read(REQUEST_BYTES_MAX + 1) if body == "-" else body.encode(errors="surrogateescape")
+    usual = "application/json" if data.lstrip()[:1] in (b"{", b"[") else "application/x-www-form-urlencoded"
+    headers = ({"content-type": usual} if data else {}) | dict(map(_header, header))
+    foreground.on_interruption("interrupted; the message may have arrived")
+    reply = _ask(lambda services: services.send(name, data, path, method.upper(), headers))
+    number, text = header_of(reply, "quorate-message"), reply.body.decode(errors="replace")
+    if reply.status >= 400:
+        said = f"{name} answers {reply.status}{f' to message {number}' * bool(number)}: {text[:300]}"
+        raise errors.JobFailed(render.printable(" ".join(said.split())), field="service")
+    if output.json:
+        shown = {one.name: one.value for one in reply.headers}
+        render.say_json(
+            {"message": int(number) if number else None, "status": reply.status, "headers": shown, "body": text}
+        )
+    else:
+        render.say_bytes(reply.body, before_notes=True)
+        render.note(f"status {reply.status}" + f", message {number}" * bool(number))
+    return 0
+
+
+def _header(text: str) -> tuple[str, str]:
+    name, colon, value = text.partition(":")
+    if not colon:
+        raise errors.InvalidField(ascii(text[:70]), field="header", fix="write it as 'Name: value'")
+    return name.strip().lower(), value.strip()
+
+
+@app.command(help_epilogue=epilogue("quorate service logs book\nquorate service logs book -f", *CALLED))
+def logs(
+    name: OfService,
+    /,
+    *,
+    follow: Annotated[bool, Parameter(name=("--follow", "-f"))] = False,
+    last: int = 20,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Show the last messages, and what the app has printed. Of reads, only those that failed or tried to write.
+
+    Parameters
+    ----------
+    follow
+        Go on with each new message. With --json, each is a document on a line of its own.
+    last
+        How many messages to go back.
+    """
+    if last < 0:
+        raise errors.InvalidField(str(last), field="last", limit="0 or more", fix="such as 100")
+
+    async def followed(services: Services) -> None:
+        foreground.on_interruption(f"{name} goes on")
+        async for line in services.follow(name, last):
+            lines.say_line(line, output)
+
+    if follow:
+        _ask(lambda services: broken_pipe.while_read(followed(services), 0))
+        return 0
+    found = [line for line in _ask(lambda services: services.logs(name, last)) if not line.is_quiet_tick]
+    if output.json:
+        render.say_json({"messages": found})
+        return 0
+    for line in found:
+        lines.say_line(line, output)
+    if not found:
+        render.note(f"nothing in the last {render.plural(last, 'message')}; --last goes further back")
+    return 0
+
+
+@app.command(
+    help_epilogue=epilogue(
+        "quorate service receipt book 412\nquorate verify receipt.json", errors.InvalidField, *CALLED
+    )
+)
+def receipt(name: OfService, number: int, /, *, out: Path = RECEIPT, output: OutputOptions = PLAIN) -> int:
+    """Write what proves one answer to a file. Anyone can verify it offline, and read request and reply in it.
+
+    Parameters
+    ----------
+    number
+        The number of the message, from the header Quorate-Message or from `quorate service logs`.
+    out
+        The file to write.
+    """
+    from quorate.receipt.service import service_receipt_file
+
+    require_place(out)
+    found = _ask(lambda services: services.receipt(name, number))
+    write_whole(out, data := service_receipt_file(found), secret=True)
+    if output.json:
+        render.say_json({"service": name, "message": number, "receipt": str(out), "bytes": len(data)})
+    else:
+        render.say(f"wrote {out}, {render.size(len(data))}; it shows request and reply, with their cookies")
+        render.note(f"next: quorate verify {out}")
+    return 0
+
+
+@app.command(
+    help_epilogue=epilogue(
+        "quorate service replay book\nquorate service replay book --to 412 --out state",
+        errors.WrongResult,
+        errors.InvalidField,
+        *CALLED,
+        done="this machine has reached the head that the members have signed",
+    )
+)
+def replay(name: OfService, /, *, to: int | None = None, out: Path | None = None, output: OutputOptions = PLAIN) -> int:
+    """Run all messages again on this machine, and compare each step with what the members have recorded.
+
+    Parameters
+    ----------
+    to
+        Stop after the message with this number (default: the last one).
+    out
+        A new folder, which gets the files of /state as they were after that message.
+    """
+    told_at = time.monotonic()
+
+    def progress(count: int, total: int) -> None:
+        nonlocal told_at
+        if time.monotonic() - told_at >= PROGRESS_S:
+            told_at = time.monotonic()
+            render.note_field("replayed", f"{count:,} of {render.plural(total, 'message')}")
+
+    done = _ask(lambda services: services.replay(name, to, out, progress))
+    if output.json:
+        plain = {"service": name, "message": done.number, "state": done.state, "signed_by": done.operators}
+        render.say_json({**plain, "out": out and str(out)})
+        return 0
+    signers, count = ", ".join(done.operators), render.plural(done.number + 1, "message")
+    render.say(f"the same: {count} of {name} lead to state {render.short(done.state.hex())}, as signed by {signers}")
+    if out:
+        render.say(f"wrote the state after message {done.number} to {out}")
+    return 0
+
+
+@app.command(
+    help_epilogue=epilogue(
+        "quorate service pay book --days 30\nquorate service pay book --spend-day 500,000", errors.TooFewCredits, *FOUND
+    )
+)
+def pay(name: OfService, /, *, days: int = 0, spend_day: SpendDay = None, output: OutputOptions = PLAIN) -> int:
+    """Pay for more days, or set another limit for a day. What is not used comes back when the service is removed.
+
+    Parameters
+    ----------
+    days
+        Pay in what so many more days may cost at most.
+    """
+    if not days and spend_day is None:
+        raise errors.InvalidField("missing", field="days", fix=f"quorate service pay {name} --days 30")
+    record = _change(name, lambda services: services.pay(name, days, spend_day))
+    return _done(record, f"{name} has {lines.funds(record)}", output)
+
+
+@app.command(help_epilogue=epilogue("quorate service stop book\nquorate service stop book --remove", *FOUND))
+def stop(name: OfService, /, *, remove: bool = False, output: OutputOptions = PLAIN) -> int:
+    """Stop a service. It keeps its name and its state for 30 days, and costs only its storage.
+
+    Parameters
+    ----------
+    remove
+        End it for good: its state and its history are deleted, and the rest of its money comes back.
+    """
+
+    async def stopped(services: Services) -> ServiceStanding:
+        return await services.standing(await services.stop(name, remove=remove))
+
+    found = _change(name, stopped)
+    if remove:
+        return _done(found.record, f"{name} has ended; the rest of its money comes back with the last bill", output)
+    return _done(found.record, f"{name} is {lines.standing(found)}; quorate service start {name} runs it again", output)
+
+
+@app.command(help_epilogue=epilogue("quorate service start book", *FOUND))
+def start(name: OfService, /, *, output: OutputOptions = PLAIN) -> int:
+    """Run a stopped service again."""
+
+    async def started(services: Services) -> tuple[ServiceStanding, str]:
+        return await services.standing(await services.start(name)), await lines.address(services, name)
+
+    found, url = _change(name, started)
+    return _done(found.record, f"{name} is {lines.standing(found)}; {lines.place(url)}", output)
+
+
+@app.command(help_epilogue=epilogue("quorate service rollback book", errors.InvalidField, *CALLED))
+def rollback(name: OfService, /, *, output: OutputOptions = PLAIN) -> int:
+    """Bring the former program back, as the next version. The state stays as it is. A second rollback undoes it."""
+    back = _change(name, lambda services: services.rollback(name))
+    if output.json:
+        render.say_json({"name": name, "version": back.head.version, "label": back.label, "program": back.head.release})
+    else:
+        render.say(f"{name} runs its former program again: {lines.version(back)}")
+    return 0

@@ -1,0 +1,146 @@
+"""`quorate gateway`: shows the services of the network to visitors without Quorate, until it is interrupted."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from cyclopts import App
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+
+if TYPE_CHECKING:
+    from ssl import SSLContext
+
+_HOST = re.compile(r"[a-z0-9-]{1,63}(\.[a-z0-9-]{1,63})*")
+
+app = App(
+    name="gateway",
+    help_epilogue=epilogue(
+        "quorate gateway\nquorate gateway --listen :443 --domain apps.example --cert chain.pem --key key.pem",
+        errors.InvalidField,
+        errors.ContradictoryOptions,
+        errors.PortTaken,
+        *WORLD,
+    ),
+)
+
+
+@app.default
+def gateway(
+    *,
+    listen: str = "",
+    domain: str = "",
+    cert: tuple[Path, ...] = (),
+    key: tuple[Path, ...] = (),
+    allow: tuple[str, ...] = (),
+    proxy: str = "",
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Show the services of the network to browsers. Without options, your node shows them to this machine.
+
+    With --listen, this process serves other people. It can read all that they send and get.
+
+    Parameters
+    ----------
+    listen
+        HOST:PORT, or :PORT for all IPv4 addresses. Without --cert, only an address of this machine's loopback.
+    domain
+        The service NAME is at NAME.DOMAIN (default: localhost). Use a domain that serves nothing else.
+    cert
+        A certificate with its chain, in PEM. Repeat it with --key for more names. A changed file is read again.
+    key
+        The key of that certificate.
+    allow
+        HOST=NAME shows the service NAME also at HOST, while its owner names that domain on the ledger.
+    proxy
+        The IP address of a proxy in front. It must append each visitor's address to X-Forwarded-For.
+    """
+    from quorate.products.services.api.gateway_endpoints import open_gateway
+
+    if listen:
+        return _public(listen, domain.lower() or "localhost", _allowed(allow), _pairs(cert, key), _proxy(proxy), output)
+    if domain or cert or key or allow or proxy:
+        raise errors.ContradictoryOptions("these options are for a public gateway", field="listen", fix="add --listen")
+    address = foreground.ask(open_gateway, None)
+    if output.json:
+        render.say_json({"url": address.url_of("NAME"), "port": address.port, "note": address.note})
+    else:
+        render.say("; ".join(filter(None, (f"the service NAME is at {address.url_of('NAME')}", address.note))))
+    return 0
+
+
+def _pairs(chains: Sequence[Path], keys: Sequence[Path]) -> list[tuple[Path, Path]]:
+    if len(chains) != len(keys):
+        raise errors.ContradictoryOptions("TLS needs two files", field="cert", fix="give one --key for each --cert")
+    return list(zip(chains, keys, strict=True))
+
+
+def _allowed(allow: Sequence[str]) -> dict[str, str]:
+    allowed = {host: name for host, _, name in (one.lower().partition("=") for one in allow)}
+    if not all(_HOST.fullmatch(text) for pair in allowed.items() for text in pair):
+        raise errors.InvalidField("not a host and a service", field="allow", fix="write it like shop.example=shop")
+    return allowed
+
+
+def _proxy(address: str) -> str:
+    """In the form in which a socket names it."""
+    try:
+        return address and str(ipaddress.ip_address(address))
+    except ValueError:
+        raise errors.InvalidField(
+            ascii(address[:80]), field="proxy", limit="one IP address", fix="write it like 127.0.0.1"
+        ) from None
+
+
+def _tls(address: str, domain: str, hosts: Sequence[str], pairs: Sequence[tuple[Path, Path]]) -> SSLContext | None:
+    from quorate.node.addresses import is_loopback
+    from quorate.products.services.api.gateway.domains import Certificates
+
+    if not _HOST.fullmatch(domain):
+        raise errors.InvalidField(ascii(domain[:80]), field="domain", fix="write it like apps.example")
+    if not pairs:
+        if is_loopback(address.rpartition(":")[0] + ":1"):
+            return None
+        said, fix = "what visitors send would travel in the clear", "add --cert FILE --key FILE"
+        raise errors.ContradictoryOptions(said, field="listen", limit="loopback, or TLS", fix=fix)
+    certificates = Certificates(pairs)
+    for host in (f"*.{domain}", *hosts):
+        certificates.require(host)
+    return certificates.context
+
+
+def _public(
+    listen: str,
+    domain: str,
+    allowed: Mapping[str, str],
+    pairs: Sequence[tuple[Path, Path]],
+    proxy: str,
+    output: OutputOptions,
+) -> int:
+    from quorate.node.config import GATEWAY_SOCKET, home_folder
+    from quorate.node.deployment.tcp_listener import listen_tcp
+    from quorate.products.services.api.gateway.app import serve_gateway
+    from quorate.products.services.api.gateway.domains import OwnDomains
+    from quorate.products.services.api.gateway.relay import RelayedFront
+    from quorate.products.services.api.gateway_endpoints import open_gateway
+
+    address = f"0.0.0.0{listen}" if listen.startswith(":") else listen
+    tls, front = _tls(address, domain, list(allowed), pairs), RelayedFront(home_folder() / "node" / GATEWAY_SOCKET)
+    with listen_tcp(address, "listen") as listener:
+        foreground.ask(open_gateway, None)
+        port = listener.getsockname()[1]
+        url = f"{'https' if tls else 'http'}://NAME.{domain}{'' if port == (443 if tls else 80) else f':{port}'}/"
+        foreground.on_interruption("the gateway has ended; the services go on")
+        if output.json:
+            render.say_json_line({"url": url, "port": port})
+        else:
+            render.say(f"the service NAME is at {url}; this process reads what it forwards; Ctrl-C ends it")
+        foreground.run(lambda: serve_gateway(listener, front, domain, tls, OwnDomains(front, allowed), proxy))
+    return 0

@@ -1,0 +1,147 @@
+"""How the commands of services print records and logs."""
+
+from __future__ import annotations
+
+import time
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Annotated, Any
+
+from cyclopts import Parameter
+
+from quorate.cli import render
+from quorate.cli.global_options import OutputOptions
+from quorate.cli.job_options import whole_number
+
+if TYPE_CHECKING:
+    from quorate.model.service import ServiceRecord
+    from quorate.products.services.client.health import ServiceStanding, StandingCode
+    from quorate.products.services.client.hosting_options import Serving
+    from quorate.products.services.client.log_lines import MessageLine
+    from quorate.products.services.client.services import Services
+
+REQUEST_CHARACTERS = 120
+STATES: dict[StandingCode, str] = {
+    "running": "running",
+    "stopped": "stopped",
+    "ended": "ended, its money is on the way back",
+    "no_money": "without money",
+    "day_used": "at its limit for today",
+    "no_program": "without a program",
+    "unknown": "not known to run",
+}
+SpendDay = Annotated[
+    int | None,
+    Parameter(
+        converter=whole_number,
+        help="The most micro-credits that a day may cost. Above it, visitors get 503 until 00:00 UTC "
+        "(default: enough for a message in every minute).",
+    ),
+]
+
+
+def operators(record: ServiceRecord) -> str:
+    return ", ".join(sorted(seat.operator for seat in record.seats))
+
+
+def standing(found: ServiceStanding) -> str:
+    from quorate.hosting.money import ends_ms
+
+    record = found.record
+    if found.state == "too_few_members":
+        return f"not answering: {found.answering} of {render.plural(len(record.seats), 'member')} reached"
+    if found.state == "ended" or (until_ms := ends_ms(record)) is None:
+        return STATES[found.state]
+    day = datetime.fromtimestamp(until_ms / 1000, UTC).astimezone()
+    return f"{STATES[found.state]}, kept until {day.day} {day:%B}"
+
+
+def funds(record: ServiceRecord) -> str:
+    day = record.terms.spend_day_micro
+    days = render.plural(record.balance_micro // max(1, day), "day")
+    return f"{render.money(record.balance_micro)}: at least {days}, at most {day:,} a day"
+
+
+def version(serving: Serving) -> str:
+    from quorate.products.services.rules.slot_execution import version_name
+
+    if (head := serving.head).release is None:
+        return "no program yet"
+    return f"{version_name(head.version, serving.label)}, program {render.short(head.release.hex())}"
+
+
+async def address(services: Services, name: str) -> str:
+    """Empty if the node opens no gateway for this user."""
+    if (gateway := await services.gateway()) is None:
+        return ""
+    if gateway.note:
+        render.note(gateway.note)
+    return gateway.url_of(name)
+
+
+def place(url: str) -> str:
+    return url or "every gateway of the network shows it"
+
+
+def plain_record(record: ServiceRecord) -> dict[str, Any]:
+    from quorate.hosting.money import ends_ms, spent_today
+
+    leader = record.seat_of(record.leader)
+    return {
+        "name": record.name,
+        "service": record.service,
+        "status": record.status,
+        "members": sorted(seat.operator for seat in record.seats),
+        "needed": record.needed,
+        "leader": leader and leader.operator,
+        "term": record.term,
+        "copies": sorted(seat.operator for seat in record.copies),
+        "terms": record.terms,
+        "balance_micro": record.balance_micro,
+        "spent_today_micro": spent_today(record, time.time_ns() // 1_000_000),
+        "ends_ms": ends_ms(record),
+    }
+
+
+def plain_standing(found: ServiceStanding) -> dict[str, Any]:
+    """`status` is only what the owner has asked for."""
+    return {**plain_record(found.record), "state": found.state}
+
+
+def plain_serving(serving: Serving, url: str) -> dict[str, Any]:
+    head = serving.head
+    sizes = {"messages": head.count, "state_bytes": head.state_bytes, "history_bytes": head.history_bytes}
+    program = {"version": head.version, "label": serving.label, "program": head.release, "halted": serving.halted}
+    return {**plain_record(serving.record), "url": url, **program, **sizes}
+
+
+def say_serving(serving: Serving, found: ServiceStanding, url: str) -> None:
+    record, head, plain = serving.record, serving.head, plain_record(serving.record)
+    render.say_field("service", f"{record.name}, {standing(found)}; {place(url)}")
+    if serving.halted:
+        render.say_field("refuses", serving.halted)
+    render.say_field("runs", version(serving))
+    render.say_field("members", f"{operators(record)}; {record.needed} must agree; {plain['leader']} leads")
+    if record.terms.copies_max:
+        wanted = f"{record.terms.copies_min}..{record.terms.copies_max}"
+        render.say_field("copies", f"{', '.join(plain['copies']) or 'none'}, of {wanted}")
+    if record.terms.domains:
+        render.say_field("domains", ", ".join(record.terms.domains))
+    sizes = f"{render.size(head.state_bytes)} of state, {render.size(head.history_bytes)} of history"
+    render.say_field("messages", f"{head.count:,}; {sizes}")
+    render.say_field("money", f"{funds(record)}; {plain['spent_today_micro']:,} paid today")
+
+
+def say_line(line: MessageLine, output: OutputOptions) -> None:
+    """A tick that has nothing to say is left out: a game has twenty of them in a second."""
+    if line.is_quiet_tick:
+        return
+    if output.json:
+        render.say_json_line(line)
+        return
+    moment = datetime.fromtimestamp(line.time_ms / 1000, UTC).astimezone()
+    request = {"timer": "tick", "owner": "new version"}.get(line.origin) or line.request[:REQUEST_CHARACTERS]
+    number = "read" if line.number is None else line.number
+    render.say(f"{number:>6}  {moment:%H:%M:%S}  {line.status}  {render.printable(request)}")
+    for printed in line.log.splitlines():
+        # Visitors write into logs, and `| tail` ends on a terminal too.
+        render.say(" " * 8 + render.only_coloured(printed))

@@ -1,0 +1,218 @@
+"""`quorate serve`: puts a web app, a site or a game up, on the network or on this machine."""
+
+from __future__ import annotations
+
+import os
+import re
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Annotated
+
+from cyclopts import App, Group, Parameter
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import WORLD, epilogue
+from quorate.cli.job_options import whole_number
+from quorate.model.addresses import PORT_MAX
+from quorate.model.units import DAY_MS, HOUR_MS, MIB, MINUTE_MS
+from quorate.products.services.cli import output as lines
+from quorate.products.services.cli.output import SpendDay
+
+if TYPE_CHECKING:
+    from quorate.products.services.client.hosting_options import HostingWish, Serving
+    from quorate.products.services.client.release_builder import PackOptions
+
+OF_VERSION, OF_SERVICE = Group("Of this version", sort_key=1), Group("Of the service; they stay", sort_key=2)
+UNITS_MS = {"ms": 1, "s": 1_000, "m": MINUTE_MS, "h": HOUR_MS, "d": DAY_MS}
+
+app = App(
+    name="serve",
+    help="Put up a web app, a site or a game that stays.",
+    help_epilogue=epilogue(
+        "quorate serve app.py --name book --days 30\nquorate serve site/ --name docs\n"
+        "quorate serve ring.wasm --name ring --every 50ms\nquorate serve app.py --here",
+        errors.UnreadableFile,
+        errors.InvalidField,
+        errors.ContradictoryOptions,
+        errors.BadScript,
+        errors.NameTaken,
+        errors.CohortTooLarge,
+        errors.TooFewCredits,
+        errors.NotServing,
+        *WORLD,
+        done="this version answers",
+    ),
+)
+
+
+@Parameter(name="*", group=OF_VERSION)
+@dataclass(frozen=True, kw_only=True)
+class VersionOptions:
+    """What becomes part of the release."""
+
+    label: str = ""
+    """Your name for this version, such as v1.2 or a commit. It is shown beside the number of the version."""
+    every: str = ""
+    """Send the app a tick so often, such as 50ms or 5m. It is a POST to /_quorate/tick."""
+    env: tuple[str, ...] = ()
+    """NAME=value, or NAME for the value that it has here, which keeps a secret off the command line. Repeat it."""
+    file: tuple[str, ...] = ()
+    """A further file or folder for the app, also a hidden one. Repeat it."""
+    memory_mib: int = 0
+    """The most memory of one request (default: 128 for Python, else 64)."""
+    state_mib: int = 0
+    """The most that /state may hold (default: 64)."""
+    fuel: Annotated[int, Parameter(converter=whole_number)] = 0
+    """The most fuel of one request (default: 5e9)."""
+
+    def packing(self) -> PackOptions:
+        from quorate.products.services.client.release_builder import PackOptions
+
+        for name in ("memory_mib", "state_mib", "fuel"):
+            if getattr(self, name) < 0:
+                raise errors.InvalidField("negative", field=name.replace("_", "-"), fix="leave it out")
+        sizes = self.memory_mib * MIB, self.fuel, self.state_mib * MIB
+        environment = tuple(map(_variable, self.env))
+        return PackOptions(environment, *sizes, _every_ms(self.every), self.label, self.file, render.note)
+
+
+@Parameter(name="*", group=OF_SERVICE)
+@dataclass(frozen=True, kw_only=True)
+class HostingOptions:
+    """What the ledger keeps."""
+
+    days: int | None = None
+    """Fill the balance up to what so many days may cost (default for a new service: 30). What is left comes back."""
+    spend_day: SpendDay = None
+    members: int | None = None
+    """4, of which 3 must agree (default). Or 1, which proves nothing and is down when its machine is."""
+    copies: str | None = None
+    """Further members that only read: a number, or a range such as 0..8 in which the load decides (default: 0)."""
+    domain: tuple[str, ...] = ()
+    """A host name of your own, under which a gateway may serve it. Repeat it."""
+
+    def wish(self) -> HostingWish:
+        from quorate.products.services.client.hosting_options import HostingWish
+
+        found = re.fullmatch(r"([0-9]{1,9})(?:\.\.([0-9]{1,9}))?", self.copies or "")
+        if self.copies is not None and not found:
+            raise errors.InvalidField(ascii(self.copies[:40]), field="copies", fix="such as 2, or 0..8")
+        return HostingWish(
+            days=self.days,
+            spend_day_micro=self.spend_day,
+            members=self.members,
+            copies=(int(found[1]), int(found[2] or found[1])) if found else None,
+            domains=self.domain or None,
+        )
+
+
+@Parameter(name="*", group=Group("On this machine", sort_key=3))
+@dataclass(frozen=True, kw_only=True)
+class HereOptions:
+    """For a try without a network."""
+
+    here: bool = False
+    """Run it on this machine alone, free, until Ctrl-C. Each saved change becomes a new version. Its state stays."""
+    port: int | None = None
+    """The port of --here on 127.0.0.1 (default: 7272, or a free one if that is taken)."""
+
+
+NO_VERSION_OPTIONS, NO_HOSTING_OPTIONS, NOT_HERE = VersionOptions(), HostingOptions(), HereOptions()
+
+
+@app.default
+def serve(
+    target: str,
+    /,
+    *,
+    name: str = "",
+    version: VersionOptions = NO_VERSION_OPTIONS,
+    hosting: HostingOptions = NO_HOSTING_OPTIONS,
+    local: HereOptions = NOT_HERE,
+    output: OutputOptions = PLAIN,
+) -> int:
+    """Put up a web app, a site or a game. Four members run it, and an answer leaves when three gave the same.
+
+    The same command again gives the service a new version, and keeps its state. If that does not start, the former one
+    stays. You can interrupt the command and repeat it. The members can read program, messages and state.
+
+    Parameters
+    ----------
+    target
+        A Python web app (app.py, or app.py:name), a WASI program (.wasm, .go, .rs), or a folder of files.
+    name
+        It is unique in the network, and begins the host name: NAME.localhost. With --here, the default is the name of
+        the file or of its folder.
+    """
+    if local.here:
+        return _serve_here(target, name, version, hosting, local.port, output)
+    if local.port is not None:
+        raise errors.ContradictoryOptions("is for --here", field="port", fix="for another port: quorate gateway")
+    if not name:
+        raise errors.InvalidField("missing", field="name", fix=f"quorate serve {target} --name NAME, or --here")
+    from quorate.client.client import aconnect
+    from quorate.products.services.client.hosting_options import require_service_name
+    from quorate.products.services.client.release_builder import packed
+
+    require_service_name(name)
+    wish, options = hosting.wish(), version.packing()
+
+    async def served() -> tuple[Serving, str]:
+        async with await aconnect() as client:
+            release = packed(target, options)
+            foreground.on_interruption("interrupted; the same command goes on from here, and pays nothing twice")
+            serving = await client.services.serve(release, name, wish, render.note)
+            return serving, await lines.address(client.services, name)
+
+    serving, url = foreground.run(served)
+    if output.json:
+        render.say_json({**lines.plain_serving(serving, url), "is_new_version": serving.is_new_version})
+    else:
+        _say_served(serving, url)
+    return 0
+
+
+def _serve_here(
+    target: str, name: str, version: VersionOptions, hosting: HostingOptions, port: int | None, output: OutputOptions
+) -> int:
+    from quorate.products.services.cli.serve_here import serve_here
+
+    for option, given in vars(hosting).items():
+        if given != getattr(NO_HOSTING_OPTIONS, option):
+            said = "given with --here, which has no members and costs nothing"
+            raise errors.ContradictoryOptions(said, field=option.replace("_", "-"), fix="give one of them")
+    if port is not None and not 0 <= port <= PORT_MAX:
+        raise errors.InvalidField(str(port), field="port", limit=f"0 to {PORT_MAX}", fix="0 takes a free one")
+    options = version.packing()
+    return foreground.run(lambda: serve_here(target, name, options, port, output))
+
+
+def _say_served(serving: Serving, url: str) -> None:
+    record, head = serving.record, serving.head
+    if not serving.is_new_version:
+        render.say(f"{record.name} runs this program already: {lines.version(serving)}")
+    elif head.version > 1:
+        render.say(f"{lines.version(serving)} has taken over; quorate service rollback {record.name} undoes it")
+    elif record.needed > 1:
+        render.say(f"runs on {lines.operators(record)}: each can read it, {record.needed} must agree on every answer")
+    else:
+        render.say(f"runs on {lines.operators(record)} alone: it can read it, and its answers prove nothing")
+    limits = f"at most {render.money(record.balance_micro)}, {record.terms.spend_day_micro:,} a day"
+    render.say(f"{limits}; stays up when you close your laptop; {lines.place(url)}")
+    if serving.halted:
+        render.note(f"it refuses visitors: {serving.halted}")
+
+
+def _every_ms(text: str) -> int:
+    if not text:
+        return 0
+    if not (found := re.fullmatch(r"([1-9][0-9]{0,5})(ms|s|m|h|d)", text)):
+        raise errors.InvalidField(ascii(text[:40]), field="every", fix="write a number and ms, s, m, h or d: 50ms")
+    return int(found[1]) * UNITS_MS[found[2]]
+
+
+def _variable(text: str) -> str:
+    if "=" not in text and text not in os.environ:
+        raise errors.InvalidField(f"{text[:40]!a} is not set here", field="env", fix="export it, or write NAME=value")
+    return text if "=" in text else f"{text}={os.environ[text]}"

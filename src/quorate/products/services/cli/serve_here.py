@@ -1,0 +1,114 @@
+"""`quorate serve --here`: one service behind a gateway of its own, with a new version after each saved change."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import re
+import socket
+from collections.abc import Iterator
+from itertools import islice
+from pathlib import Path
+
+from quorate.cli import foreground, render
+from quorate.cli.global_options import OutputOptions
+from quorate.errors import PortTaken, UserError
+from quorate.node.config import GATEWAY_PORT, home_folder
+from quorate.node.deployment.tcp_listener import listen_tcp
+from quorate.products.services.api.gateway.app import serve_gateway
+from quorate.products.services.cli import output as lines
+from quorate.products.services.client.hosting_options import require_service_name
+from quorate.products.services.client.local_service import HereService
+from quorate.products.services.client.local_store import HereStore
+from quorate.products.services.client.release_builder import PackOptions, packed
+from quorate.products.services.rules.slot_execution import version_name
+from quorate.products.services.runtime.workers import local_runner
+
+LOOK_S = 0.3
+WATCHED_MAX = 20_000
+UNWATCHED = ("__pycache__", "node_modules", "target", "venv")
+USUAL_NAMES = ("", "app", "main", "src", "wsgi")
+OWN_HOSTS = ("localhost", "127.0.0.1")
+
+
+async def serve_here(target: str, name: str, options: PackOptions, port: int | None, output: OutputOptions) -> int:
+    """Runs until it is interrupted."""
+    require_service_name(name := name or name_for(target))
+    path, seen = home_folder() / "here" / f"{name}.sqlite", _marks(target, options)
+    first = packed(target, options)
+
+    async def name_at(host: str) -> str | None:
+        return name if host in OWN_HOSTS else None  # not every resolver knows NAME.localhost
+
+    with _listener(port) as listener, contextlib.closing(HereStore(path)) as store:
+        async with contextlib.AsyncExitStack() as stack:
+            runner = local_runner()
+            stack.push_async_callback(runner.close)
+            service = HereService(name, store, runner, lambda line: lines.say_line(line, output))
+            render.note("starting it")
+            await service.release(first.release, first.pieces)
+            url = f"http://{name}.localhost:{listener.getsockname()[1]}/"
+            if output.json:
+                render.say_json_line({"url": url, "version": store.head.version, "state": str(path)})
+            else:
+                render.say(f"{url} runs on this machine alone; each saved change starts a new version; Ctrl-C ends it")
+            foreground.on_interruption(f"{name} has ended; its state stays in {path}")
+            await asyncio.gather(
+                serve_gateway(listener, service, others=name_at), service.tick(), _watch(service, target, options, seen)
+            )
+    return 0
+
+
+def name_for(target: str) -> str:
+    """The name chooses the state and the cookies. So `shop/app.py` and `blog/app.py` must not get the same."""
+    path = Path(os.path.abspath(target.partition(".py:")[0]))
+    labels = (re.sub("[^a-z0-9]+", "-", one.lower())[:63].strip("-") for one in (path.stem, *path.parent.parts[::-1]))
+    return next((label for label in labels if label not in USUAL_NAMES), "app")
+
+
+def _listener(port: int | None) -> socket.socket:
+    try:
+        return listen_tcp(f"127.0.0.1:{GATEWAY_PORT if port is None else port}", field="port")
+    except PortTaken:
+        if port is not None:
+            raise
+    return listen_tcp("127.0.0.1:0", field="port")
+
+
+async def _watch(service: HereService, target: str, options: PackOptions, seen: set[tuple[str, int, int]]) -> None:
+    """A change that does not reach the release gives no new version, and an error is said once."""
+    quiet, said = options._replace(note=lambda line: None), ""
+    while True:
+        await asyncio.sleep(LOOK_S)
+        if (now := await asyncio.to_thread(_marks, target, options)) == seen:
+            continue
+        seen = now
+        try:
+            new = await asyncio.to_thread(packed, target, quiet)
+            if await service.release(new.release, new.pieces) or said:
+                render.note(f"{version_name(service.version, options.label)} runs")
+            said = ""
+        except UserError as fault:
+            if said != str(fault):
+                render.note(f"version {service.version} stays: {(said := str(fault))}")
+
+
+def _marks(target: str, options: PackOptions) -> set[tuple[str, int, int]]:
+    """Path, time and size of the files that may belong to the app."""
+    first = Path(target)
+    roots = [str(first if first.is_dir() else first.parent)]
+    roots += [os.fspath(one).rpartition("=")[2] for one in options.files]
+    marks = set[tuple[str, int, int]]()
+    for path in (path for root in roots for path in islice(_files(root), WATCHED_MAX)):
+        with contextlib.suppress(OSError):
+            marks.add((path, (facts := os.stat(path)).st_mtime_ns, facts.st_size))
+    return marks
+
+
+def _files(root: str) -> Iterator[str]:
+    if os.path.isfile(root):
+        yield root
+    for folder, inner, names in os.walk(root):
+        inner[:] = [name for name in inner if not name.startswith(".") and name not in UNWATCHED]
+        yield from (os.path.join(folder, name) for name in names)

@@ -1,0 +1,120 @@
+"""One service on this machine alone, without a network. It runs its messages exactly as members do."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import secrets
+import time
+from collections.abc import Callable, Mapping
+
+from quorate.crypto.digests import value_digest
+from quorate.errors import BadScript, CannotRunHere
+from quorate.hosting.chain import message_id
+from quorate.hosting.merkle_dag import put_release
+from quorate.model.service_release import Release, ReleaseOrder
+from quorate.model.service_slot import MessageOutcome, MessageSlot, ServiceMessage
+from quorate.model.units import DIGEST_BYTES, Digest, Millis
+from quorate.model.web import WebRequest, sentence
+from quorate.products.services.client.local_store import HereStore
+from quorate.products.services.client.log_lines import MessageLine, lines_of
+from quorate.products.services.node.event_ring import EventRing
+from quorate.products.services.rules.backend import Served
+from quorate.products.services.rules.owner_signatures import order_request
+from quorate.products.services.rules.slot_execution import NO_START, WROTE, ServiceProgram, tick_after, tick_due_ms
+from quorate.products.services.rules.static_sites import site_served
+from quorate.products.services.runtime.runner import AppRunner
+
+
+class HereService:
+    """The `Front` of one service. `tell` gets a line for each request."""
+
+    def __init__(self, name: str, store: HereStore, runner: AppRunner, tell: Callable[[MessageLine], None]) -> None:
+        self._name, self._store, self._tell = name, store, tell
+        self._program = ServiceProgram(store.key, runner, store)
+        self._events = EventRing(store.head.count)
+        self._turn = asyncio.Lock()  # reads take turns too, because a message deletes the pieces of earlier states
+        self._moved = asyncio.Event()
+        self._has_warned = False
+        self._elsewhere = Served(sentence(404, f"only {name} runs here: it is at {name}.localhost"))
+
+    @property
+    def version(self) -> int:
+        return self._store.head.version
+
+    async def release(self, release: Release, pieces: Mapping[Digest, bytes]) -> bool:
+        """Makes it the program, and says whether it is a new one. Raises BadScript if it does not start."""
+        store = self._store
+        if lack := release.kind != "site" and self._program.runner.lacks(release):
+            raise CannotRunHere(lack, field="target")
+        async with self._turn:
+            for piece in pieces.values():
+                store.put(piece)
+            if (digest := put_release(store, release)) == store.head.release:
+                return False
+            # Tried first, so that a version that does not start uses up no number.
+            if fault := release.kind != "site" and await self._program.runner.trial(release, store):
+                raise BadScript(NO_START + fault, field="target", fix="mend the app")
+            request = order_request(ReleaseOrder(store.head.service, store.head.version + 1, digest))
+            await self._applied(ServiceMessage(secrets.token_bytes(DIGEST_BYTES), "owner", request, b""))
+        self._has_warned = False
+        return True
+
+    async def tick(self) -> None:
+        """Sends the ticks, until it is cancelled."""
+        while True:
+            async with self._turn:
+                self._moved.clear()
+                due_ms = tick_due_ms(self._store.head, self._program.release(self._store.head))
+                if due_ms is not None and due_ms <= _now_ms():
+                    await self._applied(tick_after(value_digest(self._store.head)))
+                    continue
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self._moved.wait(), None if due_ms is None else (due_ms - _now_ms()) / 1000)
+
+    async def read(self, name: str, request: WebRequest, mark: str) -> Served:
+        if name != self._name:
+            return self._elsewhere
+        async with self._turn:
+            head, log = self._store.head, ""
+            if (release := self._program.release(head)) and release.kind == "site":
+                served = site_served(self._store, release.files, request)
+            else:
+                end = await self._program.read(head, request, _now_ms(), secrets.token_bytes(DIGEST_BYTES))
+                served, log = Served(end.reply), end.log.decode(errors="replace")
+                if end.wrote and not self._has_warned:
+                    self._has_warned, log = True, f"{log}{WROTE}\n"
+        self._tell(
+            MessageLine(None, _now_ms(), "visitor", f"{request.method} {request.target}", served.reply.status, log)
+        )
+        return served
+
+    async def send(self, name: str, message: ServiceMessage) -> Served:
+        if name != self._name:
+            return self._elsewhere
+        async with self._turn:
+            if (known := self._store.answer_to(message_id(message))) is None:
+                outcome = await self._applied(message)
+                known = outcome.answered.number, outcome.reply
+        return Served(known[1], self._store.head.service, known[0])
+
+    async def listen(self, name: str, stream: str, after: int | None) -> Served:
+        return self._events.follow(stream, after) if name == self._name else self._elsewhere
+
+    async def _applied(self, message: ServiceMessage) -> MessageOutcome:
+        head = self._store.head
+        slot = MessageSlot(
+            head.service, head.count, value_digest(head), Millis(max(_now_ms(), head.time_ms)), (message,)
+        )
+        entry = await self._program.apply(head, slot)
+        self._store.keep(entry)
+        self._moved.set()
+        for event in entry.outcomes[0].events:
+            self._events.add(event)
+        for line in lines_of(entry) if message.origin != "owner" else ():
+            self._tell(line)
+        return entry.outcomes[0]
+
+
+def _now_ms() -> int:
+    return time.time_ns() // 1_000_000

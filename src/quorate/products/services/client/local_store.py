@@ -1,0 +1,91 @@
+"""What `serve --here` keeps between its runs: one SQLite file with pieces, head and answers. It is not encrypted."""
+
+from __future__ import annotations
+
+import contextlib
+import secrets
+import sqlite3
+from collections.abc import Iterator
+from pathlib import Path
+
+from quorate.crypto.digests import KEY_BYTES, blob_digest
+from quorate.errors import WorldError
+from quorate.hosting.chain import first_head, roots_of
+from quorate.hosting.keys import ServiceKey
+from quorate.hosting.merkle_dag import EMPTY_FOLDER, EMPTY_FOLDER_PIECE, reached
+from quorate.model.codec import decode, encode
+from quorate.model.service_slot import ServiceHead, SlotEntry
+from quorate.model.units import DIGEST_BYTES, Digest
+from quorate.model.web import WebReply
+
+ANSWERS_KEPT_MS = 86_400_000
+SWEEP_PIECES = 2048
+"""After so many new pieces, those of earlier states are deleted."""
+_SCHEMA = """
+pragma locking_mode = exclusive; pragma journal_mode = wal; pragma synchronous = normal;
+create table if not exists service (secret blob, head blob);
+create table if not exists pieces (digest blob primary key, piece blob);
+create table if not exists answers (message blob primary key, number integer, time_ms integer, reply blob);
+"""
+
+
+class HereStore:
+    """It is the `Pieces` of the service. New ones reach the disk together with the next head."""
+
+    def __init__(self, path: Path) -> None:
+        self._path, self._new = path, SWEEP_PIECES
+        with self._guarded():
+            path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            path.touch(0o600)
+            self._db = sqlite3.connect(path, timeout=0)
+            self._db.executescript(_SCHEMA)
+            if (row := self._db.execute("select * from service").fetchone()) is None:
+                row = secrets.token_bytes(KEY_BYTES), encode(first_head(Digest(secrets.token_bytes(DIGEST_BYTES))))
+                self._db.execute("insert into service values (?, ?)", row)
+        self.key, self.head = ServiceKey(row[0]), decode(row[1], ServiceHead)
+
+    @contextlib.contextmanager
+    def _guarded(self) -> Iterator[None]:
+        try:
+            yield
+        except (OSError, sqlite3.Error) as fault:
+            fix = "end the other quorate serve --here of this name, or delete the file to begin anew"
+            raise WorldError(f"{self._path}: {fault}", field="name", fix=fix) from None
+
+    def get(self, digest: Digest) -> bytes | None:
+        row = self._db.execute("select piece from pieces where digest = ?", (digest,)).fetchone()
+        return row[0] if row else EMPTY_FOLDER_PIECE if digest == EMPTY_FOLDER else None
+
+    def has(self, digest: Digest) -> bool:
+        found = self._db.execute("select 1 from pieces where digest = ?", (digest,)).fetchone()
+        return found is not None or digest == EMPTY_FOLDER
+
+    def put(self, piece: bytes) -> Digest:
+        digest = blob_digest(piece)
+        with self._guarded():
+            self._new += self._db.execute("insert or ignore into pieces values (?, ?)", (digest, piece)).rowcount
+        return digest
+
+    def answer_to(self, message: Digest) -> tuple[int, WebReply] | None:
+        row = self._db.execute("select number, reply from answers where message = ?", (message,)).fetchone()
+        return (row[0], decode(row[1], WebReply)) if row else None
+
+    def keep(self, entry: SlotEntry) -> None:
+        with self._guarded(), self._db:
+            self._db.execute("update service set head = ?", (encode(entry.head),))
+            for message, outcome in zip(entry.slot.messages, entry.outcomes, strict=True):
+                if message.origin == "visitor":
+                    row = outcome.answered.message, outcome.answered.number, entry.head.time_ms, encode(outcome.reply)
+                    self._db.execute("insert into answers values (?, ?, ?, ?)", row)
+            if self._new >= SWEEP_PIECES:
+                self._sweep(entry.head)
+        self.head = entry.head
+
+    def _sweep(self, head: ServiceHead) -> None:
+        needed, self._new = set(reached(self, roots_of(head), self.has)), 0
+        old = [row for row in self._db.execute("select digest from pieces") if row[0] not in needed]
+        self._db.executemany("delete from pieces where digest = ?", old)
+        self._db.execute("delete from answers where time_ms < ?", (head.time_ms - ANSWERS_KEPT_MS,))
+
+    def close(self) -> None:
+        self._db.close()

@@ -1,0 +1,48 @@
+"""The log of a service: one line for each message, with what the app has printed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+import msgspec
+
+from quorate.model.service_reads import ReadNote
+from quorate.model.service_slot import SlotEntry
+
+DATE_MS_MAX = 2**46
+"""A member could name a time that no calendar can print."""
+
+
+class MessageLine(msgspec.Struct, frozen=True):
+    """`log` is what the app wrote to standard error. A read has no `number`."""
+
+    number: int | None
+    time_ms: int
+    origin: str
+    request: str
+    status: int
+    log: str
+
+    @property
+    def is_quiet_tick(self) -> bool:
+        return self.origin == "timer" and self.status < 400 and not self.log
+
+
+def lines_of_reads(notes: Iterable[ReadNote]) -> list[MessageLine]:
+    """One line for each thing that members have noted of reads, with its latest case."""
+    dated = sorted((note for note in notes if note.time_ms < DATE_MS_MAX), key=lambda note: note.time_ms)
+    latest = {note.text: note for note in dated}
+    return [
+        MessageLine(None, note.time_ms, "visitor", note.text, note.status, note.log.decode(errors="replace"))
+        for note in latest.values()
+    ]
+
+
+def lines_of(entry: SlotEntry) -> Iterator[MessageLine]:
+    """Quorate itself answers an order of the owner, and the log of the order is that answer."""
+    for message, outcome in zip(entry.slot.messages, entry.outcomes, strict=True):
+        request = f"{message.request.method} {message.request.target}"
+        log = (outcome.reply.body if message.origin == "owner" else outcome.log).decode(errors="replace")
+        yield MessageLine(
+            outcome.answered.number, entry.slot.time_ms, message.origin, request, outcome.reply.status, log
+        )

@@ -1,0 +1,237 @@
+"""The owner's calls to the members of one service. Whatever counts needs the signed word of several of them."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable
+from functools import partial
+from itertools import islice
+from typing import NamedTuple, TypeVar
+
+from msgspec.structs import replace
+
+from quorate.api import endpoints
+from quorate.client.api_client import Courier
+from quorate.crypto.digests import blob_digest, value_digest
+from quorate.errors import BadSignature, NoNetwork, NotServing, QuorateError, UnknownBlob, UserError, WrongResult
+from quorate.hosting.chain import first_head, is_entry_of, message_id
+from quorate.hosting.keys import ServiceKey
+from quorate.hosting.merkle_dag import RELEASE, Branch, Pieces, lacking
+from quorate.model.codec import V, Value
+from quorate.model.network import Genesis
+from quorate.model.service import ServiceRecord, ServiceSeat
+from quorate.model.service_admin_calls import (
+    CALL_PIECES_MAX,
+    AskHead,
+    AskPieces,
+    HeadShown,
+    HistoryPart,
+    PiecesGiven,
+    SealedCall,
+    SealedReply,
+)
+from quorate.model.service_api import KeyForMember
+from quorate.model.service_receipt import AnswerAttested, AskAttested, MemberWord
+from quorate.model.service_release import OwnerPermit
+from quorate.model.service_slot import MessageAnswered, ServiceHead, ServiceMessage, SlotEntry
+from quorate.model.units import DIGEST_BYTES, Digest
+from quorate.products.services.rules.owner_signatures import is_owners_order
+from quorate.products.services.rules.sealed_calls import answer_in, entries_from, sealed_call
+from quorate.receipt.service import said_in
+
+AGAIN_S, TRIES = 0.2, 25
+"""For a member that is a moment behind: the ledger's event, the key or the last slot is still on its way."""
+T = TypeVar("T")
+
+
+class CallingTools(NamedTuple):
+    """`permit` lets the owner's node call now."""
+
+    courier: Courier
+    genesis: Genesis
+    permit: Callable[[], OwnerPermit]
+    draw: Callable[[int], bytes]
+
+
+class ConfirmedAnswer(NamedTuple):
+    """What several members have signed about one message. `head` is the one after its slot."""
+
+    answered: MessageAnswered
+    head: ServiceHead
+    words: tuple[MemberWord, ...]
+
+
+class ServiceMembers:
+    """The ledger has proved the `record`."""
+
+    def __init__(self, record: ServiceRecord, key: ServiceKey, tools: CallingTools) -> None:
+        self.record, self.key, self._tools = record, key, tools
+
+    async def ask(self, seat: ServiceSeat, question: Value, kind: type[V]) -> V:
+        """Raises NoNetwork, NotServing if the member declines, or a PeerError."""
+        return answer_in(self.key, *await self._called(seat, question), kind)
+
+    async def insist(self, seat: ServiceSeat, question: Value, kind: type[V], *others: type[V]) -> V:
+        """Asks again for a while if the member declines. The answer may also be of the `others` kinds."""
+        for _ in range(TRIES):
+            call, reply = await self._called(seat, question)
+            if not reply.sealed:  # `_called` has waited for the key long enough
+                break
+            with contextlib.suppress(NotServing):
+                return answer_in(self.key, call, reply, kind, *others)
+            await asyncio.sleep(AGAIN_S)
+        return answer_in(self.key, call, reply, kind, *others)
+
+    async def _called(self, seat: ServiceSeat, question: Value) -> tuple[SealedCall, SealedReply]:
+        """A member that lacks the key gets it."""
+        tools, service = self._tools, self.record.service
+        for _ in range(TRIES):
+            call = sealed_call(self.key, service, seat.member, tools.draw(DIGEST_BYTES), question, tools.permit())
+            reply = await tools.courier.ask(endpoints.services.call_member, call)
+            if reply.sealed:
+                break
+            await self.give_key(seat)
+            await asyncio.sleep(AGAIN_S)
+        return call, reply
+
+    async def give_key(self, seat: ServiceSeat) -> None:
+        given = self.key.given_to(self.record.service, seat)
+        await self._tools.courier.ask(endpoints.services.give_service_key, KeyForMember(seat.member, given))
+
+    @contextlib.asynccontextmanager
+    async def at_once(self, work: Callable[[ServiceSeat], Awaitable[T]]) -> AsyncIterator[list[asyncio.Future[T]]]:
+        """Works with all seats at the same time. What is under way at the end of the block is given up."""
+        tasks: list[asyncio.Future[T]] = [asyncio.ensure_future(work(seat)) for seat in self.record.seats]
+        try:
+            yield tasks
+        finally:
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def in_turn(self, work: Callable[[ServiceSeat], Awaitable[T]], first: Iterable[MemberWord] = ()) -> T:
+        """What the first member gives with which the work succeeds. It begins with those who have just answered."""
+        present, faults = {word.signed.signer for word in first}, list[QuorateError]()
+        for seat in sorted(self.record.seats, key=lambda seat: seat.member not in present):
+            try:
+                return await work(seat)
+            except QuorateError as fault:
+                faults.append(fault)
+        raise faults[0]
+
+    async def missing(self) -> list[ServiceSeat]:
+        """Nobody if enough seats answer. Otherwise those that do not."""
+        left = list(self.record.seats)
+
+        async def answered(seat: ServiceSeat) -> ServiceSeat:
+            await self.give_key(seat)
+            await self.ask(seat, AskHead(), HeadShown)
+            return seat
+
+        faults = list[QuorateError]()
+        async with self.at_once(answered) as tasks:
+            async for seat in outcomes(tasks, faults):
+                left.remove(seat)
+                if len(left) <= self.record.liars_max:
+                    return []
+        if refusal := next((fault for fault in faults if isinstance(fault, UserError)), None):
+            raise refusal  # of the door, which would refuse the calls to other members too
+        return left
+
+    async def count(self) -> int:
+        """How many messages there are. An honest member has at least so many."""
+        record, counts, faults = self.record, list[int](), list[QuorateError]()
+        async with self.at_once(lambda seat: self.ask(seat, AskHead(), HeadShown)) as tasks:
+            async for shown in outcomes(tasks, faults):
+                counts.append(shown.head.count)
+                # A liar and a member that is behind must not make a service look new: `serve` may end a new one.
+                if len(counts) >= record.needed and all(counts) == any(counts):
+                    break
+        if len(counts) <= record.liars_max:
+            raise self.too_few("answer", len(counts), record.liars_max + 1, faults)
+        return sorted(counts, reverse=True)[record.liars_max]
+
+    async def head(self) -> ServiceHead:
+        """A recent head, for which an honest member vouches."""
+        count = await self.count()
+        return (await self.confirmed(count - 1)).head if count else first_head(self.record.service)
+
+    async def confirmed(self, number: int, enough: int = 0) -> ConfirmedAnswer:
+        """By default, `enough` is one more than may lie."""
+        enough, faults = enough or self.record.liars_max + 1, list[QuorateError]()
+        words: dict[tuple[MessageAnswered, ServiceHead], list[MemberWord]] = {}
+        async with self.at_once(partial(self._attested, number)) as tasks:
+            async for answered, head, (word,) in outcomes(tasks, faults):
+                alike = words.setdefault((answered, head), [])
+                alike.append(word)
+                if len(alike) >= enough:
+                    return ConfirmedAnswer(answered, head, tuple(sorted(alike, key=lambda one: one.signed.signer)))
+        raise self.too_few(f"confirm message {number}", max(map(len, words.values()), default=0), enough, faults)
+
+    async def _attested(self, number: int, seat: ServiceSeat) -> ConfirmedAnswer:
+        given = await self.insist(seat, AskAttested(number), AnswerAttested)
+        word, genesis, service = given.answered, self._tools.genesis, self.record.service
+        answered = said_in(word, MessageAnswered, genesis)
+        head = said_in(replace(word, signed=given.head), ServiceHead, genesis)
+        if (word.signed.signer, answered.service, answered.number) != (seat.member, service, number):
+            raise BadSignature(f"{seat.operator} has answered another question", field="member")
+        return ConfirmedAnswer(answered, head, (word,))
+
+    def too_few(self, deed: str, count: int, enough: int, faults: list[QuorateError]) -> NotServing:
+        why = f": {faults[0].message}" if faults else ""
+        said = f"{count} of the {len(self.record.seats)} members of {self.record.name} {deed}{why}"
+        fix = "try again; quorate network members"
+        if any(isinstance(fault, NoNetwork) for fault in faults):
+            remove = f"quorate service stop {self.record.name} --remove"
+            fix = f"try again when quorate network members shows them; or give up the service and its state: {remove}"
+        return NotServing(said, field="members", limit=f"at least {enough}", fix=fix)
+
+    def history(self, seat: ServiceSeat, number: int) -> AsyncIterator[SlotEntry]:
+        """The entries from message `number` on, as this member tells them. Nothing is checked."""
+        return entries_from(lambda question: self.ask(seat, question, HistoryPart), number)
+
+    async def entries(self, number: int, last: ConfirmedAnswer) -> list[SlotEntry]:
+        """The entries from message `number` up to the confirmed one. Its head proves all of them."""
+
+        async def told_by(seat: ServiceSeat) -> list[SlotEntry]:
+            found = list[SlotEntry]()
+            async for entry in self.history(seat, number):
+                found.append(entry)
+                if entry.slot.number + len(entry.slot.messages) >= last.head.count:
+                    break
+            heads = [*(entry.head.before for entry in found[1:]), value_digest(last.head)]
+            if not found or not all(map(partial(is_entry_of, self.key), found, heads)):
+                raise WrongResult(f"{seat.operator} does not show the history that the others confirm", field="member")
+            return found
+
+        return await self.in_turn(told_by, last.words)
+
+    async def require_ordered(self, seat: ServiceSeat, number: int, message: ServiceMessage) -> None:
+        """Raises WrongResult for an order that this member has invented, so that the owner's machine does not fetch
+        and run its program. An order by keys that were replaced since needs the word of other members."""
+        is_signed = is_owners_order(self.record, value_digest(self._tools.genesis), message)
+        if not is_signed and (await self.confirmed(number)).answered.message != message_id(message):
+            raise WrongResult(f"{seat.operator} shows a version that you have not ordered", field="history")
+
+    async def fetch_release(self, seat: ServiceSeat, release: Digest, pieces: Pieces) -> None:
+        """A piece proves itself by its digest. Raises UnknownBlob if the member lacks one."""
+        while wanted := tuple(islice(lacking(pieces, [Branch(release, RELEASE)]), CALL_PIECES_MAX)):
+            given = await self.ask(seat, AskPieces(wanted), PiecesGiven)
+            if not [pieces.put(piece) for piece in given.pieces if blob_digest(piece) in wanted]:
+                raise UnknownBlob(f"{seat.operator} lacks a piece of program {release.hex()[:12]}", field="member")
+
+
+async def outcomes(tasks: list[asyncio.Future[T]], faults: list[QuorateError]) -> AsyncGenerator[T, None]:
+    """The results as they arrive. Errors go to `faults`."""
+    left = list(tasks)
+    while left:
+        await asyncio.wait(left, return_when=asyncio.FIRST_COMPLETED)
+        done = next(task for task in left if task.done())
+        left.remove(done)
+        try:
+            result = done.result()
+        except QuorateError as fault:
+            faults.append(fault)
+        else:
+            yield result

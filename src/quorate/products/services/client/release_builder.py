@@ -1,0 +1,222 @@
+"""Makes a release from what the user names: a Python app, a WASI program or its source, or a folder of files."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
+from typing import Literal, NamedTuple
+
+from quorate.client.drafting.excluded_files import PRIVATE_KEY, Sieve, has_secret_name, some
+from quorate.client.drafting.files import Named, gathered
+from quorate.client.drafting.sources import content_of, module_of
+from quorate.client.drafting.toolchains import built
+from quorate.errors import ContradictoryOptions, InvalidField, MalformedBytes, TooLarge, UnreadableFile
+from quorate.execute.engine import COMMAND
+from quorate.execute.runtimes.published import runtime_named
+from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
+from quorate.execute.wasm.compile_limits import inspect
+from quorate.execute.wasm.policy import check_program
+from quorate.hosting.merkle_dag import HeldPieces, put_folder, put_release
+from quorate.model.codec import decode, encode
+from quorate.model.service_release import TICK_MS_MIN, Release
+from quorate.model.units import MIB, Fuel, Millis
+from quorate.model.workspace import FILES_MAX, PACKAGES, path_fault
+from quorate.products.services.runtime.messages import release_fault
+
+RUNTIME = "python"
+MODULE_NAME = "app.wasm"
+MEMORY_BYTES = {"python": 128 * MIB, "wasi": 64 * MIB, "site": 0}
+FUEL, STATE_BYTES = 5 * 10**9, 64 * MIB
+RELEASE_BYTES_MAX = 256 * MIB
+LABEL_CHARACTERS_MAX = 64
+ASSETS = ("static", "templates")
+"""Folders beside a source that travel with it."""
+_UNASKED = re.compile(
+    r"(?i)(.*\.((db|sqlite3?)(-\w+)?|pem|key|ppk|p12|pfx|jks|kdbx|env|tfstate)|id_(rsa|dsa|ecdsa|ed25519))"
+    r"(~|\.(bak|backup|old|orig))?"
+)
+_UNASKED_CONTENT = re.compile(rb"\ASQLite format 3\0|" + PRIVATE_KEY)
+_SOURCE = re.compile(r"([^/]+/)?([^/]+\.(py|go|rs|php|rb)|package\.json)")
+_TOOLS = ("__pycache__", "node_modules")
+
+
+class PackOptions(NamedTuple):
+    """A limit of 0 means the default. `environment` has entries NAME=value. `files` are further files and folders;
+    they travel even if they are hidden, keys or databases. `note` gets a line about what was left out."""
+
+    environment: tuple[str, ...] = ()
+    memory_bytes: int = 0
+    fuel: int = 0
+    state_bytes: int = 0
+    every_ms: int = 0
+    label: str = ""
+    files: tuple[Named, ...] = ()
+    note: Callable[[str], None] = lambda line: None
+
+
+class PackedRelease(NamedTuple):
+    """`pieces` has the release too. `needs` are the capabilities that the offers of the members must have."""
+
+    release: Release
+    pieces: HeldPieces
+    needs: tuple[str, ...]
+
+
+class _Found(NamedTuple):
+    kind: Literal["python", "wasi", "site"]
+    entry: str
+    files: dict[str, bytes]
+
+
+def packed(path: str | os.PathLike[str], options: PackOptions | None = None) -> PackedRelease:
+    """`path` may be `app.py:name`. The same files give the same release. Raises a UserError."""
+    options, left_out = options or PackOptions(), list[str]()
+    kind, entry, files = _found(os.fspath(path), options.note, left_out)
+    if secrets := sorted(name for name in files if has_secret_name(name) and not name.startswith(PACKAGES)):
+        # An app may need them, so they are not left out.
+        readers = "everybody" if kind == "site" else "its providers"
+        options.note(f"named like credentials, and {readers} can read them: {some(secrets)}; move away what is secret")
+    files |= _further(options.files, files, left_out)
+    if left_out := sorted(set(left_out) - set(files)):
+        more = f" and {len(left_out) - 3} more" if left_out[3:] else ""
+        options.note(f"left out, as hidden, a key or a database: {', '.join(left_out[:3])}{more}")
+    _require_room(len(files), sum(map(len, files.values())))
+    # An app runs no starter, so it names the oldest edition, which providers of all releases offer.
+    pieces, known = HeldPieces(), runtime_named(RUNTIME).editions[-1] if kind == "python" else None
+    release = Release(
+        kind=kind,
+        files=put_folder(pieces, files)[0],
+        entry=entry,
+        runtime=known.program.digest if known else None,
+        environment=options.environment,
+        memory_bytes=options.memory_bytes or MEMORY_BYTES[kind],
+        fuel=Fuel(0 if kind == "site" else options.fuel or FUEL),
+        state_bytes=0 if kind == "site" else options.state_bytes or STATE_BYTES,
+        every_ms=Millis(options.every_ms),
+        label=options.label,
+    )
+    _check(release, options)
+    put_release(pieces, release)
+    return PackedRelease(release, pieces, (known.capability,) if known else ("wasm:command",) * (kind == "wasi"))
+
+
+def _check(release: Release, options: PackOptions) -> None:
+    if release.kind == "site":
+        for name in ("environment", "memory_bytes", "fuel", "state_bytes", "every_ms"):
+            if getattr(options, name):
+                raise ContradictoryOptions("a folder of files runs no program", field=name, fix="leave it out")
+    elif fault := release_fault(release):
+        raise InvalidField(fault, field="release")
+    if release.every_ms and release.every_ms < TICK_MS_MIN:
+        raise InvalidField(f"{release.every_ms} ms", field="every", limit=f"at least {TICK_MS_MIN} ms")
+    if len(release.label) > LABEL_CHARACTERS_MAX or not release.label.isprintable():
+        limit = f"one line of {LABEL_CHARACTERS_MAX} characters"
+        raise InvalidField(ascii(release.label[:70]), field="label", limit=limit, fix="such as v1.2")
+    try:
+        decode(encode(release), Release)
+    except (MalformedBytes, TooLarge) as fault:
+        limit = "64 variables of 4 KiB, and 32 KiB in all"
+        raise InvalidField(fault.message, field="release", limit=limit, fix="put long values into files") from None
+
+
+def _found(text: str, note: Callable[[str], None], left_out: list[str]) -> _Found:
+    start, is_named, name = text.rpartition(".py:")
+    path, name = (Path(start + ".py"), name) if is_named and not os.path.exists(text) else (Path(text), "")
+    if not os.path.exists(path):
+        raise UnreadableFile(f"{path}: No such file or directory", field="program", fix="name a file or a folder")
+    if (path / "app.py").is_file():  # as a site, it would show its source to everybody
+        path /= "app.py"
+    folder = path.resolve() if path.is_dir() else path.resolve().parent
+    if path.suffix == ".py" and not path.is_dir():
+        from quorate.products.services.client.python_apps import python_app  # slow to import
+
+        app = python_app(path, name, runtime_named(RUNTIME), note)
+        return _Found("python", app.entry, _files(folder, {*ASSETS, *app.beside}, left_out) | app.files)
+    if path.is_dir() and not (path / "Cargo.toml").is_file() and not any(path.glob("*.go")):
+        if not (files := _files(folder, _names_in(folder), left_out)):
+            raise InvalidField(f"{path} has no file to show", field="program", fix="put an index.html into it")
+        if "index.html" not in files and (source := next(filter(_SOURCE.fullmatch, files), None)):
+            said, fix = f"as a site, {path} would show {source} to everybody", "name the app, or add an index.html"
+            raise InvalidField(said, field="program", fix=fix)
+        return _Found("site", "", files)
+    if not path.is_dir() and path.suffix not in (".go", ".rs", ".wasm", ".wat"):
+        limit = "a .py, .wasm, .wat, .go or .rs file, or a folder"
+        raise InvalidField(f"{path} is no app", field="program", limit=limit, fix="for a site, name its folder")
+    is_source = path.is_dir() or path.suffix in (".go", ".rs")
+    module = _built(path, note) if is_source else module_of(path, "program")
+    check_program(inspect(module, GUARD), COMMAND)
+    return _Found("wasi", MODULE_NAME, _files(folder, ASSETS if is_source else (), left_out) | {MODULE_NAME: module})
+
+
+def _built(path: Path, note: Callable[[str], None]) -> bytes:
+    """Building and starting take long, so the usual fault of a Go server is named before."""
+    sources = sorted(path.glob("*.go")) if path.is_dir() else [path] * (path.suffix == ".go")
+    text = b"".join(content_of(one, "program", RELEASE_BYTES_MAX) for one in sources)
+    if b"ListenAndServe" in text and b"net/http/cgi" not in text:
+        note("a service has no sockets: replace ListenAndServe by cgi.Serve(handler) of net/http/cgi")
+    note(f"building {path}")
+    return built(path)
+
+
+def _further(named: Iterable[Named], taken: dict[str, bytes], left_out: list[str]) -> dict[str, bytes]:
+    folders = [one for one in named if os.path.isdir(os.fspath(one).rpartition("=")[2])]
+    single, sieve = [one for one in named if one not in folders], Sieve(left_out=left_out)
+    files = {file.path: file.content for file in gathered(single, folders, sieve)}
+    for path, content in files.items():
+        clashes = (other for other in taken if other.startswith(f"{path}/") or path.startswith(f"{other}/"))
+        if taken.get(path, content) != content or any(clashes):
+            raise InvalidField(f"the release already has {path}", field="file", fix="give it another name: NAME=PATH")
+    return files
+
+
+def _files(root: Path, names: Iterable[str], left_out: list[str]) -> dict[str, bytes]:
+    """The files under those of the `names` that exist, without what the user would not want to give away."""
+    files, size = dict[str, bytes](), 0
+    for path in _walked(root, [name for name in sorted(names) if os.path.lexists(root / name)], (root,), left_out):
+        _require_room(len(files), size := size + (root / path).stat().st_size)
+        if _UNASKED_CONTENT.search(content := content_of(root / path, "program", RELEASE_BYTES_MAX)):
+            left_out.append(path)
+        else:
+            files[path] = content
+    return files
+
+
+def _walked(root: Path, paths: Iterable[str], above: tuple[Path, ...], left_out: list[str]) -> Iterator[str]:
+    for path in paths:
+        real = Path(os.path.realpath(root / path))
+        if real.name in _TOOLS:
+            continue
+        if _is_unasked(path) or (real.is_relative_to(root) and _is_unasked(str(real.relative_to(root)))):
+            left_out.append(path)
+        elif not real.is_relative_to(root) or real in above:
+            why = "leads in a circle" if real in above else "leaves the folder"
+            raise InvalidField(f"the link {root / path} {why}", field="program", fix="remove it, or copy the file")
+        elif fault := path_fault(f"app/{path}"):
+            raise InvalidField(f"the name {path[:80]!r} {fault}", field="program", fix="rename it")
+        elif real.is_dir():
+            yield from _walked(root, [f"{path}/{name}" for name in _names_in(real)], (*above, real), left_out)
+        elif real.is_file():
+            yield path
+        else:
+            raise InvalidField(f"{root / path} is no ordinary file", field="program", fix="remove it")
+
+
+def _is_unasked(path: str) -> bool:
+    names = path.split("/")
+    is_hidden = any(name.startswith(".") and name not in (".", ".well-known") for name in names)
+    return is_hidden or bool(_UNASKED.fullmatch(names[-1]))
+
+
+def _names_in(folder: Path) -> list[str]:
+    try:
+        return sorted(os.listdir(folder))
+    except OSError as fault:
+        raise UnreadableFile(f"{folder}: {fault.strerror}", field="program", fix="check its rights") from None
+
+
+def _require_room(count: int, size_bytes: int) -> None:
+    if count > FILES_MAX or size_bytes > RELEASE_BYTES_MAX:
+        limit = f"{FILES_MAX:,} files, {RELEASE_BYTES_MAX // MIB} MiB"
+        raise TooLarge(f"{count:,} files with {size_bytes:,} bytes", field="program", limit=limit, fix="leave some out")

@@ -1,0 +1,422 @@
+"""`client.services`: puts services up, pays for them, and reads what they have done.
+
+The key of a service follows from the owner's vault and the nonce in its record. So the client keeps no file for it, and
+each step can be repeated: what is done already stands on the ledger, or in the head that the members confirm.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
+from dataclasses import replace
+from hmac import compare_digest
+from os import PathLike
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from quorate.api import endpoints
+from quorate.client.access import Blocking
+from quorate.client.api_client import CONNECTIONS_MAX, Courier
+from quorate.client.draw_verifier import Notary
+from quorate.client.keyring import Keyring
+from quorate.client.money import VALID_MS, checked_amount, order_of
+from quorate.errors import (
+    BadSignature,
+    InvalidField,
+    MissingKey,
+    NameTaken,
+    NotAllowed,
+    NotServing,
+    PortTaken,
+    QuorateError,
+    TooFewCredits,
+    UnknownContract,
+    UserError,
+    WorldError,
+)
+from quorate.hosting.keys import ServiceKey
+from quorate.hosting.merkle_dag import put_release
+from quorate.hosting.money import why_halted
+from quorate.model.service import ChangeService, OpenService, ServiceRecord, ServiceSeat, ServiceStatus, ServiceTerms
+from quorate.model.service_api import ServiceVisit
+from quorate.model.service_reads import AskReadNotes, ReadNote, ReadNotes
+from quorate.model.service_receipt import RecordProof, ServiceReceipt
+from quorate.model.service_release import OwnerPermit, Release, ReleaseOrder
+from quorate.model.service_slot import SEATS_MAX, ServiceHead
+from quorate.model.units import DIGEST_BYTES, Digest, MicroCredits, Millis, NodeId
+from quorate.model.web import WebHeader, WebReply, WebRequest
+from quorate.products.services.api.gateway_endpoints import GatewayAddress, open_gateway
+from quorate.products.services.client import replay, rollout
+from quorate.products.services.client.health import ServiceStanding, halt_on_ledger, standing_at
+from quorate.products.services.client.hosting_options import (
+    USUAL,
+    HostingWish,
+    Serving,
+    checked_request,
+    require_service_name,
+)
+from quorate.products.services.client.log_lines import MessageLine, lines_of, lines_of_reads
+from quorate.products.services.client.member_calls import CallingTools, ServiceMembers
+from quorate.products.services.rules.owner_signatures import order_message, permit_for
+from quorate.products.services.runtime.runner import AppRunner
+from quorate.receipt.service import proven_record, service_trust
+
+if TYPE_CHECKING:
+    from quorate.products.services.client.release_builder import PackedRelease
+
+PERMIT_MS = 3_600_000
+OPENING_MICRO = MicroCredits(1)
+DRAWS_MAX = 16
+"""If one of four providers lives, 99 of 100 tries find it."""
+FOLLOW_S = 0.5
+NOTES_S, NOTES_EVERY = 1, 8
+LINES_AT_ONCE = 1_000
+
+
+def _silent(*told: object) -> None:
+    """For a caller who wants no progress."""
+
+
+def _local_runner() -> AppRunner:
+    from quorate.products.services.runtime.workers import local_runner  # only a replay needs the engine
+
+    return local_runner()
+
+
+class Services:
+    """Name a service by its name. `runner` makes what runs the messages of a replay."""
+
+    def __init__(
+        self,
+        node: NodeId,
+        notary: Notary,
+        keyring: Keyring,
+        courier: Courier,
+        draw: Callable[[int], bytes],
+        now_ms: Callable[[], int],
+    ) -> None:
+        self._node, self._notary, self._keyring, self._courier = node, notary, keyring, courier
+        self._draw, self._now_ms = draw, now_ms
+        self.runner: Callable[[], AppRunner] = _local_runner
+
+    async def serve(
+        self, app: PackedRelease, name: str, wish: HostingWish = USUAL, progress: Callable[[str], None] = _silent
+    ) -> Serving:
+        """Opens the service, or gives it a new version. `packed` makes the `app`. A new service gets the money of one
+        day, and the rest when the members have started it. Raises BadScript if it does not start: the former version
+        stays, and a new service ends."""
+        require_service_name(name)
+        try:
+            record = await self.record(name)
+        except UnknownContract:
+            record = await self._drawn(name, app, wish, progress)
+        if record.owner != self._notary.identity.node_id:
+            raise NameTaken(f"{name} is the service of another account", field="name", fix="choose another")
+        wish.require_fit(record, app.needs)
+        members, release = self._members(record), put_release(app.pieces, app.release)
+        await asyncio.gather(*map(members.give_key, (*record.seats, *record.copies)))
+        before = await members.head()
+        is_new = not before.version and not record.start.count
+        try:
+            record = await self._funded(record, replace(wish, days=1) if is_new else wish, is_new=is_new)
+            if before.release != release:
+                self._require_open(record, before)
+                old = await rollout.described(members, before.release)
+                if old and (lost := rollout.dropped_options(old, app.release)):
+                    progress(f"version {before.version} has {', '.join(lost)}, and the new one has not")
+                progress(f"starting it on {', '.join(sorted(seat.operator for seat in record.seats))}")
+                await rollout.prepare(members, release, app.pieces, rollout.upload_counter(progress))
+            record = await self._funded(record, wish, is_new=is_new)
+        except UserError:
+            if is_new:
+                await self._changed(record, status="ended")
+            raise
+        head = before if before.release == release else await self._ordered(members, before, release)
+        return self._serving(record, head, app.release)._replace(is_new_version=head.version > before.version)
+
+    def _serving(self, record: ServiceRecord, head: ServiceHead, release: Release | None) -> Serving:
+        halted = why_halted(record, head, self._now_ms())
+        return Serving(record, head, halted=halted, label=release.label if release else "")
+
+    async def _funded(self, record: ServiceRecord, wish: HostingWish, *, is_new: bool) -> ServiceRecord:
+        terms, amount = wish.change_of(record, is_new=is_new)
+        is_due = amount or terms != record.terms or record.status != "running"
+        return await self._changed(record, amount, terms, "running") if is_due else record
+
+    def _require_open(self, record: ServiceRecord, head: ServiceHead) -> None:
+        """A service that refuses visitors also refuses a new version."""
+        if reason := why_halted(record, head, self._now_ms()):
+            if record.status != "running":
+                raise NotServing(reason, field="service", fix=f"quorate service start {record.name}")
+            if not head.version:
+                said = f"{record.terms.spend_day_micro:,} micro-credits do not pay its members for one minute"
+                raise TooFewCredits(said, field="spend-day", fix="give more, or leave it out")
+            fix = "give quorate serve or quorate service pay more --days, or a higher --spend-day"
+            raise TooFewCredits(reason, field="service", fix=fix)
+
+    async def _drawn(
+        self, name: str, app: PackedRelease, wish: HostingWish, progress: Callable[[str], None]
+    ) -> ServiceRecord:
+        """A new service whose members answer. The ledger draws from offers, which outlive a dead provider for hours,
+        and it replaces no member before the others have begun. So a draw with too many silent ones is given up."""
+        silent: dict[NodeId, str] = {}
+        for _ in range(DRAWS_MAX):
+            record = await self._opened(name, app, wish, nonce := self._draw(DIGEST_BYTES))
+            if record.nonce != nonce:  # only of one that was opened just now is it sure that it has no state
+                return record
+            if sum(seat.member in silent for seat in record.seats) <= record.liars_max:
+                if not (lacking := await self._members(record).missing()):
+                    return record
+                silent |= {seat.member: seat.operator for seat in lacking}
+                progress(f"no answer from {', '.join(sorted(seat.operator for seat in lacking))}; drawing again")
+            await self._changed(record, status="ended")
+        said = f"no answer from {', '.join(sorted(set(silent.values())))}, and {DRAWS_MAX} draws found too few others"
+        raise NotServing(said, field="members", fix="repeat this when quorate network members shows more of them")
+
+    async def _opened(self, name: str, app: PackedRelease, wish: HostingWish, nonce: bytes) -> ServiceRecord:
+        """With one micro-credit: the prices are known only when the ledger has drawn the members."""
+        network = self._notary.network
+        key = ServiceKey(self._keyring.vault(self._draw).service_secret(network, nonce))
+        terms, until = wish.first_terms(), Millis(self._now_ms() + VALID_MS)
+        opening = OpenService(network, name, wish.seats, app.needs, terms, key.check, OPENING_MICRO, until, nonce)
+        with contextlib.suppress(NameTaken):  # perhaps by an earlier try of this user, which was interrupted
+            await self._courier.ask(endpoints.services.post_service, order_of(self._notary, opening))
+        return await self.record(name)
+
+    async def _ordered(self, members: ServiceMembers, head: ServiceHead, release: Digest) -> ServiceHead:
+        order = ReleaseOrder(head.service, head.version + 1, release)
+        message = order_message(self._notary.identity, self._notary.network, order, self._draw(DIGEST_BYTES))
+        return await rollout.ordered(members, message, release)
+
+    async def rollback(self, name: str) -> Serving:
+        """Orders the former program as the next version. The state stays as it is."""
+        members = self._members(await self.record(name))
+        if (former := (head := await members.head()).former) is None:
+            raise InvalidField(f"{name} has no former version", field="service", fix="quorate serve gives it a new one")
+        self._require_open(members.record, head)
+        await rollout.prepare(members, former, {}, _silent)
+        head = await self._ordered(members, head, former)
+        return self._serving(members.record, head, await rollout.described(members, former))
+
+    async def list(self) -> tuple[ServiceRecord, ...]:
+        """Your services by name, as your node tells them. One that has ended is there until its money is back,
+        unless that is only the micro-credit of a draw."""
+        account = endpoints.services.ServiceAccount(self._notary.identity.node_id.hex())
+        records = (await self._courier.ask(endpoints.services.services_of, account)).records
+        return tuple(record for record in records if record.status != "ended" or record.balance_micro > OPENING_MICRO)
+
+    async def standings(self) -> tuple[ServiceStanding, ...]:
+        """The `standing` of each of your services."""
+        places = asyncio.Semaphore(CONNECTIONS_MAX // SEATS_MAX)  # a call that waits for a connection looks unanswered
+
+        async def of(record: ServiceRecord) -> ServiceStanding:
+            async with places:
+                return await self.standing(record)
+
+        return tuple(await asyncio.gather(*map(of, await self.list())))
+
+    async def standing(self, record: ServiceRecord) -> ServiceStanding:
+        """Whether it runs now. This asks its members, and waits a few seconds at most for them."""
+        if halt := halt_on_ledger(record, self._now_ms()):
+            return ServiceStanding(record, halt)
+        try:
+            # A call may give the key to a seat, so the seats must be those that the ledger proves.
+            members = self._members(await self.record(record.name))
+        except (UserError, WorldError):
+            return ServiceStanding(record, "unknown")
+        return await standing_at(members, self._now_ms())
+
+    async def gateway(self) -> GatewayAddress | None:
+        """Opens the gateway of your node. None for a tenant, whose node is on another machine."""
+        try:
+            return await self._courier.ask(open_gateway, None)
+        except (NotAllowed, PortTaken):
+            return None
+
+    async def record(self, name: str) -> ServiceRecord:
+        """The record of anybody's service, as the ledger proves it. Raises UnknownContract."""
+        return (await self._proved(name))[0]
+
+    async def _proved(self, name: str) -> tuple[ServiceRecord, RecordProof]:
+        require_service_name(name)
+        proof = await self._courier.ask(endpoints.services.service_record, endpoints.services.ServiceName(name))
+        if (record := proven_record(self._notary.genesis, proof)).name != name:
+            raise BadSignature("the node shows the record of another service", field="service")
+        return record, proof
+
+    async def show(self, name: str) -> Serving:
+        """Your service, with the head that its members confirm. Raises NotServing if too few of them answer."""
+        head = await (members := self._members(await self.record(name))).head()
+        return self._serving(members.record, head, await rollout.described(members, head.release))
+
+    async def pay(self, name: str, days: int = 0, spend_day_micro: int | None = None) -> ServiceRecord:
+        """Pays in what so many more days may cost at most, and may set another limit for a day."""
+        wish, record = HostingWish(days=days or None, spend_day_micro=spend_day_micro), await self._own(name)
+        terms = wish.change_of(record, is_new=False)[0]
+        return await self._changed(record, days and checked_amount(days * terms.spend_day_micro), terms)
+
+    async def stop(self, name: str, *, remove: bool = False) -> ServiceRecord:
+        """A stopped service keeps its state for 30 days. One that is removed is gone, and its money comes back."""
+        return await self._changed(await self._own(name), status="ended" if remove else "stopped")
+
+    async def start(self, name: str) -> ServiceRecord:
+        return await self._changed(await self._own(name), status="running")
+
+    async def _changed(
+        self,
+        record: ServiceRecord,
+        amount: int = 0,
+        terms: ServiceTerms | None = None,
+        status: ServiceStatus | None = None,
+    ) -> ServiceRecord:
+        network, until = self._notary.network, Millis(self._now_ms() + VALID_MS)
+        change = ChangeService(
+            network, record.service, MicroCredits(amount), terms, status, until, self._draw(DIGEST_BYTES)
+        )
+        listing = await self._courier.ask(endpoints.services.post_service, order_of(self._notary, change))
+        return next(iter(listing.records), record)
+
+    async def send(
+        self, name: str, body: bytes, path: str = "/", method: str = "POST", headers: Mapping[str, str] | None = None
+    ) -> WebReply:
+        """Sends a request to anybody's service. The header `quorate-message` of the reply has the message's number."""
+        require_service_name(name)
+        given = tuple(WebHeader(header.lower(), text) for header, text in (headers or {}).items())
+        visit = ServiceVisit(name, checked_request(WebRequest(method, path, given, body)), self._draw(DIGEST_BYTES))
+        return await self._courier.ask(endpoints.services.visit_service, visit)
+
+    async def logs(self, name: str, last: int = 20) -> tuple[MessageLine, ...]:
+        """The last messages, with what the app has printed. Then the reads that have failed or tried to write."""
+        members = self._members(await self.record(name))
+        count = await members.count()
+        messages = [line async for line in _lines(members, max(0, count - last), count)]
+        return (*messages, *await _read_lines(members))
+
+    async def follow(self, name: str, last: int = 20) -> AsyncIterator[MessageLine]:
+        """The same, and then each new message. It waits while members are away, and finds those who replace them."""
+        members = self._members(await self.record(name))
+        number = max(0, await members.count() - last)
+        said = set[str]()
+        for turn in itertools.count():
+            try:
+                async for line in _lines(members, number, await members.count()):
+                    number += 1
+                    yield line
+                if turn % NOTES_EVERY == 0:
+                    noted = await _read_lines(members)
+                    for line in (one for one in noted if one.request not in said):
+                        yield line
+                    said.update(one.request for one in noted)
+            except NotServing:
+                members = self._members(await self.record(name))
+            await asyncio.sleep(FOLLOW_S)
+
+    async def receipt(self, name: str, number: int) -> ServiceReceipt:
+        """What proves the answer to one message. It shows the whole request, also its cookies."""
+        record, proof = await self._proved(name)
+        members, genesis = self._members(record), self._notary.genesis
+        await _require_message(members, number)
+        confirmed = await members.confirmed(number, record.needed)
+        (entry,) = await members.entries(number, confirmed)
+        place, trust = number - entry.slot.number, service_trust(genesis, proof, record)
+        request, reply = entry.slot.messages[place].request, entry.outcomes[place].reply
+        return ServiceReceipt(trust, request, reply, confirmed.words, proof, genesis)
+
+    async def replay(
+        self,
+        name: str,
+        to: int | None = None,
+        out: str | PathLike[str] | None = None,
+        progress: Callable[[int, int], None] = _silent,
+    ) -> replay.ServiceReplay:
+        """Runs all messages again on this machine, up to the last one or number `to`, and compares each head. The new
+        folder `out` gets the state after that message. Raises WrongResult if the members have recorded otherwise."""
+        if folder := None if out is None else Path(out):
+            replay.require_empty(folder)
+        members = self._members(await self.record(name))
+        count = await _require_message(members, to or 0)
+        runner = self.runner()
+        try:
+            return await replay.replay(members, runner, count - 1 if to is None else to, folder, progress)
+        finally:
+            await runner.close()
+
+    async def _own(self, name: str) -> ServiceRecord:
+        self._require_owner(record := await self.record(name))
+        return record
+
+    def _require_owner(self, record: ServiceRecord) -> None:
+        if record.owner != self._notary.identity.node_id:
+            said = f"{record.name} is the service of another account"
+            raise NotAllowed(said, field="service", fix="quorate service list shows yours")
+
+    def _members(self, record: ServiceRecord) -> ServiceMembers:
+        self._require_owner(record)
+        identity, network, permits = self._notary.identity, self._notary.network, list[OwnerPermit]()
+
+        def permit() -> OwnerPermit:
+            if not permits or permits[0].expires_ms < self._now_ms() + PERMIT_MS // 2:
+                until = Millis(self._now_ms() + PERMIT_MS)
+                permits[:] = [permit_for(identity, network, record.service, self._node, until)]
+            return permits[0]
+
+        for vault in self._keyring.vaults():
+            if compare_digest((key := ServiceKey(vault.service_secret(network, record.nonce))).check, record.key_check):
+                return ServiceMembers(
+                    record, key, CallingTools(self._courier, self._notary.genesis, permit, self._draw)
+                )
+        fix = f"restore the vault file with which you opened it to {self._keyring.folder}"
+        raise MissingKey(f"no vault here gives the key of {record.name}", field="key", fix=fix)
+
+
+async def _require_message(members: ServiceMembers, number: int) -> int:
+    """Returns how many there are."""
+    if not 0 <= number < (count := await members.count()):
+        said, fix = f"{members.record.name} has no message {number}", "quorate service logs shows the numbers"
+        raise InvalidField(said, field="number", limit=f"0 to {count - 1}" if count else "", fix=fix)
+    return count
+
+
+async def _read_lines(members: ServiceMembers) -> list[MessageLine]:
+    """Only the member that ran a read knows of it. So nobody confirms these lines, and a slow member is left out."""
+    notes: list[ReadNote] = []
+
+    async def ask(seat: ServiceSeat) -> None:
+        with contextlib.suppress(QuorateError, TimeoutError):
+            async with asyncio.timeout(NOTES_S):
+                notes.extend((await members.ask(seat, AskReadNotes(), ReadNotes)).notes)
+
+    await asyncio.gather(*map(ask, (*members.record.seats, *members.record.copies)))
+    return lines_of_reads(notes)
+
+
+async def _lines(members: ServiceMembers, start: int, end: int) -> AsyncIterator[MessageLine]:
+    for first in range(start, end, LINES_AT_ONCE):
+        numbers = range(first, min(end, first + LINES_AT_ONCE))
+        entries = await members.entries(first, await members.confirmed(numbers[-1]))
+        for line in itertools.chain.from_iterable(map(lines_of, entries)):
+            if line.number in numbers:
+                yield line
+
+
+class BlockingServices:
+    """`Services` without asyncio."""
+
+    def __init__(
+        self,
+        inner: Services,
+        run: Callable[[Coroutine[Any, Any, Any]], Any],
+        each: Callable[[AsyncIterator[MessageLine]], Iterator[MessageLine]],
+    ) -> None:
+        blocking, self._inner, self._each = Blocking(run), inner, each
+        self.serve, self.rollback = blocking(inner.serve), blocking(inner.rollback)
+        self.list, self.record, self.show = blocking(inner.list), blocking(inner.record), blocking(inner.show)
+        self.pay, self.stop, self.start = blocking(inner.pay), blocking(inner.stop), blocking(inner.start)
+        self.send, self.logs, self.gateway = blocking(inner.send), blocking(inner.logs), blocking(inner.gateway)
+        self.standings, self.standing = blocking(inner.standings), blocking(inner.standing)
+        self.receipt, self.replay = blocking(inner.receipt), blocking(inner.replay)
+
+    def follow(self, name: str, last: int = 20) -> Iterator[MessageLine]:
+        return self._each(self._inner.follow(name, last))

@@ -1,0 +1,149 @@
+"""The list of your services, and the page of one. The ledger tells members and money; the members tell the rest."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from typing import NamedTuple
+
+from quorate.client.formatting.units import money, plural
+from quorate.dashboard.page import Asking, Care, Headline, Page, Tone, done, if_allowed, sentence
+from quorate.dashboard.results import end_of
+from quorate.errors import InvalidField, MissingKey, NotAllowed, NotServing, PeerError
+from quorate.hosting.money import DAY_USED, KEPT_DAYS, NO_MONEY, ends_ms, spent_today
+from quorate.model.service import ServiceRecord
+from quorate.products.services.api.gateway_endpoints import GatewayAddress
+from quorate.products.services.client.health import ServiceStanding, StandingCode
+from quorate.products.services.client.hosting_options import Serving
+from quorate.products.services.client.log_lines import MessageLine
+from quorate.products.services.client.services import Services
+
+MESSAGES = 20
+AGAIN_S = 5
+MEMBERS_S = 6
+"""The page waits so long for members. Its buttons must also work when they are gone."""
+STATES: dict[StandingCode, tuple[Tone, str, str]] = {
+    "running": ("good", "running", ""),
+    "stopped": ("plain", "stopped", "it keeps its state, and costs only its storage"),
+    "ended": ("plain", "removed", "the rest of its money comes back with the last bill"),
+    "no_money": ("warn", "without money", NO_MONEY),
+    "day_used": ("warn", "at its limit", DAY_USED),
+    "no_program": ("plain", "without a program", "give it one with quorate serve"),
+    "unknown": ("warn", "not known to run", "its members cannot be asked, or they differ"),
+}
+
+
+class ListedService(NamedTuple):
+    """What both pages say of a service. `why` is empty for one that works."""
+
+    record: ServiceRecord
+    code: StandingCode
+    tone: Tone
+    state: str
+    why: str
+    url: str
+    leader: str
+    spent_micro: int
+    ends_ms: int | None
+
+
+def row_of(found: ServiceStanding, gateway: GatewayAddress | None) -> ListedService:
+    record = found.record
+    leader, url = record.seat_of(record.leader), gateway.url_of(record.name) if gateway else ""
+    spent = spent_today(record, time.time_ns() // 1_000_000)
+    return ListedService(
+        record, found.state, *_words(found), url, leader.operator if leader else "", spent, ends_ms(record)
+    )
+
+
+def _words(found: ServiceStanding) -> tuple[Tone, str, str]:
+    if found.state != "too_few_members":
+        return STATES[found.state]
+    reached = f"{found.answering} of {plural(len(found.record.seats), 'member')} reached"
+    return "warn", "not answering", f"{reached}; it needs {found.record.needed}"
+
+
+async def listing(asking: Asking) -> Page:
+    services = asking.client.services
+    standings = await if_allowed(services.standings()) or ()
+    gateway = await services.gateway() if standings else None
+    rows = [row_of(found, gateway) for found in standings]
+    care = [_care(row) for row in rows if row.tone == "warn"]
+    return Page("services", _overview(rows, len(care)), {"rows": rows}, care, again_s=AGAIN_S)
+
+
+def _care(row: ListedService) -> Care:
+    care = Care("warn", row.record.name, sentence(row.why), f"/services/{row.record.name}")
+    return care._replace(action="Pay") if row.code in ("no_money", "day_used") else care
+
+
+def _overview(rows: list[ListedService], needy: int) -> Headline:
+    if not rows:
+        return Headline("plain", "You have no service yet", "quorate serve app.py --name NAME puts one up.")
+    running = sum(row.tone == "good" for row in rows)
+    said = f"{plural(running, 'service')} running" if running else "No service is running"
+    more = f"Paid today: {money(sum(row.spent_micro for row in rows))}."
+    if needy:
+        return Headline("warn", f"{said}, {needy:,} {'needs' if needy == 1 else 'need'} you", more)
+    return Headline("good" if running else "plain", said, more)
+
+
+async def show(asking: Asking) -> Page:
+    services, name = asking.client.services, asking.text("service")
+    record = await services.record(name)
+    is_own = record.owner == asking.client.parties.requester
+    found, (serving, lines, lack) = await asyncio.gather(services.standing(record), _from_members(services, name))
+    row = row_of(found, await services.gateway() if is_own else None)
+    log = [(line, end_of(line.log.encode()).text) for line in reversed(lines) if not line.is_quiet_tick]
+    facts = {"row": row, "is_own": is_own, "head": serving and serving.head, "log": log, "lack": lack}
+    facts["label"] = serving.label if serving else ""
+    return Page("service", _headline(row, serving, lack if is_own else ""), facts, subject=name, again_s=AGAIN_S)
+
+
+async def _from_members(services: Services, name: str) -> tuple[Serving | None, tuple[MessageLine, ...], str]:
+    """Head and log as far as they came, and why the rest did not."""
+    serving = None
+    try:
+        async with asyncio.timeout(MEMBERS_S):
+            serving = await services.show(name)
+            return serving, await services.logs(name, MESSAGES), ""
+    except TimeoutError:
+        return serving, (), f"its members did not answer within {MEMBERS_S} s"
+    except (NotServing, NotAllowed, MissingKey, PeerError) as lack:
+        return serving, (), str(lack)
+
+
+def _headline(row: ListedService, serving: Serving | None, lack: str) -> Headline:
+    record = row.record
+    if serving is None and lack and row.code in ("running", "unknown"):
+        return Headline("warn", f"It is not known whether {record.name} runs", sentence(lack))
+    if row.why:
+        return Headline(row.tone, f"{record.name} is {row.state}", sentence(row.why))
+    seats = len(record.seats)
+    more = f"{record.needed} of its {seats} members must agree on the answer to each message."
+    return Headline("good", f"{record.name} is running", more if seats > 1 else "Nobody checks its only member.")
+
+
+async def pay(asking: Asking) -> Page:
+    days, limit = asking.number("days"), asking.number("spend-day")
+    if not days and limit is None:
+        raise InvalidField("missing", field="days", fix="give a number of days, or another limit for a day")
+    record = await asking.client.services.pay(asking.text("service"), days or 0, limit)
+    more = f"A day costs at most {money(record.terms.spend_day_micro)}."
+    return done(f"{record.name} has {money(record.balance_micro)}", more)
+
+
+async def stop(asking: Asking) -> Page:
+    record = await asking.client.services.stop(asking.text("service"))
+    return done(f"{record.name} is stopped", f"It keeps its name and its state for {KEPT_DAYS} days.")
+
+
+async def start(asking: Asking) -> Page:
+    services = asking.client.services
+    row = row_of(await services.standing(await services.start(asking.text("service"))), None)
+    return done(f"{row.record.name} is {row.state}", sentence(row.why))
+
+
+async def roll_back(asking: Asking) -> Page:
+    head = (await asking.client.services.rollback(name := asking.text("service"))).head
+    return done(f"{name} runs its former program again", f"That is version {head.version:,}. The state is as it was.")

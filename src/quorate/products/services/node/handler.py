@@ -1,0 +1,104 @@
+"""The desk for the owners of services, which every node has. It saves nothing, and never has the key of a service."""
+
+from __future__ import annotations
+
+import asyncio
+
+from quorate import errors
+from quorate.access.caller import Caller
+from quorate.ledger.rule import read_transaction
+from quorate.ledger.services import service_id
+from quorate.ledger.status import Status
+from quorate.model.money import Holdings, MoneyOrder
+from quorate.model.service import NAME_RULE, ChangeService, OpenService, ServiceRecord, is_service_name
+from quorate.model.service_admin_calls import SealedCall, SealedReply
+from quorate.model.service_api import KeyForMember, ServiceListing
+from quorate.model.service_receipt import RecordProof
+from quorate.model.transaction import Answer
+from quorate.model.units import Digest, NodeId
+from quorate.node.ledger_client import Purse, refusal_of_move
+from quorate.node.node import Shell
+from quorate.products.services.node.member_calls import MemberCalls
+from quorate.products.services.node.proxy.backend import NetworkFront
+from quorate.products.services.node.records import ASK_AGAIN_S, TRIES, ServiceRecords
+
+
+class ServiceDesk:
+    """Belongs to one node."""
+
+    def __init__(self, node: Shell, purse: Purse) -> None:
+        self._node, self._purse = node, purse
+        self._records, self._calls = node.part(ServiceRecords), node.part(MemberCalls)
+
+    async def post(self, order: MoneyOrder) -> ServiceListing:
+        """Raises the ledger's refusal."""
+        tx = read_transaction(order.transaction)
+        if not isinstance(wish := tx.value, OpenService | ChangeService):
+            raise errors.InvalidField(tx.signed.noun, field="transaction", limit="open_service or change_service")
+        self._purse.verify(order)
+        before = await self._purse.holdings(tx.signer)  # so that nothing is left in doubt if the ledger is away
+        if (answer := await self._purse.post(order)) is None:
+            said, fix = "the ledger does not answer; it may still take the order", "look at quorate service list first"
+            raise errors.NoNetwork(said, field="ledger", fix=fix)
+        if answer.status != Status.OK:
+            raise self._refusal(answer, wish, before)
+        await self._purse.holdings(tx.signer, tx.id)  # a validator that answers may be a block behind
+        service = wish.service if isinstance(wish, ChangeService) else service_id(tx.signer, tx.id)
+        return ServiceListing(await self._records.ask(service=service))
+
+    def _refusal(self, answer: Answer, wish: OpenService | ChangeService, has: Holdings) -> errors.QuorateError:
+        more = (
+            "a Python app needs quorate runtime add python at the providers; quorate network invite adds an operator, "
+            "and a local network needs --nodes 4; --members 1 needs one operator, and --here none"
+        )
+        detail = answer.detail
+        known: dict[str, errors.QuorateError] = {
+            Status.NAME_TAKEN: errors.NameTaken(f"a service is called {detail}", field="name", fix="choose another"),
+            Status.NAME_INVALID: errors.InvalidField("cannot be a host name", field="name", limit=NAME_RULE),
+            Status.MALFORMED: errors.InvalidField(detail, field="service"),
+            Status.TOO_FEW_HOSTS: errors.CohortTooLarge(f"only {detail} can run it", field="members", fix=more),
+            Status.TOO_MANY_SERVICES: errors.QuotaReached(
+                "too many", field="services", limit=f"{detail} for an account", fix="quorate service stop NAME --remove"
+            ),
+            Status.UNKNOWN_SERVICE: _unknown(),
+        }
+        return known.get(answer.status) or refusal_of_move(answer, wish, has, self._node.genesis.bond_micro)
+
+    async def listing(self, account: NodeId) -> ServiceListing:
+        return ServiceListing(await self._records.ask(account=account))
+
+    async def proof(self, name: str) -> RecordProof:
+        """The proof follows the record when the ledger has signed its block."""
+        for _ in range(TRIES):
+            if not (found := await self._records.ask(name=name) if is_service_name(name) else ()):
+                raise _unknown()
+            if proof := self._records.proof_of(found[0]):
+                return proof
+            await asyncio.sleep(ASK_AGAIN_S)
+        raise errors.NoNetwork("the ledger does not prove the record", field="ledger", fix="quorate node status")
+
+    async def give(self, caller: Caller, wrapped: KeyForMember) -> None:
+        await self._require_member(caller, wrapped.given.service, wrapped.member)
+        self._node.put(lambda turn: turn.send(wrapped.member, wrapped.given, after_save=False))
+
+    async def call(self, caller: Caller, call: SealedCall) -> SealedReply:
+        await self._require_member(caller, call.service, call.member)
+        return await self._calls.call(call)
+
+    async def _require_member(self, caller: Caller, service: Digest, member: NodeId) -> None:
+        """Nobody reaches other nodes through this desk, or the members of another tenant's service."""
+
+        def fits(record: ServiceRecord | None) -> bool:
+            return record is not None and caller.sees(record.owner) and member in record.members
+
+        if not fits(self._records.known(service)) and not any(map(fits, await self._records.ask(service=service))):
+            said = "no such member of a service of yours"
+            raise errors.UnknownContract(said, field="service", fix="quorate service list")
+
+    @property
+    def front(self) -> NetworkFront:
+        return self._node.part(NetworkFront)
+
+
+def _unknown() -> errors.UnknownContract:
+    return errors.UnknownContract("no service has this name", field="service", fix="quorate service list")

@@ -1,0 +1,67 @@
+"""The pieces of one service at a member.
+
+New pieces of the state stay in memory, because most are soon replaced. The history is on disk, so a restarted member
+makes them again from its last snapshot.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from quorate.crypto.digests import blob_digest
+from quorate.hosting.merkle_dag import EMPTY_FOLDER, EMPTY_FOLDER_PIECE, Branch, reached
+from quorate.model.units import Digest
+from quorate.products.services.node.host.rows import PIECE, PIECE_NAME, ServiceRows
+
+
+class PieceShelf:
+    """`loose_bytes` were put into memory since the last snapshot, `stored_bytes` on disk since the last sweep."""
+
+    def __init__(self, rows: ServiceRows) -> None:
+        self.loose_bytes = self.stored_bytes = 0
+        self._rows = rows
+        self._loose: dict[Digest, bytes] = {}
+
+    def get(self, digest: Digest) -> bytes | None:
+        if digest == EMPTY_FOLDER:
+            return EMPTY_FOLDER_PIECE
+        return self._loose.get(digest) or self._rows.load(PIECE, self._name(digest))
+
+    def has(self, digest: Digest) -> bool:
+        return digest in self._loose or digest == EMPTY_FOLDER or self._rows.has(PIECE_NAME, self._name(digest))
+
+    def put(self, piece: bytes) -> Digest:
+        self._loose[digest := blob_digest(piece)] = piece
+        self.loose_bytes += len(piece)
+        return digest
+
+    def store(self, piece: bytes) -> Digest:
+        """Puts a piece on disk."""
+        name = self._name(digest := blob_digest(piece))
+        self._rows.put(PIECE, name, piece)
+        self._rows.put(PIECE_NAME, name, b"")
+        self.stored_bytes += len(piece)
+        return digest
+
+    def snapshot(self, roots: Sequence[Branch], recent: Iterable[Branch], *, is_whole: bool) -> None:
+        """Stores what lies under `roots`, and keeps in memory only what `recent` ones need. Pieces that came from
+        outside may lie on disk above pieces in memory: only a `whole` snapshot looks there."""
+        loose = self._loose
+        for digest in list(reached(self, roots, self.has if is_whole else loose.__contains__)):
+            if digest in loose:
+                self.store(loose.pop(digest))
+        self._loose = {one: loose[one] for one in reached(self, recent, loose.__contains__) if one in loose}
+        self.loose_bytes = 0
+
+    def sweep(self, roots: Iterable[Branch], spared: Iterable[Digest]) -> None:
+        """Removes all other pieces from the disk."""
+        needed = {self._name(digest) for digests in (reached(self, roots, self.has), spared) for digest in digests}
+        for name in self._rows.saved_names(PIECE_NAME):
+            if name not in needed:
+                self._rows.put(PIECE, name, None)
+                self._rows.put(PIECE_NAME, name, None)
+        self.stored_bytes = 0
+
+    def _name(self, digest: Digest) -> bytes:
+        """The digest itself would confirm a guess of the content."""
+        return self._rows.key.keyed("piece name", digest)

@@ -1,0 +1,144 @@
+"""One service at one member. Every letter and every clock ends in `go_on`, which does all that can be done now."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import NamedTuple
+
+from quorate.hosting.keys import ServiceKey, SlotKey
+from quorate.model.service import ServiceRecord
+from quorate.model.service_slot import ServiceHead, SlotEntry
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.products.services.node.host.history import ServiceHistory
+from quorate.products.services.node.host.membership import MemberPlace
+from quorate.products.services.node.host.message_intake import MessageIntake
+from quorate.products.services.node.host.replica import SNAPSHOT_MS, ServiceReplica
+from quorate.products.services.node.host.replication import SlotOrder
+from quorate.products.services.node.host.rows import ServiceRows
+from quorate.products.services.node.host.view_change import Vowing
+from quorate.products.services.rules.slot_execution import ServiceProgram
+from quorate.products.services.runtime.runner import AppRunner
+
+BUSY_MS, IDLE_MS = 100, SNAPSHOT_MS
+"""How often the clocks are looked at."""
+ASLEEP_MS = 600_000
+"""After so long without a request, the workers of a service end."""
+
+
+class KeeperTools(NamedTuple):
+    """What the services of a member share. The `listeners` get each entry that is committed. A member that takes the
+    agreed state leaves entries out, and one that was restarted repeats some."""
+
+    node: Shell
+    slot_key: SlotKey
+    runner: Callable[[], AppRunner]
+    listeners: list[Callable[[KeptService, SlotEntry, Turn], None]]
+
+
+class KeptService:
+    """Whoever uses `program` sets `used_ms`."""
+
+    def __init__(self, tools: KeeperTools, record: ServiceRecord, key: ServiceKey) -> None:
+        node = self._node = tools.node
+        self.key = key
+        self.rows = ServiceRows(node.calendar.rows, record.service, key)
+        self.place = MemberPlace(node, tools.slot_key, record)
+        self.replica = ServiceReplica(node, self.rows, tools.runner(), lambda: self.record, self.go_on)
+        self.intake = MessageIntake(self.place, self.replica)
+        self.order = SlotOrder(self.place, self.replica, self.intake, self.rows, self.go_on)
+        self.vowing = Vowing(self.place, self.order, self.intake, self.replica)
+        self.used_ms: int | None = None
+        self._listeners = tools.listeners
+        self._alarm: asyncio.TimerHandle | None = None
+        self._alarm_ms = self._looked_ms = 0
+        self._is_closed = False
+
+    @property
+    def record(self) -> ServiceRecord:
+        return self.place.record
+
+    @property
+    def head(self) -> ServiceHead:
+        """The last head that is agreed and here."""
+        return self.replica.head
+
+    @property
+    def program(self) -> ServiceProgram:
+        return self.replica.program
+
+    @property
+    def history(self) -> ServiceHistory:
+        return self.replica.history
+
+    def why_halted(self) -> str:
+        return self.intake.why_halted()
+
+    def changed(self, record: ServiceRecord, turn: Turn) -> None:
+        is_next_term = record.term != self.record.term
+        self.place.record = record
+        if is_next_term:
+            self.order.enter(turn)
+            self.vowing.enter()
+            self.intake.enter()
+        self.go_on(turn)
+
+    def go_on(self, turn: Turn) -> None:
+        """A fault in a slot must not keep this member from ending the term, or its caller from saving the next."""
+        if not self._is_closed:
+            self._wake_in(BUSY_MS)
+            self._node.attempt(self.record.service, self._move_slots, turn)
+            self._node.attempt(self.record.service, self._keep_time, turn)
+
+    def _move_slots(self, turn: Turn) -> None:
+        self._commit(turn)
+        if self.order.go_on(turn):
+            self._commit(turn)
+            self.order.go_on(turn)
+
+    def _keep_time(self, turn: Turn) -> None:
+        now = self._node.now()
+        self.intake.pass_on(turn)
+        if now - self._looked_ms >= BUSY_MS:
+            self._looked_ms = now
+            self._look(turn)
+        self.vowing.go_on(turn)
+        if (tick_ms := self.order.tick_in_ms()) is not None and tick_ms > 0:
+            self._wake_in(tick_ms)
+
+    def _commit(self, turn: Turn) -> None:
+        for entry in self.replica.advance(self.order.held, turn):
+            self.used_ms = self._node.now()
+            self.intake.served(entry, turn)
+            for listener in self._listeners:
+                self._node.attempt(entry.head.service, lambda part: listener(self, entry, part), turn)  # noqa: B023
+
+    def _look(self, turn: Turn) -> None:
+        self.intake.look(turn)
+        self.order.look(turn)
+        self.vowing.look(turn)
+        if self.used_ms is not None and self._node.now() - self.used_ms > ASLEEP_MS and not self.replica.is_running:
+            self.used_ms = None
+            self._node.errand(self.record.service, self.program.runner.close())
+
+    def _wake_in(self, delay_ms: int) -> None:
+        due_ms = self._node.now() + delay_ms
+        if self._alarm is None or due_ms < self._alarm_ms:
+            if self._alarm is not None:
+                self._alarm.cancel()
+            self._alarm, self._alarm_ms = asyncio.get_running_loop().call_later(delay_ms / 1000, self._ring), due_ms
+
+    def _ring(self) -> None:
+        self._alarm = None
+        is_busy = self.order.is_awake or self.intake.waiting or self.replica.is_behind or self.vowing.is_under_way
+        if is_busy or self._node.now() - self._looked_ms >= IDLE_MS or self.order.is_tick_near(IDLE_MS):
+            self._node.put(self.go_on)
+        else:
+            self._wake_in(max(1, self._looked_ms + IDLE_MS - self._node.now()))
+
+    async def close(self) -> None:
+        self._is_closed = True
+        if self._alarm is not None:
+            self._alarm.cancel()
+        await self.replica.close()

@@ -1,0 +1,154 @@
+"""Letters between services. Each seat of the sender repeats its signature until the receiver has answered, for a day.
+Each seat of the receiver collects the signatures, and then has a message like any other."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import OrderedDict
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import islice
+
+from quorate.errors import NoNetwork
+from quorate.hosting.chain import message_id
+from quorate.hosting.keys import has_signed
+from quorate.messaging.envelopes import Letter
+from quorate.model.codec import decode
+from quorate.model.service import ServiceRecord
+from quorate.model.service_replication import LetterSent, MessageServed, NamedLetter
+from quorate.model.service_slot import SeatSignature, SlotEntry
+from quorate.model.units import DAY_MS, Digest, NodeId
+from quorate.node.loop_turn import Turn
+from quorate.products.services.node.host.hosted_service import KeeperTools, KeptService
+from quorate.products.services.node.host.rows import UNSENT
+from quorate.products.services.node.records import ServiceRecords
+from quorate.products.services.rules.inter_service_messages import letter_message, named_letter
+
+UNDER_WAY_MAX = 256
+"""For one service. Its other letters wait on the disk."""
+COLLECTED_MAX = 1_024
+"""For one sending service."""
+AGAIN_S_MIN, AGAIN_S_MAX = 0.5, 60.0
+LOOK_S = 10.0
+NAME_MS = 5_000
+"""How long the ledger's answer for a name is used."""
+
+
+@dataclass
+class _Delivery:
+    to: ServiceRecord | None = None
+    answered: set[NodeId] = field(default_factory=set)
+    done: asyncio.Event = field(default_factory=asyncio.Event)
+
+
+class ServiceLetters:
+    """The letters of all services of one member."""
+
+    def __init__(self, tools: KeeperTools, services: dict[Digest, KeptService]) -> None:
+        self._node, self._key, self._services = tools.node, tools.slot_key, services
+        self._records = tools.node.part(ServiceRecords)
+        self._under_way: dict[Digest, set[bytes]] = {}
+        self._deliveries: dict[Digest, _Delivery] = {}
+        self._names: dict[str, tuple[int, asyncio.Future[ServiceRecord | None]]] = {}
+        self._collected: dict[Digest, OrderedDict[NamedLetter, dict[NodeId, bytes]]] = {}
+        tools.listeners.append(self._committed)
+        tools.node.read(LetterSent, self._arrived)
+        tools.node.read(MessageServed, self._answered)
+
+    # Sending
+
+    async def watch(self) -> None:
+        """Finds the letters that waited for room, a restart, or a history that came later."""
+        while True:
+            for kept in list(self._services.values()):
+                for row in islice(kept.rows.saved_names(UNSENT), UNDER_WAY_MAX):
+                    self._begin(kept, row)
+            self._names = {name: one for name, one in self._names.items() if self._node.now() - one[0] < NAME_MS}
+            self._collected = {service: one for service, one in self._collected.items() if one}
+            await asyncio.sleep(LOOK_S)
+
+    def _committed(self, kept: KeptService, entry: SlotEntry, turn: Turn) -> None:
+        for row in kept.history.letter_rows(entry):
+            self._begin(kept, row)
+
+    def _begin(self, kept: KeptService, row: bytes) -> None:
+        rows = self._under_way.setdefault(kept.record.service, set())
+        if row not in rows and len(rows) < UNDER_WAY_MAX and kept.rows.has(UNSENT, row):
+            rows.add(row)
+            self._node.errand(kept.record.service, self._send(kept, row))
+
+    async def _send(self, kept: KeptService, row: bytes) -> None:
+        try:
+            if found := kept.history.letter_of(row):
+                await self._deliver(kept, named_letter(kept.key, found[0]), found[1] + DAY_MS)
+            kept.rows.put(UNSENT, row, None)
+        finally:
+            self._under_way[kept.record.service].discard(row)
+
+    async def _deliver(self, kept: KeptService, named: NamedLetter, until_ms: int) -> None:
+        key, pause_s = message_id(letter_message(kept.record, named)), AGAIN_S_MIN
+        delivery = self._deliveries[key] = _Delivery()
+        try:
+            while kept.place.votes and not delivery.done.is_set() and self._node.ports.clock.now_ms() < until_ms:
+                with suppress(NoNetwork):
+                    if (to := await self._service_named(named.letter.to)) is None:
+                        return
+                    delivery.to, sent = to, LetterSent(to.service, named, self._key.sign(named))
+                    self._node.put(partial(kept.place.tell, [seat.member for seat in to.seats], sent))
+                with suppress(TimeoutError):
+                    await asyncio.wait_for(delivery.done.wait(), pause_s)
+                pause_s = min(2 * pause_s, AGAIN_S_MAX)
+        finally:
+            del self._deliveries[key]
+
+    async def _service_named(self, name: str) -> ServiceRecord | None:
+        """Letters for one name share a question."""
+        if name not in self._names or self._node.now() - self._names[name][0] > NAME_MS:
+            self._names[name] = self._node.now(), asyncio.ensure_future(self._asked(name))
+        return await asyncio.shield(self._names[name][1])
+
+    async def _asked(self, name: str) -> ServiceRecord | None:
+        try:
+            return next(iter(await self._records.ask(name=name)), None)
+        except NoNetwork:
+            if (known := self._records.known_as(name)) is None:
+                raise
+            return known
+
+    def _answered(self, letter: Letter, turn: Turn) -> None:
+        delivery = self._deliveries and self._deliveries.get(decode(letter.body, MessageServed).answered.message)
+        if delivery and delivery.to and delivery.to.seat_of(letter.sender):
+            delivery.answered.add(letter.sender)
+            if len(delivery.answered) > delivery.to.liars_max:
+                delivery.done.set()
+
+    # Receiving
+
+    def _arrived(self, letter: Letter, turn: Turn) -> None:
+        sent = decode(letter.body, LetterSent)
+        kept, named = self._services.get(sent.to), sent.named
+        if kept is None or named.letter.to != kept.record.name:
+            return
+        sender = self._records.known(named.letter.service)
+        if sender is None or not has_signed(sender.seat_of(letter.sender), named, sent.signature):
+            self._records.refresh(named.letter.service, letter.sender)
+        elif kept.history.has_message(message_id(message := letter_message(sender, named))):
+            kept.intake.sent(letter.sender, message, turn)
+        else:
+            signatures = self._collect(sender, named, SeatSignature(letter.sender, sent.signature))
+            for one in signatures:
+                kept.intake.sent(one.member, letter_message(sender, named, signatures), turn)
+            kept.go_on(turn)
+
+    def _collect(self, sender: ServiceRecord, named: NamedLetter, new: SeatSignature) -> list[SeatSignature]:
+        """The signatures of a letter, once they are enough."""
+        letters = self._collected.setdefault(sender.service, OrderedDict())
+        letters.setdefault(named, {})[new.member] = new.signature
+        present = [SeatSignature(*one) for one in letters[named].items() if sender.seat_of(one[0])]
+        if len(present) >= sender.needed:
+            del letters[named]
+            return present
+        if len(letters) > COLLECTED_MAX:
+            letters.popitem(last=False)
+        return []

@@ -1,0 +1,41 @@
+"""Who a member is in one service, and how it reaches the others."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from quorate.hosting.keys import SlotKey
+from quorate.model.codec import Value
+from quorate.model.service import ServiceRecord
+from quorate.model.units import NodeId
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+
+
+class MemberPlace:
+    """`heard` has the time of the last letter of each member about this service."""
+
+    def __init__(self, node: Shell, key: SlotKey, record: ServiceRecord) -> None:
+        self.node, self.key, self.record = node, key, record
+        self.own = node.node_id
+        self.heard: dict[NodeId, int] = {}
+
+    @property
+    def votes(self) -> bool:
+        return self.record.seat_of(self.own) is not None
+
+    @property
+    def leads(self) -> bool:
+        return self.record.leader == self.own
+
+    @property
+    def others(self) -> list[NodeId]:
+        return [member for member in self.record.members if member != self.own]
+
+    @property
+    def other_seats(self) -> list[NodeId]:
+        return [seat.member for seat in self.record.seats if seat.member != self.own]
+
+    def tell(self, members: Iterable[NodeId], value: Value, turn: Turn, *, after_save: bool = False) -> None:
+        for member in members:
+            turn.send(member, value, after_save=after_save)

@@ -1,0 +1,155 @@
+"""Takes messages for a service, passes them on to its leader, and sends the agreed replies."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+
+from quorate.hosting.chain import leaf_proof, leaf_tree, message_id
+from quorate.hosting.money import why_halted
+from quorate.model.service import ServiceRecord
+from quorate.model.service_replication import MessageRefused, MessageSent, MessageServed
+from quorate.model.service_slot import MessageOutcome, ServiceMessage, SlotEntry
+from quorate.model.units import Digest, NodeId
+from quorate.model.web import WebReply, sentence
+from quorate.node.loop_turn import Turn
+from quorate.products.services.node.host.membership import MemberPlace
+from quorate.products.services.node.host.pending_messages import FORGOTTEN_MS, WaitingMessage, WaitingMessages
+from quorate.products.services.node.host.replica import ServiceReplica
+from quorate.products.services.node.records import ServiceRecords
+from quorate.products.services.rules.admission import has_room, is_warranted
+from quorate.products.services.rules.failure_detector import BEAT_MS, CROWDED_OUT_MS, UNANSWERED_MS
+
+PASS_ON_MS = 4 * BEAT_MS
+GATEWAYS_MAX = 8
+NOT_WARRANTED = sentence(403, "no visitor may send this request")
+CROWDED = sentence(503, "too many messages wait for this service; try again in a moment")
+
+
+class MessageIntake:
+    """`is_passed_over` says that the last slot has left out a message that had waited too long."""
+
+    def __init__(self, place: MemberPlace, replica: ServiceReplica) -> None:
+        self.waiting = WaitingMessages()
+        self.is_passed_over = False
+        self._place, self._replica, self._now = place, replica, place.node.now
+        self._new: list[WaitingMessage] = []
+        self._awaited: dict[Digest, asyncio.Future[MessageOutcome]] = {}
+        self._halted: tuple[object, str] = None, ""
+
+    def why_halted(self) -> str:
+        """Every message and every read asks. The answer looks a minute ahead, so it holds for a second."""
+        record, head, now_ms = self._place.record, self._replica.head, self._place.node.ports.clock.now_ms()
+        if (case := (record, head, now_ms // 1000)) != self._halted[0]:
+            self._halted = case, why_halted(record, head, now_ms)
+        return self._halted[1]
+
+    def is_new(self, key: Digest, message: ServiceMessage) -> bool:
+        waiting = self.waiting.get(key)
+        is_checked = waiting is not None and waiting.message == message
+        return not self._replica.history.has_message(key) and (is_checked or self._is_warranted(message))
+
+    def _is_warranted(self, message: ServiceMessage) -> bool:
+        """Nobody tells this node when the sender of a letter ends or gets other members, so it asks."""
+        node, asked = self._place.node, list[Digest]()
+        records = node.part(ServiceRecords)
+
+        def record_of(service: Digest) -> ServiceRecord | None:
+            asked.append(service)
+            return records.known(service)
+
+        is_proved = is_warranted(self._place.record, node.network, message, record_of)
+        if asked:  # false letters share one question, and must not keep the one for a proved letter from being asked
+            records.refresh(asked[0], asked[0] if is_proved else self._place.record.service)
+        return is_proved
+
+    def sent(self, sender: NodeId, message: ServiceMessage, turn: Turn) -> None:
+        """A member may be a gateway too, so whoever sends a message gets the reply."""
+        key = message_id(message)
+        if entry := self._replica.history.entry_of_message(key):
+            self._reply(entry, {key: [sender]}, turn)
+        elif refusal := self.take(sender, key, message):
+            turn.send(sender, MessageRefused(self._place.record.service, key, refusal), after_save=False)
+        elif len(gateways := self.waiting[key].gateways) < GATEWAYS_MAX:
+            gateways.add(sender)
+
+    def take(self, sender: NodeId, key: Digest, message: ServiceMessage) -> WebReply | None:
+        """Lets a message wait, or returns its refusal."""
+        place, now = self._place, self._now()
+        if waiting := self.waiting.get(key):
+            # Members that kept each other's messages alive would never forget one.
+            waiting.sent_ms = now if place.leads or sender == waiting.sender else waiting.sent_ms
+            return None
+        if reason := self.why_halted():
+            return sentence(503, reason)
+        if not place.votes or not self._is_warranted(message):
+            return NOT_WARRANTED if place.votes else sentence(503, "this member only reads")
+        waiting = WaitingMessage(message, sender, now, now)
+        if not self.waiting.take(key, waiting, is_member=place.record.seat_of(sender) is not None):
+            return CROWDED
+        self._new.append(waiting)
+        return None
+
+    def outcome(self, key: Digest) -> asyncio.Future[MessageOutcome]:
+        """It is done when the message is agreed, and cancelled if the message stops waiting before."""
+        future = self._awaited.setdefault(key, asyncio.get_running_loop().create_future())
+        if entry := self._replica.history.entry_of_message(key):
+            self._resolve(entry)
+        return future
+
+    def pass_on(self, turn: Turn) -> None:
+        new, self._new = self._new, []
+        for waiting in () if self._place.leads else new:
+            waiting.passed_on_ms = self._now()
+            turn.send(
+                self._place.record.leader, MessageSent(self._place.record.service, waiting.message), after_save=False
+            )
+
+    def served(self, entry: SlotEntry, turn: Turn) -> None:
+        self._answer(entry, turn)
+        oldest = next(iter(self.waiting.values()), None)
+        # The time that the slot took to run is not the leader's fault.
+        slot_age_ms = max(0, self._place.node.ports.clock.now_ms() - entry.slot.time_ms)
+        waited_ms = self._now() - slot_age_ms - oldest.since_ms if oldest else 0
+        self.is_passed_over = waited_ms > (UNANSWERED_MS if has_room(entry.slot) else CROWDED_OUT_MS)
+
+    def enter(self) -> None:
+        """The next leader gets every message, and time for it."""
+        self.is_passed_over, self._new = False, list(self.waiting.values())
+        for waiting in self._new:
+            waiting.since_ms = self._now()
+
+    def look(self, turn: Turn) -> None:
+        """Entries also come with a snapshot, and not only through `served`."""
+        now, is_halted = self._now(), bool(self.waiting) and bool(self.why_halted())
+        for key, waiting in list(self.waiting.items()):
+            if now - waiting.sent_ms > FORGOTTEN_MS or is_halted:
+                self.waiting.remove(key)
+            elif now - max(waiting.passed_on_ms, waiting.since_ms) < PASS_ON_MS:
+                continue
+            elif entry := self._replica.history.entry_of_message(key):
+                self._answer(entry, turn)
+            else:
+                waiting.passed_on_ms = now
+                self._new.append(waiting)
+        for key in self._awaited.keys() - self.waiting.keys():
+            self._awaited.pop(key).cancel()
+        self.is_passed_over &= bool(self.waiting)
+
+    def _answer(self, entry: SlotEntry, turn: Turn) -> None:
+        keys = (outcome.answered.message for outcome in entry.outcomes)
+        gone = ((key, self.waiting.remove(key)) for key in keys)
+        self._reply(entry, {key: sorted(waiting.gateways) for key, waiting in gone if waiting}, turn)
+        self._resolve(entry)
+
+    def _resolve(self, entry: SlotEntry) -> None:
+        for outcome in entry.outcomes if self._awaited else ():
+            if future := self._awaited.pop(outcome.answered.message, None):
+                future.set_result(outcome)
+
+    def _reply(self, entry: SlotEntry, gateways: dict[Digest, Sequence[NodeId]], turn: Turn) -> None:
+        tree = leaf_tree(entry.outcomes) if gateways and entry.agreed else ()
+        for index, outcome in enumerate(entry.outcomes):
+            if receivers := gateways.get(outcome.answered.message):
+                proof = leaf_proof(entry.agreed, tree, index) if entry.agreed else None
+                self._place.tell(receivers, MessageServed(outcome.answered, outcome.reply, proof), turn)

@@ -1,0 +1,254 @@
+"""What a member does for gateways beside messages: it runs reads, and hands out the pieces of sites.
+
+Any node of the network may ask. So every queue has a limit, and one node gets at most half of it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter, OrderedDict
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import TypeVar
+from weakref import WeakKeyDictionary
+
+from quorate.errors import QuorateError
+from quorate.hosting.chain import milestone_of, read_statement
+from quorate.hosting.merkle_dag import FOLDER, Branch, reached
+from quorate.messaging.envelopes import Letter
+from quorate.model.codec import Value, decode
+from quorate.model.service_admin_calls import CALL_BYTES_MAX
+from quorate.model.service_reads import (
+    LEASE_MS,
+    READ_NOTES_MAX,
+    AskEvents,
+    AskOutlook,
+    AskRead,
+    AskReadNotes,
+    AskSitePieces,
+    OutlookShown,
+    PassReason,
+    ReadMoment,
+    ReadNote,
+    ReadNotes,
+    ReadPassed,
+    ReadServed,
+    SitePiecesGiven,
+)
+from quorate.model.service_slot import SENT_BYTES_MAX, ServiceHead, SlotEntry
+from quorate.model.units import Digest, Millis, NodeId
+from quorate.model.web import READING_METHODS, WebRequest
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.node.timers import set_within
+from quorate.products.services.node.host.event_streams import MemberStreams
+from quorate.products.services.node.host.hosted_service import KeptService
+from quorate.products.services.rules.admission import TIME_OFF_MS_MAX, is_visitors_request
+from quorate.products.services.rules.read_load import ReadMeter
+from quorate.products.services.rules.slot_execution import WROTE
+from quorate.products.services.runtime.runner import AppEnd
+
+Asked = TypeVar("Asked", AskOutlook, AskRead, AskSitePieces, AskEvents)
+READS_AT_ONCE, READS_MAX = 2, 256
+BEHIND_MS, LOOK_MS, QUEUED_MS = 1_000, 100, 5_000
+AGAIN_MS = 30_000
+"""A read is repeated only so long after its state was the present one. Otherwise a stranger could read the past."""
+FORMER_SITE_MS = 600_000
+"""So long after a new version, downloads of the former one can go on."""
+
+
+class _Reads:
+    """Of one service. `sites` has the pieces of each site that is handed out, and until when."""
+
+    def __init__(self) -> None:
+        self.under_way: set[tuple[NodeId, bytes]] = set()
+        self.by_gateway = Counter[NodeId]()
+        self.places, self.moved = asyncio.Semaphore(READS_AT_ONCE), asyncio.Event()
+        self.meter, self.count = ReadMeter(), 0
+        self.notes: OrderedDict[str, ReadNote] = OrderedDict()
+        self.watching: dict[NodeId, tuple[bytes, int]] = {}
+        self.sites: dict[Digest, tuple[frozenset[Digest], int | None]] = {}
+        self.streams = MemberStreams()
+
+    def note(self, text: str, status: int, log: bytes, now: Millis) -> None:
+        times = self.notes.pop(text).times if text in self.notes else 0
+        self.notes[text] = ReadNote(now, times + 1, text, status, log[-SENT_BYTES_MAX:])
+        if len(self.notes) > READ_NOTES_MAX:
+            del self.notes[next(one for one in self.notes if one != WROTE)]
+
+
+class MemberReading:
+    """`committed` must get every entry."""
+
+    def __init__(self, node: Shell, services: Mapping[Digest, KeptService]) -> None:
+        self._node, self._services = node, services
+        self._reads: WeakKeyDictionary[KeptService, _Reads] = WeakKeyDictionary()
+        self._on(AskOutlook, self._outlook_asked)
+        self._on(AskRead, self._read_asked)
+        self._on(AskSitePieces, self._pieces_asked)
+        self._on(AskEvents, self._events_asked)
+
+    def load(self, kept: KeptService) -> int:
+        """From 0 to 1000 (see `ReadMeter`)."""
+        return self._of(kept).meter.load(self._node.now())
+
+    async def notes(self, kept: KeptService, ask: AskReadNotes) -> ReadNotes:
+        reads = self._of(kept)
+        return ReadNotes(reads.count, self.load(kept), tuple(reads.notes.values()))
+
+    def committed(self, kept: KeptService, entry: SlotEntry, turn: Turn) -> None:
+        reads, now = self._of(kept), self._node.now()
+        reads.moved.set()
+        reads.moved.clear()
+        reads.streams.add(entry, now, turn)
+        if any(message.origin == "owner" for message in entry.slot.messages):
+            self._note_site(kept)
+            for gateway, (nonce, until) in reads.watching.items():
+                if now < until:
+                    turn.send(gateway, self._outlook(kept, nonce), after_save=False)
+
+    def _of(self, kept: KeptService) -> _Reads:
+        if kept not in self._reads:
+            self._reads[kept] = _Reads()
+        return self._reads[kept]
+
+    def _on(self, kind: type[Asked], answer: Callable[[KeptService, NodeId, Asked], Value | None]) -> None:
+        def read(letter: Letter, turn: Turn) -> None:
+            ask = decode(letter.body, kind)
+            kept, said = self._services.get(ask.service), None
+            # A former member gets no more messages, so its state grows old.
+            if kept and self._node.node_id in kept.record.members:
+                said = answer(kept, letter.sender, ask)
+            elif isinstance(ask, AskRead | AskSitePieces):
+                said = ReadPassed(ask.nonce, "unable")
+            if said is not None:
+                turn.send(letter.sender, said, after_save=False)
+
+        self._node.read(kind, read)
+
+    def _events_asked(self, kept: KeptService, gateway: NodeId, ask: AskEvents) -> Value | None:
+        return self._of(kept).streams.asked(gateway, ask, kept.head.count, self._node.now())
+
+    # Sites
+
+    def _outlook_asked(self, kept: KeptService, gateway: NodeId, ask: AskOutlook) -> Value:
+        self._of(kept).watching[gateway] = ask.nonce, self._node.now() + LEASE_MS
+        return self._outlook(kept, ask.nonce)
+
+    def _outlook(self, kept: KeptService, nonce: bytes) -> OutlookShown:
+        record, site = kept.record, _site_of(kept, kept.head)
+        version = kept.head.version
+        return OutlookShown(record.service, nonce, record.revision, version, site, kept.why_halted(), self.load(kept))
+
+    def _note_site(self, kept: KeptService) -> None:
+        """Ends the time of former sites. The pieces of a site are listed when the first of them is asked for."""
+        reads, now, present = self._of(kept), self._node.now(), _site_of(kept, kept.head)
+        reads.sites = {
+            site: (pieces, None if site == present else until or now + FORMER_SITE_MS)
+            for site, (pieces, until) in reads.sites.items()
+            if until is None or now < until
+        }
+
+    def _pieces_asked(self, kept: KeptService, gateway: NodeId, ask: AskSitePieces) -> Value:
+        if kept.why_halted():
+            return ReadPassed(ask.nonce, "halted")
+        self._note_site(kept)
+        sites, shelf, present = self._of(kept).sites, kept.program.pieces, _site_of(kept, kept.head)
+        if present is not None and present not in sites:
+            sites[present] = frozenset(reached(shelf, [Branch(present, FOLDER)], shelf.has)), None
+        found, size_bytes = list[bytes](), 0
+        for digest in ask.digests:
+            piece = shelf.get(digest) if any(digest in pieces for pieces, _ in sites.values()) else None
+            if piece is None or (size_bytes := size_bytes + len(piece)) > CALL_BYTES_MAX:
+                break
+            found.append(piece)
+        return SitePiecesGiven(ask.nonce, tuple(found)) if found else ReadPassed(ask.nonce, "unknown")
+
+    # Reads
+
+    def _read_asked(self, kept: KeptService, gateway: NodeId, ask: AskRead) -> Value | None:
+        reads = self._of(kept)
+        if (gateway, ask.nonce) in reads.under_way:
+            return None
+        if ask.request.method not in READING_METHODS or not is_visitors_request(ask.request):
+            return ReadPassed(ask.nonce, "unable")
+        if kept.why_halted():
+            return ReadPassed(ask.nonce, "halted")
+        if len(reads.under_way) + reads.by_gateway[gateway] >= READS_MAX:
+            return ReadPassed(ask.nonce, "busy")
+        reads.under_way.add((gateway, ask.nonce))
+        reads.by_gateway[gateway] += 1
+        self._node.errand(gateway, self._answer(kept, gateway, ask))
+        return None
+
+    async def _answer(self, kept: KeptService, gateway: NodeId, ask: AskRead) -> None:
+        reads = self._of(kept)
+        try:
+            found = await self._read_in_turn(kept, ask)
+        except QuorateError as fault:
+            reads.note(f"this member could not run a read: {fault}"[:400], 503, b"", self._node.ports.clock.now_ms())
+            found = "unable"
+        finally:
+            reads.under_way.remove((gateway, ask.nonce))
+            reads.by_gateway[gateway] -= 1
+        said = ReadPassed(ask.nonce, found) if isinstance(found, str) else found
+        self._node.put(lambda turn: turn.send(gateway, said, after_save=False))
+
+    async def _read_in_turn(self, kept: KeptService, ask: AskRead) -> ReadServed | PassReason:
+        reads, now = self._of(kept), self._node.now
+        # Before message 0 there is no program. A restarted member knows that it is behind.
+        least = ask.again.at.count if ask.again else max(1, ask.least, kept.replica.target.count)
+        until = now() + BEHIND_MS
+        while kept.head.count < least and now() < until:
+            await set_within(reads.moved, LOOK_MS)
+        if kept.head.count < (least if ask.again else max(1, ask.least)):
+            return "behind"
+        with suppress(TimeoutError):
+            async with asyncio.timeout(QUEUED_MS / 1000) as queued, reads.places:
+                queued.reschedule(None)
+                return await self._read(kept, ask)
+        return "busy"
+
+    async def _read(self, kept: KeptService, ask: AskRead) -> ReadServed | PassReason:
+        node, reads, time_ms = self._node, self._of(kept), self._node.ports.clock.now_ms()
+        head = _head_of(kept, ask.again, time_ms) if ask.again else kept.head
+        if isinstance(head, str):
+            return head
+        if _site_of(kept, head):
+            return "site"
+        moment, kept.used_ms = ask.again or ReadMoment(milestone_of(head), time_ms), node.now()
+        reads.meter.change(1, node.now())
+        try:
+            end = await kept.program.read(head, ask.request, moment.time_ms, ask.nonce)
+        finally:
+            reads.meter.change(-1, node.now())
+        if not ask.again:
+            _note_end(reads, ask.request, end, time_ms)
+        return ReadServed(ask.nonce, moment, end.reply, kept.place.key.sign(read_statement(ask, moment, end.reply)))
+
+
+def _site_of(kept: KeptService, head: ServiceHead) -> Digest | None:
+    release = kept.program.release(head)
+    return release.files if release and release.kind == "site" else None
+
+
+def _head_of(kept: KeptService, moment: ReadMoment, now: int) -> ServiceHead | PassReason:
+    """`unknown` counts against the first reader. A true head that is no longer at hand must not."""
+    at = moment.at
+    if not now - AGAIN_MS <= moment.time_ms <= now + 2 * TIME_OFF_MS_MAX:
+        return "unknown"
+    if at.count == kept.head.count:
+        return kept.head if at == milestone_of(kept.head) else "unknown"
+    after = kept.history.entry_from(at.count)
+    if after is None or after.slot.before != at.head or after.slot.time_ms < now - AGAIN_MS:
+        return "unknown"
+    return kept.replica.head_at(at.count) or "unable"
+
+
+def _note_end(reads: _Reads, request: WebRequest, end: AppEnd, now: Millis) -> None:
+    reads.count += 1
+    place = f"{request.method} {request.target.partition('?')[0][:200]}"
+    if end.wrote:
+        reads.note(WROTE, end.reply.status, f"last at {place}".encode(), now)
+    if end.reply.status >= 500:
+        reads.note(place, end.reply.status, end.log or end.reply.body, now)

@@ -1,0 +1,248 @@
+"""A member's copy of a service: its head, and the work that moves it on. It runs one slot at a time, and commits the
+entry once that is agreed. If it has missed many slots, or has reached another result, it takes the agreed state."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import OrderedDict, deque
+from collections.abc import Awaitable, Callable, Iterator
+from functools import partial
+
+from msgspec.structs import replace
+
+from quorate.errors import MalformedBytes, QuorateError
+from quorate.hosting.chain import first_head, milestone_of, roots_of
+from quorate.hosting.merkle_dag import RELEASE, RELEASE_BRANCHES_MAX, Branch, lacking
+from quorate.model.codec import decode, encode
+from quorate.model.service import ServiceRecord
+from quorate.model.service_slot import AgreedSlot, MessageSlot, Milestone, ServiceHead, ServiceMessage, SlotEntry
+from quorate.model.units import MIB, Digest
+from quorate.node.loop_turn import Turn, Work
+from quorate.node.node import Shell
+from quorate.products.services.node.host.chunk_store import PieceShelf
+from quorate.products.services.node.host.history import HistoryGap, ServiceHistory
+from quorate.products.services.node.host.pending_messages import MESSAGES_MAX
+from quorate.products.services.node.host.rows import OWN, ServiceRows
+from quorate.products.services.node.host.state_transfer import CatchingUp, releases_in
+from quorate.products.services.node.host.uploads import ServiceUploads
+from quorate.products.services.rules.admission import message_bytes
+from quorate.products.services.rules.owner_signatures import order_in
+from quorate.products.services.rules.slot_execution import ServiceProgram
+from quorate.products.services.runtime.runner import AppRunner
+
+RECENT_HEADS = 32
+MISSED_MESSAGES_MAX = 128
+MISSED_S = 10.0
+"""So long a member fetches missed slots. A liar could give them slowly for minutes."""
+BACKLOG_SLOTS, BACKLOG_BYTES = 256, 32 * MIB
+SNAPSHOT_MS, SNAPSHOT_BYTES = 5_000, 32 * MIB
+SWEEP_BYTES_MIN = 64 * MIB
+BEHIND_MS = 200
+"""A proof may overtake its slot. So long a member waits for the slot."""
+AGAIN_S = 0.25
+_SNAPSHOT = b"snapshot"
+
+
+class ServiceReplica:
+    """`at` is the place of `head`. `ran` is an entry after it that is not agreed yet. `target` is the furthest place
+    that is known to be agreed. `go_on` is called in a turn whenever work beside the loop has ended."""
+
+    def __init__(
+        self, node: Shell, rows: ServiceRows, runner: AppRunner, record: Callable[[], ServiceRecord], go_on: Work
+    ) -> None:
+        self._node, self._rows, self._record, self._go_on = node, rows, record, go_on
+        self.shelf, self.history = PieceShelf(rows), ServiceHistory(rows)
+        self.program = ServiceProgram(rows.key, runner, self.shelf)
+        saved = rows.load(OWN, _SNAPSHOT)
+        self.head = self._saved = decode(saved, ServiceHead) if saved else first_head(record().service)
+        self.at = self.target = milestone_of(self.head)
+        self.recent = deque([self.head], RECENT_HEADS)
+        self.ran: SlotEntry | None = None
+        self.uploads = ServiceUploads(node, self.shelf)
+        self._malformed = deque[Digest](maxlen=MESSAGES_MAX)
+        self.moved_ms = self._saved_ms = node.now()
+        self._behind_ms: int | None = None
+        self._others = CatchingUp(node, rows.key, record, self.shelf, self.history)
+        self._backlog: OrderedDict[Digest, MessageSlot] = OrderedDict()
+        self._backlog_bytes = 0
+        self._proofs: OrderedDict[Digest, AgreedSlot] = OrderedDict()
+        self._tasks: dict[str, asyncio.Task[None]] = {}
+
+    @property
+    def is_running(self) -> bool:
+        return "run" in self._tasks
+
+    @property
+    def is_behind(self) -> bool:
+        return self.target.count > self.at.count
+
+    def head_at(self, count: int) -> ServiceHead | None:
+        """A recent head, whose pieces are still here."""
+        return next((head for head in self.recent if head.count == count), None)
+
+    def slot(self, digest: Digest) -> MessageSlot | None:
+        return self._backlog.get(digest)
+
+    def proof(self, slot: Digest) -> AgreedSlot | None:
+        return self._proofs.get(slot)
+
+    def offer(self, digest: Digest, slot: MessageSlot) -> None:
+        """Keeps a slot at hand, in case it is agreed."""
+        if digest not in self._backlog:
+            self._backlog[digest] = slot
+            self._backlog_bytes += _bytes_of(slot)
+        while len(self._backlog) > BACKLOG_SLOTS or self._backlog_bytes > BACKLOG_BYTES:
+            self._backlog_bytes -= _bytes_of(self._backlog.popitem(last=False)[1])
+
+    def learn(self, place: Milestone, agreed: AgreedSlot | None = None) -> None:
+        """Notes a place that is agreed."""
+        self.target = max(self.target, place, key=lambda one: one.count)
+        if agreed is not None:
+            self._proofs[agreed.result.slot] = agreed
+            if len(self._proofs) > BACKLOG_SLOTS:
+                self._proofs.popitem(last=False)
+
+    def can_run(self, message: ServiceMessage) -> bool:
+        """Whether the release that a message orders is here, and fits this machine. It begins to fetch what is not."""
+        if (order := order_in(message)) is None:
+            return True
+        roots = [Branch(order.release, RELEASE)]
+        try:
+            if order.release in self._malformed:
+                return False
+            if any(lacking(self.shelf, roots, RELEASE_BRANCHES_MAX)):
+                self._begin("release", partial(self._others.pieces, roots, RELEASE_BRANCHES_MAX, self.uploads))
+                return False
+        except MalformedBytes:
+            self._malformed.append(order.release)
+            return False
+        release = self.program.release(replace(self.head, release=order.release))
+        return release is not None and (release.kind == "site" or not self.program.runner.lacks(release))
+
+    def advance(self, held: MessageSlot | None, turn: Turn) -> Iterator[SlotEntry]:
+        """Commits and yields an entry if it is agreed, and begins the next work. `held` may run before it is agreed."""
+        if self.history.gaps:
+            self._begin("history", self._others.history)
+        if self.is_running or "snapshot" in self._tasks:
+            return
+        if self.ran is not None and self._is_agreed(self.ran):
+            yield self._commit(self.ran)
+        self._save_if_due(turn)
+        slot = self._agreed_slot() or (held if held and held.before == self.at.head else None)
+        if slot and (self.ran is None or self.ran.slot != slot) and all(map(self.can_run, slot.messages)):
+            self._behind_ms = None
+            self._begin("run", partial(self._run, slot))
+        elif not self.is_behind:
+            self._behind_ms = None
+        elif self._behind_ms is None:
+            self._behind_ms = self._node.now()
+        elif self._node.now() - self._behind_ms >= BEHIND_MS:
+            self._begin("snapshot", self._catch_up)
+
+    def _agreed_slot(self) -> MessageSlot | None:
+        """After a restart the own history has the next slots."""
+        if entry := self.history.entry_from(self.at.count):
+            self.learn(milestone_of(entry.head))
+            return entry.slot
+        for digest, proof in reversed(self._proofs.items()) if self.is_behind else ():
+            slot = self._backlog.get(digest)
+            if slot is not None and slot.before == self.at.head and proof.result.after.count > self.at.count:
+                return slot
+        return None
+
+    def _is_agreed(self, entry: SlotEntry) -> bool:
+        place, proof = milestone_of(entry.head), self._proofs.get(entry.head.slot)
+        if place == self.target or (proof is not None and proof.result.after == place):
+            return True
+        known = self.history.entry_from(entry.slot.number)
+        return known is not None and known.head == entry.head
+
+    def _commit(self, entry: SlotEntry) -> SlotEntry:
+        """The entry needs no save of its own: it goes to disk before, or with, the slot that replaces the held one."""
+        known = self.history.entry_from(entry.slot.number)
+        entry = known or replace(entry, agreed=self._proofs.get(entry.head.slot))
+        if known is None:
+            self.history.add(entry, releases_in(entry))
+        self._reach(entry.head)
+        return entry
+
+    def _reach(self, head: ServiceHead) -> None:
+        self.head, self.at, self.ran, self._behind_ms = head, milestone_of(head), None, None
+        self.recent.append(head)
+        self.moved_ms = self._node.now()
+
+    async def _run(self, slot: MessageSlot) -> None:
+        self.ran = None
+        self.ran = await self.program.apply(self.head, slot)
+        self.moved_ms = self._node.now()
+
+    async def _catch_up(self) -> None:
+        """A few missed slots are run like those after a restart, so that no stream loses their events."""
+        if self.target.count - self.at.count > MISSED_MESSAGES_MAX or self.history.entry_from(self.at.count):
+            return await self._take_snapshot()
+        try:
+            entries = await asyncio.wait_for(self._others.entries(self.at, self.target), MISSED_S)
+        except TimeoutError:
+            return await self._take_snapshot()
+        for entry in entries:
+            self.history.add(replace(entry, agreed=self._proofs.get(entry.head.slot)), releases_in(entry))
+        return None
+
+    async def _take_snapshot(self) -> None:
+        entry = await self._others.snapshot(self.target)
+        start = self.at.count
+        while known := self.history.entry_from(start):  # if the own history has given another result this time
+            start = known.head.count
+        self.history.add(replace(entry, agreed=self._proofs.get(entry.head.slot)), releases_in(entry))
+        gap = HistoryGap(start, entry.slot.number, entry.head.before, entry.slot.time_ms)
+        self.history.set_gaps((*self.history.gaps, gap))
+        self._reach(entry.head)
+        self._save(is_whole=True)
+
+    def _save_if_due(self, turn: Turn) -> None:
+        is_due = self._node.now() - self._saved_ms >= SNAPSHOT_MS or self.shelf.loose_bytes >= SNAPSHOT_BYTES
+        if (self.head is not self._saved or self.uploads.is_due) and is_due:
+            self._save(is_whole=self.head.version != self._saved.version)
+            turn.saves_side_rows = True
+
+    def _save(self, *, is_whole: bool) -> None:
+        heads = (*self.recent, *((self.ran.head,) if self.ran else ()))
+        recent = [root for head in heads for root in roots_of(head)]
+        releases = [Branch(one, RELEASE) for one in self.history.releases]
+        self.shelf.snapshot([*roots_of(self.head), *(releases if is_whole else ())], recent, is_whole=is_whole)
+        self._rows.put(OWN, _SNAPSHOT, encode(self.head))
+        self._saved, self._saved_ms = self.head, self._node.now()
+        has_grown = self.shelf.stored_bytes > max(SWEEP_BYTES_MIN, self.head.state_bytes)
+        if (has_grown or self.uploads.is_due) and "history" not in self._tasks:
+            self.shelf.sweep([*recent, *releases], self.uploads.spared)
+            self.uploads.is_due = False
+
+    # Work beside the loop
+
+    def _begin(self, name: str, work: Callable[[], Awaitable[None]]) -> None:
+        if name not in self._tasks:
+            self._tasks[name] = asyncio.ensure_future(self._work(name, work))
+
+    async def _work(self, name: str, work: Callable[[], Awaitable[None]]) -> None:
+        """Whatever fails is begun again by `advance`. A disk that fails ends the node at its next save."""
+        try:
+            await work()
+        except Exception as fault:
+            if name == "run" or not isinstance(fault, QuorateError):
+                self._node.complaints.note(self.head.service, fault)
+            await asyncio.sleep(AGAIN_S)
+            if name == "run" and self.is_behind:
+                await self._work("snapshot", self._take_snapshot)
+        if self._tasks.pop(name, None):
+            self._node.put(self._go_on)
+
+    async def close(self) -> None:
+        tasks = list(self._tasks.values())
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+        await self.program.runner.close()
+
+
+def _bytes_of(slot: MessageSlot) -> int:
+    return sum(map(message_bytes, slot.messages))

@@ -1,0 +1,302 @@
+"""Slots at one member: the leader opens them, each member holds, runs and signs them, and all count the signatures.
+`products/services/rules/voting_rules.py` says what may be signed."""
+
+from __future__ import annotations
+
+import logging
+from functools import partial
+
+import msgspec
+
+from quorate.errors import WorldError
+from quorate.hosting.chain import is_agreed, is_led, milestone_of, slot_digest
+from quorate.hosting.keys import has_signed
+from quorate.hosting.money import why_halted
+from quorate.model.service_replication import SeatBeat, SlotOpened, SlotRan
+from quorate.model.service_slot import AgreedSlot, MessageSlot, SeatSignature, SignedLead, SlotLead, SlotResult
+from quorate.model.units import Digest, Millis, NodeId
+from quorate.node.loop_turn import Turn, Work
+from quorate.node.rows import pack, unpack
+from quorate.products.services.node.host.membership import MemberPlace
+from quorate.products.services.node.host.message_intake import MessageIntake
+from quorate.products.services.node.host.replica import ServiceReplica
+from quorate.products.services.node.host.rows import OWN, ServiceRows
+from quorate.products.services.rules import voting_rules
+from quorate.products.services.rules.admission import TIME_OFF_MS_MAX, is_tick_due, may_follow
+from quorate.products.services.rules.failure_detector import BEAT_MS, WRONG_RESULTS_MAX
+from quorate.products.services.rules.slot_execution import tick_after, tick_due_ms
+from quorate.products.services.rules.voting_rules import Keeping
+
+log = logging.getLogger("quorate.node")
+
+AWAKE_MS = 3_000
+"""So long after its last slot a leader goes on beating."""
+SLEEPING_BEAT_MS = 30_000
+AGAIN_MS = 2 * BEAT_MS
+_SAVED = b"keeping"
+
+
+class _Saved(msgspec.Struct, frozen=True):
+    state: Keeping
+    opened: SlotOpened | None
+
+
+class SlotOrder:
+    """`opened` is the last slot that this member has held, in whichever term. `wrong` has the times at which members
+    have signed other results than the agreed ones. A member that `is_forgetful` may have signed in a term before, so it
+    vows in each that it enters."""
+
+    def __init__(
+        self, place: MemberPlace, replica: ServiceReplica, intake: MessageIntake, rows: ServiceRows, go_on: Work
+    ) -> None:
+        self._place, self._replica, self._intake, self._rows, self._go_on = place, replica, intake, rows, go_on
+        self._now, self._civil = place.node.now, place.node.ports.clock.now_ms
+        row = rows.load(OWN, _SAVED)
+        if row is None and rows.has(OWN, _SAVED):
+            raise WorldError("a saved row is damaged", field="store", fix="quorate node restore BACKUP")
+        saved = unpack(row, _Saved) if row else _Saved(voting_rules.entered(place.record), None)
+        self.state = saved.state if saved.state.term == place.record.term else voting_rules.entered(place.record)
+        self.opened = saved.opened
+        self.wrong: dict[NodeId, list[int]] = {}
+        self.is_forgetful = False
+        self._durable = self.state.open
+        self._offered: tuple[SlotOpened, int] | None = None
+        self._late: SignedLead | None = None
+        self._rans: dict[NodeId, SlotRan] = {}
+        self._awake_ms = self._said_ms = self._beat_ms = -SLEEPING_BEAT_MS
+        replica.learn(self.state.base, self.state.agreed)
+        if self.opened is not None:
+            replica.offer(self.opened.signed.lead.slot, self.opened.slot)
+
+    @property
+    def held(self) -> MessageSlot | None:
+        return self.opened.slot if self.opened else None
+
+    @property
+    def is_awake(self) -> bool:
+        is_required = voting_rules.required_slot(self.state, self._place.record) is not None
+        return self.state.open is not None or is_required or self._now() - self._awake_ms < AWAKE_MS
+
+    def tick_in_ms(self) -> int | None:
+        head = self._replica.head
+        due_ms = tick_due_ms(head, self._replica.program.release(head))
+        return None if due_ms is None or self._intake.why_halted() else due_ms - self._civil()
+
+    def is_tick_near(self, within_ms: int) -> bool:
+        return (tick_ms := self.tick_in_ms()) is not None and tick_ms <= within_ms
+
+    def enter(self, turn: Turn) -> None:
+        self.state, self._offered, self._rans = voting_rules.entered(self._place.record), None, {}
+        self._replica.learn(self.state.base)
+        self._replica.ran = None  # if the members have differed, a second run may unite them
+        self._awake_ms, self._said_ms = self._now(), 0
+        (self.vow if self.is_forgetful else self._save)(turn)
+
+    def vow(self, turn: Turn) -> None:
+        self.state = voting_rules.vowed(self.state)
+        self._save(turn)
+
+    # Letters
+
+    def slot_opened(self, sender: NodeId, opened: SlotOpened, turn: Turn) -> None:
+        record, lead = self._place.record, opened.signed.lead
+        is_known = self._offered is not None and self._offered[0].signed == opened.signed
+        if opened.signed == self.state.open or is_known:
+            self._repeat_result([sender], turn)
+        elif lead.slot == slot_digest(opened.slot) and (lead.slot == record.first or is_led(record, opened.signed)):
+            self._replica.offer(lead.slot, opened.slot)
+            if lead.term == record.term and (lead.slot != record.first or is_led(record, opened.signed)):
+                self._slot_led(sender, opened, turn)
+
+    def _slot_led(self, sender: NodeId, opened: SlotOpened, turn: Turn) -> None:
+        self._proven(opened.agreed)
+        self._compare(opened.signed)
+        place = opened.signed.lead.before
+        if place == self.state.base and (opened.slot.before, opened.slot.number) == (place.head, place.count):
+            self._offered, self._awake_ms = (opened, self._civil()), self._now()
+        elif place.count < self.state.base.count:
+            self._beat([sender], turn)
+
+    def slot_ran(self, sender: NodeId, ran: SlotRan, turn: Turn) -> None:
+        record, result, before = self._place.record, ran.result, self._rans.get(sender)
+        if ran == before and result.after.count <= self.state.base.count:
+            self._beat([sender], turn)  # it repeats itself, so it has missed the signatures of others
+        if (result.service, result.term, result.slot) != (record.service, record.term, ran.signed.lead.slot):
+            return
+        is_new = before is None or ran.signed.lead.before.count > before.signed.lead.before.count
+        if is_new and has_signed(record.seat_of(sender), result, ran.signature):
+            if self.state.open not in (None, ran.signed) and is_led(record, ran.signed):
+                self._compare(ran.signed)
+            self._count(sender, ran)
+
+    def seat_beat(self, sender: NodeId, beat: SeatBeat, turn: Turn) -> None:
+        self._proven(beat.agreed)
+        theirs, own = (beat.term, beat.agreed.result.after.count if beat.agreed else 0), self.state
+        if theirs < (own.term, own.base.count if own.agreed else 0):
+            self._beat([sender], turn)
+
+    def _proven(self, agreed: AgreedSlot | None) -> None:
+        if agreed is None:
+            return
+        known = self._replica.proof(agreed.result.slot)
+        if known is not None and known.result.term >= agreed.result.term:
+            self.state = voting_rules.advanced(self.state, known)  # it may have come before this member knew its term
+        elif is_agreed(self._place.record, agreed):
+            self._agree(agreed)
+
+    def _compare(self, signed: SignedLead) -> None:
+        for known in (self.state.open, self._offered[0].signed if self._offered else None):
+            if known is not None:
+                self.state = voting_rules.compared(self.state, known, signed)
+
+    def _count(self, member: NodeId, ran: SlotRan) -> None:
+        self._rans[member] = ran
+        equal = [SeatSignature(who, one.signature) for who, one in self._rans.items() if one.result == ran.result]
+        if (proof := self._replica.proof(ran.result.slot)) and proof.result.term == ran.result.term:
+            self._judge(member, ran.result, proof.result)
+        elif len(equal) >= self._place.record.needed:
+            self._agree(AgreedSlot(ran.result, tuple(equal)))
+
+    def _agree(self, agreed: AgreedSlot) -> None:
+        self._replica.learn(agreed.result.after, agreed)
+        self.state = voting_rules.advanced(self.state, agreed)
+        for member, ran in self._rans.items():
+            self._judge(member, ran.result, agreed.result)
+
+    def _judge(self, member: NodeId, result: SlotResult, agreed: SlotResult) -> None:
+        if (result.term, result.slot) == (agreed.term, agreed.slot) and result != agreed:
+            self.wrong[member] = [*self.wrong.get(member, ()), self._now()][-WRONG_RESULTS_MAX:]
+
+    # Steps
+
+    def go_on(self, turn: Turn) -> bool:
+        """Returns whether the replica has something new to do."""
+        before = self.state
+        self._sign(turn)
+        if self.state.open is None:
+            (self._lead if self._place.leads else self._follow)(turn)
+        return self.state is not before
+
+    def _is_ready(self) -> bool:
+        replica = self._replica
+        return replica.at == self.state.base and replica.history.knows_last_day(replica.head)
+
+    def _lead(self, turn: Turn) -> None:
+        state, record = self.state, self._place.record
+        if state.has_vowed:
+            return
+        required = voting_rules.required_slot(state, record)
+        slot = self._replica.slot(required) if required else self._next_slot()
+        if slot is not None:
+            lead = SlotLead(record.service, state.term, state.base, required or slot_digest(slot))
+            opened = SlotOpened(SignedLead(lead, self._place.key.sign(lead)), slot, state.agreed)
+            self._replica.offer(lead.slot, slot)
+            self._hold(opened, turn)
+            self._place.tell(self._place.others, opened, turn, after_save=True)
+
+    def _next_slot(self) -> MessageSlot | None:
+        replica, time_ms = self._replica, Millis(max(self._civil(), self._replica.head.time_ms))
+        is_due = is_tick_due(replica.head, replica.program.release(replica.head), time_ms)
+        if not (self._intake.waiting or is_due) or not self._is_ready() or self._intake.why_halted():
+            return None
+        has = replica.history.has_message
+        news = self._intake.waiting.next_slot(lambda key, message: not has(key) and replica.can_run(message))
+        messages = (*([tick_after(replica.at.head)] if is_due else []), *news)
+        return (
+            MessageSlot(replica.head.service, replica.at.count, replica.at.head, time_ms, messages)
+            if messages
+            else None
+        )
+
+    def _follow(self, turn: Turn) -> None:
+        if self._offered is None:
+            return
+        (opened, arrived_ms), record = self._offered, self._place.record
+        if not voting_rules.may_hold(self.state, record, opened.signed.lead):
+            return
+        # An honest member has admitted the slot that the ledger requires, or no vow would have shown it.
+        if voting_rules.required_slot(self.state, record) is None:
+            if not self._admits(opened.slot):
+                return
+            if arrived_ms - opened.slot.time_ms > TIME_OFF_MS_MAX:
+                log.warning("a slot of %s is late, or the clock of this machine or of its leader is wrong", record.name)
+                self._late = opened.signed
+        self._hold(opened, turn)
+
+    def _admits(self, slot: MessageSlot) -> bool:
+        replica = self._replica
+        return (
+            self._is_ready()
+            and slot.time_ms <= self._civil() + TIME_OFF_MS_MAX
+            # The leader has judged at the time of its slot, and a halt may have begun or ended since.
+            and not (self._intake.why_halted() and why_halted(self._place.record, replica.head, slot.time_ms))
+            and may_follow(replica.head, replica.program.release(replica.head), slot, self._intake.is_new)
+            and all(map(replica.can_run, slot.messages))
+        )
+
+    def _hold(self, opened: SlotOpened, turn: Turn) -> None:
+        self.state, self.opened = voting_rules.held(self.state, opened.signed), opened
+        self._awake_ms = self._said_ms = self._now()
+        if self._place.votes:
+            self._save(turn)
+            turn.after.append(partial(self._is_saved, opened.signed))
+
+    def _save(self, turn: Turn) -> None:
+        self._rows.put(OWN, _SAVED, pack(_Saved(self.state, self.opened)))
+        turn.saves_side_rows = True
+
+    def _is_saved(self, signed: SignedLead) -> None:
+        if self.state.open == signed:
+            self._durable = signed
+            if not self._replica.is_running:
+                self._place.node.put(self._go_on)
+
+    def _sign(self, turn: Turn) -> None:
+        place, replica, signed = self._place, self._replica, self.state.open
+        head = replica.ran.head if replica.ran else replica.head
+        if signed is None or signed != self._durable or signed == self._late or not place.votes:
+            return
+        if voting_rules.may_sign(self.state, head.slot) and self._own_result() is None:
+            result = SlotResult(head.service, self.state.term, head.slot, milestone_of(head), head.leaves)
+            ran = SlotRan(signed, result, place.key.sign(result))
+            place.tell(place.others, ran, turn)
+            self._said_ms = self._now()
+            self._count(place.own, ran)
+
+    def _own_result(self) -> SlotRan | None:
+        """This member's signature for the open slot."""
+        ran = self._rans.get(self._place.own)
+        return ran if ran is not None and ran.signed == self.state.open else None
+
+    # Repeating
+
+    def look(self, turn: Turn) -> None:
+        place, now = self._place, self._now()
+        if now - self._beat_ms >= (
+            BEAT_MS if place.leads and (self.is_awake or self._intake.waiting) else SLEEPING_BEAT_MS
+        ):
+            self._beat_ms = now
+            self._beat(place.others, turn)
+        if now - self._said_ms < AGAIN_MS or self.opened is None:
+            return
+        self._said_ms, slot = now, self.opened.signed.lead.slot
+        if self.state.open is None:
+            if voting_rules.required_slot(self.state, place.record) == slot and not place.leads:
+                turn.send(place.record.leader, self.opened, after_save=False)
+        elif self._durable == self.state.open:
+            self._repeat_result(place.others, turn)
+            if place.leads or self.state.has_vowed:
+                place.tell(self._without_result(slot), self.opened, turn)
+
+    def _without_result(self, slot: Digest) -> list[NodeId]:
+        have = {member for member, ran in self._rans.items() if ran.result.slot == slot}
+        return [member for member in self._place.other_seats if member not in have]
+
+    def _repeat_result(self, members: list[NodeId], turn: Turn) -> None:
+        if ran := self._own_result():
+            self._place.tell(members, ran, turn)
+        elif self.state.open is None:
+            self._beat(members, turn)
+
+    def _beat(self, members: list[NodeId], turn: Turn) -> None:
+        self._place.tell(members, SeatBeat(self._place.record.service, self.state.term, self.state.agreed), turn)

@@ -1,0 +1,248 @@
+"""The services of one provider: it joins those that the ledger names it for, gets their keys, hands each letter to its
+service, and removes what it no longer keeps."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from itertools import islice
+from typing import Any
+
+import msgspec
+
+from quorate.crypto.wrapping import SealKey
+from quorate.errors import NoNetwork
+from quorate.hosting.keys import ServiceKey, SlotKey
+from quorate.messaging.envelopes import Letter
+from quorate.model.codec import V, decode
+from quorate.model.offer import HostingOffer
+from quorate.model.service import ServiceRecord
+from quorate.model.service_admin_calls import SealedCall, SealedReply
+from quorate.model.service_reads import AskReadNotes
+from quorate.model.service_release import AskServiceKey, GiveServiceKey
+from quorate.model.service_replication import LeaderDoubted, MessageSent, SeatBeat, SlotOpened, SlotRan, VowGiven
+from quorate.model.units import Digest, MicroCredits, NodeId
+from quorate.node.loop_turn import Turn, in_turn
+from quorate.node.node import Shell
+from quorate.node.rows import pack, unpack
+from quorate.products.services.node.host.billing import ServiceBills
+from quorate.products.services.node.host.hosted_service import KeeperTools, KeptService
+from quorate.products.services.node.host.inter_service_messages import ServiceLetters
+from quorate.products.services.node.host.lost_terms import LostTerms
+from quorate.products.services.node.host.reads import MemberReading
+from quorate.products.services.node.host.rows import RECORD, SCAN_ROWS, SEALED_KINDS, keys_of
+from quorate.products.services.node.host.sealed_calls import SealedQuestions
+from quorate.products.services.node.member_calls import MemberCalls
+from quorate.products.services.node.records import ServiceRecords
+from quorate.products.services.runtime.runner import AppRunner
+
+ASK_KEY_S = 1.0
+ASK_LEDGER_S = 120
+"""The ledger tells each change only once."""
+HANDING_OVER_S = 600
+"""So long a former member keeps a service, since only it may have the slot that comes next."""
+
+
+class _Seated(msgspec.Struct, frozen=True):
+    record: ServiceRecord
+    key: GiveServiceKey
+
+
+class ServiceKeeper:
+    """`services` are those whose key is here. The `listeners` get their entries (see `KeeperTools`)."""
+
+    def __init__(self, node: Shell, seal_key: SealKey, runner: Callable[[], AppRunner], prices: Sequence[int]) -> None:
+        self.node, self.slot_key = node, SlotKey(seal_key)
+        self.offer = HostingOffer(self.slot_key.public, *map(MicroCredits, prices))
+        self.services: dict[Digest, KeptService] = {}
+        self.questions = SealedQuestions(node)
+        self._tools = KeeperTools(node, self.slot_key, runner, [])
+        self.listeners = self._tools.listeners
+        self.reading = MemberReading(node, self.services)
+        self.listeners.append(self.reading.committed)
+        self.questions.add(AskReadNotes, self.reading.notes)
+        self._letters = ServiceLetters(self._tools, self.services)
+        self._seal_key, self._records = seal_key, node.part(ServiceRecords)
+        self._keys: dict[Digest, GiveServiceKey] = {}
+        self._unkeyed: dict[Digest, ServiceRecord] = {}
+        self._joining: set[Digest] = set()
+        self._leaving: set[Digest] = set()
+        self._lost = LostTerms()
+        self._stirred: dict[Digest, KeptService] = {}
+        self._bills = ServiceBills(node, self.slot_key, self.services, self.reading.load)
+        self._records.listeners.append(self._learned)
+        node.part(MemberCalls)
+        node.read(GiveServiceKey, self._key_given)
+        node.read(AskServiceKey, self._key_asked)
+        node.read(SealedCall, self._called)
+        node.read(MessageSent, self._message_sent)
+        self._read(SlotOpened, lambda said: said.signed.lead, lambda kept: kept.order.slot_opened)
+        self._read(SlotRan, lambda said: said.result, lambda kept: kept.order.slot_ran)
+        self._read(SeatBeat, lambda said: said, lambda kept: kept.order.seat_beat)
+        self._read(LeaderDoubted, lambda said: said, lambda kept: kept.vowing.doubted)
+        self._read(VowGiven, lambda said: said.signed.vow, lambda kept: kept.vowing.vow_given)
+
+    def restore(self, turn: Turn) -> None:
+        node = self.node
+        self._lost.restore(node, turn)
+        for _, row in node.ports.store.scan(RECORD):
+            seated = unpack(row, _Seated)
+            kept = self._keep(seated.record, seated.key, turn)
+            node.attempt(seated.record.service, partial(self._changed, kept, seated.record), turn)
+        node.spawn(self._watch())
+        node.spawn(self._letters.watch())
+
+    async def close(self) -> None:
+        for kept in list(self.services.values()):
+            await kept.close()
+
+    def _read(
+        self,
+        kind: type[V],
+        about: Callable[[V], Any],
+        reader: Callable[[KeptService], Callable[[NodeId, V, Turn], None]],
+    ) -> None:
+        """`about` finds the part of a member's letter that names service and term."""
+
+        def read(letter: Letter, turn: Turn) -> None:
+            said = decode(letter.body, kind)
+            kept, sender = self.services.get(about(said).service), letter.sender
+            if kept is None or about(said).term > kept.record.term:
+                self._records.refresh(about(said).service, sender)
+            if kept is None or not (sender in kept.record.members or (kind is SlotOpened and kept.record.first)):
+                return
+            if sender in kept.record.members:
+                kept.place.heard[sender] = self.node.now()
+            reader(kept)(sender, said, turn)
+            self._soon(kept)
+
+        self.node.read(kind, read)
+
+    def _message_sent(self, letter: Letter, turn: Turn) -> None:
+        sent = decode(letter.body, MessageSent)
+        if kept := self.services.get(sent.service):
+            kept.intake.sent(letter.sender, sent.message, turn)
+            self._soon(kept)
+
+    def _soon(self, kept: KeptService) -> None:
+        """After the other letters of this turn, so that their messages share a slot."""
+        self._stirred[kept.record.service] = kept
+
+    def end_of_turn(self, turn: Turn) -> None:
+        while self._stirred:
+            service, kept = self._stirred.popitem()
+            self.node.attempt(service, kept.go_on, turn)
+
+    def _called(self, letter: Letter, turn: Turn) -> None:
+        call = decode(letter.body, SealedCall)
+        if (kept := self.services.get(call.service)) is None:
+            turn.send(letter.sender, SealedReply(call.service, call.nonce, b""), after_save=False)
+        elif call.member == self.node.node_id:
+            self.questions.called(kept, letter.sender, call)
+
+    # Joining
+
+    async def _watch(self) -> None:
+        while True:
+            pause_s = ASK_KEY_S
+            with suppress(NoNetwork):
+                answer = await self._records.ask(account=self.node.node_id)
+                for service in list(self.services.keys() - {record.service for record in answer} - self._leaving):
+                    await self._records.ask(service=service)
+                if not self._lost.known.is_set():
+                    self.node.put(partial(self._lost.note, answer))
+                pause_s = ASK_LEDGER_S
+            await asyncio.sleep(pause_s)
+
+    def _learned(self, record: ServiceRecord, turn: Turn) -> None:
+        service = record.service
+        if kept := self.services.get(service):
+            if record.revision > kept.record.revision:
+                turn.save(RECORD, service, pack(_Seated(record, self._keys[service])))
+                self._changed(kept, record, turn)
+        elif not self._is_in(record):
+            self._unkeyed.pop(service, None)
+        elif service in self._unkeyed:
+            self._unkeyed[service] = record
+        elif service not in self._joining:
+            self._joining.add(service)
+            self.node.errand(service, self._join(service))
+
+    def _changed(self, kept: KeptService, record: ServiceRecord, turn: Turn) -> None:
+        kept.order.is_forgetful = self._lost.has_term_of(record)
+        kept.changed(record, turn)
+        if not self._is_in(record) and record.service not in self._leaving:
+            self._leaving.add(record.service)
+            self.node.errand(record.service, self._leave(kept))
+
+    def _is_in(self, record: ServiceRecord) -> bool:
+        return record.status != "ended" and self.node.node_id in record.members
+
+    async def _join(self, service: Digest) -> None:
+        """Any node can bring the proof of an old record again. Former members would then begin a second history."""
+        await self._lost.known.wait()
+        with suppress(NoNetwork):
+            for record in filter(self._is_in, await self._records.ask(service=service)):
+                self._unkeyed[service] = record
+        self._joining.discard(service)
+        await self._ask_for_key(service)
+
+    async def _ask_for_key(self, service: Digest) -> None:
+        def ask(members: tuple[NodeId, ...], turn: Turn) -> None:
+            for member in set(members) - {self.node.node_id}:
+                turn.send(member, AskServiceKey(service), after_save=False)
+
+        pause_s = ASK_KEY_S / 8
+        while record := self._unkeyed.get(service):
+            self.node.put(partial(ask, record.members))
+            await asyncio.sleep(pause_s := min(2 * pause_s, 30 * ASK_KEY_S))
+
+    def _key_asked(self, letter: Letter, turn: Turn) -> None:
+        service = decode(letter.body, AskServiceKey).service
+        if (kept := self.services.get(service)) is None:
+            return
+        if (seat := kept.record.seat_or_copy_of(letter.sender)) is None:
+            self._records.refresh(service, letter.sender)
+        else:
+            turn.send(letter.sender, kept.key.given_to(service, seat), after_save=False)
+
+    def _key_given(self, letter: Letter, turn: Turn) -> None:
+        given = decode(letter.body, GiveServiceKey)
+        if record := self._unkeyed.get(given.service):
+            self._keep(record, given, turn).go_on(turn)
+            del self._unkeyed[given.service]
+            turn.save(RECORD, given.service, pack(_Seated(record, given)))
+        elif given.service not in self.services:
+            self._records.refresh(given.service, letter.sender)
+
+    def _keep(self, record: ServiceRecord, given: GiveServiceKey, turn: Turn) -> KeptService:
+        kept = KeptService(self._tools, record, ServiceKey.taken(given, record, self._seal_key))
+        self.services[record.service], self._keys[record.service] = kept, given
+        self._bills.begin(kept)
+        if self._lost.has_term_of(record):
+            kept.order.vow(turn)
+        return kept
+
+    # Leaving
+
+    async def _leave(self, kept: KeptService) -> None:
+        service = kept.record.service
+        await asyncio.sleep(0 if kept.record.status == "ended" else HANDING_OVER_S)
+        if not self._is_in(kept.record):
+            await kept.close()
+            while await in_turn(self.node.put, partial(self._erase, service)):
+                pass
+            self._records.refresh(service)
+        self._leaving.discard(service)
+
+    def _erase(self, service: Digest, turn: Turn) -> bool:
+        """Removes some rows, and says whether there may be more. The record goes last, so a restart goes on here."""
+        store = self.node.ports.store
+        rows = list(islice(((kind, key) for kind in SEALED_KINDS for key in keys_of(store, kind, service)), SCAN_ROWS))
+        for row in rows or [(RECORD, service)]:
+            turn.save(*row, None)
+        if not rows:
+            del self.services[service], self._keys[service]
+        return bool(rows)

@@ -1,0 +1,153 @@
+"""Fetches from other members what this one has missed. Everything is checked against the digest of an agreed head."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from itertools import islice
+from typing import TypeVar
+
+from msgspec.structs import replace
+
+from quorate.crypto.digests import blob_digest
+from quorate.errors import MalformedBytes, NoNetwork, NotServing, PeerError
+from quorate.hosting.chain import is_entry_of, milestone_of, roots_of
+from quorate.hosting.keys import ServiceKey
+from quorate.hosting.merkle_dag import RELEASE, Branch, lacking
+from quorate.model.codec import V, Value
+from quorate.model.service import ServiceRecord
+from quorate.model.service_admin_calls import CALL_PIECES_MAX, AskPieces, HistoryPart, PiecesGiven
+from quorate.model.service_slot import Milestone, SlotEntry
+from quorate.model.units import AMOUNT_MAX, DIGEST_BYTES, Digest, NodeId
+from quorate.node.loop_turn import Turn, in_turn
+from quorate.node.node import Shell
+from quorate.products.services.node.host.chunk_store import PieceShelf
+from quorate.products.services.node.host.history import HistoryGap, ServiceHistory
+from quorate.products.services.node.host.uploads import ServiceUploads
+from quorate.products.services.node.member_calls import MemberCalls
+from quorate.products.services.rules.owner_signatures import order_in
+from quorate.products.services.rules.sealed_calls import answer_in, entries_from, sealed_call
+
+T = TypeVar("T")
+ASK_S = 3.0
+TURN_MS = 3_000
+PIECES_AHEAD_MAX = 16 * CALL_PIECES_MAX
+ENTRIES_A_SAVE = 64
+NOT_THERE = (NoNetwork, NotServing, PeerError)
+"""What asking a member may end with."""
+
+
+def releases_in(entry: SlotEntry) -> tuple[Digest, ...]:
+    """Those that were tried, also in vain."""
+    return tuple(order.release for order in map(order_in, entry.slot.messages) if order)
+
+
+class CatchingUp:
+    """Each method raises NotServing if no member can help now."""
+
+    def __init__(
+        self,
+        node: Shell,
+        key: ServiceKey,
+        record: Callable[[], ServiceRecord],
+        shelf: PieceShelf,
+        history: ServiceHistory,
+    ) -> None:
+        self._node, self._key, self._record, self._shelf, self._history = node, key, record, shelf, history
+        self._asked = 0
+
+    async def entries(self, start: Milestone, target: Milestone) -> list[SlotEntry]:
+        """The entries that lead from `start` to `target`. Only the last one proves them, so none may go beyond it."""
+
+        async def entries_at(member: NodeId) -> list[SlotEntry]:
+            found, head = list[SlotEntry](), start.head
+            async for entry in entries_from(partial(self._ask, member, HistoryPart), start.count):
+                if entry.head.before != head or entry.slot.number + len(entry.slot.messages) > target.count:
+                    break
+                found.append(self._checked(entry, head := milestone_of(entry.head).head))
+                if head == target.head:
+                    return found
+            raise NotServing("it lacks the entries", field="member")
+
+        return await self._from_anyone(entries_at)
+
+    async def snapshot(self, target: Milestone) -> SlotEntry:
+        """The entry that has led to `target`, once all pieces of its head are here."""
+
+        async def entry_at(member: NodeId) -> SlotEntry:
+            async for entry in entries_from(partial(self._ask, member, HistoryPart), target.count - 1):
+                return self._checked(entry, target.head)
+            raise NotServing("it lacks the entry", field="member")
+
+        entry = await self._from_anyone(entry_at)
+        await self.pieces([*roots_of(entry.head), *(Branch(one, RELEASE) for one in releases_in(entry))])
+        return entry
+
+    async def pieces(
+        self, roots: Sequence[Branch], most: int = AMOUNT_MAX, unpaid: ServiceUploads | None = None
+    ) -> None:
+        """Pieces of what is not agreed count as `unpaid` uploads, and may raise their errors."""
+        while wanted := dict.fromkeys(islice(lacking(self._shelf, roots, most), PIECES_AHEAD_MAX)):
+            while wanted:
+                await self._from_anyone(partial(self._some_pieces, wanted, unpaid))
+                await self._saved()
+
+    async def _some_pieces(self, wanted: dict[Digest, None], unpaid: ServiceUploads | None, member: NodeId) -> None:
+        before = len(wanted)
+        for piece in (await self._ask(member, PiecesGiven, AskPieces(tuple(islice(wanted, CALL_PIECES_MAX))))).pieces:
+            if piece and (digest := blob_digest(piece)) in wanted:
+                if unpaid is None:
+                    self._shelf.store(piece)
+                else:
+                    unpaid.store([piece])
+                del wanted[digest]
+        if len(wanted) == before:
+            raise NotServing("it lacks the pieces", field="member")
+
+    async def history(self) -> None:
+        """Fills the gaps, the newest first."""
+        while self._history.gaps:
+            await self._from_anyone(partial(self._fill, self._history.gaps[-1]))
+
+    async def _fill(self, gap: HistoryGap, member: NodeId) -> None:
+        """After a while it is the next member's turn."""
+        history, count, until_ms = self._history, 0, self._node.now() + TURN_MS
+        async for sent in entries_from(partial(self._ask, member, HistoryPart), gap.end - 1, backwards=True):
+            entry = self._checked(sent, gap.head)
+            await self.pieces([Branch(one, RELEASE) for one in releases_in(entry)])
+            history.add(entry, releases_in(entry))
+            rest = HistoryGap(gap.start, entry.slot.number, entry.head.before, entry.slot.time_ms)
+            history.set_gaps(tuple(rest if one == gap else one for one in history.gaps))
+            gap, count = rest, count + 1
+            if gap.end <= gap.start or self._node.now() > until_ms:
+                return await self._saved()
+            if count % ENTRIES_A_SAVE == 0:
+                await self._saved()
+        raise NotServing("it lacks the entries", field="member")
+
+    def _checked(self, entry: SlotEntry, head: Digest) -> SlotEntry:
+        if not is_entry_of(self._key, entry, head):
+            raise MalformedBytes("an entry that does not lead to the agreed head", field="entries")
+        return replace(entry, agreed=None)
+
+    async def _from_anyone(self, work: Callable[[NodeId], Awaitable[T]]) -> T:
+        """The members take turns, so that a slow one does not set the pace."""
+        others = [one for one in self._record().members if one != self._node.node_id and one in self._node.peers()]
+        for _ in others:
+            self._asked += 1
+            with suppress(*NOT_THERE):
+                return await work(others[self._asked % len(others)])
+        raise NotServing("no member has what is missing here", field="service")
+
+    async def _ask(self, member: NodeId, kind: type[V], question: Value) -> V:
+        node = self._node
+        call = sealed_call(self._key, self._record().service, member, node.ports.entropy.draw(DIGEST_BYTES), question)
+        return answer_in(self._key, call, await node.part(MemberCalls).call(call, ASK_S), kind)
+
+    async def _saved(self) -> None:
+        await in_turn(self._node.put, save_rows)
+
+
+def save_rows(turn: Turn) -> None:
+    turn.saves_side_rows = True

@@ -1,0 +1,40 @@
+"""The pieces that a member takes for a release which is not agreed yet. Nobody pays for them, so they are limited."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from quorate.errors import TooLarge
+from quorate.model.units import HOUR_MS, MIB, Digest
+from quorate.node.node import Shell
+from quorate.products.services.node.host.chunk_store import PieceShelf
+
+UPLOAD_BYTES_MAX = 1024 * MIB
+"""For one service in an hour, from its owner and from other members together: one of these may be the owner's."""
+UPLOAD_OVERHEAD_BYTES = 512
+
+
+class ServiceUploads:
+    """Those of the last two hours with uploads are `spared`. Older ones go unless a release needs them, and then a
+    sweep `is_due`, which must not wait for a message."""
+
+    def __init__(self, node: Shell, shelf: PieceShelf) -> None:
+        self.is_due = False
+        self._node, self._shelf = node, shelf
+        self._newer, self._older = set[Digest](), set[Digest]()
+        self._hour, self._size_bytes = -1, 0
+
+    @property
+    def spared(self) -> set[Digest]:
+        return self._newer | self._older
+
+    def store(self, pieces: Sequence[bytes]) -> None:
+        """Raises DiskFull and TooLarge."""
+        self._node.disk.require_room()
+        if (hour := self._node.now() // HOUR_MS) != self._hour:
+            self.is_due |= bool(self._older)
+            self._hour, self._size_bytes, self._older, self._newer = hour, 0, self._newer, set()
+        self._size_bytes += sum(UPLOAD_OVERHEAD_BYTES + len(piece) for piece in pieces)
+        if self._size_bytes > UPLOAD_BYTES_MAX:
+            raise TooLarge(f"more than {UPLOAD_BYTES_MAX // MIB} MiB of files in an hour; try later", field="files")
+        self._newer.update(self._shelf.store(piece) for piece in pieces if piece)

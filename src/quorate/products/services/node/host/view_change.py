@@ -1,0 +1,169 @@
+"""The end of a term at one member: it doubts, it vows, and it brings the vows to the ledger. `products/services/rules/failure_detector.py` says
+when."""
+
+from __future__ import annotations
+
+import logging
+
+from quorate.hosting.takeover import is_sound_vow, next_start
+from quorate.model.codec import Value
+from quorate.model.effects import Post
+from quorate.model.evidence import Signed
+from quorate.model.service import NameLeader
+from quorate.model.service_replication import LeaderDoubted, VowGiven
+from quorate.model.service_slot import SeatSignature, SignedVow, Vow
+from quorate.model.transaction import Answer
+from quorate.model.units import HOUR_MS, NodeId
+from quorate.node.loop_turn import Turn
+from quorate.products.services.node.host.membership import MemberPlace
+from quorate.products.services.node.host.message_intake import MessageIntake
+from quorate.products.services.node.host.replica import ServiceReplica
+from quorate.products.services.node.host.replication import SlotOrder
+from quorate.products.services.node.records import ServiceRecords
+from quorate.products.services.rules import failure_detector, voting_rules
+from quorate.products.services.rules.failure_detector import (
+    ABSENT_MS,
+    BEAT_MS,
+    DOUBT_MS,
+    SILENCE_MS,
+    WRONG_RESULTS_MAX,
+    Expectation,
+)
+
+log = logging.getLogger("quorate.node")
+
+REPLACE_AGAIN_MS = 600_000
+"""If the ledger had no substitute for a member, the others ask again after this time."""
+POST_AGAIN_MS = 2_000
+
+
+class Vowing:
+    """A member `is_under_way` to the next term while anybody doubts or has vowed."""
+
+    def __init__(self, place: MemberPlace, order: SlotOrder, intake: MessageIntake, replica: ServiceReplica) -> None:
+        self._place, self._order, self._intake, self._replica, self._now = place, order, intake, replica, place.node.now
+        self._tried: dict[NodeId, int] = {}
+        self._without: NodeId | None = None
+        self._looked_ms = self._now()
+        self._is_posting = False
+        self.enter()
+
+    def enter(self) -> None:
+        if self._without is not None:
+            self._tried[self._without] = self._now()
+        self._without = None
+        self._wishes: dict[NodeId, tuple[NodeId | None, int]] = {}
+        self._vows: dict[NodeId, SignedVow] = {}
+        self._since_ms: int | None = None
+        self._said_ms = self._posted_ms = 0
+        heard = self._place.heard
+        self._place.heard = {member: heard.get(member, self._now()) for member in self._place.others}
+
+    @property
+    def is_under_way(self) -> bool:
+        return bool(self._wishes or self._vows)
+
+    def doubted(self, sender: NodeId, doubt: LeaderDoubted, turn: Turn) -> None:
+        if doubt.term == self._place.record.term and self._place.record.seat_of(sender):
+            self._wishes[sender] = doubt.without, self._now()
+
+    def vow_given(self, sender: NodeId, given: VowGiven, turn: Turn) -> None:
+        signed = given.signed
+        if signed.by.member == sender and signed != self._vows.get(sender) and is_sound_vow(self._place.record, signed):
+            self._vows[sender] = signed
+
+    def look(self, turn: Turn) -> None:
+        place, now = self._place, self._now()
+        if now - self._looked_ms > SILENCE_MS // 2 or not self._expects():
+            self._since_ms = None  # a member that stood still itself could not hear its leader
+        self._looked_ms = now
+        self._wishes = {member: wish for member, wish in self._wishes.items() if now - wish[1] < DOUBT_MS}
+        if not place.votes:
+            return
+        if self._expects() and self._since_ms is None:
+            self._since_ms = now
+        is_doubting, unwanted = self._doubts(), self._unwanted()
+        if is_doubting or unwanted is not None:
+            self._wishes[place.own] = None if is_doubting else unwanted, now
+        if place.own in self._wishes and now - self._said_ms >= BEAT_MS and not self._order.state.has_vowed:
+            self._said_ms = now
+            doubt = LeaderDoubted(place.record.service, place.record.term, self._wishes[place.own][0])
+            place.tell(place.other_seats, doubt, turn)
+
+    def _expects(self) -> bool:
+        order = self._order
+        is_open = (
+            order.state.open is not None or voting_rules.required_slot(order.state, self._place.record) is not None
+        )
+        return is_open or bool(self._intake.waiting) or order.is_tick_near(BEAT_MS)
+
+    def _doubts(self) -> bool:
+        place, now = self._place, self._now()
+        if self._since_ms is None or self._order.state.twice:
+            return bool(self._order.state.twice)
+        heard_ms = now if place.leads else place.heard.get(place.record.leader, 0)
+        moved_ms = now if self._replica.is_running or self._replica.is_behind else self._replica.moved_ms
+        return failure_detector.doubts(
+            Expectation(self._since_ms, heard_ms, moved_ms, self._intake.is_passed_over), now
+        )
+
+    def _unwanted(self) -> NodeId | None:
+        """The first member that should give up its seat. The only member of a service has nobody to hand over to."""
+        seats, now = self._place.record.seats, self._now()
+        members = (seat.member for seat in seats if len(seats) > 1)
+        untried = (one for one in members if one not in self._tried or now - self._tried[one] > REPLACE_AGAIN_MS)
+        return next(filter(self._should_go, untried), None)
+
+    def _should_go(self, member: NodeId) -> bool:
+        place, now = self._place, self._now()
+        if sum(now - when < HOUR_MS for when in self._order.wrong.get(member, ())) >= WRONG_RESULTS_MAX:
+            return True
+        if member == place.own:
+            return place.node.service.wish != "serving"
+        is_leaving = member in self._wishes and self._wishes[member][0] == member
+        return is_leaving or now - place.heard.get(member, now) > ABSENT_MS or member not in place.node.members.ids
+
+    def go_on(self, turn: Turn) -> None:
+        place, order = self._place, self._order
+        if not place.votes or not (self.is_under_way or order.state.has_vowed):
+            return
+        if not order.state.has_vowed:
+            wishes = {member: without for member, (without, _) in self._wishes.items()}
+            # With too few members a vow could not end the term, and would only keep this one from going on with it.
+            reachable = 1 + len(place.node.peers().intersection(place.other_seats))
+            if reachable < place.record.needed or not failure_detector.ends_term(
+                place.record, wishes, self._vows.keys()
+            ):
+                return
+            log.info("term %d of service %s ends", place.record.term, place.record.name)
+            self._without, self._said_ms = self._unwanted(), 0
+            order.vow(turn)
+        self._give(voting_rules.vow_of(order.state, place.record.service, self._without), turn)
+        self._post(turn)
+
+    def _give(self, vow: Vow, turn: Turn) -> None:
+        place, own = self._place, self._vows.get(self._place.own)
+        if own is None or own.vow != vow:
+            own = self._vows[place.own] = SignedVow(vow, SeatSignature(place.own, place.key.sign(vow)))
+        elif self._now() - self._said_ms < 2 * BEAT_MS:
+            return
+        self._said_ms = self._now()
+        place.tell(place.other_seats, VowGiven(own), turn, after_save=True)
+
+    def _post(self, turn: Turn) -> None:
+        node, record = self._place.node, self._place.record
+        if self._is_posting or self._now() - self._posted_ms < POST_AGAIN_MS:
+            return
+        vows = tuple(self._vows[member] for member in sorted(self._vows))
+        if next_start(record, vows) is not None:
+            node.transactions.post(self, record.service, Post(NameLeader(node.network, record.service, vows)), turn)
+            self._is_posting, self._posted_ms = True, self._now()
+
+    def answered(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
+        """The event with the next term may have been lost."""
+        self._is_posting = False
+        if any(one.vow.term == self._place.record.term for one in getattr(transaction, "vows", ())):
+            self._place.node.part(ServiceRecords).refresh(self._place.record.service)
+
+    def spoke(self, key: bytes, beside: Signed) -> None:
+        """Nothing is signed beside these transactions."""

@@ -1,0 +1,169 @@
+"""The `Front` of a node: it finds a service by its name, and visits its members (docs/adr/0139)."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import OrderedDict
+from collections.abc import Awaitable, Callable
+
+from quorate.errors import NoNetwork, QuorateError
+from quorate.messaging.envelopes import Letter
+from quorate.model.codec import decode
+from quorate.model.service import ServiceRecord
+from quorate.model.service_reads import OutlookShown
+from quorate.model.service_slot import ServiceMessage
+from quorate.model.units import Digest
+from quorate.model.web import WebReply, WebRequest, sentence
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.products.services.node.proxy.event_streams import StreamFeeds
+from quorate.products.services.node.proxy.reads import read_app
+from quorate.products.services.node.proxy.static_sites import SiteCache
+from quorate.products.services.node.proxy.upstream import VisitedService
+from quorate.products.services.node.proxy.writes import send_message
+from quorate.products.services.node.records import ServiceRecords
+from quorate.products.services.rules.backend import Served, count_in
+
+VISITED_MAX = 1_024
+NAMES_PER_S = 20
+"""So many names that it does not know a gateway looks up in a second."""
+REFRESH_MS, RECORD_OLD_MS = 500, 30_000
+NO_LEDGER = sentence(503, "this gateway does not know the service yet, and the ledger does not answer: try again later")
+TOO_MANY_NAMES = sentence(503, "this gateway is asked for too many names that it does not know: try again later")
+NOBODY = sentence(503, "no member of this service answers: try again later")
+BUSY = sentence(503, "all members of this service are busy: try again later")
+BEHIND = sentence(503, "no member that answers has your last message yet: try again later")
+
+
+class NetworkFront:
+    """Get it with `node.part`. It raises nothing: every failure is a reply."""
+
+    def __init__(self, node: Shell) -> None:
+        self._node, self._records = node, node.part(ServiceRecords)
+        self._named: OrderedDict[str, VisitedService] = OrderedDict()
+        self._by_id: dict[Digest, VisitedService] = {}
+        self._asking: dict[str, asyncio.Event] = {}
+        self._second, self._looked_up = 0, dict[str, WebReply]()
+        self._sites, self._feeds = SiteCache(), StreamFeeds(node)
+        self._records.listeners.append(self._learned)
+        node.read(OutlookShown, self._shown)
+
+    async def read(self, name: str, request: WebRequest, mark: str) -> Served:
+        return await self._at(name, lambda visited: self._read(visited, request, mark))
+
+    async def send(self, name: str, message: ServiceMessage) -> Served:
+        return await self._at(name, lambda visited: send_message(visited, message))
+
+    async def listen(self, name: str, stream: str, after: int | None) -> Served:
+        return await self._at(name, lambda visited: self._feeds.listen(visited, stream, after))
+
+    async def _at(self, name: str, visit: Callable[[VisitedService], Awaitable[Served]]) -> Served:
+        if isinstance(visited := await self.visited(name), WebReply):
+            return Served(visited)
+        return (await visit(visited))._replace(service=visited.record.service)
+
+    async def _read(self, visited: VisitedService, request: WebRequest, mark: str) -> Served:
+        least, reasons = count_in(mark, visited.record.service), set[str]()
+        if visited.halted:
+            visited.doubt_version()  # the owner may just have paid
+        for _ in range(2):
+            visited.look()
+            if reasons or visited.version is None or visited.version.site or visited.halted:
+                await visited.current()
+            if halted := visited.halted:
+                return Served(sentence(503, halted))
+            if visited.version and visited.version.site:
+                return await self._from_site(visited, visited.version.site, request)
+            # Who sends no cookies also sees what was written through this gateway, as long as a member has it.
+            wished = max(least, visited.count)
+            if isinstance(got := await read_app(visited, request, wished), WebReply):
+                return Served(got)
+            reasons = set(got)
+            if reasons & {"site", "halted"}:
+                visited.doubt_version()
+            elif "behind" in reasons and wished > least:
+                visited.count = 0
+            else:
+                break
+        visited.refresh()
+        return Served(BEHIND if "behind" in reasons else BUSY if "busy" in reasons else NOBODY)
+
+    async def claims(self, name: str, domain: str) -> bool:
+        """Whether the owner of the service has named this domain on the ledger."""
+        visited = await self.visited(name)
+        return isinstance(visited, VisitedService) and domain in visited.record.terms.domains
+
+    async def visited(self, name: str) -> VisitedService | WebReply:
+        """A known service needs no ledger. An unknown name is looked up at most once a second."""
+        now = self._node.now()
+        if name not in self._named:
+            if now // 1000 != self._second:
+                self._second, self._looked_up = now // 1000, {}
+            if name not in self._asking and name not in self._looked_up:
+                if len(self._looked_up) >= NAMES_PER_S:
+                    return TOO_MANY_NAMES
+                self._looked_up[name] = NO_LEDGER
+                self._look_up(name)
+            if name in self._asking:
+                await self._asking[name].wait()
+        if (visited := self._named.get(name)) is None:
+            return self._looked_up.get(name, NO_LEDGER)
+        self._named.move_to_end(name)
+        if now > visited.refreshed_ms + RECORD_OLD_MS:
+            self._refresh(visited)
+        return visited
+
+    async def _from_site(self, visited: VisitedService, folder: Digest, request: WebRequest) -> Served:
+        try:
+            return await self._sites.served(visited, folder, request)
+        except QuorateError as fault:
+            return Served(sentence(503, str(fault)))
+
+    def _refresh(self, visited: VisitedService) -> None:
+        now, name = self._node.now(), visited.record.name
+        if now >= visited.refreshed_ms + REFRESH_MS and name not in self._asking:
+            visited.refreshed_ms = now
+            self._look_up(name)
+
+    def _look_up(self, name: str) -> None:
+        self._asking[name] = asyncio.Event()
+        self._node.errand(self._node.node_id, self._ask_ledger(name))
+
+    async def _ask_ledger(self, name: str) -> None:
+        try:
+            with contextlib.suppress(NoNetwork):
+                self._found(name, await self._records.ask(name=name))
+        finally:
+            self._asking.pop(name).set()
+
+    def _found(self, name: str, records: tuple[ServiceRecord, ...]) -> None:
+        record = next((one for one in records if one.name == name and one.status != "ended"), None)
+        if name in self._named and (record is None or record.service != self._named[name].record.service):
+            self._forget(name)
+        if record is None:
+            self._looked_up[name] = sentence(404, f"this network has no service with the name {name}")
+        elif name not in self._named:
+            self._named[name] = self._by_id[record.service] = VisitedService(self._node, record, self._refresh)
+            if len(self._named) > VISITED_MAX:
+                self._forget(next(iter(self._named)))
+
+    def _forget(self, name: str) -> None:
+        visited = self._named.pop(name)
+        visited.is_forgotten = True
+        del self._by_id[visited.record.service]
+
+    def _learned(self, record: ServiceRecord, turn: Turn) -> None:
+        if visited := self._by_id.get(record.service):
+            visited.record = record if record.revision >= visited.record.revision else visited.record
+            if record.status == "ended":
+                self._forget(record.name)
+        elif record.status != "ended":
+            self._looked_up.pop(record.name, None)
+            if record.name in self._named:
+                self._refresh(self._named[record.name])
+
+    def _shown(self, letter: Letter, turn: Turn) -> None:
+        shown = decode(letter.body, OutlookShown)
+        if visited := self._by_id.get(shown.service):
+            visited.shown(letter.sender, shown)

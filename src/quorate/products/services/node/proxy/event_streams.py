@@ -1,0 +1,108 @@
+"""Follows the streams that have readers at this gateway. All readers of a stream share one feed."""
+
+from __future__ import annotations
+
+import asyncio
+
+from quorate.messaging.envelopes import Letter
+from quorate.model.codec import decode
+from quorate.model.service_reads import LEASE_MS, AskEvents, EventsShown
+from quorate.model.service_slot import StreamEvent
+from quorate.model.units import KIB, Digest, NodeId
+from quorate.model.web import sentence
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.node.timers import set_within
+from quorate.products.services.node.event_ring import EventRing
+from quorate.products.services.node.proxy.upstream import VisitedService
+from quorate.products.services.rules.backend import Served
+from quorate.products.services.rules.stream_merger import StreamMerger
+
+FEEDS_MAX, SERVICE_FEEDS_MAX = 1_024, 256
+FEED_BYTES = 512 * KIB
+FIRST_MS = 500
+RENEW_MS = LEASE_MS // 4
+BEGIN_MS = 5_000
+TOO_MANY = sentence(503, f"this gateway follows {SERVICE_FEEDS_MAX} streams of a service, and {FEEDS_MAX} in all")
+TOO_FEW = sentence(503, "too few members of this service answer: try again later")
+
+
+class _Feed:
+    def __init__(self, visited: VisitedService, stream: str) -> None:
+        self.visited, self.stream = visited, stream
+        self.ring, self.merger = EventRing(bytes_max=FEED_BYTES), StreamMerger(visited.record.liars_max)
+        self.begun = asyncio.Event()
+        self.read_ms: int = visited.node.now()
+        self._asked_again: set[NodeId] = set()
+
+    def ask(self, member: NodeId) -> None:
+        self.visited.tell([member], AskEvents(self.visited.record.service, self.stream, self.merger.wanted_of(member)))
+
+    def renew(self) -> None:
+        seats = self.visited.seats
+        # A member that has lost its seat no longer counts among those of which only one can lie.
+        self.merger.told = {member: told for member, told in self.merger.told.items() if member in seats}
+        self._asked_again.clear()
+        self._advance(may_skip=True)
+        for member in seats:
+            self.ask(member)
+
+    def shown(self, member: NodeId, shown: EventsShown) -> None:
+        record = self.visited.record
+        if record.seat_of(member) is None:
+            return
+        if not self.merger.take(member, shown) and member not in self._asked_again:
+            self._asked_again.add(member)
+            self.ask(member)
+        self._advance(may_skip=len(self.merger.told) >= record.needed)
+
+    def _advance(self, *, may_skip: bool) -> None:
+        self._hand_on()
+        if may_skip and self.merger.skip_lost():
+            self.ring.skip_to(self.merger.count)
+            self._hand_on()
+        if self.merger.reached is not None:
+            self.begun.set()
+
+    def _hand_on(self) -> None:
+        for event in self.merger.agreed():
+            self.ring.add(StreamEvent(self.visited.record.service, event.number, self.stream, event.data))
+
+
+class StreamFeeds:
+    def __init__(self, node: Shell) -> None:
+        self._node = node
+        self._feeds: dict[tuple[Digest, str], _Feed] = {}
+        node.read(EventsShown, self._shown)
+
+    async def listen(self, visited: VisitedService, stream: str, after: int | None) -> Served:
+        service = visited.record.service
+        if (feed := self._feeds.get((service, stream))) is None:
+            if len(self._feeds) >= FEEDS_MAX or sum(key[0] == service for key in self._feeds) >= SERVICE_FEEDS_MAX:
+                return Served(TOO_MANY)
+            feed = self._feeds[service, stream] = _Feed(visited, stream)
+            self._node.errand(service, self._follow(feed))
+        feed.read_ms = self._node.now()
+        await set_within(feed.begun, BEGIN_MS)
+        if (reached := feed.merger.reached) is None:
+            return Served(TOO_FEW)
+        return feed.ring.follow(stream, max(reached, feed.merger.count) - 1 if after is None else after)
+
+    async def _follow(self, feed: _Feed) -> None:
+        now, wait_ms = self._node.now, FIRST_MS
+        try:
+            while now() < feed.read_ms + LEASE_MS and not feed.visited.is_forgotten:
+                feed.renew()
+                feed.visited.look()  # the outlooks say when the seats have changed
+                await asyncio.sleep(wait_ms / 1000)
+                wait_ms = RENEW_MS if feed.begun.is_set() else FIRST_MS
+                if feed.ring.readers:
+                    feed.read_ms = now()
+        finally:
+            del self._feeds[feed.visited.record.service, feed.stream]
+            feed.ring.close()
+
+    def _shown(self, letter: Letter, turn: Turn) -> None:
+        shown = decode(letter.body, EventsShown)
+        if feed := self._feeds.get((shown.service, shown.stream)):
+            feed.shown(letter.sender, shown)

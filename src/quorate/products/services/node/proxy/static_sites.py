@@ -1,0 +1,127 @@
+"""Serves sites from pieces. A piece proves itself by its digest, so any member may give it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import OrderedDict
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from contextlib import aclosing
+
+from quorate.crypto.digests import blob_digest
+from quorate.errors import NotServing, UnknownBlob
+from quorate.hosting.merkle_dag import DATA, EMPTY_FOLDER, Branch, HeldPieces, children, read_file
+from quorate.model.codec import Value
+from quorate.model.service_reads import SITE_PIECES_MAX, AskSitePieces, SitePiecesGiven
+from quorate.model.units import MIB, Digest, NodeId
+from quorate.model.web import WebRequest
+from quorate.products.services.node.proxy.upstream import VisitedService
+from quorate.products.services.rules.backend import Served
+from quorate.products.services.rules.static_sites import page_of
+
+CACHE_BYTES = 64 * MIB
+PIECE_BYTES = 256
+"""What a piece counts in the cache beside its content."""
+FETCH_MS = 10_000
+
+
+class _AtHand(HeldPieces):
+    """The pieces of one request, which the cache may forget meanwhile. `missed` is the last that was looked for."""
+
+    def __init__(self, pieces: Mapping[Digest, bytes]) -> None:
+        super().__init__()
+        self.update(pieces)
+        self.missed = EMPTY_FOLDER
+
+    def get(self, digest: Digest, /) -> bytes | None:  # type: ignore[override]
+        self.missed = digest
+        return super().get(digest)
+
+
+class SiteCache:
+    """For all services. Each has its own entries, so no site learns from the time of an answer what another has."""
+
+    def __init__(self) -> None:
+        self._pieces: OrderedDict[tuple[Digest, Digest], bytes] = OrderedDict()
+        self._bytes = 0
+        self._coming: dict[tuple[Digest, Digest], asyncio.Event] = {}
+
+    async def served(self, visited: VisitedService, folder: Digest, request: WebRequest) -> Served:
+        """Raises NotServing, or MalformedBytes if the owner's folder is none."""
+        at_hand = _AtHand({})
+        while True:
+            try:
+                page = page_of(at_hand, folder, request)
+                break
+            except UnknownBlob:
+                at_hand[at_hand.missed] = await self._piece(visited, [at_hand.missed])
+        if page.file is None:
+            return Served(page.reply)
+        parts = self._read(visited, [page.file], page.start, page.end)
+        first = await anext(parts)  # while the status can still say that it failed
+
+        async def body() -> AsyncGenerator[bytes, None]:
+            async with aclosing(parts):
+                yield first
+                async for part in parts:
+                    yield part
+
+        return Served(page.reply, rest=body())
+
+    async def _read(
+        self, visited: VisitedService, branches: Sequence[Branch], start: int, end: int
+    ) -> AsyncGenerator[bytes, None]:
+        wanted, at = [], 0
+        for branch in branches:
+            if at < end and start < at + branch.size_bytes:
+                wanted.append((branch, at))
+            at += branch.size_bytes
+        for place, (branch, at) in enumerate(wanted):
+            ahead = [one.piece for one, _ in wanted[place : place + SITE_PIECES_MAX]]
+            at_hand = _AtHand({branch.piece: await self._piece(visited, ahead)})
+            if branch.kind == DATA:
+                yield next(read_file(at_hand, branch, start - at, end - at))
+                continue
+            async with aclosing(self._read(visited, children(at_hand, branch), start - at, end - at)) as parts:
+                async for part in parts:
+                    yield part
+
+    async def _piece(self, visited: VisitedService, digests: Sequence[Digest]) -> bytes:
+        """The first of these. The others come along into the cache. Many visitors of one file cause one question."""
+        service = visited.record.service
+        key = service, digests[0]
+        if key not in self._pieces and key in self._coming:
+            await self._coming[key].wait()
+        elif key not in self._pieces:
+            keys = [one for digest in dict.fromkeys(digests) if (one := (service, digest)) not in self._pieces]
+            keys = [one for one in keys if one not in self._coming]
+            self._coming |= dict.fromkeys(keys, done := asyncio.Event())
+            # Beside this request, because others may wait for it when this visitor is gone.
+            visited.node.errand(service, self._fetch(visited, keys, done))
+            await done.wait()
+        if key not in self._pieces:
+            raise NotServing("no member of this site has given the file: try again later")
+        self._pieces.move_to_end(key)
+        return self._pieces[key]
+
+    async def _fetch(self, visited: VisitedService, keys: list[tuple[Digest, Digest]], done: asyncio.Event) -> None:
+        service = visited.record.service
+        ask = AskSitePieces(service, visited.nonce(), tuple(digest for _, digest in keys))
+
+        def takes(member: NodeId, answer: Value) -> bool:
+            for piece in answer.pieces if isinstance(answer, SitePiecesGiven) else ():
+                if (key := (service, blob_digest(piece))) in keys and key not in self._pieces:
+                    self._keep(key, piece)
+            return all(key in self._pieces for key in keys)
+
+        try:
+            await visited.in_turn(visited.record.members, ask.nonce, ask, takes, FETCH_MS)
+        finally:
+            for key in keys:
+                del self._coming[key]
+            done.set()
+
+    def _keep(self, key: tuple[Digest, Digest], piece: bytes) -> None:
+        self._pieces[key] = piece
+        self._bytes += PIECE_BYTES + len(piece)
+        while self._bytes > CACHE_BYTES:
+            self._bytes -= PIECE_BYTES + len(self._pieces.popitem(last=False)[1])

@@ -1,0 +1,219 @@
+"""One service as a gateway knows it, and the way in which the gateway asks its members."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import OrderedDict, deque
+from collections.abc import Callable, Collection, Iterable, Iterator
+from functools import partial
+
+from quorate.messaging.envelopes import Letter
+from quorate.model.codec import Value, decode
+from quorate.model.service import ServiceRecord
+from quorate.model.service_reads import AskOutlook, OutlookShown, ReadPassed, ReadServed, SitePiecesGiven
+from quorate.model.service_replication import MessageRefused, MessageServed
+from quorate.model.units import DIGEST_BYTES, NodeId
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.node.timers import set_within
+from quorate.products.services.rules.member_selection import (
+    SLOW_FOR_MS,
+    MemberGauges,
+    SiteVersion,
+    confirmed_halt,
+    confirmed_version,
+    patience_ms,
+    smoothed,
+)
+
+LOOK_MS = 1_000
+"""While visitors come, the gateway asks all members for their outlook so often."""
+LOOKS_KEPT = 4
+CURRENT_MS = 2_500
+ASK_AGAIN_MS = 1_000
+LAST_WAIT_MS = 1_500
+_Answer = MessageServed | MessageRefused | ReadServed | ReadPassed | SitePiecesGiven
+
+
+class Inquiry:
+    """One question under way. It holds only the last answer of each member, so nobody can fill it."""
+
+    def __init__(self, visited: VisitedService) -> None:
+        self._visited = visited
+        self._answers: OrderedDict[NodeId, Value] = OrderedDict()
+        self._woken = asyncio.Event()
+
+    def put(self, member: NodeId, answer: Value) -> None:
+        if member in self._visited.record.members:
+            self._answers[member] = answer
+            self._woken.set()
+
+    async def answer(self, until_ms: float) -> tuple[NodeId, Value] | None:
+        if not self._answers:
+            self._woken.clear()
+            await set_within(self._woken, until_ms - self._visited.node.now())
+        return self._answers.popitem(last=False) if self._answers else None
+
+
+class Inquiries:
+    """Brings each answer to those who wait for it. Get it with `node.part`.
+
+    A gateway asks several members and weighs their answers. For one answer of one node, see `OpenQuestions`.
+    """
+
+    def __init__(self, node: Shell) -> None:
+        self._open: dict[bytes, list[Inquiry]] = {}
+        for kind in (MessageServed, MessageRefused, ReadServed, ReadPassed, SitePiecesGiven):
+            node.read(kind, partial(self._answered, kind))
+
+    @contextlib.contextmanager
+    def opened(self, visited: VisitedService, key: bytes) -> Iterator[Inquiry]:
+        """`key` is the nonce of a question, or the id of a message."""
+        waiting = self._open.setdefault(key, [])
+        waiting.append(inquiry := Inquiry(visited))
+        try:
+            yield inquiry
+        finally:
+            waiting.remove(inquiry)
+            if not waiting:
+                del self._open[key]
+
+    def _answered(self, kind: type[_Answer], letter: Letter, turn: Turn) -> None:
+        answer: _Answer = decode(letter.body, kind)
+        match answer:
+            case MessageServed():
+                key: bytes = answer.answered.message
+            case MessageRefused():
+                key = answer.message
+            case _:
+                key = answer.nonce
+        for inquiry in self._open.get(key, ()):
+            inquiry.put(letter.sender, answer)
+
+
+class VisitedService:
+    """`count` follows the messages that this gateway has seen agreed. `refresh` asks the ledger for a newer record."""
+
+    def __init__(self, node: Shell, record: ServiceRecord, refresh: Callable[[VisitedService], None]) -> None:
+        self.node, self.record = node, record
+        self.refresh = partial(refresh, self)
+        self.refreshed_ms: int = node.now()
+        self.gauges = MemberGauges()
+        self.count = 0
+        self.is_forgotten = False
+        self.message_ms: float | None = None
+        self.version: SiteVersion | None = None
+        self._looks: OrderedDict[bytes, tuple[int, set[NodeId]]] = OrderedDict()
+        self._looked_ms = self._confirmed_ms = -CURRENT_MS
+        self._shown = asyncio.Event()
+
+    @property
+    def seats(self) -> list[NodeId]:
+        return [seat.member for seat in self.record.seats]
+
+    @property
+    def halted(self) -> str:
+        return confirmed_halt(self.gauges.outlooks(self.record, self.node.now()), self.record.liars_max)
+
+    def nonce(self) -> bytes:
+        return self.node.ports.entropy.draw(DIGEST_BYTES)
+
+    def tell(self, members: Iterable[NodeId], value: Value) -> None:
+        def send(turn: Turn) -> None:
+            for member in members:
+                turn.send(member, value, after_save=False)
+
+        self.node.put(send)
+
+    def is_away(self, member: NodeId) -> bool:
+        return member != self.node.node_id and bool(self.node.presence.absence(member))
+
+    def look(self, *, at_once: bool = False) -> None:
+        now = self.node.now()
+        if at_once or now >= self._looked_ms + LOOK_MS:
+            self._looked_ms, ask = now, AskOutlook(self.record.service, self.nonce())
+            self._looks[ask.nonce] = now, set()
+            if len(self._looks) > LOOKS_KEPT:
+                self._looks.popitem(last=False)
+            self.tell(self.record.members, ask)
+
+    def doubt_version(self) -> None:
+        """Lets `current` wait for new outlooks."""
+        if self.node.now() < self._confirmed_ms + CURRENT_MS:
+            self._confirmed_ms = -CURRENT_MS
+            self.look(at_once=True)
+
+    async def current(self) -> None:
+        """Waits a moment for enough outlooks, unless it has recent ones."""
+        self.look()
+        until = self._looked_ms + LOOK_MS
+        while (now := self.node.now()) >= self._confirmed_ms + CURRENT_MS and now < until:
+            self._shown.clear()
+            await set_within(self._shown, until - now)
+        if now >= self._confirmed_ms + CURRENT_MS:
+            self.refresh()
+
+    def shown(self, member: NodeId, shown: OutlookShown) -> None:
+        if member not in self.record.members or shown.nonce not in self._looks:
+            return
+        now, gauge, (asked_ms, answered) = self.node.now(), self.gauges[member], self._looks[shown.nonce]
+        if member not in answered:
+            answered.add(member)
+            gauge.trip_ms = smoothed(gauge.trip_ms, now - asked_ms)
+        if gauge.shown is None or shown.version >= gauge.shown.version:
+            gauge.shown, gauge.shown_ms = shown, now
+        if shown.revision > self.record.revision:
+            self.refresh()
+        version = confirmed_version(self.gauges.outlooks(self.record, now), self.record.liars_max)
+        if version and (self.version is None or version.version >= self.version.version):
+            self.version = version
+            if self._is_settled(answered.intersection(self.seats), version):
+                self._confirmed_ms = max(self._confirmed_ms, asked_ms)
+                self._shown.set()
+
+    def _is_settled(self, answered: Collection[NodeId], version: SiteVersion) -> bool:
+        """If one member is ahead, a third answer may confirm its version."""
+        is_one_ahead = any((shown := self.gauges[one].shown) and shown.version > version.version for one in answered)
+        return len(answered) >= (self.record.needed if is_one_ahead else self.record.liars_max + 1)
+
+    async def in_turn(
+        self, members: Iterable[NodeId], nonce: bytes, question: Value, takes: Callable[[NodeId, Value], bool], ms: int
+    ) -> None:
+        """Asks the best of these members, and the next one after each silence or answer, until `takes` has enough."""
+        now, members = self.node.now, list(members)
+        ahead = deque(self.gauges.ranked(members, [one for one in members if self.is_away(one)], now()))
+        silent: list[NodeId] = []
+        until, declined = now() + ms, 0
+        with self.node.part(Inquiries).opened(self, nonce) as inquiry, contextlib.ExitStack() as counted:
+            while (ahead or silent) and now() < until:
+                wait_ms: float = ASK_AGAIN_MS
+                if ahead:
+                    silent.append(member := ahead.popleft())
+                    gauge = self.gauges[member]
+                    gauge.asked += 1
+                    counted.callback(self._unask, member)
+                    wait_ms = patience_ms((gauge.trip_ms or 0) + gauge.asked * self.gauges.work_ms)
+                    self.tell([member], question)
+                else:
+                    self.tell(silent.copy(), question)
+                if (got := await self._from(inquiry, silent, min(until, now() + wait_ms))) is None:
+                    self.refresh()
+                    continue
+                overtaken = silent[: silent.index(got[0])]
+                silent.remove(got[0])
+                if takes(*got):
+                    for member in overtaken:
+                        self.gauges[member].slow_until = max(self.gauges[member].slow_until, now() + SLOW_FOR_MS)
+                    return
+                if (declined := declined + 1) > self.record.liars_max and not ahead:
+                    until = min(until, now() + LAST_WAIT_MS)
+
+    @staticmethod
+    async def _from(inquiry: Inquiry, members: list[NodeId], until_ms: float) -> tuple[NodeId, Value] | None:
+        while (got := await inquiry.answer(until_ms)) and got[0] not in members:
+            pass
+        return got
+
+    def _unask(self, member: NodeId) -> None:
+        self.gauges[member].asked -= 1

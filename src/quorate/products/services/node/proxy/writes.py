@@ -1,0 +1,73 @@
+"""Brings a visitor's message to the members, and decides which answer to believe."""
+
+from __future__ import annotations
+
+from collections import Counter
+from functools import lru_cache
+
+from quorate.crypto.digests import value_digest
+from quorate.hosting.chain import is_agreed, is_leaf, message_id
+from quorate.model.codec import Value
+from quorate.model.service import ServiceRecord
+from quorate.model.service_replication import MessageRefused, MessageSent, MessageServed
+from quorate.model.service_slot import ServiceMessage
+from quorate.model.units import NodeId
+from quorate.model.web import sentence
+from quorate.products.services.node.proxy.upstream import Inquiries, VisitedService
+from quorate.products.services.rules.backend import Served
+from quorate.products.services.rules.member_selection import SILENCE_MS_MAX, SLOW_FOR_MS, patience_ms, smoothed
+
+MESSAGE_MS = 15_000
+"""Long enough for the members to replace a leader that ignores the message."""
+NOT_AGREED = sentence(
+    503,
+    f"too few members of this service have agreed within {MESSAGE_MS // 1000} s, and the message may still count: "
+    "with an Idempotency-Key it is safe to send it again",
+)
+_is_agreed = lru_cache(maxsize=64)(is_agreed)  # the messages of one slot share their signatures
+
+
+async def send_message(visited: VisitedService, message: ServiceMessage) -> Served:
+    now, sent = visited.node.now, MessageSent(visited.record.service, message)
+    began, leader = now(), visited.record.leader
+    wait_ms, said = patience_ms(visited.message_ms or 0), dict[NodeId, Value]()
+    is_for_all = visited.is_away(leader) or began < visited.gauges[leader].slow_until
+    with visited.node.part(Inquiries).opened(visited, message_id(message)) as inquiry:
+        while now() < began + MESSAGE_MS:
+            visited.tell(visited.seats if is_for_all else [leader], sent)
+            until = min(now() + wait_ms, began + MESSAGE_MS)
+            while now() < until and (got := await inquiry.answer(until)):
+                if served := _believed(visited.record, said, *got):
+                    return _noted(visited, served, now() - began)
+                if not is_for_all:
+                    break
+            if leader not in said and not is_for_all:
+                visited.gauges[leader].slow_until = now() + SLOW_FOR_MS
+            visited.refresh()
+            wait_ms, is_for_all = min(SILENCE_MS_MAX, 2 * wait_ms) if is_for_all else wait_ms, True
+    return Served(NOT_AGREED)
+
+
+def _noted(visited: VisitedService, served: Served, took_ms: int) -> Served:
+    if served.number is not None:
+        visited.count = max(visited.count, served.number + 1)
+        visited.message_ms = smoothed(visited.message_ms or 0, min(took_ms, SILENCE_MS_MAX))
+    return served
+
+
+def _believed(record: ServiceRecord, said: dict[NodeId, Value], member: NodeId, answer: Value) -> Served | None:
+    """`said` has what each seat has said without a proof. The inquiry has checked the id of the message."""
+    if isinstance(answer, MessageServed):
+        answered, proof = answer.answered, answer.proof
+        if answered.service != record.service or answered.reply != value_digest(answer.reply):
+            return None
+        served = Served(answer.reply, record.service, answered.number)
+        if proof and is_leaf(answered, proof) and _is_agreed(record, proof.agreed):
+            return served
+        said[member] = answered
+    elif isinstance(answer, MessageRefused):
+        served, said[member] = Served(answer.reply), answer
+    else:
+        return None
+    votes = Counter(claim for one, claim in said.items() if record.seat_of(one))
+    return served if votes[said[member]] > record.liars_max else None

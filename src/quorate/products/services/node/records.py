@@ -1,0 +1,107 @@
+"""What a node knows of services. It believes proven events, and the ledger's answers to its own questions."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import OrderedDict
+from collections.abc import Callable
+from contextlib import suppress
+
+from quorate.crypto.checkpoints import last_era
+from quorate.errors import NoNetwork
+from quorate.messaging.envelopes import Letter
+from quorate.model.codec import decode, noun, noun_in
+from quorate.model.evidence import Proven
+from quorate.model.service import AskServices, ServiceChanged, ServiceNews, ServiceRecord
+from quorate.model.service_receipt import RecordProof
+from quorate.model.units import DIGEST_BYTES, Digest, NodeId
+from quorate.node.loop_turn import Turn
+from quorate.node.node import Shell
+from quorate.node.peer_requests import OpenQuestions
+
+RECORDS_MAX = 1024
+_EVENT = noun(ServiceChanged).encode()
+REFRESH_S = 0.25
+ASK_AGAIN_S, TRIES = 0.5, 10
+
+
+class ServiceRecords:
+    """Get it with `node.part`. The `listeners` get every record that arrives, also an old one again."""
+
+    def __init__(self, node: Shell) -> None:
+        self.listeners: list[Callable[[ServiceRecord, Turn], None]] = []
+        self._node = node
+        self._known: OrderedDict[Digest, ServiceRecord] = OrderedDict()
+        self._proofs: dict[Digest, tuple[int, RecordProof]] = {}
+        self._open = OpenQuestions[ServiceNews](node, ASK_AGAIN_S)
+        self._refreshing: set[bytes] = set()
+        self._denied: set[Digest] = set()
+        node.read(Proven, self._proven)
+        node.read(ServiceNews, self._told)
+
+    def known(self, service: Digest) -> ServiceRecord | None:
+        """The newest record that has come here, unless the ledger has forgotten the service since."""
+        return None if service in self._denied else self._known.get(service)
+
+    def proof_of(self, record: ServiceRecord) -> RecordProof | None:
+        """The ledger's proof of this record or of a newer one, if it has come here."""
+        revision, proof = self._proofs.get(record.service, (0, None))
+        return proof if revision >= record.revision else None
+
+    def known_as(self, name: str) -> ServiceRecord | None:
+        return next((one for one in reversed(self._known.values()) if one.name == name and one.status != "ended"), None)
+
+    async def ask(
+        self, *, service: Digest | None = None, name: str = "", account: NodeId | None = None
+    ) -> tuple[ServiceRecord, ...]:
+        """Raises NoNetwork if the ledger does not answer."""
+        node = self._node
+        ask = AskServices(node.network, service, name, account, node.ports.entropy.draw(DIGEST_BYTES))
+        if news := await self._open.ask(node.ports.chain.address, ask, ask.nonce, TRIES * ASK_AGAIN_S):
+            return tuple(self._known.get(record.service, record) for record in news.records)
+        raise NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status")
+
+    def refresh(self, service: Digest, source: bytes = b"") -> None:
+        """Asks without waiting. Each `source` causes at most one question at a time, whatever services it names."""
+        if (source := source or service) not in self._refreshing:
+            self._refreshing.add(source)
+            self._node.errand(source, self._refresh(service, source))
+
+    async def _refresh(self, service: Digest, source: bytes) -> None:
+        try:
+            with suppress(NoNetwork):
+                if await self.ask(service=service):
+                    self._denied.discard(service)
+                elif service in self._known:
+                    self._denied.add(service)
+            await asyncio.sleep(REFRESH_S)
+        finally:
+            self._refreshing.discard(source)
+
+    def _told(self, letter: Letter, turn: Turn) -> None:
+        if not self._node.ports.chain.speaks(letter.sender):
+            return
+        news = decode(letter.body, ServiceNews)
+        if self._open.answered(news.nonce, news):  # whoever asked goes on only after this reader
+            for record in news.records:
+                self._learn(record, turn)
+
+    def _proven(self, letter: Letter, turn: Turn) -> None:
+        # Most events are of jobs. Their proofs need no second check here.
+        proven = self._node.transactions.proven(letter) if _EVENT in letter.body else None
+        if proven and noun_in(proven.event) == noun(ServiceChanged):
+            record, node = decode(proven.event, ServiceChanged).record, self._node
+            if self.proof_of(record) is None:
+                handovers = tuple(node.lineage.handovers[: last_era([proven])])
+                proof = RecordProof(proven, handovers, node.stamps.of(proven.checkpoints))
+                self._proofs[record.service] = record.revision, proof
+            self._learn(record, turn)
+
+    def _learn(self, record: ServiceRecord, turn: Turn) -> None:
+        before = self._known.pop(record.service, record)
+        newest = self._known[record.service] = record if record.revision >= before.revision else before
+        if len(self._known) > RECORDS_MAX:
+            self._proofs.pop(oldest := self._known.popitem(last=False)[0], None)
+            self._denied.discard(oldest)
+        for listener in self.listeners:
+            listener(newest, turn)

@@ -1,0 +1,132 @@
+"""What one seat has seen since the last bill: the bill that it would propose, and those that it signs (docs/adr/0138).
+
+A seat signs no more than it has seen itself. Three must sign, so one liar cannot raise a bill. A bill may put off
+only the fuel of the last minutes: the service halts once unbilled work reaches the limit of a day.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+
+from quorate.hosting.money import can_work
+from quorate.model.service import ServiceRecord
+from quorate.model.service_bill import MemberTally, ServiceBill
+from quorate.model.service_slot import ServiceHead
+from quorate.model.units import HOUR_MS, MIB, Millis, NodeId
+from quorate.products.services.rules.autoscaler import LoadSample, recent, wanted_copies
+
+BILL_MS = HOUR_MS
+LOOK_MS, TALLY_MS = 15_000, 60_000
+"""A member tells its load at each look. Without load it says only once a minute that it is there."""
+SILENCE_MS = 5 * TALLY_MS // 2
+TURN_MS = 2 * LOOK_MS
+"""The leader proposes first. Each further seat waits so much longer."""
+QUARREL_MS = 600_000
+"""If a bill is due for so long, the seats disagree about who was missing. Then the doubt counts for that member."""
+CLOCKS_MS = 5_000
+FUEL_LOOKS = 8
+"""A bill has at least the fuel that a seat saw so many looks ago."""
+
+
+class BillWatch:
+    """The view of the seat `own`. It lives in memory: after a restart the seat has missed nobody yet."""
+
+    def __init__(self, own: NodeId, record: ServiceRecord, now_ms: int) -> None:
+        self.record, self._own = record, own
+        self._heard = dict.fromkeys(record.members, now_ms)
+        self._loads: dict[NodeId, LoadSample] = {}
+        self._samples: list[LoadSample] = []
+        self._absent_ms = Counter[NodeId]()
+        self._looked_ms, self._watched_ms = now_ms, 0
+        self._due_ms: int | None = None
+        self._has_newcomer = False
+        self._fuels = deque[int](maxlen=FUEL_LOOKS)
+        self._lacks_copies = False
+
+    def follow(self, record: ServiceRecord, now_ms: int) -> None:
+        before, self.record = self.record, record
+        is_billed = record.meter.bills != before.meter.bills
+        if record.members != before.members:
+            self._heard = {member: self._heard.get(member, now_ms) for member in record.members}
+            self._samples = []
+            self._has_newcomer |= record.seats != before.seats or not set(record.members) <= set(before.members)
+        if is_billed:
+            self._absent_ms, self._watched_ms, self._due_ms, self._has_newcomer = Counter(), 0, None, False
+        # If the ledger has found no more copies, it is asked again only with the next bill that is due anyway.
+        if is_billed or record.terms != before.terms:
+            self._lacks_copies = is_billed and self._copies(now_ms) > len(record.copies)
+
+    def hear(self, member: NodeId, tally: MemberTally, now_ms: int) -> None:
+        """A member that lacks messages of the last bill does not keep the service."""
+        if member in self._heard and tally.count >= self.record.meter.count:
+            self._heard[member], self._loads[member] = now_ms, LoadSample(now_ms, tally.load_per_mille)
+
+    def look(self, now_ms: int, fuel: int = 0) -> None:
+        """Call this every `LOOK_MS`, with the fuel of the agreed head."""
+        if self.record.status != "ended":  # after the end, the seats that were a slot behind never catch up
+            self._fuels.append(fuel)
+        passed, self._looked_ms = min(max(0, now_ms - self._looked_ms), TALLY_MS), now_ms
+        self._watched_ms += passed
+        silent = self._silent(now_ms)
+        there = self._heard.keys() - silent
+        self._absent_ms.update(dict.fromkeys(silent, passed))
+        loads = (self._loads.get(member) for member in there)
+        busy = sum(load.per_mille for load in loads if load and now_ms - load.time_ms <= 2 * LOOK_MS)
+        self._samples = [*recent([*self._samples, LoadSample(now_ms, busy // max(1, len(there)))])]
+        self._due_ms = (self._due_ms or now_ms) if self._is_due(now_ms) else None
+
+    def _is_due(self, now_ms: int) -> bool:
+        record, copies = self.record, self._copies(now_ms)
+        is_change = copies < len(record.copies) or (copies > len(record.copies) and not self._lacks_copies)
+        return is_change or self._has_newcomer or record.status == "ended" or now_ms >= record.meter.until_ms + BILL_MS
+
+    def is_own_turn(self, now_ms: int) -> bool:
+        seated = [seat.member for seat in self.record.seats]
+        place = (seated.index(self._own) - seated.index(self.record.leader)) % len(seated)
+        return self._due_ms is not None and now_ms >= self._due_ms + place * TURN_MS
+
+    def proposal(self, head: ServiceHead, stored_bytes: int, now_ms: int) -> ServiceBill:
+        record = self.record
+        return ServiceBill(
+            service=record.service,
+            number=record.meter.bills + 1,
+            until_ms=Millis(now_ms),
+            count=head.count,
+            fuel=head.fuel,
+            minutes=head.minutes,
+            stored_bytes=stored_bytes,
+            missing=() if self._is_quarrel(now_ms) else tuple(sorted(self._away(quarters=2))),
+            copies=self._copies(now_ms),
+        )
+
+    def why_unfair(self, bill: ServiceBill, head: ServiceHead, stored_bytes: int, now_ms: int) -> str:
+        """Why this seat does not sign the bill, or an empty text. `head` is agreed."""
+        record, missing = self.record, set(bill.missing)
+        present, wanted = len(record.copies), self._copies(now_ms)
+        faults = {
+            "it is not the next bill": (bill.service, bill.number) != (record.service, record.meter.bills + 1),
+            "it counts more work": bill.count > head.count or bill.fuel > head.fuel or bill.minutes > head.minutes,
+            "it counts time that is to come": bill.until_ms > now_ms + CLOCKS_MS,
+            "it leaves time to the next bill": bill.until_ms < now_ms - TURN_MS or bill.minutes + 2 < head.minutes,
+            "it leaves fuel to the next bill": len(self._fuels) == FUEL_LOOKS and bill.fuel < self._fuels[0],
+            "it counts other bytes": not stored_bytes // 2 - MIB <= bill.stored_bytes <= max(stored_bytes, MIB),
+            "it leaves out a member that was there": not missing <= self._away(quarters=1),
+            "it pays a member that was away": not self._is_quarrel(now_ms) and not self._away(quarters=3) <= missing,
+            "the load asks for other copies": not min(present, wanted) <= bill.copies <= max(present, wanted),
+        }
+        return next((fault for fault, is_so in faults.items() if is_so), "")
+
+    def _away(self, quarters: int) -> set[NodeId]:
+        """The members that were silent for more than so much of the time."""
+        if not self._watched_ms:
+            return self._silent(self._looked_ms)
+        return {one for one in self.record.members if 4 * self._absent_ms[one] > quarters * self._watched_ms}
+
+    def _silent(self, now_ms: int) -> set[NodeId]:
+        return {member for member, heard in self._heard.items() if member != self._own and now_ms - heard > SILENCE_MS}
+
+    def _is_quarrel(self, now_ms: int) -> bool:
+        return self._due_ms is not None and now_ms >= self._due_ms + QUARREL_MS
+
+    def _copies(self, now_ms: int) -> int:
+        return wanted_copies(self.record, self._samples) if can_work(self.record, now_ms) else 0

@@ -1,0 +1,47 @@
+"""A letter of one service is a message of another, once enough members of the first have signed it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+
+from quorate.errors import MalformedBytes
+from quorate.hosting.chain import enough_signed
+from quorate.hosting.keys import ServiceKey
+from quorate.model.codec import decode, encode
+from quorate.model.service import ServiceRecord
+from quorate.model.service_replication import LetterWarrant, NamedLetter
+from quorate.model.service_slot import SENT_BYTES_MAX, SeatSignature, ServiceLetter, ServiceMessage
+from quorate.model.units import Digest
+from quorate.model.web import OWN_PATHS, WebRequest
+
+LETTERS_PATH = OWN_PATHS + "letter/"
+"""The name of the sender follows."""
+
+
+def named_letter(key: ServiceKey, letter: ServiceLetter) -> NamedLetter:
+    return NamedLetter(letter, key.keyed("letter name", letter.number.to_bytes(8, "big"), letter.to.encode()))
+
+
+def letter_message(
+    sender: ServiceRecord, named: NamedLetter, signatures: Iterable[SeatSignature] = ()
+) -> ServiceMessage:
+    """Its id does not depend on the signatures."""
+    request = WebRequest("POST", LETTERS_PATH + sender.name, (), named.letter.data)
+    warrant = LetterWarrant(sender.service, named.letter.number, tuple(signatures))
+    return ServiceMessage(named.name, "service", request, encode(warrant))
+
+
+def is_letter_for(
+    receiver: ServiceRecord, message: ServiceMessage, record_of: Callable[[Digest], ServiceRecord | None]
+) -> bool:
+    try:
+        warrant = decode(message.warrant, LetterWarrant)
+    except MalformedBytes:
+        return False
+    sender, data = record_of(warrant.service), message.request.body
+    # The name of a service that has ended may belong to another by now.
+    if sender is None or sender.status == "ended" or len(data) > SENT_BYTES_MAX:
+        return False
+    named = NamedLetter(ServiceLetter(sender.service, warrant.number, receiver.name, data), message.name)
+    is_signed = enough_signed(sender, named, warrant.signatures)
+    return is_signed and message == letter_message(sender, named, warrant.signatures)

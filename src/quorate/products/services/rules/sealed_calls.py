@@ -1,0 +1,74 @@
+"""Sealed calls, for both sides, and reading a history through them."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import TypeAlias
+
+from quorate.errors import MalformedBytes, NotServing
+from quorate.hosting.keys import ServiceKey
+from quorate.model.codec import V, Value, decode, encode, noun, noun_in
+from quorate.model.service_admin_calls import (
+    CALL_BYTES_MAX,
+    AskHistory,
+    CallDeclined,
+    HistoryPart,
+    SealedCall,
+    SealedReply,
+)
+from quorate.model.service_release import OwnerPermit
+from quorate.model.service_slot import SlotEntry
+from quorate.model.units import Digest, NodeId
+
+AskMember: TypeAlias = Callable[[AskHistory], Awaitable[HistoryPart]]
+
+
+def sealed_call(
+    key: ServiceKey, service: Digest, member: NodeId, nonce: bytes, question: Value, permit: OwnerPermit | None = None
+) -> SealedCall:
+    return SealedCall(service, member, nonce, permit, key.seal(b"call" + member + nonce, encode(question)))
+
+
+def question_in(key: ServiceKey, call: SealedCall) -> bytes:
+    """Raises BadSeal."""
+    return key.open(b"call" + call.member + call.nonce, call.sealed)
+
+
+def sealed_reply(key: ServiceKey, call: SealedCall, answer: Value) -> SealedReply:
+    return SealedReply(call.service, call.nonce, key.seal(b"reply" + call.member + call.nonce, encode(answer)))
+
+
+def answer_in(key: ServiceKey, call: SealedCall, reply: SealedReply, kind: type[V], *others: type[V]) -> V:
+    """An answer of one of these kinds. Raises NotServing with the member's reason if it declines, or a PeerError."""
+    if not reply.sealed:
+        raise NotServing("the member does not have the key of the service yet", field="member")
+    body = key.open(b"reply" + call.member + call.nonce, reply.sealed)
+    if noun_in(body) == noun(CallDeclined):
+        raise NotServing(decode(body, CallDeclined).reason, field="member")
+    return decode(body, next((other for other in others if noun(other) == noun_in(body)), kind))
+
+
+async def entries_from(ask: AskMember, number: int, *, backwards: bool = False) -> AsyncIterator[SlotEntry]:
+    """The entry with message `number`, and the next ones, as far as the member has them. Nothing is checked but their
+    numbers: see `is_entry_of`."""
+    while number >= 0:
+        part = await ask(AskHistory(number, backwards, 0))
+        if not part.entries:
+            return
+        for body in [await _whole(ask, number, part)] if len(part.entries[0]) < part.first_bytes else part.entries:
+            entry = decode(body, SlotEntry)
+            if not entry.slot.number <= number < entry.slot.number + len(entry.slot.messages):
+                raise MalformedBytes(f"an entry without message {number}", field="entries")
+            yield entry
+            number = entry.slot.number + (-1 if backwards else len(entry.slot.messages))
+
+
+async def _whole(ask: AskMember, number: int, first: HistoryPart) -> bytes:
+    """Each part but the last must be full, or a liar could give one byte at a time."""
+    body, part = bytearray(), first
+    while part.entries and len(part.entries[0]) >= min(CALL_BYTES_MAX, first.first_bytes - len(body)):
+        body += part.entries[0]
+        if len(body) >= min(first.first_bytes, SlotEntry.size_max):
+            return bytes(body)
+        part = await ask(AskHistory(number, False, len(body)))
+    raise MalformedBytes("a part of an entry is missing", field="entries")

@@ -1,0 +1,182 @@
+"""Runs a slot on a head. Members, `serve --here` and `replay` all do it here, and all reach the same entry.
+
+Whether a message may be in a slot is decided before (`products/services/rules/admission.py`). From here on, every message gets its
+number and a reply.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator, Sequence
+from itertools import groupby
+
+from msgspec.structs import replace
+
+from quorate.crypto.digests import digest, value_digest
+from quorate.hosting.chain import leaf_tree, message_id, rest_digest, slot_digest
+from quorate.hosting.keys import ServiceKey
+from quorate.hosting.merkle_dag import RELEASE, Branch, Pieces, reached, release_of
+from quorate.model.service_release import TICK_MS_MIN, Release
+from quorate.model.service_slot import (
+    MessageAnswered,
+    MessageOutcome,
+    MessageSlot,
+    ServiceHead,
+    ServiceLetter,
+    ServiceMessage,
+    SlotEntry,
+    StreamEvent,
+)
+from quorate.model.units import MINUTE_MS, Digest, Fuel, Millis
+from quorate.model.web import OWN_PATHS, TICKS_HEADER, WebRequest, header_of, sentence
+from quorate.products.services.rules.owner_signatures import order_in
+from quorate.products.services.runtime.runner import AppCall, AppEnd, AppRunner, AppState
+
+PIECES_A_STEP = 64
+ENTRY_BYTES = 512
+"""What a message counts in the history, beside its bodies and its log."""
+TICK = WebRequest("POST", OWN_PATHS + "tick", (), b"")
+NO_START = "it does not start: "
+WROTE = "a read has changed /state, and the change was dropped: use POST, PUT, PATCH or DELETE"
+NO_RELEASE = sentence(503, "this service has no program yet")
+NO_WRITES = sentence(405, "this service is a folder of files; it answers only GET and HEAD")
+
+
+def version_name(number: int, label: str) -> str:
+    return f"version {number} ({label})" if label else f"version {number}"
+
+
+def tick_after(head: Digest) -> ServiceMessage:
+    return ServiceMessage(digest("tick", head), "timer", TICK, b"")
+
+
+def tick_due_ms(head: ServiceHead, release: Release | None) -> Millis | None:
+    if release is None or not release.every_ms or head.paused:
+        return None
+    return Millis(head.tick_ms + max(release.every_ms, TICK_MS_MIN))
+
+
+class ServiceProgram:
+    """The app of one service, with its key and its pieces."""
+
+    def __init__(self, key: ServiceKey, runner: AppRunner, pieces: Pieces) -> None:
+        self.key, self.runner, self.pieces = key, runner, pieces
+        self._last: tuple[Digest, Release] | None = None
+
+    def release(self, head: ServiceHead) -> Release | None:
+        if head.release is None:
+            return None
+        if self._last is None or self._last[0] != head.release:
+            self._last = head.release, release_of(self.pieces, head.release)
+        return self._last[1]
+
+    async def read(self, head: ServiceHead, request: WebRequest, time_ms: int, nonce: bytes) -> AppEnd:
+        """Answers from the state of `head`, and changes nothing. A site is read from its pieces, and not here."""
+        release, state = self.release(head), _state_of(head)
+        if release is None or release.kind == "site":
+            return AppEnd(NO_WRITES if release else NO_RELEASE, state)
+        seed = self.key.keyed("read seed", nonce, value_digest(request))
+        call = AppCall(request, "visitor", head.count - 1, max(time_ms, head.time_ms), seed, is_read=True)
+        return (await self.runner.run(release, state, [call], self.pieces))[0]
+
+    async def apply(self, before: ServiceHead, slot: MessageSlot) -> SlotEntry:
+        """The entry of a slot that follows `before`. Raises WorldError if this machine cannot run it now."""
+        head, outcomes = before, list[MessageOutcome]()
+        for messages in _runs_of(slot.messages):
+            if messages[0].origin == "owner":
+                head, ends = await self._switched(head, messages[0], slot.time_ms)
+            else:
+                ends = await self._ends(head, messages, slot)
+            for message, end in zip(messages, ends, strict=True):
+                outcomes.append(self._outcome(head, message, end, slot.time_ms))
+                head = self._after(head, message, end, slot.time_ms)
+        head = replace(
+            head,
+            before=slot.before,
+            slot=slot_digest(slot),
+            leaves=leaf_tree(outcomes)[-1][0],
+            time_ms=slot.time_ms,
+            minutes=head.minutes + (slot.time_ms // MINUTE_MS > before.time_ms // MINUTE_MS),
+        )
+        return SlotEntry(slot, tuple(outcomes), head, None)
+
+    async def _ends(self, head: ServiceHead, messages: Sequence[ServiceMessage], slot: MessageSlot) -> list[AppEnd]:
+        release, state = self.release(head), _state_of(head)
+        if release is None or release.kind == "site":
+            return [AppEnd(NO_WRITES if release else NO_RELEASE, state)] * len(messages)
+        calls = [
+            AppCall(one.request, one.origin, number, slot.time_ms, self._seed(number))
+            for number, one in enumerate(messages, head.count)
+        ]
+        return await self.runner.run(release, state, calls, self.pieces)
+
+    def _seed(self, number: int) -> bytes:
+        return self.key.keyed("message seed", number.to_bytes(8, "big"))
+
+    async def _switched(
+        self, head: ServiceHead, message: ServiceMessage, now: Millis
+    ) -> tuple[ServiceHead, list[AppEnd]]:
+        order, state = order_in(message), _state_of(head)
+        if order is not None:  # members keep its pieces for a replay, whatever the reply is
+            head = replace(head, history_bytes=head.history_bytes + await self._bytes_under(order.release))
+        if order is None or order.version != head.version + 1:
+            return head, [AppEnd(sentence(409, f"the next version is {head.version + 1}"), state)]
+        release = release_of(self.pieces, order.release)
+        if release.kind != "site" and (fault := await self.runner.trial(release, self.pieces)):
+            return head, [AppEnd(sentence(422, NO_START + fault), state)]
+        switched = replace(head, version=order.version, release=order.release, former=head.release, tick_ms=now)
+        return switched, [AppEnd(sentence(200, f"{version_name(order.version, release.label)} runs"), state)]
+
+    async def _bytes_under(self, release: Digest) -> int:
+        """It reads the pieces, because the sizes in a listing are only the owner's word."""
+        size_bytes = 0
+        for count, piece in enumerate(set(reached(self.pieces, [Branch(release, RELEASE)], self.pieces.has)), 1):
+            size_bytes += len(self.pieces.get(piece) or b"")
+            if count % PIECES_A_STEP == 0:
+                await asyncio.sleep(0)
+        return size_bytes
+
+    def _outcome(self, head: ServiceHead, message: ServiceMessage, end: AppEnd, now: Millis) -> MessageOutcome:
+        service, number = head.service, head.count
+        answered = MessageAnswered(
+            service=service,
+            number=number,
+            message=message_id(message),
+            request=value_digest(message.request),
+            release=head.release,
+            reply=value_digest(end.reply),
+            time_ms=now,
+            rest=rest_digest(self.key, number, end.state.folder, end.fuel, end.log),
+        )
+        events = tuple(StreamEvent(service, number, *event) for event in end.events)
+        letters = tuple(ServiceLetter(service, number, *letter) for letter in end.letters)
+        return MessageOutcome(answered, end.reply, end.state.folder, Fuel(end.fuel), end.log, events, letters)
+
+    def _after(self, head: ServiceHead, message: ServiceMessage, end: AppEnd, now: Millis) -> ServiceHead:
+        tick_ms, release = head.tick_ms, self.release(head)
+        if message.origin == "timer" and release is not None:
+            # A late tick does not delay the next ones, but ticks that were missed are not made up for.
+            tick_ms = Millis(max(tick_ms + release.every_ms, now - release.every_ms // 2))
+        sent_bytes = sum(len(data) for _, data in (*end.events, *end.letters))
+        kept_bytes = ENTRY_BYTES + len(message.request.body) + len(end.reply.body) + len(end.log) + sent_bytes
+        return replace(
+            head,
+            count=head.count + 1,
+            state=end.state.folder,
+            state_bytes=end.state.size_bytes,
+            fuel=head.fuel + end.fuel,
+            history_bytes=head.history_bytes + kept_bytes,
+            tick_ms=tick_ms,
+            paused=header_of(end.reply, TICKS_HEADER) == "pause",
+        )
+
+
+def _runs_of(messages: Sequence[ServiceMessage]) -> Iterator[list[ServiceMessage]]:
+    """Each order of the owner alone, and the messages between them together."""
+    for is_order, group in groupby(messages, lambda message: message.origin == "owner"):
+        run = list(group)
+        yield from ([one] for one in run) if is_order else [run]
+
+
+def _state_of(head: ServiceHead) -> AppState:
+    return AppState(head.state, head.state_bytes)

@@ -1,0 +1,187 @@
+"""The files that one request sees: `/state`, the release in `/app`, `/out`, `/tmp`, `/dev`, and a runtime's `/usr`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import cast
+
+from quorate.errors import TooLarge
+from quorate.execute.wasm.wasi.abi import CallRefused, Errno
+from quorate.execute.wasm.wasi.content import Content
+from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, Inode, LinkInode, StreamInode
+from quorate.execute.wasm.wasi.meter import FuelMeter, GuestStopped
+from quorate.execute.wasm.wasi.streams import DEVICES, STREAM_RIGHTS
+from quorate.execute.wasm.wasi.tree import AnyInode, FileTree, PathEnd
+from quorate.hosting.merkle_dag import ITEM_BYTES, Pieces, put_listing
+from quorate.model.service_release import FolderItem, Release
+from quorate.model.service_slot import SENT_BYTES_MAX, SENT_MAX
+from quorate.model.trap import RunStatus
+from quorate.model.units import Digest
+from quorate.model.workspace import FILES_MAX, PATH_DEPTH_MAX
+from quorate.products.services.runtime.runner import AppState
+from quorate.products.services.runtime.state import PieceFile, PieceFolder, PieceReader
+
+_SENT_NAME = re.compile(rb"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
+_LOCK = b".lock"
+
+
+class AppTree(FileTree):
+    """A name that `/state` lacks and `/app` has is lent to `/state`, and kept there once the app changes it. So a
+    relative path finds what lay beside the program. `library` is placed when the guest first looks under `/usr`."""
+
+    def __init__(
+        self,
+        meter: FuelMeter,
+        pieces: Pieces,
+        release: Release,
+        state: AppState,
+        library: Sequence[tuple[str, Content]],
+    ) -> None:
+        super().__init__(meter, (), ())
+        self._filled, self._release, self._library = True, release, library
+        self._reader = PieceReader(pieces, meter, max(release.state_bytes, release.memory_bytes))
+        self._lent: dict[bytes, FolderItem | None] = {}
+        self._has_devices = False
+        self.app = self._folder(FolderItem("app", True, 0, release.files), fixed=True)
+        self.state = self._folder(FolderItem("state", True, state.size_bytes, state.folder), fixed=False)
+        self.tmp, self._stream, self._send = FolderInode(), FolderInode(), FolderInode()
+        self._place(b"tmp", self.tmp, fixed=False)
+        for name in (b"dev", b"out", b"usr"):
+            self._place(name, FolderInode(), fixed=True)
+        self._place(b"out/stream", self._stream, fixed=False)
+        self._place(b"out/send", self._send, fixed=False)
+        self.root.fixed = True
+
+    def find(self, start: FolderInode, path: bytes, follow: bool) -> PathEnd:
+        names = [name for name in path.split(b"/", 4) if name not in (b"", b".")] or [b"."]
+        if start is self.root and path:
+            # The C library of WASI has no working folder at its start, and sends a relative path to the root.
+            if self._release.kind == "wasi" and names[0] not in self.root.entries:
+                start = self.state
+            else:
+                self._prepare(names)
+        if start is self.state:
+            self._lend(names[0])
+        return super().find(start, path, follow)
+
+    def add(self, end: PathEnd, inode: AnyInode) -> AnyInode:
+        if isinstance(inode, LinkInode):
+            raise CallRefused(Errno.NOTSUP)
+        return super().add(end, cast(AnyInode, PieceFile(self._reader)) if type(inode) is FileInode else inode)
+
+    def saved(self) -> AppState:
+        """Puts the new pieces of `/state`. Raises GuestStopped if it is too large, too wide or too deep."""
+        before = self.state.item
+        if self.changed:
+            lent = sum(item.size_bytes + ITEM_BYTES for item in self._lent.values() if item)
+            self._require_room(_size_of(self.state, 0) - lent)
+        after = self._item(before.name, self.state, {}) if self.changed else before
+        self._require_room(after.size_bytes)
+        return AppState(after.piece, after.size_bytes)
+
+    def sent(self) -> tuple[tuple[tuple[str, bytes], ...], ...]:
+        """The events and the letters. Raises GuestStopped."""
+        return _sent("stream", self._stream), _sent("send", self._send)
+
+    def _require_room(self, size_bytes: int) -> None:
+        """A state that is above a lowered limit may still shrink."""
+        if size_bytes > max(self._release.state_bytes, self.state.item.size_bytes):
+            raise GuestStopped(RunStatus.DISK_LIMIT)
+
+    def _folder(self, item: FolderItem, fixed: bool) -> PieceFolder:
+        folder = PieceFolder(self._reader, item)
+        self._place(item.name.encode(), folder, fixed)
+        return folder
+
+    def _prepare(self, names: list[bytes]) -> None:
+        """Makes what a path from the root is about to look for."""
+        if names[0] == b"state" and names[1:]:
+            self._lend(names[1])
+        elif names[:2] == [b"app", b"instance"] and b"instance" not in self.app.entries:
+            self._place(b"app/instance", LinkInode(b"../state"), fixed=True)  # Flask keeps databases there
+        elif names[0] == b"usr":
+            for path, content in self._library:
+                self._place(path.lstrip("/").encode(), FileInode(content), fixed=True)
+            self._library = ()
+        elif names[0] == b"dev" and not self._has_devices:
+            self._has_devices = True
+            for name, stream in DEVICES.items():
+                self._place(b"dev/" + name, StreamInode(stream, STREAM_RIGHTS[stream]), fixed=True)
+
+    def _lend(self, name: bytes) -> None:
+        """Notes only names of the two listings. Others are without number, and the guest pays no memory for them."""
+        if name in self._lent:
+            return
+        if name in self.state.entries:
+            if name in self.state.items:
+                self._lent[name] = None
+        elif (item := self.app.items.get(name)) is not None:
+            self._lent[name] = item
+            self._enter(self.state, name, self._reader.inode(item, fixed=False), self._meter.started_ns)
+
+    def _movable(self, end: PathEnd) -> Inode:
+        inode = super()._movable(end)
+        end.folder.require_changeable()
+        return inode
+
+    def _item(self, name: str, inode: Inode, saved: dict[PieceFile, Digest]) -> FolderItem:
+        """A file with many names is `saved` once, as the guest has paid for it once."""
+        if isinstance(inode, PieceFile):
+            if inode not in saved:
+                saved[inode] = inode.saved()
+            return FolderItem(name, False, inode.size, saved[inode])
+        if isinstance(inode, PieceFolder) and not inode.is_read:
+            return FolderItem(name, True, inode.item.size_bytes, inode.item.piece)
+        assert isinstance(inode, FolderInode)
+        items = [self._item(inner.decode(), entry, saved) for inner, entry in _kept(inode)]
+        if inode is self.state:
+            items = [item for item in items if item != self._lent.get(item.name.encode())]
+        try:
+            piece, size_bytes = put_listing(self._reader.pieces, items)
+        except TooLarge:
+            raise _too_wide() from None
+        return FolderItem(name, True, size_bytes, piece)
+
+
+def _kept(folder: FolderInode) -> list[tuple[bytes, Inode]]:
+    """SQLite locks a database with an empty folder beside it. An open connection would leave it locked for ever."""
+    return [
+        (name, inode)
+        for name, inode in folder.entries.items()
+        if not (
+            type(inode) is FolderInode
+            and not inode.entries
+            and name.endswith(_LOCK)
+            and isinstance(folder.entries.get(name.removesuffix(_LOCK)), FileInode)
+        )
+    ]
+
+
+def _size_of(inode: Inode, depth: int) -> int:
+    if not isinstance(inode, FolderInode):
+        return inode.size
+    if isinstance(inode, PieceFolder) and not inode.is_read:
+        return inode.item.size_bytes
+    if depth > PATH_DEPTH_MAX:
+        raise GuestStopped(RunStatus.DISK_LIMIT, f"/state would be more than {PATH_DEPTH_MAX} folders deep")
+    if len(inode.entries) > FILES_MAX:
+        raise _too_wide()
+    return sum(ITEM_BYTES + _size_of(inner, depth + 1) for _, inner in _kept(inode))
+
+
+def _too_wide() -> GuestStopped:
+    reason = f"a folder of /state would have more than {FILES_MAX:,} names, or 2 MiB of them; use several folders"
+    return GuestStopped(RunStatus.DISK_LIMIT, reason)
+
+
+def _sent(kind: str, folder: FolderInode) -> tuple[tuple[str, bytes], ...]:
+    if len(folder.entries) > SENT_MAX:
+        raise GuestStopped(RunStatus.FILE_LIMIT, f"the app wrote more than {SENT_MAX} files into /out/{kind}")
+    sent = []
+    for name, file in sorted(folder.entries.items()):
+        if not isinstance(file, FileInode) or not _SENT_NAME.fullmatch(name) or file.size > SENT_BYTES_MAX:
+            reason = f"/out/{kind} takes files of up to {SENT_BYTES_MAX:,} bytes, named with letters, digits and ._-"
+            raise GuestStopped(RunStatus.FILE_LIMIT, reason)
+        sent.append((name.decode(), file.read(0, file.size)))
+    return tuple(sent)

@@ -1,0 +1,125 @@
+"""What a release needs before a worker can run it: machine code, and for Python an image. It outlives the workers.
+
+An image holds the app's code and its environment, so it lies only in memory. One that was dropped is made again, and
+is then the same.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections import OrderedDict
+
+from quorate.crypto.digests import blob_digest, digest
+from quorate.errors import MalformedBytes, UnknownBlob, UserError, WorldError
+from quorate.execute import linux_calls
+from quorate.execute.engine import Module
+from quorate.execute.pool.child import PreparedFiles
+from quorate.execute.pool.compiler import CompileFailed
+from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.pool.prepare import Preparations
+from quorate.execute.runtimes.published import IMAGE, PublishedRuntime, runtime_of
+from quorate.execute.runtimes.store import RuntimeShelf, opened, parts_of
+from quorate.execute.wasm.artefacts import ArtefactStore
+from quorate.hosting.merkle_dag import Pieces
+from quorate.model.service_release import Release
+from quorate.model.units import KIB, MIB
+from quorate.products.services.runtime.fork_server import AppForker
+from quorate.products.services.runtime.messages import module_branch, module_in, release_fault
+
+SMALL_MODULE_BYTES = 32 * KIB
+"""A worker compiles such a module sooner than a compiler process starts."""
+RELEASES_KEPT = 32
+IMAGE_BYTES_KEPT = 768 * MIB
+
+
+class ShelvedApp:
+    """`verdict` is None until the release was tried. It then says why it does not start, or is empty."""
+
+    def __init__(self) -> None:
+        self.turn = asyncio.Lock()
+        self.verdict: str | None = None
+        self.files: tuple[PreparedFiles, ...] = ()
+        self.image_bytes = 0
+
+    @property
+    def descriptors(self) -> dict[str, int]:
+        return {name: number for files in self.files for name, number in files.descriptors.items()}
+
+    def add_to_image(self, part: bytes) -> None:
+        """Zeros take no memory. Raises OSError."""
+        image, at = self.descriptors[IMAGE], self.image_bytes
+        self.image_bytes += len(part)
+        os.ftruncate(image, self.image_bytes)
+        if part != bytes(len(part)) and os.pwrite(image, part, at) != len(part):
+            raise OSError("no memory is left for the image")
+
+
+class AppShelf:
+    """The prepared releases of one machine. Those that were unused for longest go first."""
+
+    def __init__(self, settings: PoolSettings, runtimes: RuntimeShelf, artefacts: ArtefactStore | None) -> None:
+        self.settings, self._runtimes = settings, runtimes
+        self.forker = AppForker(dict(settings.environment))
+        self._modules = Preparations(settings, artefacts, None)
+        self._apps: OrderedDict[Release, ShelvedApp] = OrderedDict()
+        self._opened: dict[str, PreparedFiles] = {}
+
+    def lacks(self, release: Release) -> str:
+        known = runtime_of(release.runtime or b"")
+        if release.kind == "site" or release_fault(release):
+            return ""  # the trial says what is wrong with the release itself
+        if release.memory_bytes > (most := self.settings.memory_bytes_max):
+            return f"the app asks for {release.memory_bytes // MIB} MiB of memory, and may have {most // MIB} here"
+        if known is not None and not self._runtimes.has(known):
+            return f"the runtime {known.name} is not installed here; run `quorate runtime add {known.name}`"
+        return ""
+
+    def app(self, release: Release) -> ShelvedApp:
+        app = self._apps.get(release) or self._apps.setdefault(release, ShelvedApp())
+        self._apps.move_to_end(release)
+        while len(self._apps) > RELEASES_KEPT or (len(self._apps) > 2 and self._image_bytes() > IMAGE_BYTES_KEPT):
+            self._apps.popitem(last=False)
+        return app
+
+    def forget(self, release: Release) -> None:
+        self._apps.pop(release, None)
+
+    async def gather(self, app: ShelvedApp, release: Release, pieces: Pieces) -> str:
+        """Gives `app` its files, with an empty image. Returns why the release can never start. Raises WorldError."""
+        if fault := release_fault(release):
+            return fault
+        if lack := self.lacks(release):
+            raise WorldError(lack, field="service")
+        try:
+            app.files, app.image_bytes = await self._files(release, pieces), 0
+        except (UnknownBlob, OSError, CompileFailed) as fault:
+            if isinstance(fault, CompileFailed) and fault.is_lasting:
+                return str(fault)
+            raise WorldError(f"the app cannot be prepared now: {fault}", field="service") from None
+        except (UserError, MalformedBytes) as fault:
+            return f"the program cannot be used: {fault}"
+        return ""
+
+    async def _files(self, release: Release, pieces: Pieces) -> tuple[PreparedFiles, ...]:
+        if known := runtime_of(release.runtime or b""):
+            return await self._runtime(known), PreparedFiles({IMAGE: linux_calls.memfd_create("quorate app")})
+        branch = module_branch(release, pieces)
+        if branch.size_bytes <= SMALL_MODULE_BYTES:
+            return ()
+        code = module_in(release, pieces)
+        return (await self._modules.files_of(Module(blob_digest(code), code), digest("app code", branch.piece)),)
+
+    async def _runtime(self, known: PublishedRuntime) -> PreparedFiles:
+        """An app starts from the bare runtime. The image for scripts has libraries that few apps need."""
+        if known.name not in self._opened:
+            store = self._runtimes.store(known.name)
+            parts = {name: part for name, part in parts_of(known.runtime).items() if name != IMAGE}
+            files = None if store is None else await asyncio.to_thread(opened, store, parts)
+            if files is None:
+                raise WorldError("damaged", field="runtime", fix=f"quorate runtime add {known.name}")
+            self._opened[known.name] = files
+        return self._opened[known.name]
+
+    def _image_bytes(self) -> int:
+        return sum(app.image_bytes for app in self._apps.values())

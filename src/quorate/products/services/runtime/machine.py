@@ -1,0 +1,308 @@
+"""Runs the requests of one release, one at a time. A worker has one machine.
+
+A WASI program gets a new instance for each request. Python keeps its instance, and gets the memory of its image back.
+An instance that has trapped or grown is not used again, because its globals and its size cannot be set back. Fuel
+counts from the call on, so it is the same in a new instance and in an old one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import wasmtime
+
+from quorate.crypto.digests import digest
+from quorate.errors import MalformedBytes, UserError
+from quorate.execute.engine import COMMAND, WASM_PAGE_BYTES, Limits, RunEnd, Task
+from quorate.execute.runtimes.mapped import FONTS_FOLDER, fonts_path, library_of
+from quorate.execute.runtimes.published import IMAGE, runtime_of
+from quorate.execute.wasm import policy
+from quorate.execute.wasm.machine_code import CODE
+from quorate.execute.wasm.wasi.content import HeldContent
+from quorate.execute.wasm.wasi.descriptors import OpenFiles
+from quorate.execute.wasm.wasi.inodes import FolderInode
+from quorate.execute.wasm.wasi.meter import FUEL_RESERVE, GuestStopped
+from quorate.execute.wasm.wasi.session import WasiSession
+from quorate.execute.wasm.wasmtime_engine import CompiledProgram, HostFault, WasmtimeEngine, call_export
+from quorate.hosting.merkle_dag import EMPTY_FOLDER, Pieces
+from quorate.model.codec import encode
+from quorate.model.program import GIVEN
+from quorate.model.service_release import Release
+from quorate.model.service_slot import MESSAGE_LOG_BYTES_MAX
+from quorate.model.trap import RunStatus
+from quorate.model.units import MIB
+from quorate.model.web import HEADERS_BYTES_MAX, sentence
+from quorate.model.workspace import NO_WORKSPACE, Workspace
+from quorate.products.services.runtime import cgi
+from quorate.products.services.runtime.file_tree import AppTree
+from quorate.products.services.runtime.memory import AppImage
+from quorate.products.services.runtime.messages import START_FUEL, module_in
+from quorate.products.services.runtime.runner import AppCall, AppEnd, AppState
+
+HARNESS = Path(__file__).with_name("wsgi.py.txt").read_text("utf-8")
+IMAGE_DATE_MS = 1_767_225_600_000
+ENVIRONMENT = ("PWD=/state", "HOME=/tmp", "TMPDIR=/tmp")
+NO_OWN_SERVER = "FLASK_RUN_FROM_CLI=true"
+"""With it, `app.run()` does nothing."""
+_MODULE = "__import__('sys').modules['_quorate_wsgi']"
+_BEGIN = f"{_MODULE} = type(__import__('sys'))('_quorate_wsgi'); exec({HARNESS!a}, vars({_MODULE})); {_MODULE}.begin"
+
+
+class AppFailed(Exception):
+    """A request has failed, or a release does not start. `why` is one sentence."""
+
+    def __init__(self, why: str, status: int = 500) -> None:
+        self.why, self.status = why, status
+
+
+class AppVisit(NamedTuple):
+    """The world of one request."""
+
+    session: WasiSession
+    tree: AppTree
+
+
+class AppMachine(WasmtimeEngine):
+    """`files` are verified descriptors: of machine code, and for Python of its library and of the image. Make the
+    machine before the jail stands."""
+
+    def __init__(self, release: Release, files: Mapping[str, int], pieces: Pieces) -> None:
+        super().__init__()
+        self._release, self.pieces = release, pieces
+        self._code = self.map(files[CODE], has_functions=release.kind == "wasi") if CODE in files else None
+        self._store: wasmtime.Store | None = None
+        self._python: Any = None
+        self._clean_bytes = 0
+        """The memory of an instance that can be used again, or 0."""
+        self._library: list[tuple[str, HeldContent]] = []
+        self._image = AppImage(files[IMAGE]) if IMAGE in files else None
+        if self._code is not None and (known := runtime_of(release.runtime or b"")):
+            self._runtime, self._code = known.runtime, self.as_runtime(self._code)
+            self._library = library_of(known.runtime, files)
+
+    def answer(self, state: AppState, call: AppCall) -> tuple[AppEnd, str]:
+        """The end of a request, and the sentence if the app has failed. Raises HostFault."""
+        if refusal := cgi.refusal_of(call.request):
+            return AppEnd(refusal, state), ""
+        visit, fuel = None, int(self._release.fuel)
+        try:
+            task, enter = self._wasi_request(call) if self._image is None else self._python_request(call, self._image)
+            visit = self._visit(task, state, call.seed)
+            ended = self._entered(visit, enter)
+            fuel = ended.fuel_used
+            return self._end(visit, ended, call, state), ""
+        except GuestStopped as stop:
+            failure = self._failure(stop, call)
+        except (UserError, MalformedBytes) as fault:
+            failure = AppFailed(f"the program cannot be used: {fault}")
+        except AppFailed as fault:
+            failure = fault
+        log = f"quorate: {failure.why}\n".encode()
+        if visit is not None:
+            visit.session.streams.remark(failure.why)
+            log = bytes(visit.session.streams.log)
+        return AppEnd(sentence(failure.status, failure.why), state, fuel, log), failure.why
+
+    def tidy(self) -> None:
+        """Makes Python ready for the next request. A worker calls it when it has answered, so that nobody waits."""
+        if self._image is not None and self._wasi.session is not None:
+            self._wasi.session = None
+            if self._clean_bytes:
+                self._image.restore(self.memory)
+
+    def image_parts(self) -> Iterator[bytes]:
+        """Imports the app, and yields the memory. Raises AppFailed and HostFault."""
+        try:
+            visit = self._begun()
+            modules = self._prepared(visit, "start()")
+            if visit.tree.state.is_read or visit.tree.tmp.entries or _has_open_files(visit):
+                visit = self._begun()
+                self._prepared(visit, f"preload({modules!a})")
+            self._prepared(visit, "finish()")
+        except GuestStopped as stop:
+            slow = f"its import takes more than {START_FUEL:,} fuel; does it loop, or start a server?"
+            raise AppFailed(slow) if stop.status is RunStatus.OUT_OF_FUEL else self._failure(stop, None) from None
+        except MalformedBytes as fault:
+            raise AppFailed(f"the program cannot be used: {fault}") from None
+        if _has_open_files(visit):
+            raise AppFailed("a library keeps a file open after its import")
+        assert self.memory.own is not None
+        for at in range(0, self.memory.own.size, MIB):
+            yield visit.session.read(at, min(MIB, self.memory.own.size - at))
+        self._drop()
+
+    def _wasi_request(self, call: AppCall) -> tuple[Task, Callable[[], int]]:
+        if self._code is None:
+            self._code = self.compile(module_in(self._release, self.pieces))
+        program = self._code
+        policy.check_program(program.outline, COMMAND)
+        if program.linked is None:
+            raise AppFailed("the program imports from other modules; link it into one")
+        store = self._new_store(program)
+        variables = (f"{name}={value}".encode("latin-1") for name, value in cgi.variables_of(call).items())
+        environment = (*ENVIRONMENT, *self._release.environment, *(one.decode(errors="replace") for one in variables))
+
+        def enter() -> int:
+            call_export(store, self._instantiate(store, program), "_start", (), 0)
+            return 0
+
+        return self._task(call, call.request.body, Workspace(self._release.entry, environment, (), ())), enter
+
+    def _python_request(self, call: AppCall, image: AppImage) -> tuple[Task, Callable[[], int]]:
+        self.tidy()
+        if not self._clean_bytes:
+            self._new_python(image.size_bytes)
+            image.cover(self.memory)
+            self._clean_bytes = self.memory.mapped_bytes
+        self.memory.held_bytes, self.memory.refused = self._clean_bytes, False
+        head = "\0".join(map("=".join, cgi.variables_of(call).items())).encode("latin-1")
+        source = f"{_MODULE}.serve({len(head)}, {len(call.request.body)}, {cgi.body_bytes_max(call)})"
+        return self._task(call, head + call.request.body, NO_WORKSPACE), partial(self._turn, source)
+
+    def _task(self, call: AppCall | None, stdin: bytes, workspace: Workspace) -> Task:
+        """Without `call`, it is for the image."""
+        limits = Limits(
+            memory_bytes=self._release.memory_bytes,
+            fuel=self._release.fuel if call else START_FUEL,
+            output_bytes=HEADERS_BYTES_MAX + (cgi.body_bytes_max(call) if call else MIB),
+            log_bytes=MESSAGE_LOG_BYTES_MAX,
+        )
+        return Task(
+            id=b"", module=b"", digest=self._release.files, profile=COMMAND, stdin=stdin, limits=limits, given=GIVEN,
+            workspace=workspace, started_ms=call.time_ms if call else IMAGE_DATE_MS,
+        )  # fmt: skip
+
+    def _new_store(self, program: CompiledProgram) -> wasmtime.Store:
+        self._drop()
+        if program.memory_bytes_min > self._release.memory_bytes:
+            raise GuestStopped(RunStatus.MEMORY_LIMIT)
+        self._store = self.store_for(program, self._release.memory_bytes)
+        return self._store
+
+    def _new_python(self, size_bytes: int = 0) -> None:
+        assert self._code is not None
+        store = self._new_store(self._code)
+        store.set_fuel(START_FUEL)
+        self._python = self._instantiate(store, self._code)
+        if size_bytes:
+            memory: Any = self._python.exports(store)["memory"]
+            memory.grow(store, (size_bytes - memory.data_len(store)) // WASM_PAGE_BYTES)
+
+    def _drop(self) -> None:
+        if self._store is not None:
+            self._store.close()
+        self._wasi.session, self._store, self._python, self._clean_bytes = None, None, None, 0
+
+    def _visit(self, task: Task, state: AppState, seed: bytes) -> AppVisit:
+        assert self._store is not None
+        session = self._wasi.session = WasiSession(task, self._store, self.memory)
+        tree = session.tree = AppTree(session.meter, self.pieces, self._release, state, self._library)
+        session.descriptors, session.seed = OpenFiles(session.meter, tree.root), digest("app random", seed)
+        if self._image is not None:
+            session.descriptors.preopen(_Fonts(tree), fonts_path(self._runtime).encode())
+        self._store.set_fuel(session.meter.fuel_left)
+        return AppVisit(session, tree)
+
+    def _entered(self, visit: AppVisit, enter: Callable[[], int]) -> RunEnd:
+        assert self._store is not None
+        session, limits = visit.session, visit.session.task.limits
+        clean_bytes, self._clean_bytes = self._clean_bytes, 0
+        try:
+            code = enter()
+            status = RunStatus.NONZERO_EXIT if code else RunStatus.SUCCESS
+            ended = RunEnd(status, limits.fuel + FUEL_RESERVE - self._store.get_fuel(), exit_code=code)
+            self._clean_bytes = clean_bytes if clean_bytes == self.memory.mapped_bytes else 0
+        except (wasmtime.Trap, wasmtime.WasmtimeError) as trap:
+            ended = self._trapped(self._store, trap, limits)
+        if isinstance(session.fault, MalformedBytes):
+            raise session.fault
+        if session.fault is not None or self.memory.host_failed:
+            raise HostFault("a host call failed, or the machine has no memory left") from session.fault
+        ended = session.ending or ended
+        if ended.status is RunStatus.NATIVE_STACK_OVERFLOW:
+            session.streams.log.clear()  # how far it came depends on the machine
+        return ended if ended.fuel_used <= limits.fuel else RunEnd(RunStatus.OUT_OF_FUEL, limits.fuel)
+
+    def _turn(self, source: str) -> int:
+        assert self._store is not None
+        data = source.encode()
+        pointer = call_export(self._store, self._python, "host_alloc", (len(data),), 1).i32 & 0xFFFFFFFF
+        if not pointer or not self.memory.write(pointer, data):
+            return 1
+        return int(call_export(self._store, self._python, "turn", (pointer, len(data)), 1).i32 != 0)
+
+    def _begun(self) -> AppVisit:
+        """The seed follows from the bytes of the release, which a visitor does not have."""
+        self._new_python()
+        release = self._release
+        visit = self._visit(self._task(None, b"", NO_WORKSPACE), AppState(EMPTY_FOLDER, 0), encode(release))
+        environment = (*self._runtime.environment, *ENVIRONMENT, NO_OWN_SERVER, *release.environment)
+        self._output(visit, self._entered(visit, partial(self._turn, f"{_BEGIN}({release.entry!a}, {environment!a})")))
+        return visit
+
+    def _prepared(self, visit: AppVisit, call: str) -> str:
+        visit.session.streams.output.clear()
+        ended = self._entered(visit, partial(self._turn, f"{_MODULE}.{call}"))
+        return self._output(visit, ended).decode(errors="replace")
+
+    def _output(self, visit: AppVisit, ended: RunEnd) -> bytes:
+        """Raises GuestStopped or AppFailed unless the guest has ended well."""
+        output, is_python = bytes(visit.session.streams.output), self._image is not None
+        if ended.status is not RunStatus.SUCCESS or (is_python and visit.session.ending):
+            status = RunStatus.MEMORY_LIMIT if self.memory.refused and ended.exit_code else ended.status
+            raise GuestStopped(status, exit_code=ended.exit_code)
+        if is_python and output.startswith(b"\0"):
+            raise AppFailed(" ".join(output[1:400].decode(errors="replace").splitlines()))
+        return output
+
+    def _end(self, visit: AppVisit, ended: RunEnd, call: AppCall, state: AppState) -> AppEnd:
+        reply, log = cgi.reply_of(self._output(visit, ended), call), bytes(visit.session.streams.log)
+        if reply.status == 500:  # a framework has caught the failure
+            return AppEnd(reply, state, ended.fuel_used, log)
+        if call.is_read:
+            return AppEnd(reply, state, ended.fuel_used, log, wrote=visit.tree.saved() != state)
+        events, letters = visit.tree.sent()
+        return AppEnd(reply, visit.tree.saved(), ended.fuel_used, log, events, letters)
+
+    def _failure(self, stop: GuestStopped, call: AppCall | None) -> AppFailed:
+        release, reply_bytes = self._release, cgi.body_bytes_max(call) if call else MIB
+        exit_code = f"the app ended with exit code {stop.exit_code}; its log may say why"
+        sentences = {
+            RunStatus.SUCCESS: exit_code,
+            RunStatus.NONZERO_EXIT: exit_code,
+            RunStatus.OUT_OF_FUEL: f"the app used up the {release.fuel:,} fuel of one request; does it loop?",
+            RunStatus.MEMORY_LIMIT: f"the app needs more than its {release.memory_bytes:,} bytes of memory",
+            RunStatus.DISK_LIMIT: f"the state is full: it may have {release.state_bytes:,} bytes",
+            RunStatus.OUTPUT_LIMIT: f"the reply of the app has more than {reply_bytes:,} bytes; send it in parts",
+            RunStatus.NOT_GIVEN: "a service has no sockets; let the app answer as CGI does",
+            RunStatus.NATIVE_STACK_OVERFLOW: "the stack of the app overflowed; its calls go too deep",
+        }
+        crashed = f"the app crashed with {stop.status.replace('_', ' ')}; its log may say why"
+        why = stop.reason or sentences.get(stop.status, crashed)
+        return AppFailed(why, 507 if stop.status is RunStatus.DISK_LIMIT else 500)
+
+
+class _Fonts(FolderInode):
+    """The folder of matplotlib's data. Few requests look into it, so it is found only then."""
+
+    fixed, names = True, 1
+
+    def __init__(self, tree: AppTree) -> None:
+        super().__init__()
+        self._tree = tree
+
+    @property
+    def entries(self) -> Any:
+        return getattr(self._tree.find(self._tree.root, FONTS_FOLDER[1:].encode(), False).inode, "entries", {})
+
+    @entries.setter
+    def entries(self, entries: Any) -> None:
+        """It has no entries of its own."""
+
+
+def _has_open_files(visit: AppVisit) -> bool:
+    """The three streams and two folders are open from the start."""
+    return len(visit.session.descriptors) != 5

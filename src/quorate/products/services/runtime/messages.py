@@ -1,0 +1,122 @@
+"""What a worker for apps and its parent tell each other, and what both know of a release."""
+
+from __future__ import annotations
+
+import re
+from typing import Annotated, TypeAlias
+
+import msgspec
+
+from quorate.errors import MissingEntry, TooLarge
+from quorate.execute import frames
+from quorate.execute.engine import MEMORY_BYTES_MAX, WASM_PAGE_BYTES
+from quorate.execute.runtimes.published import runtime_of
+from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
+from quorate.hosting.merkle_dag import Branch, Pieces, item_branch, listing_of, read_file
+from quorate.model.service_release import Release
+from quorate.model.service_slot import MESSAGE_LOG_BYTES_MAX, SENT_MAX, SentBytes
+from quorate.model.units import MIB, Count, Hash, Word
+from quorate.model.web import WebReply
+from quorate.products.services.runtime.runner import AppCall, AppState
+
+START_FUEL = 6 * 10**10
+"""For the import of a Python app."""
+REQUEST_FUEL_MIN, REQUEST_FUEL_MAX = 10**5, 10**11
+ANSWER_BYTES_MAX = 8 * MIB
+_ENTRY = re.compile(r"[\w.-]+:[\w.]+(\(\))?", re.ASCII)
+
+_Sent: TypeAlias = Annotated[tuple[tuple[Word, SentBytes], ...], msgspec.Meta(max_length=SENT_MAX)]
+
+
+class AppSetup(frames.Frame, frozen=True):
+    """`files` are the names of the descriptors that the worker was given."""
+
+    release: Release
+    files: tuple[str, ...]
+    niceness: int
+
+
+class MakeAppImage(frames.Frame, frozen=True):
+    """The worker answers with the parts of the image in their order, and then with `AppImageMade`."""
+
+
+class AppImagePart(frames.Frame, frozen=True):
+    data: bytes
+
+
+class AppImageMade(frames.Frame, frozen=True):
+    """`failure` says why the app does not start, or is empty."""
+
+    failure: Annotated[str, msgspec.Meta(max_length=1024)]
+
+
+class RunAppCalls(frames.Frame, frozen=True):
+    """The worker sends an `AppCallEnded` for each call, and waits for nothing in between but pieces."""
+
+    state: AppState
+    calls: tuple[AppCall, ...]
+
+
+class PieceWanted(frames.Frame, frozen=True):
+    piece: Hash
+
+
+class PieceFound(frames.Frame, frozen=True):
+    piece: bytes
+
+
+class PiecesMade(frames.Frame, frozen=True):
+    pieces: tuple[bytes, ...]
+
+
+class AppCallEnded(frames.Frame, frozen=True):
+    """An `AppEnd` within its limits, with the last of its new `pieces`. `failure` is the sentence if the app failed."""
+
+    reply: WebReply
+    folder: Hash
+    size_bytes: Count
+    fuel: Count
+    log: Annotated[bytes, msgspec.Meta(max_length=MESSAGE_LOG_BYTES_MAX)]
+    events: _Sent
+    letters: _Sent
+    wrote: bool
+    failure: Annotated[str, msgspec.Meta(max_length=1024)]
+    pieces: tuple[bytes, ...]
+
+
+ToAppWorker: TypeAlias = AppSetup | MakeAppImage | RunAppCalls | PieceFound
+FromAppWorker: TypeAlias = (
+    frames.WorkerReady | frames.Unfit | AppImagePart | AppImageMade | PieceWanted | PiecesMade | AppCallEnded
+)
+
+
+def release_fault(release: Release) -> str:
+    """Why no machine can run a release that is not a site, or an empty text."""
+    known = runtime_of(release.runtime or b"")
+    if not REQUEST_FUEL_MIN <= release.fuel <= REQUEST_FUEL_MAX:
+        return f"the fuel of a request must be from {REQUEST_FUEL_MIN:,} to {REQUEST_FUEL_MAX:,}"
+    if not WASM_PAGE_BYTES <= release.memory_bytes <= MEMORY_BYTES_MAX:
+        return f"its memory must be from {WASM_PAGE_BYTES:,} to {MEMORY_BYTES_MAX:,} bytes"
+    if any(entry.find("=") < 1 or "\0" in entry for entry in release.environment):
+        return "each entry of its environment must be NAME=value, without NUL bytes"
+    if release.kind != "python":
+        return (
+            "a WASI program has no runtime, and no NUL in its name" if release.runtime or "\0" in release.entry else ""
+        )
+    if known is None or not known.runtime.prelude:
+        return "it names no runtime that can keep an image of an app"
+    return "" if _ENTRY.fullmatch(release.entry) else "its entry must be module:name or module:name()"
+
+
+def module_branch(release: Release, pieces: Pieces) -> Branch:
+    """The file of a WASI program. Raises a UserError, and MalformedBytes."""
+    found = [item for item in listing_of(pieces, release.files) if item.name == release.entry and not item.is_folder]
+    if not found:
+        raise MissingEntry("the release has no such file", field="entry")
+    if found[0].size_bytes > GUARD.module_bytes:
+        raise TooLarge(f"{found[0].size_bytes:,} bytes", field="module", limit=f"{GUARD.module_bytes:,} bytes")
+    return item_branch(found[0])
+
+
+def module_in(release: Release, pieces: Pieces) -> bytes:
+    return b"".join(read_file(pieces, module_branch(release, pieces)))

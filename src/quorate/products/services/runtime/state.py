@@ -1,0 +1,203 @@
+"""Files and folders of a guest that lie in pieces. A request reads only the pieces that it looks at, and makes only
+those that it changes. What it pays follows from its own calls, and never from what a worker has in its cache."""
+
+from __future__ import annotations
+
+from functools import cached_property, lru_cache
+from itertools import count
+
+from quorate.errors import MalformedBytes
+from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, Inode
+from quorate.execute.wasm.wasi.meter import ENTRY_BYTES, ENTRY_FUEL, FuelMeter, GuestStopped
+from quorate.hosting.merkle_dag import (
+    DATA,
+    DATA_BYTES,
+    FOLDER,
+    LIST,
+    LIST_PIECES,
+    Pieces,
+    content_of,
+    items_in,
+    span_bytes,
+)
+from quorate.model.service_release import FolderItem
+from quorate.model.trap import RunStatus
+from quorate.model.units import DIGEST_BYTES, Digest
+
+PIECE_FUEL = 200_000
+PIECES_KEPT = 64
+"""A piece costs this fuel when it is first changed, and when it is read and is not one of the last so many."""
+FIRST_NUMBER = 2**32
+"""Inodes from pieces are numbered from here, in the order in which the request finds them."""
+
+
+class PieceReader:
+    """The pieces as one request sees them. No file may grow beyond `file_bytes_max`."""
+
+    def __init__(self, pieces: Pieces, meter: FuelMeter, file_bytes_max: int) -> None:
+        self.pieces, self.meter, self.file_bytes_max = pieces, meter, file_bytes_max
+        self._recent: dict[Digest, bytes] = {}
+        self._numbers = count(FIRST_NUMBER)
+
+    def data(self, piece: Digest) -> bytes:
+        data = self._recent.pop(piece, None)
+        if data is None:
+            self.meter.pay(PIECE_FUEL)
+            data = content_of(self.pieces, piece, DATA)
+        self._recent[piece] = data
+        if len(self._recent) > PIECES_KEPT:
+            del self._recent[next(iter(self._recent))]
+        return data
+
+    def inode(self, item: FolderItem, fixed: bool) -> Inode:
+        """Pieces hold no dates. A file has that of the request, so no browser keeps an old copy by its date."""
+        inode = PieceFolder(self, item) if item.is_folder else PieceFile(self, item.piece, item.size_bytes)
+        inode.number, inode.fixed = next(self._numbers), fixed
+        if not item.is_folder:
+            inode.accessed_ns = inode.modified_ns = self.meter.started_ns
+        return inode
+
+
+_items = lru_cache(maxsize=16)(items_in)
+
+
+class PieceFolder(FolderInode):
+    """Reads its listing when the guest first looks into it."""
+
+    def __init__(self, reader: PieceReader, item: FolderItem) -> None:
+        super().__init__()
+        del self.entries
+        self._reader, self.item = reader, item
+
+    @property
+    def is_read(self) -> bool:
+        return "entries" in vars(self)
+
+    @cached_property
+    def items(self) -> dict[bytes, FolderItem]:
+        items = _items(content_of(self._reader.pieces, self.item.piece, FOLDER))
+        self._reader.meter.pay(ENTRY_FUEL * len(items))
+        return {item.name.encode(): item for item in items}
+
+    @cached_property
+    def entries(self) -> dict[bytes, Inode]:  # type: ignore[override]
+        entries = {name: self._reader.inode(item, self.fixed) for name, item in self.items.items()}
+        self._reader.meter.hold(ENTRY_BYTES * len(entries) + sum(map(len, entries)))
+        for inode in entries.values():
+            inode.names = 1
+            if isinstance(inode, FolderInode):
+                inode.parent = self
+        return entries
+
+
+class PieceFile(FileInode):
+    """A changed block counts as memory. Any other byte comes from the pieces if it lies before `_kept`, or is zero."""
+
+    def __init__(self, reader: PieceReader, piece: Digest | None = None, size: int = 0) -> None:
+        self._reader, self._piece = reader, piece
+        self.size = self._first_size = self._kept = size
+        self._changed: dict[int, bytearray] = {}
+
+    def read(self, offset: int, size: int) -> bytes:
+        end, parts = min(offset + size, self.size), []
+        while offset < end:
+            number, at = divmod(offset, DATA_BYTES)
+            size = min(DATA_BYTES - at, end - offset)
+            block = self._changed[number] if number in self._changed else self._first(number, is_paid=True)
+            parts.append(block[at : at + size].ljust(size, b"\0"))
+            offset += size
+        return b"".join(parts)
+
+    def write(self, meter: FuelMeter, offset: int, data: bytes) -> None:
+        self.resize(meter, max(self.size, offset + len(data)))
+        rest = memoryview(data)
+        while rest:
+            number, at = divmod(offset, DATA_BYTES)
+            size = min(DATA_BYTES - at, len(rest))
+            if (block := self._changed.get(number)) is None:
+                meter.pay(PIECE_FUEL)
+                block = self._changed[number] = bytearray(self._first(number, is_paid=True))
+                self.hold(meter, self.held_bytes + len(block))
+            if (more := at + size - len(block)) > 0:
+                self.hold(meter, self.held_bytes + more)
+                block += bytes(more)
+            block[at : at + size] = rest[:size]
+            offset, rest = offset + size, rest[size:]
+
+    def resize(self, meter: FuelMeter, size: int) -> None:
+        if size > max(self.size, self._reader.file_bytes_max):
+            raise GuestStopped(RunStatus.DISK_LIMIT)
+        meter.pay(max(0, size - self.size))
+        if size < self.size:
+            meter.pay(ENTRY_BYTES * len(self._changed))
+            self._kept = min(self._kept, size)
+            self._changed = {number: block for number, block in self._changed.items() if number * DATA_BYTES < size}
+            del self._changed.get(size // DATA_BYTES, bytearray())[size % DATA_BYTES :]
+            self.hold(meter, sum(map(len, self._changed.values())))
+        self.size, self.modified_ns = size, meter.civil_ns
+
+    def saved(self) -> Digest:
+        """Puts the new pieces, and returns the digest that `put_file` would give the content."""
+        if self._piece is not None and not self._changed and self.size == self._kept == self._first_size:
+            return self._piece
+        return self._saved(0, self.size, list(self._changed), {})
+
+    def _saved(self, start: int, size: int, changed: list[int], holes: dict[int, Digest]) -> Digest:
+        is_hole = not changed and start >= self._kept
+        if is_hole and size in holes:
+            return holes[size]
+        if size <= DATA_BYTES:
+            number = start // DATA_BYTES
+            block = self._changed[number] if number in self._changed else self._first(number, is_paid=False)
+            piece = self._reader.pieces.put(DATA + block.ljust(size, b"\0"))
+        else:
+            piece = self._reader.pieces.put(LIST + self._saved_list(start, size, changed, holes))
+        if is_hole:
+            holes[size] = piece
+        return piece
+
+    def _saved_list(self, start: int, size: int, changed: list[int], holes: dict[int, Digest]) -> bytearray:
+        span, end, listed = span_bytes(size), start + size, bytearray()
+        # Children keep their digests up to `same`, unless a block under them has changed.
+        same = end if end == self._kept == self._first_size else min(end, self._kept) // span * span
+        if same > start:
+            piece, first_size = self._under(start, span * LIST_PIECES)
+            listed += self._list(piece, first_size) if first_size > span else piece
+        kept = max(0, -((start - same) // span))
+        del listed[kept * DIGEST_BYTES :]
+        due: dict[int, list[int]] = {place: [] for place in range(kept, -(-size // span))}
+        for number in changed:
+            due.setdefault((number * DATA_BYTES - start) // span, []).append(number)
+        for place, numbers in sorted(due.items()):
+            at = start + place * span
+            child = self._saved(at, min(span, end - at), numbers, holes)
+            listed[place * DIGEST_BYTES : (place + 1) * DIGEST_BYTES] = child
+        return listed
+
+    def _first(self, number: int, is_paid: bool) -> bytes:
+        """What is left of a block as the request found it."""
+        start = number * DATA_BYTES
+        if start >= self._kept:
+            return b""
+        piece, size = self._under(start, DATA_BYTES)
+        data = self._reader.data(piece) if is_paid else content_of(self._reader.pieces, piece, DATA)
+        if len(data) != size:
+            raise MalformedBytes("does not fit the size of its file", field="piece")
+        return data[: self._kept - start]
+
+    def _under(self, offset: int, size_max: int) -> tuple[Digest, int]:
+        """The highest piece over `offset` with at most `size_max` bytes under it, and their number."""
+        assert self._piece is not None
+        piece, size = self._piece, self._first_size
+        while size > size_max:
+            span = span_bytes(size)
+            place, offset = divmod(offset, span)
+            piece = Digest(self._list(piece, size)[place * DIGEST_BYTES : (place + 1) * DIGEST_BYTES])
+            size = min(span, size - place * span)
+        return piece, size
+
+    def _list(self, piece: Digest, size: int) -> bytes:
+        listed = content_of(self._reader.pieces, piece, LIST)
+        if len(listed) != DIGEST_BYTES * -(-size // span_bytes(size)):
+            raise MalformedBytes("does not fit the size of its file", field="piece")
+        return listed

@@ -1,0 +1,114 @@
+"""The jailed process that runs one release. Its standard input is a socket to its parent, which has the pieces."""
+
+from __future__ import annotations
+
+import gc
+
+if __name__ == "__main__":
+    gc.disable()  # while it loads
+
+import encodings.latin_1  # noqa: F401 - nothing can be imported inside the jail
+from collections import OrderedDict
+from functools import partial
+
+from quorate.crypto.digests import blob_digest
+from quorate.errors import QuorateError
+from quorate.execute import frames
+from quorate.execute.runtimes.published import published
+from quorate.execute.warm_workers.process import ResidentSetup, ToParent, live, locked_in
+from quorate.execute.wasm.settings import ensure_stack
+from quorate.model.units import KIB, MIB, Digest
+from quorate.products.services.runtime import messages
+from quorate.products.services.runtime.fork_server import fork_on_demand
+from quorate.products.services.runtime.machine import AppFailed, AppMachine
+
+CACHE_BYTES = 32 * MIB
+BATCH_BYTES = MIB
+HOST_BYTES = 192 * MIB
+"""What a worker may take beside the memory of its guest."""
+
+
+class AskedPieces:
+    """The `Pieces` of the parent, and the last ones that were used. New pieces go to the parent if it `keeps` them."""
+
+    def __init__(self, parent: ToParent) -> None:
+        self._parent = parent
+        self._cache: OrderedDict[Digest, bytes] = OrderedDict()
+        self._cache_bytes = self._made_bytes = 0
+        self._made: list[bytes] = []
+        self.keeps = True
+
+    def get(self, digest: Digest) -> bytes:
+        if digest not in self._cache:
+            self._parent.say(messages.PieceWanted(digest))
+            self._remember(digest, self._parent.read().piece)
+        self._cache.move_to_end(digest)
+        return self._cache[digest]
+
+    def has(self, digest: Digest) -> bool:
+        return digest in self._cache
+
+    def put(self, piece: bytes) -> Digest:
+        digest = blob_digest(piece)
+        if self.keeps:
+            self._remember(digest, piece)
+            self._made.append(piece)
+            self._made_bytes += len(piece)
+            if self._made_bytes > BATCH_BYTES:
+                self._parent.say(messages.PiecesMade(self.made()))
+        return digest
+
+    def made(self) -> tuple[bytes, ...]:
+        made, self._made, self._made_bytes = tuple(self._made), [], 0
+        return made
+
+    def _remember(self, digest: Digest, piece: bytes) -> None:
+        if digest not in self._cache:
+            self._cache[digest] = piece
+            self._cache_bytes += KIB + len(piece)
+        while self._cache_bytes > CACHE_BYTES:
+            self._cache_bytes -= KIB + len(self._cache.popitem(last=False)[1])
+
+
+def _make_image(parent: ToParent, machine: AppMachine) -> None:
+    try:
+        for part in machine.image_parts():
+            parent.say(messages.AppImagePart(part))
+    except AppFailed as fault:
+        return parent.say(messages.AppImageMade(fault.why))
+    return parent.say(messages.AppImageMade(""))
+
+
+def _run(parent: ToParent, machine: AppMachine, pieces: AskedPieces, order: messages.RunAppCalls) -> None:
+    state = order.state
+    for call in order.calls:
+        pieces.keeps = not call.is_read
+        end, failure = machine.answer(state, call)
+        state = end.state
+        facts = (state.folder, state.size_bytes, end.fuel, end.log, end.events, end.letters, end.wrote)
+        parent.say(messages.AppCallEnded(end.reply, *facts, failure, pieces.made()))
+        machine.tidy()
+
+
+def _serve(forker: int, files: list[int], parent: ToParent) -> None:
+    setup, pieces = parent.read(), AskedPieces(parent)
+    try:
+        ensure_stack()
+        machine = AppMachine(setup.release, dict(zip(setup.files, files, strict=True)), pieces)
+        gc.freeze()
+        gc.enable()
+        limits = ResidentSetup(forker, setup.release.memory_bytes + HOST_BYTES, setup.niceness)
+        parent.say(frames.WorkerReady(locked_in(limits), "", ""))
+    except (QuorateError, OSError, ValueError) as fault:
+        return parent.say(frames.Unfit(str(fault)))
+    while True:
+        order = parent.read()
+        if isinstance(order, messages.MakeAppImage):
+            _make_image(parent, machine)
+        else:
+            _run(parent, machine, pieces, order)
+
+
+if __name__ == "__main__":
+    published()
+    live(partial(_serve, *fork_on_demand()), messages.ToAppWorker)

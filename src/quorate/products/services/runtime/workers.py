@@ -1,0 +1,278 @@
+"""Runs the requests of a service in jailed workers: one for its messages, and one for its reads (docs/adr/0137)."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from collections.abc import AsyncIterator, Callable, Sequence
+from typing import Any
+
+import msgspec
+
+from quorate.errors import QuorateError, UnsupportedMachine, WorldError
+from quorate.execute import frames, jail
+from quorate.execute.engine import MEMORY_BYTES_MAX
+from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.runtimes.store import KEY_FILE, RuntimeShelf
+from quorate.execute.wasm.artefacts import KEY_BYTES, ArtefactStore, cache_folder
+from quorate.hosting.merkle_dag import EMPTY_FOLDER, Pieces
+from quorate.model.service_release import Release
+from quorate.model.units import MIB
+from quorate.model.web import OWN_PATHS, WebHeader, WebRequest, sentence
+from quorate.products.services.runtime import messages
+from quorate.products.services.runtime.fork_server import AppForker, kill
+from quorate.products.services.runtime.images import AppShelf, ShelvedApp
+from quorate.products.services.runtime.runner import AppCall, AppEnd, AppRunner, AppState
+
+SLOWEST_FUEL_PER_S = 10**8
+READ_NICENESS = 3
+WORKERS_MAX = 4
+DIED = "the worker of the app died or ran out of time, twice"
+FIRST_CALL = AppCall(
+    WebRequest("GET", OWN_PATHS + "warm", (WebHeader("host", "localhost"),), b""), "visitor", 0, 0, b"", is_read=True
+)
+"""A WASI program starts if it gives this request any reply."""
+_ANSWERS = msgspec.msgpack.Decoder(messages.FromAppWorker)
+
+
+def wall_s_for(fuel: int, settings: PoolSettings) -> float:
+    """Fuel ends a request long before this, unless the machine has all but stopped."""
+    return settings.start_s + fuel / SLOWEST_FUEL_PER_S
+
+
+class AppWorkerGone(Exception):
+    """The process has died, has run out of time, or has said something wrong."""
+
+
+class AppWorker:
+    """One process for one release. It is started when it is needed. Whoever talks to it holds its `turn`."""
+
+    def __init__(self, release: Release, settings: PoolSettings, forker: AppForker) -> None:
+        self.turn, self.users = asyncio.Lock(), 0
+        self.idle: asyncio.TimerHandle | None = None
+        self._release, self._settings, self._forker = release, settings, forker
+        self._undo = contextlib.ExitStack()
+        self._is_closed = False
+        self._process = -1
+        self.pid = 0
+
+    async def start(self, app: ShelvedApp) -> None:
+        """Raises WorldError."""
+        settings, files = self._settings, app.descriptors
+        self._require_open()
+        try:
+            async with asyncio.timeout(settings.start_s):
+                channel, self.pid, self._process = await self._forker.forked(list(files.values()), self._undo)
+            self._reader, self._writer = await asyncio.open_unix_connection(sock=channel, limit=MIB)
+            self._undo.callback(self._writer.transport.abort)
+            self._say(messages.AppSetup(self._release, tuple(files), settings.niceness))
+            ready = await self._heard(frames.WorkerReady | frames.Unfit, None, 0)
+        except (OSError, AppWorkerGone) as fault:
+            raise WorldError(f"a worker for the app does not start: {fault}", field="service") from None
+        if isinstance(ready, frames.Unfit):
+            raise UnsupportedMachine(ready.message, field="service")
+        jail.require(ready.layers, settings.minimum)
+        self._require_open()
+
+    async def make_image(self, app: ShelvedApp, pieces: Pieces) -> str:
+        """Why the app does not start, or an empty text."""
+        self._say(messages.MakeAppImage())
+        while True:
+            answer = await self._heard(messages.AppImagePart | messages.AppImageMade, pieces, 2 * messages.START_FUEL)
+            if isinstance(answer, messages.AppImageMade):
+                return answer.failure
+            if app.image_bytes + len(answer.data) > self._release.memory_bytes:
+                raise AppWorkerGone("its image is too large")
+            try:
+                app.add_to_image(answer.data)
+            except OSError as fault:
+                raise WorldError(f"the image of the app cannot be kept: {fault}", field="service") from None
+
+    async def run(
+        self, state: AppState, calls: Sequence[AppCall], pieces: Pieces, ends: list[AppEnd]
+    ) -> messages.AppCallEnded:
+        """Appends to `ends` as the calls end, and returns the last answer."""
+        self._say(messages.RunAppCalls(state, tuple(calls)))
+        for _ in calls:
+            end: messages.AppCallEnded = await self._heard(messages.AppCallEnded, pieces, self._release.fuel)
+            after = AppState(end.folder, end.size_bytes)
+            ends.append(AppEnd(end.reply, after, end.fuel, end.log, end.events, end.letters, end.wrote))
+        return end
+
+    def end(self) -> None:
+        self.pid = 0
+        self._undo.close()
+
+    async def close(self) -> None:
+        """Ends it for good, also during a call."""
+        self._is_closed = True
+        if self.pid:
+            kill(self._process)
+        async with self.turn:
+            self.end()
+
+    def _require_open(self) -> None:
+        """A worker that was ended on purpose must not count as a failure of the app."""
+        if self._is_closed:
+            raise WorldError("its workers were ended meanwhile", field="service")
+
+    def _say(self, order: frames.Frame) -> None:
+        self._writer.write(frames.encode(order))
+
+    async def _heard(self, kind: Any, pieces: Pieces | None, fuel: int) -> Any:
+        """The next answer. Meanwhile it gives and takes pieces. Raises AppWorkerGone, and WorldError."""
+        try:
+            async with asyncio.timeout(wall_s_for(fuel, self._settings)):
+                while not isinstance(answer := await self._next(), kind):
+                    self._exchange(answer, pieces)
+        except TimeoutError:
+            raise AppWorkerGone("it ran out of time") from None
+        if isinstance(answer, messages.AppCallEnded):
+            self._exchange(messages.PiecesMade(answer.pieces), pieces)
+        return answer
+
+    def _exchange(self, said: object, pieces: Pieces | None) -> None:
+        if pieces is None or not isinstance(said, messages.PiecesMade | messages.PieceWanted):
+            raise AppWorkerGone("it gave a wrong answer")
+        if isinstance(said, messages.PiecesMade):
+            for piece in said.pieces:
+                pieces.put(piece)
+        elif (found := pieces.get(said.piece)) is not None:
+            self._say(messages.PieceFound(found))
+        else:
+            raise WorldError(f"piece {said.piece.hex()[:16]} is not here", field="service")
+
+    async def _next(self) -> Any:
+        try:
+            size = int.from_bytes(await self._reader.readexactly(frames.PREFIX_BYTES), "little")
+            if size > messages.ANSWER_BYTES_MAX:
+                raise AppWorkerGone("its answer is too large")
+            return _ANSWERS.decode(await self._reader.readexactly(size))
+        except (OSError, EOFError, msgspec.MsgspecError, UnicodeDecodeError, QuorateError):
+            self._require_open()
+            raise AppWorkerGone("it has ended") from None
+
+
+class JailedApps:
+    """An `AppRunner`. Each release has workers of its own, so the trial of a new one does not hold up the old one. A
+    worker ends after `settings.idle_s` without a call. A runner that `is_alone` on its shelf also ends the forker."""
+
+    def __init__(self, shelf: AppShelf, is_alone: bool = False) -> None:
+        self._shelf, self._is_alone = shelf, is_alone
+        self.workers: dict[tuple[Release, bool], AppWorker] = {}
+        """By their release, and by whether they serve reads."""
+
+    def lacks(self, release: Release) -> str:
+        return self._shelf.lacks(release)
+
+    async def trial(self, release: Release, pieces: Pieces) -> str:
+        return "" if release.kind == "site" else (await self._tried(release, pieces)).verdict or ""
+
+    async def run(self, release: Release, state: AppState, calls: Sequence[AppCall], pieces: Pieces) -> list[AppEnd]:
+        is_read = all(call.is_read for call in calls)
+        app, ends = await self._tried(release, pieces, is_read), list[AppEnd]()
+        if app.verdict:
+            return [AppEnd(sentence(500, f"the app does not start: {app.verdict}"), state)] * len(calls)
+        died_at = -1
+        async with self._worker(release, is_read) as worker:
+            while len(ends) < len(calls):
+                try:
+                    if not worker.pid:
+                        await worker.start(app)
+                    await worker.run(ends[-1].state if ends else state, calls[len(ends) :], pieces, ends)
+                except AppWorkerGone:
+                    worker.end()
+                    if died_at == len(ends):
+                        log = f"quorate: {DIED}\n".encode()
+                        ends.append(AppEnd(sentence(500, DIED), ends[-1].state if ends else state, release.fuel, log))
+                    else:
+                        died_at = len(ends)
+        return ends
+
+    async def close(self) -> None:
+        """Calls that are under way raise WorldError."""
+        await asyncio.gather(*[self._taken(key).close() for key in list(self.workers)])
+        if self._is_alone:
+            self._shelf.forker.close()
+
+    async def _tried(self, release: Release, pieces: Pieces, is_read: bool = False) -> ShelvedApp:
+        app = self._shelf.app(release)
+        async with app.turn:
+            for verdict_if_gone in (None, DIED):
+                if app.verdict is None:
+                    try:
+                        app.verdict = await self._verdict(app, release, pieces, is_read)
+                    except AppWorkerGone:
+                        app.verdict = verdict_if_gone
+        if app.verdict == DIED:
+            self._shelf.forget(release)  # the machine may be the cause
+        return app
+
+    async def _verdict(self, app: ShelvedApp, release: Release, pieces: Pieces, is_read: bool) -> str:
+        if fault := await self._shelf.gather(app, release, pieces):
+            return fault
+        async with self._worker(release, is_read) as worker:
+            worker.end()  # one that is left has the files of an earlier preparation
+            await worker.start(app)
+            if release.kind == "python":
+                fault = await worker.make_image(app, pieces)
+            else:
+                end = await worker.run(AppState(EMPTY_FOLDER, 0), [FIRST_CALL], pieces, [])
+                said = end.log.decode(errors="replace").splitlines()[:-1]
+                fault = end.failure and end.failure + "".join(f" (it said {line[:160]!a})" for line in said[:1])
+            if fault:
+                worker.end()
+            return fault
+
+    @contextlib.asynccontextmanager
+    async def _worker(self, release: Release, is_read: bool) -> AsyncIterator[AppWorker]:
+        """A worker that is interrupted is ended, because its answers would reach the next caller."""
+        key, settings = (release, is_read), self._shelf.settings
+        if (worker := self.workers.get(key)) is None:
+            unused = [other for other, one in self.workers.items() if not one.users]
+            for other in unused[: max(0, len(self.workers) + 1 - WORKERS_MAX)]:
+                self._taken(other).end()
+            niceness = settings.niceness + READ_NICENESS * is_read
+            worker = self.workers[key] = AppWorker(release, settings._replace(niceness=niceness), self._shelf.forker)
+        worker.users += 1
+        if worker.idle is not None:
+            worker.idle.cancel()
+        try:
+            async with worker.turn:
+                with contextlib.ExitStack() as unless_done:
+                    unless_done.callback(worker.end)
+                    yield worker
+                    unless_done.pop_all()
+        finally:
+            worker.users -= 1
+            if not worker.users and self.workers.get(key) is worker:
+                worker.idle = asyncio.get_running_loop().call_later(settings.idle_s, lambda: self._taken(key).end())
+
+    def _taken(self, key: tuple[Release, bool]) -> AppWorker:
+        worker = self.workers.pop(key)
+        if worker.idle is not None:
+            worker.idle.cancel()
+        return worker
+
+
+def app_runners(
+    settings: PoolSettings, runtimes: RuntimeShelf, artefacts: ArtefactStore | None = None
+) -> Callable[[], AppRunner]:
+    """Makes a runner for each service of one event loop. They share machine code and images."""
+    shelf = AppShelf(settings, runtimes, artefacts)
+    return lambda: JailedApps(shelf)
+
+
+def local_runner() -> AppRunner:
+    """For a command without a node. Machine code is kept in the user's cache, if that can be written."""
+    folder, artefacts = cache_folder() / "apps", None
+    with contextlib.suppress(OSError, WorldError):
+        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        with open(os.open(folder / KEY_FILE, os.O_RDWR | os.O_CREAT, 0o600), "r+b") as file:
+            if len(key := file.read()) != KEY_BYTES:
+                file.seek(0)
+                file.truncate(file.write(key := os.urandom(KEY_BYTES)))
+        artefacts = ArtefactStore(folder / "artefacts", key)
+    settings = PoolSettings(memory_bytes_max=MEMORY_BYTES_MAX, niceness=0)
+    return JailedApps(AppShelf(settings, RuntimeShelf(), artefacts), is_alone=True)

@@ -1,0 +1,133 @@
+"""Quotes, submits or runs one call of a function on shares."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from quorate.cli import foreground, render
+from quorate.cli.foreground import with_client
+from quorate.cli.global_options import OutputOptions
+from quorate.cli.quote import fitted_soon, print_quote_of
+from quorate.cli.summary import price_line
+from quorate.errors import InvalidField
+from quorate.market.amounts import in_credits
+from quorate.products.shares.cli.output import operators_as_data, operators_line, print_result, print_value
+from quorate.products.shares.client.drafts import PlanOptions, draft_of
+from quorate.products.shares.client.sessions.retries import ATTEMPTS
+from quorate.products.shares.client.tables import Column, DataTable
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+    from quorate.client.draft import Draft
+    from quorate.products.shares.client.program import SharesProgram
+
+
+class ReadyCall(NamedTuple):
+    """`visible` says what one operator sees of the arguments."""
+
+    draft: Draft
+    visible: str
+    attempts: int
+
+
+def ready(program: SharesProgram, arguments: dict[str, Any], options: PlanOptions, public: str = "") -> ReadyCall:
+    """`public` names the arguments that are not secret. What the command line leaves out, the decorator decides."""
+    for name in sorted(program.stated.keys() & {"home", "submitted"}):
+        raise InvalidField("it works only in Python", field=name, fix="move it from @qs.program to the call of run")
+    terms: Any = {name: value for name, value in program.stated.items() if name in PlanOptions.__optional_keys__}
+    for name, value in options.items():
+        if isinstance(value, dict):
+            terms[name] = terms.get(name, {}) | value
+        elif value is not False and value not in (None, ()):
+            terms[name] = value
+    traced = program.trace(**arguments)
+    visible = "; ".join((*_visible(arguments), *([f"the values of {public}"] if public else [])))
+    draft = draft_of(traced.plan, traced.arrays, traced.finish, **terms)
+    return ReadyCall(draft, visible, program.stated.get("attempts", ATTEMPTS))
+
+
+def _visible(value: Any) -> Iterator[str]:
+    if isinstance(value, DataTable):
+        yield value.visible
+    elif isinstance(value, Column):
+        shape = " x ".join(f"{length:,}" for length in value.integers.shape)
+        yield f"{shape} values of {value}" if value.integers.size > 1 else str(value)
+    elif isinstance(value, dict | list):
+        for item in value.values() if isinstance(value, dict) else value:
+            yield from _visible(item)
+
+
+def previewed(value: Any, output: OutputOptions) -> int:
+    print_value(value, output, {"here": True})
+    if not output.json:
+        render.note_field("done", "on this machine, with plain numpy; nothing was sent")
+    return 0
+
+
+def quote(call: ReadyCall, colluders_per_mille: int, details: bool, output: OutputOptions) -> int:
+    async def work(client: Client) -> int:
+        if not output.json:
+            render.say_field("visible", call.visible)
+        return await print_quote_of(client, call.draft, colluders_per_mille, details, output)
+
+    return with_client(work)
+
+
+def submit(call: ReadyCall, key: str, output: OutputOptions) -> int:
+    async def work(client: Client) -> int:
+        await _announce(client, call, key, output, brief=False)
+        job = await client.submit(call.draft, key)
+        if output.json:
+            render.say_json({"job": job, **operators_as_data(client.operators_of(job)), "visible": call.visible})
+        else:
+            render.note(operators_line(client.operators_of(job)))
+            render.note_field("next", f"quorate status {render.short(job)} --watch")
+            render.say(job)
+        return 0
+
+    return with_client(work)
+
+
+def run(call: ReadyCall, output: OutputOptions, key: str = "", *, brief: bool = False) -> int:
+    """A `key` names one job, so there is one attempt. `brief` leaves out the price and the time."""
+    jobs: list[str] = []
+
+    def tell(job: str, operators: tuple[str, ...]) -> None:
+        foreground.follow(job)
+        if jobs:
+            said = f"the session failed, so the data is split anew; quorate shares blame {render.short(jobs[-1])}"
+            render.note_field("again", said)
+        if jobs or not output.json:
+            render.note(operators_line(operators))
+        jobs.append(job)
+
+    async def work(client: Client) -> int:
+        began = time.monotonic()
+        await _announce(client, call, key, output, brief=brief)
+        if key:
+            job = await client.submit(call.draft, key)
+            tell(job, client.operators_of(job))
+            result = await client.wait(job)
+        else:
+            result = await client.run(call.draft, call.attempts, tell)
+        print_result(result, output)
+        if not (output.json or brief):
+            took = render.duration(1000 * (time.monotonic() - began))
+            render.note_field("done", f"in {took}; {in_credits(result.paid_micro, rough=True)}")
+        return 0
+
+    return with_client(work)
+
+
+async def _announce(client: Client, call: ReadyCall, key: str, output: OutputOptions, *, brief: bool) -> None:
+    """Refuses a job that the network cannot take now, before any share is made."""
+    if key and await client.knows(key, call.draft):
+        lines = {"again": "this --key names an earlier job; no second job is started"}
+    else:
+        found = (await fitted_soon(client, call.draft)).quote
+        lines = {"visible": call.visible} | ({} if brief else {"price": price_line(found)})
+    for name, line in () if output.json else lines.items():
+        render.note_field(name, line)
+    foreground.on_interruption("interrupted while submitting; quorate list shows whether the job was taken")

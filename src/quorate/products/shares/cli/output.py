@@ -1,0 +1,37 @@
+"""Prints what a function on shares has returned, and who could read its data."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
+
+from quorate.cli import render
+from quorate.cli.global_options import OutputOptions
+from quorate.client.formatting.values import plain_value, value_lines
+from quorate.model.mpc_session import TWO_CAN_READ
+
+if TYPE_CHECKING:
+    from quorate.client.results import Result
+
+
+def operators_line(operators: Sequence[str], verb: str = "compute") -> str:
+    return f"3 operators {verb}{': ' * bool(operators)}{', '.join(sorted(operators))}. {TWO_CAN_READ}"
+
+
+def operators_as_data(operators: Sequence[str]) -> dict[str, Any]:
+    return {"privacy": "shares", "operators": sorted(operators), "who_could_read": TWO_CAN_READ}
+
+
+def print_result(result: Result, output: OutputOptions) -> None:
+    paid = result.paid_micro if result.outcome.settlement else None
+    about = {"job": result.job, **operators_as_data(result.operators), "wrong": result.wrong, "paid_micro": paid}
+    print_value(result.value(), output, about)
+    for operator in () if output.json else result.wrong:
+        render.note_field("warning", f"{operator} gave a wrong share; this result is from the other two, and is right")
+
+
+def print_value(value: Any, output: OutputOptions, about: dict[str, Any]) -> None:
+    if output.json:
+        render.say_json({**about, "value": plain_value(value)})
+    else:
+        render.say("\n".join(value_lines(plain_value(value))))

@@ -1,0 +1,284 @@
+"""`quorate shares propose`, `join`, `gather` and `withdraw`: several owners compute together. Help needs no numpy."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from dataclasses import dataclass, fields
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+from cyclopts import Parameter
+
+from quorate import errors
+from quorate.cli import foreground, render
+from quorate.cli.global_options import PLAIN, OutputOptions
+from quorate.cli.help_pages import PAID, WORLD, Kind, epilogue
+
+if TYPE_CHECKING:
+    from quorate.cli.option_cache import PreparedApp
+    from quorate.client.client import Client
+    from quorate.products.shares.client.owners.proposal_summary import ProposalReading
+    from quorate.products.shares.client.owners.propose import Proposed
+
+AVERAGE = "average"
+READ = (errors.BadProposal, errors.RevealingPlan, errors.MissingExtra)
+TABLE = (errors.BadTable, errors.OwnerShape, errors.OwnerRange, errors.RowsNotAligned, errors.OwnerWithdrew)
+ProposalFolder = Annotated[Path, Parameter(help="The folder that propose has made.")]
+OwnTable = Annotated[Path | None, Parameter(help="Your table, as CSV or Parquet; for an average, your .npy file.")]
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class AverageOptions:
+    """The options of an average."""
+
+    size: int | None = None
+    """For an average: how many numbers each vector has."""
+    range: Annotated[str | None, Parameter(allow_leading_hyphen=True)] = None
+    """The lowest and highest number, such as -1,1."""
+    clip: float | None = None
+    """In place of a range: each owner shortens its vector to this length."""
+    places: int | None = None
+    """The decimal places to keep (default: 6)."""
+    epsilon: float | None = None
+    """With --clip: the owners add Gaussian noise for this epsilon, and a delta of 0.00001."""
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class ProposeOptions:
+    """The terms of a proposal."""
+
+    others: Annotated[tuple[str, ...], Parameter(name="--with")]
+    """Another owner: NAME=ID with the id from its `quorate key show`, or the name of a member or of a pseudonym of
+    yours. Repeat it, or put commas between."""
+    out: Path | None = None
+    """The folder to make (default: the study's name with .proposal)."""
+    operators: str | None = None
+    """The three operators, such as acme,north,uni (default: the first three by name that can do it)."""
+    least: int | None = None
+    """For an average: the fewest owners to go on with (default: all)."""
+    hours: float = 72
+    """How long owners can join and give their keys."""
+    entry: str = ""
+    """The function, if the script has several."""
+
+
+def propose(
+    study: str, *, terms: ProposeOptions, average: AverageOptions | None = None, output: OutputOptions = PLAIN
+) -> int:
+    """Propose a computation over the tables of several owners. Only you will learn the answer.
+
+    It makes a folder. Share it with the other owners, or send its files back and forth. It holds no secret but the
+    names of the columns.
+
+    Parameters
+    ----------
+    study
+        A script with a function under @qs.program, which runs only here. Or the word average, for the mean of vectors.
+    """
+    from quorate import shares  # noqa: F401  # says so if numpy is missing
+    from quorate.products.shares.client.owners import propose as proposing
+
+    owners = proposing.named_owners([name.strip() for entry in terms.others for name in entry.split(",")])
+    proposed = _proposed(study, list(owners), terms, average or AverageOptions())
+    folder = terms.out or Path(f"{Path(study).stem}.proposal")
+
+    async def work(client: Client) -> int:
+        asked = proposing.ProposalTerms(owners, terms.least, terms.operators, terms.hours)
+        reading = (await proposing.propose(client, folder, proposed, asked)).reading(None)
+        if output.json:
+            render.say_json({"proposal": reading.id, "folder": str(folder), "reading": reading.lines})
+            return 0
+        _show(reading)
+        own = " TABLE" * (len(owners) < len(proposed.columns))
+        _field("next", f"they: quorate shares join {folder} TABLE; you: quorate shares gather {folder}{own}")
+        return 0
+
+    return foreground.with_client(work)
+
+
+def _proposed(study: str, owners: list[str], terms: ProposeOptions, average: AverageOptions) -> Proposed:
+    from quorate.products.shares.cli.arguments import numbers_of
+    from quorate.products.shares.cli.scripts import as_script, function_in
+    from quorate.products.shares.client.owners import propose as proposing
+
+    given: dict[str, Any] = {one.name: getattr(average, one.name) for one in fields(average)}
+    given = {name: value for name, value in given.items() if value is not None}
+    if study != AVERAGE:
+        for name in (*given, *["least"] * (terms.least is not None)):
+            raise errors.ContradictoryOptions("only an average has it", field=name, fix="leave it out")
+        with as_script(Path(study)):
+            return proposing.study_of(function_in(Path(study), terms.entry)[1])
+    if terms.entry or average.size is None:
+        raise errors.InvalidField("an average needs a size and no entry", field="size", fix="such as --size 1000")
+    given |= {"range": numbers_of(average.range, "range")} if average.range else {}
+    return proposing.average_of(owners, proposing.AverageTerms(**given))
+
+
+def _field(name: str, text: str) -> None:
+    render.say_field(name, text, 10)
+
+
+def _show(reading: ProposalReading) -> None:
+    for name, text in reading.lines.items():
+        _field(name, text)
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class OwnerOptions:
+    """How an owner joins."""
+
+    yes: bool = False
+    """Join without being asked."""
+    agree: str = ""
+    """Join without being asked, but only the proposal with this id."""
+    wait: float = 300
+    """The seconds to wait for the job. If none comes, run the command again later."""
+    allow: tuple[str, ...] = ()
+    """repeated-data: give numbers that you have given to another proposal."""
+    epsilon_budget: float = 10
+    """The most epsilon that all your averages with noise may spend together."""
+
+
+def join(
+    proposal: ProposalFolder, table: OwnTable = None, *, how: OwnerOptions | None = None, output: OutputOptions = PLAIN
+) -> int:
+    """Read a proposal in plain words, and join it with your table. Without a table, only read it.
+
+    No code of the proposer runs here. You first hand over sealed shares. When the proposer has submitted the job, this
+    command checks it and its draw, and wraps your keys for the three operators. Until then you can withdraw.
+    """
+    from quorate import shares  # noqa: F401
+    from quorate.products.shares.client.owners.blocking import joiner_of, require_agreed
+
+    joiner, how, job = joiner_of(proposal), how or OwnerOptions(), ""
+    joiner.epsilon_budget = how.epsilon_budget
+    if how.agree:
+        require_agreed(joiner, how.agree)
+    if not (joiner.has_joined or output.json):
+        _show(joiner.reading)
+    if table is not None and not (joiner.has_joined or how.yes or how.agree):
+        _ask(joiner.reading.id, output)
+    again = f"quorate shares join {proposal}"
+    if table is not None or joiner.has_joined:
+        joiner.join(table, how.allow)
+        if joiner.work.deviation and not output.json:
+            _field("epsilon", f"{joiner.epsilon_spent:.3g} of {how.epsilon_budget:g} spent in all your averages")
+        foreground.on_interruption(f"interrupted; to go on: {again}")
+        waiting = f"up to {how.wait:g} s for the proposer's job"
+        job = foreground.run(lambda: joiner.keys_when_drawn(how.wait, lambda: render.note_field("waiting", waiting)))
+    if output.json:
+        about = {"proposal": joiner.reading.id, "reading": joiner.reading.lines}
+        render.say_json({**about, "joined": joiner.has_joined, "job": job or None, "epsilon": joiner.epsilon_spent})
+    elif job:
+        _field("keys", f"job {render.short(job)} is as proposed, and its operators get your keys: {joiner.name}.keys")
+    elif joiner.has_joined:
+        _field("joined", f"{joiner.name}.joined has your sealed shares. When the job is there, give your keys: {again}")
+    else:
+        _field("next", f"{again} TABLE")
+    return 0
+
+
+def _ask(name: str, output: OutputOptions) -> None:
+    if not output.json and sys.stdin and sys.stdin.isatty():
+        render.note("Type yes to join.")
+        if sys.stdin.readline().strip().lower() in ("y", "yes"):
+            return
+    raise errors.PolicyRefused("you have not agreed, so nothing was given", field="proposal", fix=f"--agree {name}")
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class GatherOptions:
+    """How a proposer waits and pays."""
+
+    wait: float = 300
+    """The seconds to wait for owners to join, and again for their keys. An average then goes on with --least."""
+    keys_minutes: float = 30
+    """How long the job waits for the keys before it ends. Raise it if the files travel by mail."""
+    budget: int | None = None
+    """The most that may be held, in micro-credits."""
+    quote: bool = False
+    """Only show the price, the owners, and who could read what."""
+    out: Path | None = None
+    """Write the mean of an average to this .npy file."""
+
+
+def gather(
+    proposal: ProposalFolder, table: OwnTable = None, *, how: GatherOptions | None = None, output: OutputOptions = PLAIN
+) -> int:
+    """Run your proposal with the owners that have joined, and print the answer.
+
+    You pay for the job. If owners are still missing, run the command again later: it goes on where it was.
+    """
+    from quorate import shares  # noqa: F401
+    from quorate.cli.explain_output import print_quote
+    from quorate.products.shares.cli.output import operators_as_data, operators_line, print_value
+    from quorate.products.shares.client.owners.gather import Gatherer
+
+    asked = how or GatherOptions()
+
+    async def work(client: Client) -> int:
+        gatherer = Gatherer(client, proposal, lambda line: render.note_field("waiting", line))
+        gatherer.keys_minutes, gatherer.budget_micro = asked.keys_minutes, asked.budget
+        if asked.quote:
+            (render.say_json if output.json else print_quote)(await gatherer.quote())
+            return 0
+        foreground.on_interruption(f"interrupted; to go on: quorate shares gather {proposal}")
+        found = await gatherer.gather(table, asked.wait)
+        if not output.json:
+            render.note_field("owners", f"{', '.join(found.owners)}; only you learn the answer")
+            for name, why in found.dropped.items():
+                render.note_field("left out", f"{name}: {why}")
+            render.note(operators_line(found.result.operators, "computed"))
+        about = {"job": found.job, "owners": found.owners, "dropped": found.dropped}
+        value = _saved(found.value, asked.out) if asked.out else found.value
+        print_value(value, output, about | operators_as_data(found.result.operators))
+        return 0
+
+    return foreground.with_client(work)
+
+
+def _saved(value: Any, path: Path) -> str:
+    import io
+
+    import numpy as np
+
+    from quorate.products.shares.client.owners.proposal_folder import put
+
+    if not isinstance(value, np.ndarray):
+        raise errors.ContradictoryOptions("this answer is no array", field="out", fix="leave it out, and use --json")
+    np.save(file := io.BytesIO(), value, allow_pickle=False)
+    put(path.parent, path.name, file.getvalue())
+    return f"wrote {path}"
+
+
+def withdraw(proposal: ProposalFolder, *, output: OutputOptions = PLAIN) -> int:
+    """Leave a proposal. You will give no keys, so your sealed shares stay noise. After your keys, it is too late."""
+    from quorate import shares  # noqa: F401
+    from quorate.products.shares.client.owners.blocking import joiner_of
+
+    joiner = joiner_of(proposal)
+    joiner.withdraw()
+    if output.json:
+        render.say_json({"proposal": joiner.reading.id, "withdrawn": joiner.name})
+    else:
+        render.say(f"{joiner.name} has withdrawn; {joiner.name}.withdrawn tells the proposer")
+    return 0
+
+
+def add_owner_commands(app: PreparedApp) -> None:
+    proposals = "propose study.py --with clinic-b\nquorate shares propose average --with a,b,c --size 1000 --clip 1"
+    keys = errors.NotAsProposed, errors.KeysGiven, errors.BudgetSpent, errors.PolicyRefused
+    gathered = errors.OwnersMissing, errors.SessionFailed, *PAID, *WORLD
+    pages: dict[Callable[..., int], tuple[str, tuple[Kind, ...]]] = {
+        propose: (proposals, (errors.BadPlan, errors.UnknownAccount, *PAID, *WORLD)),
+        join: ("join study.proposal labs.csv", (*TABLE, *keys)),
+        gather: ("gather study.proposal patients.csv", (*TABLE, *gathered)),
+        withdraw: ("withdraw study.proposal", (errors.KeysGiven,)),
+    }
+    for number, (command, (example, kinds)) in enumerate(pages.items(), 100):
+        app.command(command, help_epilogue=epilogue(f"quorate shares {example}", *READ, *kinds), sort_key=number)

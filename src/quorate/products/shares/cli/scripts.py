@@ -1,0 +1,96 @@
+"""Finds the function in a script for `--privacy shares`. The script runs here, and no provider gets it.
+
+A script from a notebook often ends with `risk.run(...)`. That line must not start a job, least of all for a quote. So
+statements that use the function are left out.
+"""
+
+from __future__ import annotations
+
+import ast
+import contextlib
+import symtable
+import sys
+import traceback
+import types
+from collections.abc import Iterator
+from pathlib import Path
+
+from quorate.client.drafting.sources import content_of
+from quorate.errors import BadScript, InvalidField, QuorateError
+from quorate.model.units import MIB
+from quorate.products.shares.client.program import SharesProgram
+
+SCRIPT_BYTES_MAX = 16 * MIB
+MODULE = "__shares__"
+DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef, ast.Import, ast.ImportFrom)
+
+
+def function_in(path: Path, entry: str) -> tuple[str, SharesProgram]:
+    """The name and the function. Call it inside `as_script`."""
+    if path.suffix != ".py":
+        said = f"{path.name} is no Python script, and only a plan can run on shares"
+        raise InvalidField(said, field="privacy", fix="write a function with @qs.program: see docs/shares.md")
+    statements = ast.parse(content_of(path, "program", SCRIPT_BYTES_MAX), str(path)).body
+    module = sys.modules[MODULE] = types.ModuleType(MODULE)
+    module.__file__ = str(path)
+    exec(compile(ast.Module(_defining(statements), []), str(path), "exec", dont_inherit=True), vars(module))
+    found = {name: value for name, value in vars(module).items() if isinstance(value, SharesProgram)}
+    if not found:
+        raise BadScript("has no function for shares", field=str(path), fix="put @qs.program above one")
+    name = entry or (next(iter(found)) if len(found) == 1 else path.stem)
+    if name not in found:
+        raise InvalidField(f"{path.name} has {', '.join(found)}", field="entry", fix="name one of them with --entry")
+    return name, found[name]
+
+
+@contextlib.contextmanager
+def as_script(path: Path) -> Iterator[None]:
+    """The script finds the modules beside it, what it prints is a note, and its errors name their line."""
+    sys.path.insert(0, folder := str(path.absolute().parent))
+    try:
+        with contextlib.redirect_stdout(sys.stderr):
+            yield
+    except QuorateError:
+        raise
+    except SyntaxError as fault:
+        raise BadScript(fault.msg, field=f"{fault.filename}, line {fault.lineno}", fix="correct that line") from None
+    except Exception as fault:
+        lines = [frame.lineno for frame in traceback.extract_tb(fault.__traceback__) if frame.filename == str(path)]
+        if not lines:
+            raise
+        said, fix = f"{type(fault).__name__}: {fault}", "correct that line, or the arguments"
+        raise BadScript(said, field=f"{path}, line {lines[-1]}", fix=fix) from None
+    finally:
+        sys.path.remove(folder)
+
+
+def _defining(statements: list[ast.stmt]) -> list[ast.stmt]:
+    """The statements without those that use a function for shares, or a value that comes from one."""
+    statements = [one for one in statements if not _is_main(one)]
+    functions = [one for one in statements if isinstance(one, ast.FunctionDef)]
+    programs = [one for one in functions if any("program" in ast.unparse(mark) for mark in one.decorator_list)]
+    names = [_names(one) for one in statements]
+    tainted = _spread({one.name for one in programs}, names)
+    first = programs[0].lineno if programs else 0
+    pairs = zip(statements, names, strict=True)
+    return [one for one, (read, _) in pairs if one.lineno < first or isinstance(one, DEFINITIONS) or not read & tainted]
+
+
+def _is_main(statement: ast.stmt) -> bool:
+    return isinstance(statement, ast.If) and not statement.orelse and "== '__main__'" in ast.unparse(statement.test)
+
+
+def _spread(names: set[str], links: list[tuple[set[str], set[str]]]) -> set[str]:
+    while more := {name for before, after in links if before & names for name in after} - names:
+        names = names | more
+    return names
+
+
+def _names(statement: ast.stmt) -> tuple[set[str], set[str]]:
+    """The global names that a statement reads, and those that it binds."""
+    scopes = [symtable.symtable(ast.unparse(statement), MODULE, "exec")]
+    for scope in scopes:
+        scopes += scope.get_children()
+    symbols = [one for scope in scopes for one in scope.get_symbols() if one.is_global()]
+    read = {one.get_name() for one in symbols if one.is_referenced()}
+    return read, {one.get_name() for one in symbols if one.is_assigned() or one.is_imported()}

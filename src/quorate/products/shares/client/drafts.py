@@ -1,0 +1,101 @@
+"""Makes the draft of a job on shares. Each submission of it deals fresh shares."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Any, TypedDict, Unpack
+
+import msgspec
+from numpy.typing import NDArray
+
+from quorate.client.draft import Draft, ResourceLimits
+from quorate.client.drafting.builder import NO_DEMANDS, Builder
+from quorate.crypto.digests import blob_digest
+from quorate.crypto.sealing import sealed_bytes
+from quorate.errors import InvalidField, TooLarge
+from quorate.model.codec import encode
+from quorate.model.demands import operators_named
+from quorate.model.job import DEFAULT_LIMITS, INPUT_BYTES_MAX, PARTS
+from quorate.model.mpc_plan import Plan
+from quorate.model.program import Program
+from quorate.mpc.plans.arrays import require_inputs
+from quorate.mpc.plans.checker import check
+from quorate.mpc.plans.cost import cost_of
+from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket
+from quorate.privacy.tier import PlanInputs
+from quorate.privacy.tiers import tier_named
+
+RUN_MS = 60_000
+ROUND_MS = 300
+SENT_BYTES_PER_MS = 1_000
+FUEL_PER_MS = 10**6
+"""The default time limit suits a slow machine on another continent, with a line of 1 MB a second."""
+
+
+class PlanOptions(TypedDict, total=False):
+    """`allow` names simulated parts. `Draft` explains the two names. None stands for the default."""
+
+    operators: str | Sequence[str] | None
+    budget_micro: int | None
+    run_ms: int | None
+    regions: Sequence[str]
+    allow: Sequence[str]
+    no_ray: bool
+    timeouts: dict[str, int]
+    resources: dict[str, int]
+    name: str
+    listed_name: str
+    labels: Mapping[str, str]
+
+
+def draft_of(plan: Plan, arrays: Sequence[NDArray[Any]], finish: bytes = b"", **options: Unpack[PlanOptions]) -> Draft:
+    """Raises a UserError for a plan that the checker refuses, arrays that are not as it states, or a wrong option."""
+    draft = plan_draft(plan, encode(plan), **options)
+    require_inputs(plan, arrays)
+    given = PlanInputs(draft.module, tuple(array.astype("<i8", copy=False).tobytes() for array in arrays))
+    return replace(draft, input=msgspec.msgpack.encode(given), finish=finish)
+
+
+def plan_draft(plan: Plan, code: bytes, **options: Unpack[PlanOptions]) -> Draft:
+    """A draft without its input. `code` is the program: the plan, or a value that holds it."""
+    if unknown := options.keys() - PlanOptions.__optional_keys__:
+        limit = ", ".join(sorted(PlanOptions.__optional_keys__))
+        raise InvalidField("no such option", field=min(unknown), limit=limit, fix="use one of them")
+    operators = operators_named(options.get("operators") or ())
+    if 0 < len(operators) < PARTS:
+        limit, fix = f"at least {PARTS}, of different neighbourhoods", "quorate network members lists them"
+        raise InvalidField(f"{len(operators)} named", field="operators", limit=limit, fix=fix)
+    cost, tier = cost_of(check(plan)), tier_named("private", ("shares",))
+    if (size := sealed_bytes(cost.part_bytes)) > INPUT_BYTES_MAX:
+        limit, fix = f"{INPUT_BYTES_MAX:,} bytes", "use fewer rows or columns"
+        raise TooLarge(f"the shares of one operator take {size:,} bytes", field="input", limit=limit, fix=fix)
+    if (run_ms := options.get("run_ms")) is None:
+        run_ms = RUN_MS + ROUND_MS * cost.rounds + cost.sent_bytes // SENT_BYTES_PER_MS + cost.fuel // FUEL_PER_MS
+    limits = ResourceLimits(
+        memory_bytes=max(cost.memory_bytes, DEFAULT_LIMITS.memory_bytes),
+        fuel=bucket(cost.fuel, FUEL_BUCKET_MIN),
+        run_ms=run_ms,
+        output_bytes=max(cost.result_bytes, DEFAULT_LIMITS.output_bytes),
+    )
+    builder = (
+        Builder()
+        .program(Program("plan", blob_digest(code), len(code), "pure", "run", "none", (), ()), code)
+        .private_input(b"")
+        .with_ownership_proof()
+        .privacy(*tier.privacy)
+        .proof("quorum", threshold=tier.results)
+        .replication(PARTS)
+        .limits(limits)
+        .name(options.get("listed_name", ""))
+        .labels(**options.get("labels", {}))
+        .timeouts(**options.get("timeouts", {}))
+        .resources(**options.get("resources", {}))
+        .regions(*options.get("regions", ()))
+        .demands(msgspec.structs.replace(NO_DEMANDS, operators=operators, allow=tuple(options.get("allow", ()))))
+    )
+    if options.get("no_ray"):
+        builder.no_ray()
+    if (budget := options.get("budget_micro")) is not None:
+        builder.budget(budget)
+    return replace(builder.build(), name=options.get("name", ""))

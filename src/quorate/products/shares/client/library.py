@@ -1,0 +1,176 @@
+"""The functions that come with Quorate, as `qs.library`. They use nothing that your own functions cannot use.
+
+    qs.library.mean.run(qs.table("patients.csv")["age"])
+
+Three operators compute each of them. Any two of them together could read your data. Weights are secret as a numpy
+array or with `qs.secret`, and public with `qs.public` or as a list of up to 16.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import numpy as np
+
+from quorate.errors import BadTable, InvalidField
+from quorate.products.shares.client import functions as qs
+from quorate.products.shares.client.program import program
+from quorate.products.shares.client.tables import DataTable, column_of
+
+TRAINING_STEPS, TRAINING_STEPS_MAX = 8, 40
+BENDS, SLOPES = np.array([1.5, 4]), np.array([0.152, 0.068])
+"""Five straight lines that stay within 0.03 of the sigmoid. Operators can compare, but they cannot divide."""
+INTERCEPT = "(intercept)"
+
+
+@program
+def sum(values: Any) -> Any:  # noqa: A001
+    return qs.sum(values)
+
+
+@program
+def mean(values: Any) -> Any:
+    return qs.mean(values)
+
+
+@program
+def variance(values: Any, sample: bool = False) -> Any:
+    """Divides by the number of values, or for a `sample` by one less."""
+    if sample and values.size < 2:
+        raise InvalidField("one value has no variance", field="sample", fix="give at least two")
+    return qs.var(values, ddof=int(sample))
+
+
+@program
+def histogram(values: Any, edges: Sequence[float]) -> Any:
+    """As in numpy: a bin holds its lower edge, and the last bin holds both."""
+    if len(edges) < 2 or not np.all(np.diff(edges) > 0):
+        raise InvalidField("they do not rise", field="edges", fix="give at least two, such as 0,18,65,120")
+    names = [f"{low:.15g} to {high:.15g}" for low, high in itertools.pairwise(edges)]
+    return dict(zip(names, qs.histogram(values, qs.public(edges))[0], strict=True))
+
+
+@program
+def counts(values: Any, categories: Sequence[str]) -> Any:
+    """The histogram of a column with these categories."""
+    return dict(zip(categories, qs.sum(qs.one_hot(values, len(categories)), axis=0), strict=True))
+
+
+@program
+def correlation(table: Any, columns: Sequence[str]) -> Any:
+    """Pearson's coefficient of two columns, or the matrix for more."""
+    if len(columns) < 2:
+        raise InvalidField("only one is named", field="columns", fix="name at least two")
+    matrix = qs.corrcoef(table[list(columns)].T)
+    return matrix[0, 1] if len(columns) == 2 else matrix
+
+
+@program
+def regression(table: Any, target: str, on: Sequence[str]) -> Any:
+    """Least squares. The operators add up products, and your machine solves the small system of equations."""
+    _require_others(target, on)
+    data = table[[*on, target]]
+    sums = qs.sum(data, axis=0)
+    top = qs.concatenate([np.array([len(data)]), sums])
+    system = np.vstack([top, np.column_stack([sums, data.T @ data])])
+    return dict(zip([INTERCEPT, *on], qs.solve(system[:-1, :-1], system[:-1, -1]), strict=True))
+
+
+@program
+def score(table: Any, on: Sequence[str], weights: Any, bias: Any = 0) -> Any:
+    """The probability that a logistic regression gives to each row."""
+    return qs.sigmoid(_layer(table[list(on)], weights, bias))
+
+
+@program
+def classify(table: Any, on: Sequence[str], weights: Any, bias: Any = 0) -> Any:
+    """The class of each row. With a vector of weights it is 1 if the score is above 0. With a matrix, which has one
+    column for each class, it is the class with the highest score."""
+    return _class_of(_layer(table[list(on)], weights, bias))
+
+
+@program
+def network(table: Any, on: Sequence[str], layers: Sequence[tuple[Any, Any]]) -> Any:
+    """The class of each row, from layers of (weights, bias) with ReLU between them."""
+    values = table[list(on)]
+    for weights, bias in layers[:-1]:
+        values = qs.relu(_layer(values, weights, bias))
+    return _class_of(_layer(values, *layers[-1]))
+
+
+@program
+def search(keys: Any, values: Any, wanted: Any) -> Any:
+    """How many rows have the wanted key, and the sum of their values. Each row gets the same work."""
+    if np.isscalar(wanted):
+        wanted = _among(keys, wanted)
+    hits = keys == wanted
+    return {"found": qs.sum(hits), "value": qs.sum(hits * values)}
+
+
+@program
+def train(data: Mapping[str, Any], steps: int = TRAINING_STEPS) -> Any:
+    """The weights of a logistic regression for a `training_set`, by gradient descent.
+    If the columns nearly separate the classes, the weights stay far from the best ones."""
+    if not 1 <= steps <= TRAINING_STEPS_MAX:
+        raise InvalidField(str(steps), field="steps", limit=f"1 to {TRAINING_STEPS_MAX}", fix="leave it out")
+    x, y = data["features"], data["target"]
+    rate = 6 / len(x)  # the lines rise by at most 0.22, so each rate below 9 converges
+
+    def step(weights: Any) -> Any:
+        lines = 0.5 + qs.clip(qs.rescale(x @ weights, 4)[:, None], -BENDS, BENDS) @ SLOPES
+        return weights + qs.rescale((y - lines) @ x * rate, 6)
+
+    weights = qs.repeat(steps - 1, step, qs.rescale((y - 0.5) @ x * rate, 6))
+    return dict(zip(data["names"], data["back"] @ weights, strict=True))
+
+
+def training_set(table: DataTable, target: str, on: Sequence[str]) -> dict[str, Any]:
+    """Makes the features uncorrelated and equally large on this machine, so that few steps are enough. `back` turns
+    the weights into those of the original columns."""
+    _require_others(target, on)
+    labels = table[target].values
+    for at in np.flatnonzero((labels != 0) & (labels != 1))[:1]:
+        fix = "name a column of 0 and 1, or list its two categories"
+        raise BadTable(f"{labels[at]} is neither 0 nor 1", field=table.place(target, at), fix=fix)
+    plain = np.column_stack([np.ones(table.rows), *(table[name].values for name in on)])
+    if np.linalg.matrix_rank(plain / np.maximum(abs(plain).max(axis=0), 1e-18)) <= len(on):
+        raise InvalidField("a column is constant, or follows from the others", field="on", fix="leave it out")
+    back = np.linalg.inv(np.linalg.qr(plain, mode="r")) * table.rows**0.5
+    places = int(np.clip(14 - np.log10(abs(back).max()), 0, 14))
+    return {
+        "names": [INTERCEPT, *on],
+        "features": column_of(plain @ back, "features", 4),
+        "target": column_of(labels, target, 0, (0, 1)),
+        "back": column_of(back, "scales", places),
+    }
+
+
+def _among(keys: Any, wanted: Any) -> Any:
+    """The wanted key as a secret whose range follows from the keys alone. What no key can be lies below them all."""
+    low, high = keys.low - 1, keys.high
+    if keys.categories:
+        wanted = keys.categories.index(wanted) if wanted in keys.categories else low
+    if isinstance(wanted, str) or keys.dtype.kind == "f":
+        raise InvalidField("does not fit the keys", field="wanted", fix="search among whole numbers or categories")
+    return qs.secret(wanted if low < wanted <= high and wanted % 1 == 0 else low, range=(low, high))
+
+
+def _require_others(target: str, on: Sequence[str]) -> None:
+    if isinstance(on, str) or not on or len({target, *on}) <= len(on):
+        raise InvalidField("is no list of different columns", field="on", fix="name each once, and not the target")
+
+
+def _layer(values: Any, weights: Any, bias: Any) -> Any:
+    shape = np.shape(weights)
+    if values.ndim != 2 or len(shape) > 2 or shape[:1] != values.shape[1:]:
+        said = f"the shape {shape} does not fit {values.shape[-1]} inputs"
+        raise InvalidField(said, field="weights", fix="give one weight, or one row of weights, for each input")
+    if np.shape(bias) not in ((), (1,), shape[1:]):
+        raise InvalidField(f"{np.size(bias)} numbers", field="bias", fix="give one, or one for each output")
+    return values @ weights + bias
+
+
+def _class_of(scores: Any) -> Any:
+    return (scores.reshape(-1) > 0) * 1 if scores.size == len(scores) else qs.argmax(scores, axis=1)

@@ -1,0 +1,221 @@
+"""The proposer's side: it collects the sealed parts, submits the job, shows its draw, and collects the wrapped keys.
+
+Each step is on disk before the next begins, so a second call goes on where the first one stopped. A proposal has one
+job. Who drops out of it is left out, as long as `least` owners remain.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, replace
+from typing import Any, Generic, TypeVar
+
+import msgspec
+
+from quorate.api import endpoints
+from quorate.api.error_codes import error_named
+from quorate.client.client import Client
+from quorate.client.draft import Draft
+from quorate.client.results import Result
+from quorate.errors import BadProposal, OwnerRange, OwnersMissing, OwnerWithdrew, QuorateError, SessionFailed
+from quorate.model.codec import decode, encode
+from quorate.model.job import PARTS
+from quorate.model.mpc_owners import OWNERS_MEDIA, Gathering, OwnerKeys
+from quorate.model.proposal_files import JobFile, JoinedFile
+from quorate.model.submission import Draws, JobIds, Wraps
+from quorate.model.units import JobId
+from quorate.model.views import Quote
+from quorate.privacy.tier import PlanInputs
+from quorate.products.shares.client.drafts import plan_draft
+from quorate.products.shares.client.owners.join import Joiner, require_aligned
+from quorate.products.shares.client.owners.proposal_folder import JOB, LOOK_S, FolderName, ProposalPapers, require_time
+
+T = TypeVar("T")
+WAIT_S, KEYS_MINUTES, DRAW_WAIT_MS = 300, 30, 500
+
+
+@dataclass(frozen=True)
+class Gathered:
+    """`owners` are in the answer. `dropped` says of each other owner why it is not."""
+
+    value: Any
+    job: str
+    owners: tuple[str, ...]
+    dropped: dict[str, str]
+    result: Result
+
+
+class _KeptJob(msgspec.Struct, frozen=True):
+    job: bytes
+    program: bytes
+    dropped: dict[str, str]
+
+
+class _KeptKeys(msgspec.Struct, frozen=True):
+    wraps: bytes
+    dropped: dict[str, str]
+
+
+@dataclass
+class _Answers(Generic[T]):
+    """By the positions of the owners."""
+
+    given: dict[int, T]
+    faults: dict[int, QuorateError]
+    silent: list[int]
+
+
+class Gatherer:
+    """`tell` hears a line whenever a wait begins. Owners have `keys_minutes` from the draw on to give their keys."""
+
+    def __init__(self, client: Client, folder: FolderName, tell: Callable[[str], None] = lambda line: None) -> None:
+        self._client, self._tools, self._tell = client, client.proposer, tell
+        self.papers = ProposalPapers(folder, client.parties.network)
+        self.keys_minutes: float = KEYS_MINUTES
+        self.budget_micro: int | None = None
+        if not self._tools.keyring.has_paper(self.papers.id, "finish"):
+            fix = "its proposer gathers, on the machine where it was made; owners use join"
+            raise BadProposal("you have not made it", field="proposal", fix=fix)
+        is_owner = self.papers.position(client.parties.requester) is not None
+        self._own = Joiner(self.papers, self._tools.notary, self._tools.keyring, self._tools.draw) if is_owner else None
+
+    async def quote(self) -> Quote:
+        """For the owners that have joined so far."""
+        answers = await self._collected(range(len(self.papers.names)), self._joined, 0, "join")
+        return await self._client.quote(self._draft(list(answers.given.values())))
+
+    async def gather(self, source: Any = None, wait_s: float = WAIT_S) -> Gathered:
+        """`source` is the proposer's own table. It waits up to `wait_s` for owners to join, and as long for their keys.
+        Raises OwnersMissing if too few have answered by then; it can be called again."""
+        require_time(wait_s, "wait")
+        if self._own:
+            self._own.join(source)
+        elif source is not None:
+            raise BadProposal("you are none of its owners", field="table", fix="leave it out")
+        kept = await self._once("job", _KeptJob, lambda: self._submitted(wait_s))
+        keys = await self._once("keys", _KeptKeys, lambda: self._keys(kept, wait_s))
+        job = kept.job.hex()
+        if (await self._client.status(job)).needs_wraps:
+            await self._tools.courier.ask(endpoints.wrap, decode(keys.wraps, Wraps))
+        try:
+            result = await self._client.wait(job, final=False)
+            count = int(result.arrays()[-1])
+        except SessionFailed as fault:
+            said = await self._client.shares.reasons(job) or fault.message
+            fix = "an operator failed or lied, or an owner's shares do not fit together; propose anew"
+            raise SessionFailed(said, field=f"job {job[:12]}", fix=fix) from None
+        owners = tuple(name for name in self.papers.names if name not in keys.dropped)
+        if count != len(owners):
+            raise OwnerRange("an owner has not counted itself once", field="result", fix="propose anew")
+        result = result if result.outcome.settlement else await self._client.wait(job)
+        return Gathered(result.value(), job, owners, keys.dropped, result)
+
+    async def _once(self, name: str, kind: type[T], step: Callable[[], Any]) -> T:
+        keyring = self._tools.keyring
+        kept = keyring.paper(self.papers.id, name)
+        kept = kept or keyring.keep_paper(self.papers.id, name, msgspec.msgpack.encode(await step()))
+        return msgspec.msgpack.decode(kept, type=kind)
+
+    async def _submitted(self, wait_s: float) -> _KeptJob:
+        self.papers.require_open()
+        answers = await self._collected(range(len(self.papers.names)), self._joined, wait_s, "join")
+        dropped = self._enough(answers, "joined")
+        files = [file for _, file in sorted(answers.given.items())]
+        require_aligned(self.papers, [file.signed.consent for file in files])
+        draft = self._draft(files)
+        return _KeptJob(await self._tools.submitter.submit_unwrapped(draft), draft.module, dropped)
+
+    def _draft(self, files: list[JoinedFile]) -> Draft:
+        proposal = self.papers.proposal
+        require_time(self.keys_minutes, "keys_minutes", 0.1)
+        draft = plan_draft(
+            self.papers.inputs.plan,
+            encode(Gathering(proposal, tuple(file.signed for file in files))),
+            operators=proposal.operators,
+            budget_micro=self.budget_micro,
+            timeouts={"transfer_ms": int(self.keys_minutes * 60_000)},
+            name=self.papers.folder.absolute().name,
+        )
+        parts = tuple(b"".join(file.parts[place] for file in files) for place in range(PARTS))
+        given = msgspec.msgpack.encode(PlanInputs(proposal.plan, (), parts))
+        finish = msgspec.msgpack.decode(self._tools.keyring.paper(self.papers.id, "finish"))
+        return replace(draft, input=given, input_media=OWNERS_MEDIA, finish=finish)
+
+    async def _keys(self, kept: _KeptJob, wait_s: float) -> _KeptKeys:
+        job = JobId(kept.job)
+        draws = await self._draws(job)
+        own = await self._tools.submitter.own_wraps(job, draws)
+        self.papers.write(JOB, JobFile((await self._tools.submitter.keys.of(job)).body, kept.program, draws))
+        if self._own:
+            self._own.give_keys()
+        joined = [signed.consent.owner for signed in decode(kept.program, Gathering).consents]
+        answers = await self._collected(joined, self._wraps, wait_s, "give their keys")
+        try:
+            dropped = self._enough(answers, "given their keys")
+        except OwnerWithdrew:
+            await self._client.cancel(job.hex())
+            raise
+        wraps = (
+            OwnerKeys(one.sealed, tuple(answers.given[at][place] if at in answers.given else b"" for at in joined))
+            for place, one in enumerate(own.wraps)
+        )
+        pairs = zip(own.wraps, wraps, strict=True)
+        sealed = tuple(msgspec.structs.replace(one, sealed=encode(keys)) for one, keys in pairs)
+        return _KeptKeys(encode(Wraps((msgspec.structs.replace(own, wraps=sealed),))), kept.dropped | dropped)
+
+    async def _draws(self, job: JobId) -> Draws:
+        while not (
+            found := await self._tools.courier.ask(endpoints.draws, JobIds((job,), DRAW_WAIT_MS), DRAW_WAIT_MS)
+        ).draws:
+            view = await self._client.status(job.hex())
+            if view.ended or view.round:
+                error = error_named(view.error or "JobFailed", view.detail)
+                error.fix = "a proposal has one job: propose anew"
+                raise error
+        return found
+
+    def _joined(self, at: int) -> JoinedFile | None:
+        self._wraps(at)
+        return self.papers.joined(at)
+
+    def _wraps(self, at: int) -> tuple[bytes, ...] | None:
+        word = self.papers.last_word(at)
+        if word and not word.wraps:
+            raise OwnerWithdrew("it has withdrawn", field=f"owner {self.papers.names[at]}", fix="propose anew")
+        return word.wraps if word else None
+
+    async def _collected(
+        self, asked: Iterable[int], read: Callable[[int], T | None], wait_s: float, doing: str
+    ) -> _Answers[T]:
+        """Waits until all have answered, too many have failed, or the time is over."""
+        now_s, found = asyncio.get_running_loop().time, _Answers[T]({}, {}, list(asked))
+        until_s, told = now_s() + wait_s, False
+        while True:
+            for at in found.silent:
+                try:
+                    found.given |= {at: answer} if (answer := read(at)) else {}
+                except QuorateError as fault:
+                    found.faults[at] = fault
+            found.silent = [at for at in found.silent if at not in found.given and at not in found.faults]
+            is_lost = len(found.given) + len(found.silent) < self.papers.proposal.least
+            if not found.silent or is_lost or now_s() >= until_s:
+                return found
+            if not told:
+                self._tell(f"up to {wait_s:g} s for these to {doing}: {self._named(found.silent)}")
+            told = True
+            await asyncio.sleep(LOOK_S)
+
+    def _enough(self, answers: _Answers[T], done: str) -> dict[str, str]:
+        """Why each of the others is left out."""
+        least, names = self.papers.proposal.least, self.papers.names
+        if len(answers.given) + len(answers.silent) < least:
+            raise next(iter(answers.faults.values()))
+        if len(answers.given) < least:
+            said, fix = f"these have not {done}: {self._named(answers.silent)}", "they run join; then gather again"
+            raise OwnersMissing(said, field="owners", limit=f"at least {least} of {len(names)}", fix=fix)
+        silent = {names[at]: f"it has not {done.replace('their', 'its')}" for at in answers.silent}
+        return silent | {names[at]: fault.message for at, fault in answers.faults.items()}
+
+    def _named(self, positions: list[int]) -> str:
+        return ", ".join(self.papers.names[at] for at in positions)

@@ -1,0 +1,245 @@
+"""One owner's side of a proposal. It needs the genesis and its own keys, but no node, and it runs no code of others.
+
+Joining hands over only ciphertext. What binds is the second step: the owner checks the job and its draw, and wraps its
+keys for those three operators. It does so for one job, and notes that on its disk first.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import secrets
+from collections.abc import Callable, Collection
+from typing import Any
+
+import msgspec
+import numpy as np
+
+from quorate.client.draw_verifier import Drawn, Notary
+from quorate.client.gaussian_noise import gaussian
+from quorate.client.keyring import Keyring, owner_folder
+from quorate.client.policies import require_members, rulebook_in
+from quorate.crypto.digests import KEY_BYTES, blob_digest, body_digest, value_digest
+from quorate.crypto.signing import RandomBytes
+from quorate.errors import (
+    BadCommitment,
+    BadProposal,
+    BudgetSpent,
+    InvalidField,
+    KeysGiven,
+    NotAsProposed,
+    OwnerWithdrew,
+    QuorateError,
+    RevealingPlan,
+    RowsNotAligned,
+    WrongArguments,
+)
+from quorate.model.codec import decode, encode
+from quorate.model.job import Job
+from quorate.model.mpc_owners import CONSENT_DOMAIN, Consent, Gathering, SignedConsent, has_owners
+from quorate.model.proposal_files import JobFile, JoinedFile, LastWord, LastWordFile
+from quorate.model.units import Digest, JobId
+from quorate.mpc.dealer import deal_own
+from quorate.privacy.tiers import tier_named, tier_of
+from quorate.privacy.tiers.shares.owners import owner_wraps
+from quorate.privacy.tiers.shares.parts import deal_seed, seal_part
+from quorate.products.shares.client.owners.inputs import OwnNumbers, numbers_of
+from quorate.products.shares.client.owners.noise import EPSILON_BUDGET, epsilon_of_all
+from quorate.products.shares.client.owners.proposal_folder import (
+    JOB,
+    LOOK_S,
+    FolderName,
+    ProposalPapers,
+    put,
+    require_time,
+    signed_by,
+)
+from quorate.products.shares.client.owners.proposal_summary import ProposalReading, ProposedWork
+
+REPEATED = "repeated-data"
+WITHDRAWN = b"withdrawn"
+
+
+class _KeptJoin(msgspec.Struct, frozen=True):
+    key: bytes
+    prints: list[bytes]
+    file: bytes
+
+
+def require_aligned(papers: ProposalPapers, consents: Collection[Consent]) -> None:
+    if len({consent.rows for consent in consents}) > 1:
+        who = " and ".join(papers.names[consent.owner] for consent in consents)
+        said, fix = f"{who} do not have the same values in it", "agree on the rows first, and spell their keys alike"
+        raise RowsNotAligned(said, field=f"column {papers.sheet.key}", fix=fix)
+
+
+class Joiner:
+    """Each step can be repeated after a restart. Raises BadProposal or RevealingPlan."""
+
+    def __init__(
+        self, folder: FolderName | ProposalPapers, notary: Notary, keyring: Keyring, draw: RandomBytes
+    ) -> None:
+        self.papers = papers = folder if isinstance(folder, ProposalPapers) else ProposalPapers(folder, notary.network)
+        self._notary, self._keyring, self._draw = notary, keyring, draw
+        if (position := papers.position(notary.identity.node_id)) is None:
+            said = f"it does not name your key {notary.identity.node_id.hex()[:16]}"
+            raise BadProposal(
+                said, field="proposal", fix="send the proposer your id from quorate key show, or use --as"
+            )
+        self.work, self.position, self.name = ProposedWork(papers), position, papers.names[position]
+        self.epsilon_budget = EPSILON_BUDGET
+
+    @property
+    def reading(self) -> ProposalReading:
+        return self.work.reading(self.position)
+
+    @property
+    def has_joined(self) -> bool:
+        return self._keyring.has_paper(self.papers.id, "joined")
+
+    def join(self, source: Any, allow: Collection[str] = ()) -> None:
+        """Seals shares of the table or vector, and signs the proposal. Afterwards `source` may be None."""
+        for word in sorted(set(allow) - {REPEATED}):
+            raise InvalidField(f"{word[:40]!r} means nothing here", field="allow", limit=REPEATED, fix="leave it out")
+        self._require_staying()
+        if source is None and not self.has_joined:
+            raise WrongArguments(f"{self.name} has given none yet", field="table", fix="name its file")
+        numbers = None if source is None else numbers_of(self.work, self.position, source)
+        if numbers and not self.has_joined:
+            self.papers.require_open()
+            self._keyring.keep_paper(self.papers.id, "joined", self._sealed(numbers, allow))
+        kept = self._kept()
+        if numbers and numbers.prints != kept.prints:
+            raise InvalidField("you have joined with other numbers", field="table", fix="leave it out, or withdraw")
+        put(self.papers.folder, f"{self.name}.joined", kept.file)
+
+    def _kept(self) -> _KeptJoin:
+        return msgspec.msgpack.decode(self._keyring.paper(self.papers.id, "joined"), type=_KeptJoin)
+
+    def _sealed(self, numbers: OwnNumbers, allow: Collection[str]) -> bytes:
+        papers, identity, key = self.papers, self._notary.identity, self._draw(KEY_BYTES)
+        dealt = deal_own(
+            [*map(self._noised, numbers.arrays), np.ones(1, np.int64)],
+            papers.inputs.circuit.primes,
+            deal_seed(key),
+        )
+        named, blobs = zip(*(seal_part(key, at, one, papers.id) for at, one in enumerate(dealt, 1)), strict=True)
+        consent = Consent(papers.id, self.position, named, numbers.rows)
+        for at in range(len(papers.names)) if papers.sheet.key else ():
+            other = None
+            with contextlib.suppress(QuorateError):  # the proposer reports a damaged file
+                other = papers.joined(at)
+            require_aligned(papers, [consent, other.signed.consent] if other else [])
+        identity.require_first_keys("a consent")
+        if papers.sheet.epsilon_milli:
+            self._spend()
+        elif self.position in self.work.others:
+            self._note_use(numbers, allow)
+        signature = identity.sign(CONSENT_DOMAIN, self._notary.network, value_digest(consent))
+        file = JoinedFile(SignedConsent(consent, identity.bundle, signature), blobs)
+        return msgspec.msgpack.encode(_KeptJoin(key, list(numbers.prints), encode(file)))
+
+    def _noised(self, array: Any) -> Any:
+        if not (deviation := self.work.deviation):
+            return array
+        noise, asked = [gaussian(deviation, secrets.randbelow) for _ in range(array.size)], self.work.columns[0]
+        return np.clip(array + np.array(noise, np.int64), asked.low, asked.high)
+
+    @property
+    def epsilon_spent(self) -> float:
+        """In all averages with noise that this user has joined and not left."""
+        return epsilon_of_all(each) if (each := self._epsilons()) else 0
+
+    def _epsilons(self) -> list[int]:
+        return [int(self._keyring.paper(one, "epsilon")) for one in self._standing("epsilon")]
+
+    def _standing(self, step: str) -> list[Digest]:
+        return [one for one in self._keyring.proposals_with(step) if self._keyring.paper(one, "decided") != WITHDRAWN]
+
+    def _spend(self) -> None:
+        epsilon_milli, lock = self.papers.sheet.epsilon_milli, self._keyring.claim("the account of epsilon")
+        try:
+            is_paid = self._keyring.has_paper(self.papers.id, "epsilon")
+            after = epsilon_of_all(self._epsilons() + [epsilon_milli] * (not is_paid))
+            if not round(after, 3) <= self.epsilon_budget:
+                said = f"with this average you would have spent {after:.3g}"
+                fix = "stay out, or raise it with --epsilon-budget"
+                raise BudgetSpent(said, field="epsilon", limit=f"{self.epsilon_budget:g}", fix=fix)
+            self._keyring.keep_paper(self.papers.id, "epsilon", b"%d" % epsilon_milli)
+        finally:
+            lock.release()
+
+    def _note_use(self, numbers: OwnNumbers, allow: Collection[str]) -> None:
+        for mark in (f"used-{one.hex()[:32]}" for one in numbers.prints):
+            for earlier in () if REPEATED in allow else self._standing(mark):
+                if earlier != self.papers.id:
+                    said = f"you gave these numbers to proposal {earlier.hex()[:12]}, and answers can be subtracted"
+                    raise RevealingPlan(said, field="table", fix=f"if you accept that: --allow {REPEATED}")
+            self._keyring.keep_paper(self.papers.id, mark, b"1")
+
+    async def keys_when_drawn(self, wait_s: float, waiting: Callable[[], None] = lambda: None) -> str:
+        """The id of the job that has got the keys, or an empty text if no job has come within `wait_s`."""
+        require_time(wait_s, "wait")
+        now_s = asyncio.get_running_loop().time
+        until_s = now_s() + wait_s
+        if wait_s and not self.papers.has(JOB):
+            waiting()
+        while not self.papers.has(JOB):
+            if now_s() >= until_s:
+                return ""
+            self._require_staying()
+            await asyncio.sleep(LOOK_S)
+        return self.give_keys()
+
+    def give_keys(self) -> str:
+        """Raises NotAsProposed for a job or a draw that does not verify, and KeysGiven for a second one."""
+        self._require_staying()
+        self.papers.require_open()
+        kept = self._kept()
+        try:
+            job, job_id, drawn = self._checked(decode(kept.file, JoinedFile).signed.consent)
+        except QuorateError as fault:
+            said, fix = f"{fault.field}: {fault.message}".removeprefix(": "), "no key was given; tell the proposer"
+            raise NotAsProposed(said, field="job", fix=fix) from None
+        require_members(rulebook_in(owner_folder(self._keyring.folder).parent), lambda offer: {}, job, drawn)
+        if self._keyring.keep_paper(self.papers.id, "decided", job_id + drawn.agreement) != job_id + drawn.agreement:
+            self._require_staying()
+            said = "you have given your keys to another job or draw of this proposal, and answers can be subtracted"
+            raise KeysGiven(said, field="job", fix="ask the proposer why")
+        self._say("keys", owner_wraps(job, drawn.agreement, self._notary.identity.node_id, kept.key, drawn.offers))
+        return job_id.hex()
+
+    def _checked(self, own: Consent) -> tuple[Job, JobId, Drawn]:
+        file = self.papers.read(JOB, JobFile)
+        job, job_id = decode(file.job, Job), JobId(body_digest("job", file.job))
+        core, tier = job.core, tier_named("private", ("shares",))
+        if tier_of(core) is not tier or not has_owners(core) or core.program.digest != blob_digest(file.program):
+            raise BadCommitment("it is not the proposal on shares", field="program")
+        gathering = decode(file.program, Gathering)
+        consents = [signed.consent for signed in gathering.consents]
+        if gathering.proposal != self.papers.proposal:
+            raise BadCommitment("it is not the one that you signed", field="proposal")
+        if own not in consents or len(consents) < gathering.proposal.least:
+            raise BadCommitment("yours is missing, or they are too few", field="consents")
+        tier.public.verify(job)
+        tier.public.session(core, file.program)  # the signatures, the requester and the operators
+        require_aligned(self.papers, consents)
+        if len(file.draws.draws) != 1:
+            raise BadCommitment("it is not one", field="draw")
+        return job, job_id, self._notary.check(file.draws.draws[0], self._notary.evidence(file.draws), job, job_id)
+
+    def withdraw(self) -> None:
+        """From now on this owner gives no keys, so its parts stay noise. Raises KeysGiven if it is too late."""
+        if (decided := self._keyring.keep_paper(self.papers.id, "decided", WITHDRAWN)) != WITHDRAWN:
+            said = f"job {decided.hex()[:12]} has your keys, and they cannot be taken back"
+            raise KeysGiven(said, field="proposal", fix="ask the proposer to cancel it")
+        self._say("withdrawn", ())
+
+    def _require_staying(self) -> None:
+        if self._keyring.paper(self.papers.id, "decided") == WITHDRAWN:
+            raise OwnerWithdrew("you have withdrawn from it", field="proposal", fix="ask the proposer for a new one")
+
+    def _say(self, suffix: str, wraps: tuple[bytes, ...]) -> None:
+        word = LastWord(self.papers.id, wraps)
+        file = LastWordFile(word, *signed_by(self._notary.identity, self._notary.network, word))
+        self.papers.write(f"{self.name}.{suffix}", file)

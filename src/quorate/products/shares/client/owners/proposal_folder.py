@@ -1,0 +1,134 @@
+"""The folder of a proposal. People share it, or send each other its files. Nobody has to trust it: each file is signed
+or proven, and holds no secret but the names of the columns.
+
+    proposal          the proposer's terms
+    NAME.joined       an owner's consent, and its three sealed parts
+    job               the job and the evidence of its draw
+    NAME.keys         an owner's keys, wrapped for the three operators of that job
+    NAME.withdrawn    an owner will give no keys
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import time
+from pathlib import Path
+from typing import TypeVar
+
+from quorate.client.drafting.sources import content_of
+from quorate.crypto.digests import blob_digest, value_digest
+from quorate.crypto.signing import Identity, node_id, verify
+from quorate.errors import BadCommitment, BadProposal, BadSignature, InvalidField, QuorateError, UnreadableFile
+from quorate.model.codec import Value, decode, encode
+from quorate.model.identity import KeyBundle
+from quorate.model.job import PARTS
+from quorate.model.mpc_owners import OwnersProposal
+from quorate.model.proposal_files import JoinedFile, LastWord, LastWordFile, ProposalFile
+from quorate.model.units import Digest, NodeId
+from quorate.privacy.tiers.shares.owners import OwnedInputs
+
+V = TypeVar("V", bound=Value)
+FolderName = str | os.PathLike[str]
+PROPOSAL, JOB = "proposal", "job"
+LOOK_S = 0.2
+"""How often somebody who waits looks into the folder."""
+
+
+def now_ms() -> int:
+    return time.time_ns() // 1_000_000
+
+
+def require_time(amount: float, field: str, least: float = 0) -> None:
+    if not least <= amount <= 10**7:
+        raise InvalidField(str(amount), field=field, limit=f"{least:g} to 10,000,000", fix="leave it out")
+
+
+def signed_by(identity: Identity, network: bytes, value: OwnersProposal | LastWord) -> tuple[KeyBundle, bytes]:
+    identity.require_first_keys("a paper of several owners")
+    return identity.bundle, identity.sign("owners paper", network, value_digest(value))
+
+
+def _require_signed(signer: NodeId, network: bytes, value: Value, file: ProposalFile | LastWordFile) -> None:
+    if node_id(file.bundle) != signer:
+        raise BadSignature("it is signed by somebody else", field="signature")
+    verify(signer, file.bundle, "owners paper", network, value_digest(value), file.signature)
+
+
+def put(folder: Path, name: str, data: bytes) -> None:
+    """Others must never see half a file. They can read it if the user's umask lets them."""
+    beside = folder / f".{name}.{os.urandom(8).hex()}"
+    try:
+        folder.mkdir(parents=True, exist_ok=True)
+        with beside.open("xb") as file:
+            file.write(data)
+            file.flush()
+            os.fsync(file.fileno())
+        beside.replace(folder / name)
+    except OSError as fault:
+        with contextlib.suppress(OSError):
+            beside.unlink()
+        raise UnreadableFile(
+            f"{folder}: {fault.strerror}", field="proposal", fix="use a folder you can write"
+        ) from None
+
+
+class ProposalPapers:
+    """The folder of one proposal, whose signature has been checked. Raises BadProposal."""
+
+    def __init__(self, folder: FolderName, network: Digest) -> None:
+        self.folder = Path(folder)
+        if not self.has(PROPOSAL):
+            raise BadProposal(f"{folder} holds none", field="proposal", fix="name the folder that `propose` has made")
+        try:
+            file = self.read(PROPOSAL, ProposalFile)
+            self.proposal, self.sheet = file.proposal, file.sheet
+            if self.proposal.network != network:
+                raise BadCommitment("it is for another network")
+            _require_signed(self.proposal.proposer, network, self.proposal, file)
+            if value_digest(self.sheet) != self.proposal.sheet:
+                raise BadCommitment("its columns are not those that were signed")
+            self.inputs = OwnedInputs(self.proposal)
+        except QuorateError as fault:
+            raise BadProposal(fault.message, field="proposal", fix="ask the proposer for a new one") from None
+        self.id = self.inputs.id
+        self.names = [owner.name for owner in self.proposal.owners]
+
+    def position(self, account: NodeId) -> int | None:
+        return next((at for at, owner in enumerate(self.proposal.owners) if owner.account == account), None)
+
+    def require_open(self) -> None:
+        if now_ms() > self.proposal.expires_ms:
+            raise BadProposal("it has expired", field="proposal", fix="ask the proposer for a new one")
+
+    def has(self, name: str) -> bool:
+        return os.path.isfile(self.folder / name)  # it never raises
+
+    def read(self, name: str, kind: type[V]) -> V:
+        return decode(content_of(self.folder / name, name, kind.size_max), kind)
+
+    def write(self, name: str, value: Value) -> None:
+        put(self.folder, name, encode(value))
+
+    def joined(self, at: int) -> JoinedFile | None:
+        """What this owner has given. Raises a QuorateError if the file is not that."""
+        if not self.has(name := f"{self.names[at]}.joined"):
+            return None
+        file = self.read(name, JoinedFile)
+        self.inputs.require_consent(file.signed)
+        consent = file.signed.consent
+        named = [(part.digest, part.size_bytes) for part in consent.parts]
+        if consent.owner != at or named != [(blob_digest(part), len(part)) for part in file.parts]:
+            raise BadCommitment("its parts are not those that the owner has signed", field=name)
+        return file
+
+    def last_word(self, at: int) -> LastWord | None:
+        """Raises a QuorateError for a file that this owner has not signed."""
+        for name in (f"{self.names[at]}.withdrawn", f"{self.names[at]}.keys"):
+            if self.has(name):
+                file = self.read(name, LastWordFile)
+                _require_signed(self.proposal.owners[at].account, self.proposal.network, file.word, file)
+                if file.word.proposal != self.id or len(file.word.wraps) not in (0, PARTS):
+                    raise BadCommitment("it is for another proposal", field=name)
+                return file.word
+        return None

@@ -1,0 +1,179 @@
+"""Says what a proposal means for one owner. Every sentence follows from the plan and the signed terms. The proposer's
+own words are only the names of owners, columns and categories."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+from quorate.errors import BadProposal, RevealingPlan
+from quorate.mpc.plans.circuit import PRIMES
+from quorate.mpc.plans.owned import Term, sum_plan, sums_in
+from quorate.products.shares.client.owners.noise import DELTA, DEVIATIONS_OF_ROOM, own_deviation
+from quorate.products.shares.client.owners.proposal_folder import ProposalPapers
+from quorate.products.shares.client.tables import Column, folded
+
+ROWS_PER_SUM, ROWS_MIN = 5, 10
+"""With fewer rows, the sums would be nearly enough equations to solve for the rows."""
+TERMS_SHOWN = 12
+ID_DIGITS = 32
+_PLAIN = re.compile(r"\w[\w .%/-]{0,47}")
+
+
+@dataclass(frozen=True)
+class ProposalReading:
+    """`lines` has the words, by their subject. `id` names the proposal for `agree`."""
+
+    id: str
+    lines: dict[str, str]
+
+    def __str__(self) -> str:
+        return "\n".join(f"{name}: {text}" for name, text in self.lines.items())
+
+
+class ProposedWork:
+    """A proposal as owners take it: an average of vectors, or a study of tables. Raises BadProposal, or RevealingPlan
+    if it would show the rows of any owner but the proposer. The `columns` have no numbers."""
+
+    def __init__(self, papers: ProposalPapers) -> None:
+        self.papers, self.proposal, self.sheet, plan = papers, papers.proposal, papers.sheet, papers.inputs.plan
+        self.own = [numbers[:-1] for numbers in papers.inputs.numbers]
+        numbers = [at for own in self.own for at in own]
+        _require(len(numbers) == len(self.sheet.columns), "it does not name each column")
+        names = (text for one in self.sheet.columns for text in (one.name, *one.categories))
+        _require(all(map(_PLAIN.fullmatch, (*names, self.sheet.key or "none"))), "a name in it is no plain word")
+        self.columns = {
+            at: Column(one.name, None, one.places, plan.inputs[at].low, plan.inputs[at].high, one.categories)
+            for at, one in zip(numbers, self.sheet.columns, strict=True)
+        }
+        self.shapes = [plan.inputs[own[0]].shape for own in self.own]
+        self.others = [at for at, one in enumerate(self.proposal.owners) if one.account != self.proposal.proposer]
+        self.is_average = self.shapes[0][:-1] == (1,) and plan == sum_plan(len(self.own), plan.inputs[0])
+        self.sums = self._of_average() if self.is_average else self._of_study()
+
+    @property
+    def least_others(self) -> int:
+        """The fewest owners in the answer, beside the proposer."""
+        return self.proposal.least - (len(self.own) - len(self.others))
+
+    @property
+    def deviation(self) -> int:
+        """Of each owner's noise, in last places. 0 without noise."""
+        epsilon_milli = self.sheet.epsilon_milli
+        return epsilon_milli and own_deviation(self.sheet.clip, epsilon_milli, self.least_others)
+
+    def _of_average(self) -> frozenset[Term]:
+        sheet = self.sheet
+        _require(len(set(sheet.columns)) == 1 and not sheet.key, "its owners have different units")
+        _require(bool(sheet.clip) or not sheet.epsilon_milli, "it has noise, but no clipping")
+        if self.least_others < 2:
+            said = "the proposer could subtract its own vector, and would have that of one other owner"
+            raise RevealingPlan(said, field="least", limit="2 owners beside the proposer", fix="raise it")
+        if sheet.epsilon_milli:  # an owner that had to cut its noise off would add too little
+            room, given = sheet.clip + (DEVIATIONS_OF_ROOM - 1) * self.deviation, self.columns[0]
+            _require(given.low <= -room and room <= given.high < 2**60, "its range does not fit its noise")
+        return frozenset()
+
+    def _of_study(self) -> frozenset[Term]:
+        plan, sheet = self.papers.inputs.plan, self.sheet
+        _require(self.proposal.least == len(self.own), "only an average can go on without an owner")
+        _require(not (sheet.clip or sheet.epsilon_milli), "only an average has clipping and noise")
+        tables: list[int | None] = [None] * len(plan.inputs)
+        for position, own in enumerate(self.own):
+            names = {folded(sheet.key), *(folded(self.columns[at].name) for at in own)}  # as a table finds them
+            _require(len(names) > len(own), "it asks for a column twice, or for its key as a number")
+            for at in own:
+                tables[at] = table = 0 if sheet.key else position
+                _require(plan.inputs[at].shape == self.shapes[table][:1] != (), "its columns are no table")
+        sums = sums_in(self.papers.inputs.circuit, tables)
+        for position in self.others:
+            count, rows = sum(not set(term).isdisjoint(self.own[position]) for term in sums), self.shapes[position][0]
+            if rows < (least := max(ROWS_MIN, ROWS_PER_SUM * count)):
+                said = f"{count} sums over only {rows} rows of {self.papers.names[position]} would give the rows away"
+                raise RevealingPlan(said, field="plan", limit=f"at least {least} rows", fix="use more rows")
+        return sums
+
+    def reading(self, position: int | None) -> ProposalReading:
+        """For the owner at `position`. For None, it has only what holds for all."""
+        proposal, name = self.proposal, self.papers.id.hex()[:ID_DIGITS]
+        own = self.papers.position(proposal.proposer)
+        proposer = f"key {proposal.proposer.hex()[:16]}" if own is None else self._who(own)
+        until = datetime.fromtimestamp(min(proposal.expires_ms // 1000, 2**37), UTC)
+        others = "; ".join(self._gives(at) for at in range(len(self.own)) if at != position)
+        lines = {
+            "proposal": f"{name}, open until {until:%Y-%m-%d %H:%M} UTC",
+            "computes": self._average() if self.is_average else self._study(),
+            "you give": "" if position is None else self._yours(position),
+            "owners": f"{others}. The proposer chose these names: ask the owners for their keys.",
+            "operators": f"{', '.join(proposal.operators)}. Any two of them together could read all tables.",
+            "answer": f"Only the proposer learns it: {proposer}. It can pass it on.",
+            "reveals": self._reveals(position) if position is not None and position in self.others else "",
+        }
+        return ProposalReading(name, {subject: text for subject, text in lines.items() if text})
+
+    def _who(self, position: int) -> str:
+        owner = self.proposal.owners[position]
+        return f"{owner.name} (key {owner.account.hex()[:16]})"
+
+    def _gives(self, position: int) -> str:
+        names = ", ".join(self.columns[at].name for at in self.own[position])
+        return self._who(position) + ("" if self.is_average else f" gives {names}")
+
+    def _yours(self, position: int) -> str:
+        columns = [self.columns[at] for at in self.own[position]]
+        each = "; ".join(f"{one} ({', '.join(one.categories)})" if one.categories else str(one) for one in columns)
+        size = f"{self.shapes[position][-1]:,} {'numbers' if self.is_average else 'rows'}"
+        matched = f" Rows are matched by {self.sheet.key}; only a digest of that whole column is sent."
+        return f"As {self.papers.names[position]}, shares of {size}; {each}.{matched if self.sheet.key else ''}"
+
+    def _average(self) -> str:
+        sheet, unit = self.sheet, 10 ** self.sheet.columns[0].places
+        words = f"The sum of one vector from each of at least {self.proposal.least} of {len(self.own)} owners."
+        words += f" Each shortens its vector to a length of at most {sheet.clip / unit:g}." if sheet.clip else ""
+        return words + (
+            f" Each adds Gaussian noise of deviation {self.deviation / unit:g}." if sheet.epsilon_milli else ""
+        )
+
+    def _study(self) -> str:
+        terms = sorted(self.sums, key=lambda term: (len(term), term))
+        shown = ", ".join(" * ".join(self.columns[at].name for at in term) for term in terms[:TERMS_SHOWN])
+        more = f", and {len(terms) - TERMS_SHOWN} more" if terms[TERMS_SHOWN:] else ""
+        return f"At most these {len(terms)} sums over all rows, and what follows from them: {shown}{more}."
+
+    def _reveals(self, position: int) -> str:
+        if self.is_average:
+            return self._reveals_of_average()
+        own, circuit = set(self.own[position]), self.papers.inputs.circuit
+        yours = [set(term) for term in self.sums if own & set(term)]
+        words = f"The proposer can learn {len(yours)} sums with your columns, exactly and without noise."
+        if any(len(term & own) > 1 for term in yours):
+            words += " Some multiply your columns, so a rare value in one can give away the rest of its row."
+        if not (mixed := sum(not term <= own for term in yours)):
+            return f"{words} Who knows all your other rows can compute the last one."
+        # The proposer states the ranges, and real values may need far fewer bits. So the bits come first.
+        bits, values = mixed * PRIMES[0].bit_length() * circuit.primes, len(own) * self.shapes[position][0]
+        width = min(max(1, (self.columns[at].high - self.columns[at].low).bit_length()) for at in own)
+        return (
+            f"{words} {mixed} of them mix your columns with those of others. An owner that lies about its own columns "
+            f"can aim these at single rows. THE PROPOSER COULD THEN READ {bits:,} BITS OF YOUR TABLE, unnoticed: "
+            f"{min(values, bits):,} answers of yes or no, or about {min(values, -(-bits // width)):,} values that fill "
+            "their range. Values that are easy to guess take less."
+        )
+
+    def _reveals_of_average(self) -> str:
+        sheet, others = self.sheet, self.least_others - 1
+        words = f"The proposer can learn the sum of your vector and as few as {others} other(s), whom it may choose."
+        if not sheet.epsilon_milli:
+            return f"{words} If those work with it, or are keys of its own, IT READS YOUR VECTOR."
+        epsilon = sheet.epsilon_milli / 1000
+        return (
+            f"{words} The noise gives epsilon {epsilon:g}{' (weak)' if epsilon > 10 else ''} and delta "
+            f"{DELTA:g} for your whole vector, if those add theirs. If they work with the proposer, "
+            f"only your own noise hides you, which is 1/{self.least_others} of that variance."
+        )
+
+
+def _require(holds: bool, fault: str) -> None:
+    if not holds:
+        raise BadProposal(fault, field="proposal", fix="ask the proposer for a new one")

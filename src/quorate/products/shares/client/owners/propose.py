@@ -1,0 +1,256 @@
+"""Makes a proposal. A study is traced here, on stand-ins for the tables, so that owners get a plan and never code."""
+
+from __future__ import annotations
+
+import inspect
+import math
+import tempfile
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from fractions import Fraction
+from itertools import combinations, islice
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import msgspec
+import numpy as np
+
+from quorate.api.error_codes import error_named
+from quorate.client.client import Client
+from quorate.client.money import account_named
+from quorate.crypto.digests import KEY_BYTES, value_digest
+from quorate.errors import BadEpsilon, InvalidField, NameTaken, UnknownAccount, WrongArguments
+from quorate.model.codec import encode
+from quorate.model.demands import operators_named
+from quorate.model.grant import DID, account_of
+from quorate.model.job import PARTS
+from quorate.model.mpc_owners import OWNERS_MAX, DataOwner, OwnersProposal
+from quorate.model.mpc_plan import VALUE_ELEMENTS_MAX, Plan, PlanInput
+from quorate.model.proposal_files import ProposalFile, ProposalSheet, ProposedColumn
+from quorate.model.units import AMOUNT_MAX, Millis, NodeId
+from quorate.model.views import Quote
+from quorate.mpc.plans.checker import check
+from quorate.mpc.plans.owned import owned_plan, require_closed, sum_plan
+from quorate.products.shares.client.drafts import plan_draft
+from quorate.products.shares.client.functions import whole_number
+from quorate.products.shares.client.owners.noise import DEVIATIONS_OF_ROOM, own_deviation
+from quorate.products.shares.client.owners.proposal_folder import (
+    PROPOSAL,
+    FolderName,
+    ProposalPapers,
+    now_ms,
+    put,
+    signed_by,
+)
+from quorate.products.shares.client.owners.proposal_summary import ProposedWork
+from quorate.products.shares.client.program import SharesProgram
+from quorate.products.shares.client.sessions.postprocessing import Earlier, packed
+from quorate.products.shares.client.tables import DataTable, column_of, table
+from quorate.products.shares.client.tables.columns import FOUND_PLACES_MAX
+
+HOURS, HOURS_MAX = 72, 24 * 30
+TRIED_MAX = 64
+EPSILON_MAX = 1000
+AVERAGED_MAX = 8_300_000
+"""The shares of so many numbers fit into the input of one operator."""
+OwnerNames = Mapping[str, str] | Sequence[str]
+
+
+@dataclass(frozen=True)
+class ExpectedTable:
+    """What a study takes from one owner. `expect` makes it."""
+
+    stand_in: DataTable
+    key: str
+
+
+def expect(
+    rows: int, columns: Mapping[str, Sequence[Any]], *, key: str = "", places: Mapping[str, int] | None = None
+) -> Any:
+    """The default of a study's parameter: an owner's table of `rows` rows. Each column has its (lowest, highest), or
+    the list of its texts. Numbers are whole unless `places` names them. With a `key`, the rows of all owners are
+    matched by that column, which must have the same values in each table."""
+    listed = {name: one for name, one in columns.items() if all(isinstance(end, str) for end in one)}
+    ranges = {name: one for name, one in columns.items() if name not in listed}
+    count = whole_number(rows, "rows", VALUE_ELEMENTS_MAX)
+    cells = {name: np.repeat(np.asarray(one[:1]), count) for name, one in columns.items()}
+    digits = dict.fromkeys(ranges, 0) | dict(places or {})
+    return ExpectedTable(table(cells, places=digits, ranges=ranges, categories=listed), key)
+
+
+class Proposed(NamedTuple):
+    """A proposal before it has keys and operators. `columns` are by the names of the owners."""
+
+    plan: Plan
+    finish: bytes
+    columns: dict[str, list[ProposedColumn]]
+    key: str = ""
+    clip: int = 0
+    epsilon_milli: int = 0
+
+
+def study_of(program: SharesProgram) -> Proposed:
+    """Each parameter with `expect` is an owner. Its name has hyphens for the underscores."""
+    if not isinstance(program, SharesProgram):
+        raise InvalidField("it is no function for shares", field="study", fix="put @qs.program above it")
+    for option in sorted(program.stated.keys() - {"places"}):
+        raise InvalidField("a study takes it elsewhere", field=option, fix="give it to propose or to gather")
+    defaults = {name: one.default for name, one in inspect.signature(program).parameters.items()}
+    expected = {name: one for name, one in defaults.items() if isinstance(one, ExpectedTable)}
+    if len(expected) < 2 or len({(one.key, one.key and one.stand_in.rows) for one in expected.values()}) > 1:
+        fix = "give each owner a parameter such as clinic_b=qs.expect(200, {'age': (0, 120)}, key='patient')"
+        raise WrongArguments("it needs two owners or more, and for a join equal keys and rows", field="study", fix=fix)
+    tables = {name: _copy(one.stand_in) for name, one in expected.items()}  # one default may serve several owners
+    traced = program.trace(**tables)
+    numbers = {id(array): at for at, array in enumerate(traced.arrays)}
+    used = {name: [one for one in given.values() if id(one.integers) in numbers] for name, given in tables.items()}
+    if not all(used.values()) or sum(map(len, used.values())) != len(numbers):
+        raise WrongArguments("it must use each owner's table, and no other secret", field="study", fix="correct it")
+    plan = owned_plan(traced.plan, [[numbers[id(one.integers)] for one in own] for own in used.values()])
+    columns = {
+        name.replace("_", "-"): [ProposedColumn(one.name, one.places, tuple(map(str, one.categories))) for one in own]
+        for name, own in used.items()
+    }
+    return Proposed(plan, traced.finish, columns, next(iter(expected.values())).key)
+
+
+def _copy(stand_in: DataTable) -> DataTable:
+    listed = {name: one.categories for name, one in stand_in.items() if one.categories}
+    numbers = {name: one for name, one in stand_in.items() if name not in listed}
+    ranges = {name: [Fraction(end, 10**one.places) for end in (one.low, one.high)] for name, one in numbers.items()}
+    cells = {name: np.repeat(listed[name][0], stand_in.rows) for name in listed}
+    cells |= {name: one.values for name, one in numbers.items()}
+    places = {name: one.places for name, one in numbers.items()}
+    return table({name: cells[name] for name in stand_in}, places=places, ranges=ranges, categories=listed)
+
+
+class AverageTerms(NamedTuple):
+    """Vectors of `size` numbers with `places`. They lie in `range`, or owners shorten them to the length `clip`. With
+    `epsilon`, owners add Gaussian noise."""
+
+    size: int
+    range: Sequence[float] | None = None
+    places: int = 6
+    clip: float | None = None
+    epsilon: float | None = None
+
+
+def average_of(names: Sequence[str], terms: AverageTerms) -> Proposed:
+    places = whole_number(terms.places, "places", FOUND_PLACES_MAX)
+    if len(names) < 2:
+        raise InvalidField("an average needs two owners or more", field="with", fix="such as --with a,b,c")
+    if not 1 <= whole_number(terms.size, "size", AMOUNT_MAX) <= (most := AVERAGED_MAX // len(names)):
+        limit, fix = f"1 to {most:,} for {len(names)} owners", "propose a longer vector in pieces"
+        raise InvalidField(f"{terms.size:,}", field="size", limit=limit, fix=fix)
+    if (terms.range is None) == (terms.clip is None):
+        raise InvalidField("an average needs one of range and clip", field="range", fix="such as --clip 1")
+    if terms.clip is not None and not 1 <= terms.clip * 10**places < 2**50:
+        raise InvalidField(str(terms.clip), field="clip", limit=f"{10.0**-places:g} or more", fix="such as 1")
+    clip = math.floor(Fraction(str(terms.clip or 0)) * 10**places)
+    epsilon_milli = 0 if terms.epsilon is None else _epsilon_milli(terms.epsilon, clip)
+    high = clip + (epsilon_milli and DEVIATIONS_OF_ROOM * own_deviation(clip, epsilon_milli, 2))
+    low = -high
+    if terms.range is not None:
+        stated = column_of(terms.range[:1], "values", places, terms.range)
+        low, high = stated.low, stated.high
+    plan = sum_plan(len(names), PlanInput((1, int(terms.size)), low, high))
+    steps = [("f", "output", 0, Fraction(1, 10**places)), ("i", "output", 1, Fraction(1))]
+    finish = packed([*steps, ("f", "divide", (Earlier(0), Earlier(1)), {})], Earlier(2))
+    return Proposed(
+        plan, finish, {name: [ProposedColumn("values", places, ())] for name in names}, "", clip, epsilon_milli
+    )
+
+
+def _epsilon_milli(epsilon: float, clip: int) -> int:
+    if not (clip and 0.001 <= epsilon <= EPSILON_MAX):
+        limit = f"0.001 to {EPSILON_MAX}, together with clip"
+        raise BadEpsilon(f"{epsilon:g}", field="epsilon", limit=limit, fix="such as --clip 1 --epsilon 2")
+    return math.floor(Fraction(str(epsilon)) * 1000)
+
+
+def named_owners(owners: OwnerNames) -> dict[str, str]:
+    """From a dict, or from texts such as `clinic-b` and `clinic-b=ID`."""
+    listed = [owners] if isinstance(owners, str) else owners
+    pairs = list(listed.items()) if isinstance(listed, Mapping) else [one.partition("=")[::2] for one in listed]
+    if not 1 <= len(dict(pairs)) == len(pairs) <= OWNERS_MAX:
+        limit = f"1 to {OWNERS_MAX} different names"
+        raise InvalidField(f"{len(pairs)} are named", field="with", limit=limit, fix="such as --with clinic-b")
+    return dict(pairs)
+
+
+class ProposalTerms(NamedTuple):
+    """`owners` has the id of each, or an empty text for a member of the network with that name."""
+
+    owners: dict[str, str]
+    least: int | None = None
+    operators: str | Sequence[str] | None = None
+    hours: float = HOURS
+
+
+async def propose(client: Client, folder: FolderName, proposed: Proposed, terms: ProposalTerms) -> ProposedWork:
+    """Writes the proposal into `folder`. It is refused here if any owner would refuse it."""
+    tools, folder = client.proposer, Path(folder)
+    if (folder / PROPOSAL).exists():
+        raise NameTaken(f"{folder} has a proposal already", field="out", fix="name another folder with --out")
+    if not 0 < terms.hours <= HOURS_MAX:
+        raise InvalidField(str(terms.hours), field="hours", limit=f"above 0, up to {HOURS_MAX}", fix="leave it out")
+    require_closed(check(proposed.plan))
+    accounts = await _accounts(client, list(proposed.columns), terms.owners)
+    columns = tuple(one for own in proposed.columns.values() for one in own)
+    sheet = ProposalSheet(tools.draw(KEY_BYTES), columns, *proposed[3:])
+    proposal = OwnersProposal(
+        network=client.parties.network,
+        proposer=client.parties.requester,
+        owners=tuple(DataOwner(name, accounts[name], len(own) + 1) for name, own in proposed.columns.items()),
+        least=len(accounts) if terms.least is None else terms.least,
+        operators=await _operators(client, proposed.plan, terms.operators),
+        plan=encode(proposed.plan),
+        sheet=value_digest(sheet),
+        expires_ms=Millis(now_ms() + int(terms.hours * 3_600_000)),
+    )
+    file = encode(ProposalFile(proposal, sheet, *signed_by(tools.notary.identity, proposal.network, proposal)))
+    with tempfile.TemporaryDirectory() as trial:
+        put(Path(trial), PROPOSAL, file)
+        work = ProposedWork(ProposalPapers(trial, client.parties.network))
+    tools.keyring.keep_paper(work.papers.id, "finish", msgspec.msgpack.encode(proposed.finish))
+    put(folder, PROPOSAL, file)
+    return work
+
+
+async def _accounts(client: Client, names: list[str], others: dict[str, str]) -> dict[str, NodeId]:
+    """The one owner that is not among `others` is the proposer."""
+    own = [name for name in names if name not in others]
+    if others.keys() - set(names) or len(own) > 1:
+        fix = "name each but yourself with --with"
+        raise WrongArguments(f"the owners of this study are {', '.join(names)}", field="with", fix=fix)
+    found = dict.fromkeys(own, client.parties.requester)
+    for name, text in others.items():
+        if not text and (local := client.proposer.keyring.pseudonym(name)):
+            found[name] = local.identity().node_id
+            continue
+        try:
+            is_id = text.startswith(DID)
+            found[name] = account_of(text) if is_id else await account_named(client.proposer.courier, text or name)
+        except UnknownAccount:
+            fix = f"--with {name}=ID, with the id that quorate key show prints there"
+            raise UnknownAccount(f"no member or pseudonym is called {text or name}", field="with", fix=fix) from None
+    return found
+
+
+async def _operators(client: Client, plan: Plan, named: str | Sequence[str] | None) -> tuple[str, ...]:
+    """Owners must know the three before they sign. A draw among more would be one from the proposer's own roster."""
+    chosen = operators_named(named or ())
+    if chosen and len(chosen) != PARTS:
+        raise InvalidField(f"{len(chosen)} named", field="operators", limit=f"exactly {PARTS}", fix="such as a,b,c")
+
+    async def quoted(operators: tuple[str, ...]) -> Quote:
+        return await client.quote(plan_draft(plan, encode(plan), operators=operators))
+
+    quote = await quoted(chosen)
+    offered = () if chosen else sorted({offer.operator for offer in quote.offers})
+    for chosen in islice(combinations(offered, PARTS), TRIED_MAX):  # some may share a neighbourhood
+        if not (quote := await quoted(chosen)).error:
+            break
+    if quote.error:
+        raise error_named(quote.error, quote.detail)
+    return chosen

@@ -1,0 +1,223 @@
+"""Reads what the three members of a session have left: the shares of the result, and the sealed logs.
+
+Anybody can seal something to the job's result key, also the requester's node. So a share proves its place, and the tags
+show which shares are right. An accusation needs more: only bytes that a member has claimed under its signature count
+against it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+import msgspec
+
+from quorate.api import endpoints
+from quorate.client.api_client import Courier
+from quorate.client.job_keys import KeyFinder
+from quorate.client.keyring import Keyring
+from quorate.client.response_checks import status_of
+from quorate.client.results import FetchBlob, Result
+from quorate.crypto.digests import EMPTY_BLOB, blob_digest
+from quorate.errors import BadCommitment, InvalidField, MissingKey, OwnerRange, PeerError, SessionFailed, UnknownBlob
+from quorate.model.claim import ClaimBody
+from quorate.model.codec import decode
+from quorate.model.mpc_owners import has_owners
+from quorate.model.mpc_plan import Plan
+from quorate.model.outcome import Outcome
+from quorate.model.output import Log, Output
+from quorate.model.trap import RunStatus
+from quorate.model.units import Digest, JobId, MicroCredits
+from quorate.privacy.tier import JobKeys, OutputPart
+from quorate.privacy.tiers import tier_of_keys
+
+if TYPE_CHECKING:
+    from quorate.mpc.dealer import JoinedOutputs
+
+LOG_PAUSES_S = (0.1, 0.2, 0.5, 1.0, 2.0, 4.0, 8.0)
+"""The node fetches the logs of a failed session after it has reported the failure."""
+
+
+class SessionEvidence(NamedTuple):
+    """Everything that is needed to replay a session. Places are 1, 2 and 3. `statuses` has each place that opened a
+    claim. `logs` and `results` have what it claimed, if the node has it. What does not open is empty."""
+
+    plan: bytes
+    agreement: Digest
+    members: tuple[bytes, ...]
+    operators: tuple[str, ...]
+    parts: tuple[bytes, ...]
+    seeds: dict[tuple[int, int], bytes]
+    deal_seed: bytes
+    logs: dict[int, bytes]
+    results: dict[int, bytes]
+    statuses: dict[int, str]
+
+
+class SharesResult(Result):
+    """The result of a job on shares. `finish` has the steps that the client does after the plan."""
+
+    def __init__(self, outcome: Outcome, outputs: tuple[Any, ...], finish: bytes) -> None:
+        super().__init__(outcome, Output(status=outcome.accepted.status, exit_code=0, stdout=b"", files=()))
+        self._outputs = outputs
+        self.finish = finish
+
+    def arrays(self) -> tuple[Any, ...]:
+        return self._outputs
+
+    def value(self) -> Any:
+        if not self.finish:
+            return self._outputs
+        from quorate.products.shares.client.sessions.postprocessing import finished
+
+        return finished(self.finish, self._outputs)
+
+    def _any_output(self) -> Output:
+        """The value as a line of JSON. It is made only on demand, because an array may be large."""
+        line = msgspec.json.encode(self.value(), enc_hook=lambda array: array.tolist()) + b"\n"
+        return Output(status=self.status, exit_code=0, stdout=line, files=())
+
+
+class OwnSessions:
+    """The jobs on shares of one user. Imports are late, because other jobs need neither numpy nor a receipt."""
+
+    def __init__(self, network: Digest, keyring: Keyring, courier: Courier, keys: KeyFinder) -> None:
+        self._keys = keys
+        self._network = network
+        self._keyring = keyring
+        self._courier = courier
+
+    def operators(self, job: JobId) -> tuple[str, ...]:
+        try:
+            return self._keyring.places(job).operators
+        except MissingKey:
+            return ()
+
+    async def result(self, outcome: Outcome, keys: JobKeys, fetch: FetchBlob) -> Result:
+        """Joins the shares, and remembers who gave a wrong one. Raises SessionFailed if no two fit."""
+        job, status = keys.job_id, outcome.accepted.status
+        if status != RunStatus.SUCCESS:
+            return Result(outcome, Output(status=status, exit_code=0, stdout=b"", files=()))
+        places, kept = self._keyring.places(job), self._keyring.plan(job)
+        copies = {copy.member: copy.result_digest for copy in outcome.delivered}
+        named = {place: copies[member] for place, member in enumerate(places.members, 1) if member in copies}
+        joined = await _joined(keys, kept.plan, await self._opened(keys, "result", named, fetch))
+        claims = await self._claims(job) if joined is None or joined.wrong else {}
+        passed = {at: one.result_digest for at, one in claims.items() if one.vote.status == RunStatus.SUCCESS}
+        if joined is None and len(passed) >= tier_of_keys(keys).results:
+            # One of those is honest and has passed the last check. Without that, the tags could fit a false product.
+            named = {at: one.result_digest for at, one in claims.items()}
+            shares = await self._opened(keys, "result", named, self._courier.get, unchecked=True)
+            joined = await _joined(keys, kept.plan, shares)
+        if joined is None:
+            what = f"no two of the {len(copies)} delivered shares of the result fit together"
+            raise SessionFailed(what, field="job", fix=f"quorate shares blame {job.hex()[:12]}")
+        if has_owners(keys.job.core):
+            _require_possible(kept.plan, joined.outputs)
+        signed = (place for place in joined.wrong if passed.get(place) == named[place])
+        result = SharesResult(outcome, joined.outputs, kept.finish)
+        result.operators, result.wrong = places.operators, tuple(places.operators[place - 1] for place in signed)
+        for operator in result.wrong:
+            self._keyring.shun(operator, job)
+        return result
+
+    async def evidence(self, job: str) -> SessionEvidence:
+        """Raises NotFinished while the job runs, and InvalidField if it is not a job on shares."""
+        view = await status_of(self._courier, job)
+        job_id, get = JobId(bytes.fromhex(view.job)), self._courier.get
+        keys = None if view.is_public else await self._keys.of(job_id)
+        if keys is None or not keys.job.parts:
+            raise InvalidField("it did not run on shares", field="job", fix="quorate explain shows who said what")
+        if has_owners(keys.job.core):
+            said = "a replay needs the numbers of all its owners, which nobody has"
+            raise InvalidField(said, field="job", fix="quorate explain shows who said what")
+        claims, places = await self._claims(job_id), self._keyring.places(job_id)
+        dealing = tier_of_keys(keys).owner.dealing(keys, [await get(digest) for digest in keys.job.inputs])
+        return SessionEvidence(
+            plan=self._keyring.plan(job_id).plan,
+            agreement=places.agreement,
+            members=places.members,
+            operators=places.operators,
+            parts=dealing.parts,
+            seeds=dealing.pair_seeds,
+            deal_seed=dealing.seed,
+            logs=await self._opened(keys, "log", {at: one.log_digest for at, one in claims.items()}, self._awaited),
+            results=await self._opened(keys, "result", {at: one.result_digest for at, one in claims.items()}, get),
+            statuses={at: one.vote.status for at, one in claims.items()},
+        )
+
+    async def reasons(self, job: str) -> str:
+        """Why the members of a failed session say that they gave up. Empty if none does."""
+        from quorate.mpc.blame import account
+
+        keys = await self._keys.of(JobId(bytes.fromhex(job)))
+        named = {at: one.log_digest for at, one in (await self._claims(keys.job_id)).items()}
+        return account(await self._opened(keys, "log", named, self._awaited), self.operators(keys.job_id))
+
+    async def _awaited(self, digest: Digest) -> bytes:
+        for pause_s in LOG_PAUSES_S:
+            with contextlib.suppress(UnknownBlob):
+                return await self._courier.get(digest)
+            await asyncio.sleep(pause_s)
+        return await self._courier.get(digest)
+
+    async def _claims(self, job: JobId) -> dict[int, ClaimBody]:
+        """The opened claims by place, from a receipt that verifies."""
+        from quorate.receipt.verify import check
+
+        receipt, places = (
+            await self._courier.ask(endpoints.receipt, endpoints.JobName(job.hex())),
+            self._keyring.places(job),
+        )
+        checked = check(receipt, network=self._network)
+        if checked.agreement != places.agreement.hex():
+            raise BadCommitment(f"it does not prove this job: {checked.line}", field="receipt", fix="check your node")
+        bodies = {opening.member: opening.body for record in receipt.rounds for opening in record.openings}
+        return {place: bodies[member] for place, member in enumerate(places.members, 1) if member in bodies}
+
+    async def _opened(
+        self, keys: JobKeys, part: OutputPart, named: Mapping[int, Digest], fetch: FetchBlob, *, unchecked: bool = False
+    ) -> dict[int, bytes]:
+        """The share of a party that has failed is empty, unless `unchecked` ones are asked for."""
+        places, found = self._keyring.places(keys.job_id), {}
+        # Not the node's outcome: under another agreement, the copies of honest members would not open.
+        own = Outcome(keys.job_id, places.agreement, "completed", None, (), (), MicroCredits(0), b"")
+        owner = tier_of_keys(keys).owner
+        open_copy = owner.opener(own, keys)
+        for place, digest in named.items():
+            try:
+                blob = b"" if digest == EMPTY_BLOB else await fetch(digest)
+            except UnknownBlob:
+                continue
+            if blob_digest(blob) != digest:
+                continue
+            found[place] = b""
+            with contextlib.suppress(PeerError):
+                plain, _ = open_copy(part, places.members[place - 1], blob)
+                if part == "log":
+                    found[place] = decode(plain, Log).stderr
+                elif (output := decode(plain, Output)).status == RunStatus.SUCCESS or unchecked:
+                    found[place] = owner.share_in(keys, place, output)
+        return found
+
+
+def _require_possible(plan: bytes, outputs: tuple[Any, ...]) -> None:
+    """Nobody but its owner sees a number. So one outside its range shows only if the answer is outside its own."""
+    from quorate.mpc.plans.checker import check
+
+    circuit = check(decode(plan, Plan))
+    for gate, output in zip((circuit.gates[at] for at in circuit.outputs), outputs, strict=True):
+        if int(output.min()) < gate.low or int(output.max()) > gate.high:
+            said = "no numbers within the ranges give this answer, so an owner has exceeded its range"
+            raise OwnerRange(said, field="result", fix="nothing shows which one; propose anew with owners you trust")
+
+
+async def _joined(keys: JobKeys, plan: bytes, shares: Mapping[int, bytes]) -> JoinedOutputs | None:
+    from quorate.mpc.dealer import join
+
+    try:
+        return await asyncio.to_thread(join, decode(plan, Plan), tier_of_keys(keys).owner.dealing(keys).seed, shares)
+    except PeerError:
+        return None

@@ -1,0 +1,212 @@
+"""Arithmetic on integers with a unit. It is exact, unless the recording says that numbers are rounded.
+
+A product multiplies the units, so a public factor costs nothing. A sum first brings its terms to one unit.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+from fractions import Fraction
+from typing import Any
+
+import numpy as np
+
+from quorate.model.mpc_plan import PlanOperation
+from quorate.products.shares.client.sessions.postprocessing import EXACT_ELEMENTS_MAX, fraction_of
+from quorate.products.shares.client.tracing.numbers import scaled_of
+from quorate.products.shares.client.tracing.recorder import Scaled
+
+SPARE_BITS = 2
+"""A rounding is wrong by up to two units, so two more bits are kept than the places need."""
+DROPPED_BITS_MIN = 3
+"""To drop fewer bits is not worth the rounds."""
+
+
+def bits_for(places: int) -> int:
+    return math.ceil(places * math.log2(10)) + SPARE_BITS
+
+
+def widest(*kinds: str) -> str:
+    return max(kinds, key="bif".index)
+
+
+def _bits_finer(unit: Fraction, fraction_bits: int) -> int:
+    return int(1 / (unit * 2**fraction_bits)).bit_length() - 1
+
+
+def _shifted(x: Scaled, dropped: int) -> Scaled:
+    if dropped < DROPPED_BITS_MIN or not x.gate.secret:
+        return x
+    # The carries of a shift add 1 on average.
+    return x.after("shift", attributes=[dropped]).after("subtract", x.constant(1)).read_as("f", x.unit * 2**dropped)
+
+
+def rescale(x: Scaled, places: int) -> Scaled:
+    return _shifted(x, min(_bits_finer(x.unit, bits_for(places)), x.gate.bits - 1))
+
+
+def coarse(x: Scaled) -> Scaled:
+    """Rounds, if the recording says so. A range below 1 keeps as many significant bits: a large factor may follow."""
+    bits = x.recording.fraction_bits
+    return x if bits is None else _shifted(x, min(_bits_finer(x.unit, bits), x.gate.bits - 1 - bits))
+
+
+def _common_unit(values: Sequence[Scaled]) -> Fraction:
+    units = [x.unit for x in values if x.gate.low or x.gate.high] or [Fraction(1)]
+    return Fraction(math.gcd(*(unit.numerator for unit in units)), math.lcm(*(unit.denominator for unit in units)))
+
+
+def aligned(*values: Scaled) -> list[Scaled]:
+    """The same numbers with one unit and one kind."""
+    bits, unit = values[0].recording.fraction_bits, _common_unit(values)
+    if bits is not None:
+        arrays = [x for x in values if not x.is_number]
+        if _bits_finer(_common_unit(arrays), bits) >= 0:
+            unit = _common_unit(arrays)  # fine enough to round single numbers to
+        if _bits_finer(unit, 2 * bits) > 2 * DROPPED_BITS_MIN and any(x.unit != unit for x in arrays):
+            values = tuple(map(coarse, values))
+            unit = max(_common_unit(values), _near_unit(values, bits))
+    kind = widest(*(x.kind for x in values))
+    return [_in_unit(x, unit).read_as(kind, unit) for x in values]
+
+
+def _near_unit(values: Sequence[Scaled], bits: int) -> Fraction:
+    """A unit so fine that the others are nearly multiples of it."""
+    least = min((x.unit for x in values if x.gate.secret), default=Fraction(1))
+    return least / (1 << max(bits, int(least * 4**bits).bit_length()))
+
+
+def _in_unit(x: Scaled, unit: Fraction) -> Scaled:
+    if x.is_number:
+        return x.constant(round(x.gate.low * x.unit / unit))
+    return x if x.unit == unit else x.after("multiply", x.constant(round(x.unit / unit)))
+
+
+def _on_one_unit(operation: PlanOperation, x: Scaled, y: Scaled) -> Scaled:
+    x, y = aligned(x, y)
+    return x.after(operation, y)
+
+
+def counted(x: Scaled) -> Scaled:
+    """Truth values as the integers 0 and 1."""
+    return x.read_as(widest("i", x.kind))
+
+
+def add(x: Scaled, y: Scaled) -> Scaled:
+    """As in numpy, the sum of two truth values is `or`."""
+    return maximum(x, y) if x.kind == y.kind == "b" else _on_one_unit("add", x, y)
+
+
+def subtract(x: Scaled, y: Scaled) -> Scaled:
+    return counted(_on_one_unit("subtract", x, y))
+
+
+def negative(x: Scaled) -> Scaled:
+    return counted(x.after("negate"))
+
+
+def factors_of(x: Scaled, y: Scaled) -> tuple[Scaled, Scaled]:
+    """The two sides of a product, each as fine as it has to be."""
+    return _as_factor(x, y), _as_factor(y, x)
+
+
+def _as_factor(x: Scaled, other: Scaled) -> Scaled:
+    bits = x.recording.fraction_bits
+    # The range of a value that is the result of many products says little about its size.
+    if x.public is None or x.kind != "f" or (bits is not None and _bits_finer(other.unit, bits) >= 0):
+        return coarse(x)
+    return scaled_of(x.recording, x.public, int(max(-other.gate.low, other.gate.high) * other.unit).bit_length())
+
+
+def product(operation: PlanOperation, x: Scaled, y: Scaled) -> Scaled:
+    return x.after(operation, y).read_as(widest(x.kind, y.kind), x.unit * y.unit)
+
+
+def times(x: Scaled, factor: Fraction, kind: str) -> Scaled:
+    if not factor:
+        return x.after("multiply", x.constant(0)).read_as(kind, 1)
+    return (x if factor > 0 else negative(x)).read_as(kind, x.unit * abs(factor))
+
+
+def multiply(x: Scaled, y: Scaled) -> Scaled:
+    x, y = (y, x) if x.is_number else (x, y)
+    if y.is_number:
+        return times(x, y.gate.low * y.unit, widest(x.kind, y.kind))
+    return product("multiply", *factors_of(x, y))
+
+
+def _bound(x: Scaled, y: Scaled, rounded: Callable[[Fraction], int]) -> Scaled:
+    """The public `y` as integers in the unit of `x`, at most one beyond its range."""
+    whole = [min(max(rounded(fraction_of(cell) / x.unit), x.gate.low - 1), x.gate.high + 1) for cell in y.public.flat]
+    return x.constant(np.array(whole, object).reshape(y.shape))
+
+
+def _is_bound(y: Scaled) -> bool:
+    return y.public is not None and y.public.size <= EXACT_ELEMENTS_MAX
+
+
+def less(x: Scaled, y: Scaled) -> Scaled:
+    """A public side is brought to the unit of the secret one. That is exact, and the comparison gets no wider."""
+    if _is_bound(y):
+        y = _bound(x, y, math.ceil)
+    elif _is_bound(x):
+        x = _bound(y, x, math.floor)
+    else:
+        x, y = aligned(x, y)
+    return x.after("less", y).read_as("b", 1)
+
+
+def equal(x: Scaled, y: Scaled) -> Scaled:
+    x, y = (y, x) if _is_bound(x) else (x, y)
+    if _is_bound(y):
+        y = _bound(x, y, lambda number: int(number) if number.denominator == 1 else x.gate.high + 1)
+    else:
+        x, y = aligned(x, y)
+    if x.gate.low - y.gate.high >= -1 and x.gate.high - y.gate.low <= 1:  # one product instead of two comparisons
+        difference = x.after("subtract", y)
+        return _not(difference.after("multiply", difference))
+    return x.after("equal", y).read_as("b", 1)
+
+
+def _not(x: Scaled) -> Scaled:
+    return x.constant(1).after("subtract", x).read_as("b", 1)
+
+
+def truth(x: Scaled) -> Scaled:
+    """Where `x` is not 0."""
+    if x.public is not None:
+        return x.constant(x.public != 0).read_as("b", 1)
+    if x.gate.low < 0:
+        return _not(equal(x, x.constant(0)))
+    return (x if x.gate.high <= 1 else x.constant(0).after("less", x)).read_as("b", 1)
+
+
+def where(condition: Scaled, x: Scaled, y: Scaled) -> Scaled:
+    x, y = aligned(x, y)
+    return truth(condition).after("select", x, y).read_as(x.kind, x.unit)
+
+
+def _extreme(operation: PlanOperation, x: Scaled, y: Scaled) -> Scaled:
+    """To round first makes a ReLU cheaper. Two arrays are not rounded, so that `x == x.max()` holds somewhere."""
+    return _on_one_unit(operation, *(map(coarse, (x, y)) if x.is_number or y.is_number else (x, y)))
+
+
+def maximum(x: Scaled, y: Scaled) -> Scaled:
+    return where(x, x.constant(1), y) if x.kind == y.kind == "b" else _extreme("maximum", x, y)
+
+
+def minimum(x: Scaled, y: Scaled) -> Scaled:
+    return multiply(x, y) if x.kind == y.kind == "b" else _extreme("minimum", x, y)
+
+
+def absolute(x: Scaled) -> Scaled:
+    return x if x.gate.low >= 0 else x.after("absolute")
+
+
+def astype(x: Scaled, dtype: Any) -> Scaled | None:
+    """None if places would have to be cut off."""
+    kind = np.dtype(dtype).kind.replace("u", "i")
+    if kind == "b":
+        return truth(x)
+    return x.read_as(kind) if kind == "f" or x.unit.denominator == 1 else None

@@ -1,0 +1,128 @@
+"""Collects the steps of a plan. The checker judges each step at once, so that an error can name the user's line."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from fractions import Fraction
+from typing import Any
+
+import numpy as np
+
+from quorate.errors import BadPlan
+from quorate.model import mpc_plan as plans
+from quorate.model.mpc_plan import Plan, PlanConstant, PlanInput, PlanOperation, PlanStep
+from quorate.mpc.plans.arrays import constant_of
+from quorate.mpc.plans.checker import GateList
+from quorate.mpc.plans.circuit import Gate
+
+RECORDED_STEPS_MAX = 4 * plans.STEPS_MAX
+"""Steps that no output needs are left out in the end, so more are recorded than a plan may have."""
+_WORD_BITS = 62
+_WHOLE_ARRAYS = "work on whole arrays instead of a loop over their elements"
+
+
+class Recording:
+    """Values are named by the number of their gate. `fraction_bits` says how finely numbers are kept where they are
+    rounded. If it is None, no secret is rounded."""
+
+    def __init__(self, fraction_bits: int | None) -> None:
+        self.fraction_bits = fraction_bits
+        self.steps: dict[int, PlanStep] = {}
+        self._inputs: dict[int, tuple[PlanInput, Any]] = {}
+        self._constants: dict[int, PlanConstant] = {}
+        self._known: dict[PlanStep | PlanConstant, int] = {}
+        self._circuit = GateList()
+        self.gates = self._circuit.gates
+
+    def input(self, integers: Any, low: int, high: int) -> int:
+        stated = PlanInput(integers.shape, max(low, -(2**63)), min(high, 2**63 - 1))
+        at = self._circuit.input(len(self._inputs), stated)
+        self._inputs[at] = stated, integers
+        return at
+
+    def constant(self, integers: Any) -> int:
+        """Integers of more than 64 bits are put together by steps."""
+        array = np.asarray(integers)
+        if array.size and not -(2**63) <= int(array.min()) <= int(array.max()) < 2**63:
+            array = array.astype(object)
+            upper = self.step("multiply", (self.constant(array >> _WORD_BITS), self.constant(1 << _WORD_BITS)))
+            return self.step("add", (upper, self.constant(array % (1 << _WORD_BITS))))
+        constant = constant_of(array)
+        if constant not in self._known:
+            self._known[constant] = at = self._circuit.constant(len(self._constants), constant)
+            self._constants[at] = constant
+        return self._known[constant]
+
+    def step(self, operation: PlanOperation, operands: Sequence[int], *attributes: int) -> int:
+        """The same step is made only once."""
+        step = PlanStep(operation, tuple(operands), tuple(map(int, attributes)))
+        if step not in self._known:
+            if len(self.steps) >= RECORDED_STEPS_MAX:
+                raise BadPlan("too many steps", limit=str(plans.STEPS_MAX), fix=_WHOLE_ARRAYS)
+            _require_few(len(operands), plans.OPERANDS_MAX, "operands in one step")
+            self._known[step] = at = self._circuit.step(operation, step.operands, step.attributes)
+            self.steps[at] = step
+        return self._known[step]
+
+    def plan(self, outputs: Sequence[int]) -> tuple[Plan, tuple[Any, ...]]:
+        """The plan and its input arrays. An input that no output needs never leaves this machine."""
+        needed = set(outputs)
+        for at, step in reversed(self.steps.items()):
+            if at in needed:
+                needed.update(step.operands)
+        inputs, constants, steps = (sorted(needed & set(of)) for of in (self._inputs, self._constants, self.steps))
+        _require_few(max(len(steps), len(constants)), plans.STEPS_MAX, "steps")
+        _require_few(len(inputs), plans.INPUTS_MAX, "secret inputs")
+        _require_few(len(outputs), plans.OUTPUTS_MAX, "results")
+        numbers = {at: number for number, at in enumerate(inputs + constants + steps)}
+        kept = (self.steps[at] for at in steps)
+        plan = Plan(
+            tuple(self._inputs[at][0] for at in inputs),
+            tuple(self._constants[at] for at in constants),
+            tuple(PlanStep(s.operation, tuple(numbers[at] for at in s.operands), s.attributes) for s in kept),
+            tuple(numbers[at] for at in outputs),
+        )
+        return plan, tuple(self._inputs[at][1] for at in inputs)
+
+
+def _require_few(count: int, most: int, what: str) -> None:
+    if count > most:
+        raise BadPlan(f"{count} {what}", limit=str(most), fix=_WHOLE_ARRAYS)
+
+
+@dataclass(frozen=True, eq=False)
+class Scaled:
+    """Numbers that are the integers of a gate times `unit`, which is above 0 and stays on this machine.
+    `kind` is numpy's letter for what the user sees: `b`, `i` or `f`. `public` has the numbers as they were given."""
+
+    recording: Recording
+    at: int
+    unit: Fraction
+    kind: str
+    public: Any = None
+
+    @property
+    def gate(self) -> Gate:
+        return self.recording.gates[self.at]
+
+    @property
+    def shape(self) -> tuple[int, ...]:
+        return self.gate.shape
+
+    @property
+    def is_number(self) -> bool:
+        """Whether it is one public number."""
+        return not self.gate.secret and not self.shape and self.gate.low == self.gate.high
+
+    def after(self, operation: PlanOperation, *others: Scaled, attributes: Sequence[int] = ()) -> Scaled:
+        """The result of a step on the integers, with the same unit and kind."""
+        at = self.recording.step(operation, [x.at for x in (self, *others)], *attributes)
+        return Scaled(self.recording, at, self.unit, self.kind)
+
+    def constant(self, integers: Any) -> Scaled:
+        return Scaled(self.recording, self.recording.constant(integers), self.unit, self.kind)
+
+    def read_as(self, kind: str, unit: Fraction | int | None = None) -> Scaled:
+        """The same integers with another meaning."""
+        return replace(self, kind=kind, unit=Fraction(unit or self.unit), public=None)

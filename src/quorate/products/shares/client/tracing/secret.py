@@ -1,0 +1,374 @@
+"""`Secret` stands for an array while a program is traced. It has a shape and a range, and no elements.
+
+Every operator and numpy function ends in `apply`. That makes steps for the operators where it can, and else a step
+that the client does after them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from fractions import Fraction
+from math import ceil, prod
+from typing import Any, NoReturn
+
+import numpy as np
+
+from quorate.errors import BadPlan, NotOnShares, SecretInPython
+from quorate.products.shares.client.sessions.postprocessing import ON_CLIENT, operand_count
+from quorate.products.shares.client.tables import Column, column_of
+from quorate.products.shares.client.tracing import arithmetic, axes, derived_functions, refusals
+from quorate.products.shares.client.tracing.derived_functions import COMPOSED
+from quorate.products.shares.client.tracing.leak_check import require_marked
+from quorate.products.shares.client.tracing.numbers import public_array, scaled_of, within_reach
+from quorate.products.shares.client.tracing.recorder import Recording, Scaled
+
+EXPONENT_MAX = 128
+_ARITHMETIC = "add subtract multiply negative absolute less equal where maximum minimum astype rescale"
+_ON_AXES = "reshape transpose broadcast_to concatenate sliding_window_view getitem cumsum var matmul"
+ON_SHARES: dict[str, Callable[..., Scaled | None]] = {
+    **{name: getattr(arithmetic, name) for name in _ARITHMETIC.split()},
+    **{name: getattr(axes, name) for name in _ON_AXES.split()},
+    "sum": axes.total,
+}
+SUPPORTED = frozenset({*ON_SHARES, *COMPOSED, *ON_CLIENT})
+_OTHER_NAMES = {
+    "amax": "max",
+    "amin": "min",
+    "around": "round",
+    "flatten": "ravel",
+    "abs": "absolute",
+    "to_numpy": "copy",
+}
+_OF_UFUNCS = {"add.reduce": "sum", "add.accumulate": "cumsum", "maximum.reduce": "max", "minimum.reduce": "min"}
+_SUMMARIES = frozenset({"sum", "var", "matmul", "max", "min", "argmax", "argmin", "prod"})
+_KEEP_CATEGORIES = frozenset({"getitem", "reshape", "transpose", "broadcast_to"})
+_TAKE_LISTS = frozenset({"concatenate", "stack", "vstack", "hstack", "column_stack", "getitem"})
+_DTYPES = {"b": np.dtype(bool), "i": np.dtype(np.int64), "f": np.dtype(float)}
+
+
+@dataclass(frozen=True, eq=False)
+class ClientStep:
+    """A value that the client computes. `cause` is the first function on its way that the operators cannot do."""
+
+    name: str
+    arguments: tuple[Any, ...]
+    keywords: dict[str, Any]
+    shape: tuple[int, ...]
+    kind: str
+    cause: str
+
+
+@dataclass
+class Tracing:
+    """One run of a program's function."""
+
+    recording: Recording
+    columns: dict[Column, Secret] = field(default_factory=dict)
+    client_steps: list[ClientStep] = field(default_factory=list)
+    depth: int = 0
+    """How many calls of `apply` are open. The user wrote only the outermost."""
+
+    def secret_of(self, column: Column) -> Secret:
+        if column not in self.columns:
+            at = self.recording.input(column.integers, column.low, column.high)
+            value = Scaled(self.recording, at, Fraction(1, 10**column.places), "f" if column.places else "i")
+            self.columns[column] = Secret(self, value, True, column.categories)
+        return self.columns[column]
+
+
+TRACING: ContextVar[Tracing | None] = ContextVar("tracing", default=None)
+
+
+def _both_ways(name: str) -> tuple[Callable[[Any, Any], Any], Callable[[Any, Any], Any]]:
+    return lambda self, other: apply(name, self, other), lambda self, other: apply(name, other, self)
+
+
+def _method(name: str) -> Callable[..., Any]:
+    return lambda self, *arguments, **keywords: apply(name, self, *arguments, **keywords)
+
+
+def _refused(*words: str) -> Callable[..., Any]:
+    def refuse(*_: object, **__: object) -> NoReturn:
+        raise refusals.needs_value(*words)
+
+    return refuse
+
+
+class LikeAnArray:
+    """Sends operators and numpy's functions to `apply`."""
+
+    __pandas_priority__ = 5000
+
+    def __array_ufunc__(self, ufunc: Any, method: str, *operands: Any, **keywords: Any) -> Any:
+        name = ufunc.__name__ if method == "__call__" else f"{ufunc.__name__}.{method}"
+        if name in _OF_UFUNCS:
+            return apply(_OF_UFUNCS[name], *operands, **{"axis": 0, **keywords})
+        if keywords and method == "__call__":
+            fix = "write a = a + b instead of a += b" if "out" in keywords else "leave it out"
+            raise NotOnShares(f"{name} on secret values has no option {min(keywords)}", fix=fix)
+        return apply(name, *operands)
+
+    def __array_function__(self, function: Any, types: Any, arguments: Any, keywords: Any) -> Any:
+        return apply(function.__name__, *arguments, **keywords)
+
+    __add__, __radd__ = _both_ways("add")
+    __sub__, __rsub__ = _both_ways("subtract")
+    __mul__, __rmul__ = _both_ways("multiply")
+    __truediv__, __rtruediv__ = _both_ways("divide")
+    __floordiv__, __rfloordiv__ = _both_ways("floor_divide")
+    __mod__, __rmod__ = _both_ways("remainder")
+    __pow__, __rpow__ = _both_ways("power")
+    __matmul__, __rmatmul__ = _both_ways("matmul")
+    __and__, __rand__ = _both_ways("bitwise_and")
+    __or__, __ror__ = _both_ways("bitwise_or")
+    __xor__, __rxor__ = _both_ways("bitwise_xor")
+    __lshift__, __rlshift__ = _both_ways("left_shift")
+    __rshift__, __rrshift__ = _both_ways("right_shift")
+    __lt__, __gt__ = _both_ways("less")
+    __le__, __ge__ = _both_ways("less_equal")
+
+
+class Secret(LikeAnArray):
+    """An array that no single operator can read. Use it like a numpy array, inside a `@qs.program`."""
+
+    def __init__(
+        self, tracing: Tracing, value: Scaled | ClientStep, raw: bool, categories: tuple[Any, ...] = ()
+    ) -> None:
+        self.tracing, self.value, self.categories = tracing, value, categories
+        self.shape, self.dtype = value.shape, _DTYPES[value.kind]
+        self.ndim, self.size = len(value.shape), prod(value.shape)
+        self.raw = raw and self.size > 1
+        """Whether it has the data element by element, with no sum or other summary in between."""
+
+    @property
+    def low(self) -> Any:
+        """No element is smaller. It follows from the ranges of the inputs, so it is public."""
+        return self._end("low")
+
+    @property
+    def high(self) -> Any:
+        return self._end("high")
+
+    def _end(self, which: str) -> Any:
+        if isinstance(self.value, ClientStep):
+            raise refusals.too_early(self.value.cause, "the range")
+        return (float if self.value.kind == "f" else int)(getattr(self.value.gate, which) * self.value.unit)
+
+    @property
+    def T(self) -> Any:  # noqa: N802
+        return self.transpose()
+
+    @property
+    def values(self) -> Secret:
+        """As in pandas."""
+        return self
+
+    def transpose(self, *order: Any) -> Any:
+        return apply("transpose", self, order[0] if len(order) == 1 else order or None)
+
+    def reshape(self, *shape: Any) -> Any:
+        return apply("reshape", self, shape[0] if len(shape) == 1 else shape)
+
+    def __getattr__(self, name: str) -> Any:
+        """`x.sum()` is `np.sum(x)`, and so on. pandas has a `where` that means something else."""
+        if _OTHER_NAMES.get(name, name) in SUPPORTED - {"where"}:
+            return lambda *arguments, **keywords: apply(name, self, *arguments, **keywords)
+        raise AttributeError(name) from None if name.startswith("_") else refusals.unsupported(name, SUPPORTED)
+
+    def __repr__(self) -> str:
+        """`print([x])` comes here. Afterwards, a report of an error may show the variables."""
+        return str(self) if TRACING.get() else f"<secret {self.dtype} of shape {self.shape}>"
+
+    def __len__(self) -> int:
+        return len(axes.hollow(self.shape))
+
+    def __iter__(self) -> Iterator[Any]:
+        return (self[at] for at in range(len(self)))
+
+    def __getitem__(self, key: Any) -> Any:
+        key = mapped(key, shared)
+        hidden = secrets_in(key)
+        if any(index.dtype == bool for index in hidden):
+            fix = "use qs.where(condition, x, 0), and count with qs.sum(condition)"
+            raise SecretInPython("the size of x[condition] would show the secret condition", fix=fix)
+        if not hidden:
+            return apply("getitem", self, key)
+        if not isinstance(key, Secret) or key.low < 0 or key.high >= len(self):
+            fix = "use qs.lookup(table, index), which gives 0 for an index outside the table"
+            raise NotOnShares(f"a secret index must stand alone and have a range within 0 to {len(self) - 1}", fix=fix)
+        return apply("lookup", self, key)
+
+    def __setitem__(self, key: Any, value: Any) -> NoReturn:
+        raise NotOnShares("a secret array cannot be changed", fix="make a new one with qs.where or qs.concatenate")
+
+    __eq__, __ne__ = _method("equal"), _method("not_equal")
+    __neg__, __pos__, __abs__ = _method("negative"), _method("positive"), _method("absolute")
+    __invert__, __round__ = _method("invert"), _method("round")
+
+    __bool__ = _refused("`if` (also while, and, or, not, max, min)", "combine conditions with & | ~")
+    __float__ = __complex__ = _refused("float()", "use numpy's functions instead of math's")
+    __int__ = __trunc__ = _refused("int()")
+    __index__ = __hash__ = _refused("an index, a key or a count", "use qs.lookup(table, index)")
+    __str__ = __format__ = _refused("print")
+    __contains__ = _refused("`in`", "use qs.any(x == y)")
+    __array__ = _refused("a plain numpy array", "use qs.stack([a, b]) or qs.lookup(table, index)")
+    item = tolist = _refused("a Python number")
+
+
+def mapped(value: Any, change: Callable[[Any], Any]) -> Any:
+    """Applies `change` to everything inside lists, tuples and dicts. It must leave plain numbers as they are."""
+    if isinstance(value, dict):
+        return {key: mapped(item, change) for key, item in value.items()}
+    if not isinstance(value, list | tuple):
+        return change(value)
+    only_numbers = set(map(type, value)) <= {int, float}
+    items = list(value) if only_numbers else [mapped(item, change) for item in value]
+    return items if isinstance(value, list) else getattr(value, "_make", tuple)(items)
+
+
+def secrets_in(value: Any) -> list[Secret]:
+    found: list[Secret] = []
+    mapped(value, lambda item: found.append(item) if isinstance(item, Secret) else None)
+    return found
+
+
+def shared(value: Any) -> Any:
+    """A column of a table or of pandas is secret wherever it comes from. Outside a program it is a plain array."""
+    tracing = TRACING.get()
+    if isinstance(value, Secret):
+        if value.tracing is not tracing:
+            raise NotOnShares("a secret value has outlived the run of its program", fix="return it instead")
+        return value
+    if tracing and hasattr(value, "iloc"):
+        value = column_of(value, "a column of pandas")
+    if isinstance(value, Column):
+        return tracing.secret_of(value) if tracing else value.values
+    if isinstance(value, Mapping) and hasattr(value, "matrix"):
+        return value.matrix()
+    return value
+
+
+def apply(name: str, /, *given: Any, **named: Any) -> Any:
+    """The numpy function of this name, on secrets or on plain numbers."""
+    name = _OTHER_NAMES.get(name, name)
+    if name not in SUPPORTED:
+        raise refusals.unsupported(name, SUPPORTED)
+    arguments, keywords = mapped((given, named), shared)
+    if not (secrets := secrets_in((arguments, keywords))):
+        return _plain(name)(*arguments, **keywords)
+    tracing = secrets[0].tracing
+    if not tracing.depth:
+        require_marked(*arguments, *keywords.values())
+    if name not in _TAKE_LISTS:
+        arguments = tuple(map(_stacked, arguments))
+    tracing.depth += 1
+    try:
+        found = _dispatched(name, arguments, keywords)
+    except (ValueError, IndexError, TypeError, OverflowError) as fault:  # numpy's word on a shape, axis or index
+        raise BadPlan(f"{name}: {fault}") from None
+    except BadPlan as fault:
+        fault.field = name  # the outermost call comes last, and is the one that the user wrote
+        raise
+    finally:
+        tracing.depth -= 1
+    return Secret(found.tracing, found.value, False) if name in _SUMMARIES else found
+
+
+def _plain(name: str) -> Callable[..., Any]:
+    own = (COMPOSED | ON_CLIENT)[name]
+    return own if name == "convolve" else getattr(np, name, getattr(np.linalg, name, own))
+
+
+def _stacked(value: Any) -> Any:
+    is_list = isinstance(value, list | tuple) and secrets_in(value)
+    return apply("stack", [_stacked(item) for item in value]) if is_list else value
+
+
+def _dispatched(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any]) -> Any:
+    if known := ON_SHARES.get(name) or COMPOSED.get(name):
+        refusals.require_options(name, known, arguments, keywords)
+    arguments = _prepared(name, arguments, keywords)
+    secrets = secrets_in((arguments, keywords))
+    if name in ON_CLIENT and any(isinstance(x.value, ClientStep) for x in secrets):
+        return _on_client(name, arguments, keywords)
+    if name in COMPOSED:
+        return COMPOSED[name](*arguments, **keywords)
+    if name in ON_SHARES and (found := _on_shares(name, arguments, keywords, secrets[0].tracing.recording)):
+        categories = secrets[0].categories if name in _KEEP_CATEGORIES else ()
+        return Secret(secrets[0].tracing, found, any(x.raw for x in secrets), categories)
+    if name in ("divide", "power") and not isinstance(arguments[1], Secret):
+        x, (y, kind) = arguments[0], public_array(arguments[1])
+        if name == "divide":
+            return derived_functions.divide(x, y)
+        if not y.ndim and y.item() in range(EXPONENT_MAX + 1):
+            return derived_functions.power(x * 1.0 if kind == "f" else x, int(y))
+    return _on_client(name, arguments, keywords)
+
+
+def _prepared(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any]) -> tuple[Any, ...]:
+    if name in ("equal", "not_equal", "less", "less_equal", "greater", "greater_equal"):
+        return _coded(*arguments), _coded(*reversed(arguments))
+    if name == "concatenate":
+        return [_stacked(x) for x in arguments[0]], *arguments[1:]
+    if name == "astype":
+        dtype = np.dtype(keywords.pop("dtype", arguments[-1]))
+        if dtype not in _DTYPES.values():
+            raise NotOnShares(f"secret values have no type {dtype}", fix="use bool, int or float")
+        return arguments[0], dtype.name
+    if name == "power" and np.ndim(arguments[1]) == 0 and isinstance(arguments[1], int) and arguments[1] < 0:
+        return arguments[0] * 1.0, arguments[1]
+    return arguments
+
+
+def _coded(labels: Any, other: Any) -> Any:
+    """What is compared with a column of categories is named by label, and held by number."""
+    listed = other.categories if isinstance(other, Secret) else ()
+    if isinstance(labels, Secret) and listed and labels.categories not in ((), listed):
+        raise BadPlan("the two columns have different categories", fix="state one list for both")
+    if not listed or isinstance(labels, Secret):
+        return labels
+    codes, array = {str(label): code for code, label in enumerate(listed)}, np.asarray(labels)
+    if array.dtype.kind not in "UO" and not any(label.lstrip("-")[:1].isdigit() for label in codes):
+        return labels
+    for label in sorted(set(map(str, array.flat)) - set(codes)):
+        raise BadPlan(f"{label!r} is not among the categories", limit=", ".join(codes)[:200], fix="name one of them")
+    return np.reshape([codes[str(label)] for label in array.flat], array.shape)
+
+
+def _on_shares(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any], recording: Recording) -> Scaled | None:
+    def scaled(x: Any) -> Any:
+        return x.value if isinstance(x, Secret) else scaled_of(recording, x)
+
+    count = operand_count(name)
+    if secrets_in((arguments[count:], keywords)):
+        raise NotOnShares(f"an option of {name} is secret", fix="give arrays by position, and public options")
+    if name == "less":
+        reach = ceil(max(max(-x.low, x.high) for x in secrets_in(arguments)))
+        arguments = tuple(x if isinstance(x, Secret) else within_reach(x, reach) for x in arguments)
+    operands = [list(map(scaled, arguments[0]))] if name == "concatenate" else map(scaled, arguments[:count])
+    return ON_SHARES[name](*operands, *arguments[count:], **keywords)
+
+
+def _on_client(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any]) -> Secret:
+    secrets = secrets_in((arguments, keywords))
+    cause = next((x.value.cause for x in secrets if isinstance(x.value, ClientStep)), name)
+    raw = any(x.raw for x in secrets) and name not in ("solve", "det")
+    if raw and name in _SUMMARIES:
+        # The client would get all its data back and do the work itself.
+        raise refusals.too_early(cause, name)
+    with np.errstate(all="ignore"):
+        function = np.linalg.solve if name == "solve" else ON_CLIENT[name]
+        sample = np.asarray(function(*mapped(arguments, _sample), **keywords))
+    kind = {"b": "b", "i": "i", "u": "i"}.get(sample.dtype.kind, "f")
+    step = ClientStep(name, arguments, keywords, sample.shape, kind, cause)
+    secrets[0].tracing.client_steps.append(step)
+    return Secret(secrets[0].tracing, step, raw)
+
+
+def _sample(x: Any) -> Any:
+    """Any array of the same shape and type, on which numpy shows the shape and type of a result. It is not singular."""
+    if not isinstance(x, Secret):
+        return x
+    return np.broadcast_to(np.eye(*x.shape[-2:], dtype=x.dtype) if x.ndim > 1 else np.ones((), x.dtype), x.shape)

@@ -1,0 +1,223 @@
+"""Runs a function on stand-ins for its secret arguments, and makes the plan and the client's steps from what it did."""
+
+from __future__ import annotations
+
+import inspect
+import traceback
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from quorate.errors import BadPlan, BadTable, CouldOverflow, MalformedBytes, NotOnShares, SecretInPython, WrongArguments
+from quorate.guest.values import NoPlainValue
+from quorate.model.codec import encode
+from quorate.model.mpc_plan import Plan
+from quorate.products.shares.client.sessions.postprocessing import Earlier, packed
+from quorate.products.shares.client.tables import Column, DataTable, column_of, table
+from quorate.products.shares.client.tables.columns import FOUND_PLACES_MAX
+from quorate.products.shares.client.tracing.arithmetic import bits_for
+from quorate.products.shares.client.tracing.leak_check import marked
+from quorate.products.shares.client.tracing.recorder import Recording, Scaled
+from quorate.products.shares.client.tracing.secret import (
+    TRACING,
+    ClientStep,
+    LikeAnArray,
+    Secret,
+    Tracing,
+    apply,
+    mapped,
+    secrets_in,
+    shared,
+)
+
+USUAL_PLACES = 4
+EXTRA_BITS = (16, 12, 8, 4, 0)
+"""If the exact plan has no room, numbers are rounded. They keep as many bits beyond their places as fit."""
+
+
+@dataclass(frozen=True)
+class PublicValue:
+    """An argument that the operators may see."""
+
+    value: Any
+
+
+@dataclass(frozen=True, eq=False)
+class Traced:
+    """`arrays` are the secret inputs of the plan. `finish` is for `finishing.finished`, and stays on this machine."""
+
+    plan: Plan
+    arrays: tuple[Any, ...] = field(repr=False)
+    finish: bytes = field(repr=False)
+
+
+class SecretTable(LikeAnArray, Mapping[str, Any]):
+    """A table inside a program: `t["age"]` is a column, `t[["age", "cost"]]` a matrix. `len` counts its rows."""
+
+    def __init__(self, source: DataTable) -> None:
+        self._source, self.rows, self.columns = source, source.rows, list(source)
+        self.shape = (self.rows, len(self.columns))
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self.columns)
+
+    def __len__(self) -> int:
+        return self.rows
+
+    def __contains__(self, name: object) -> bool:
+        return name in self.columns
+
+    def __getitem__(self, names: Any) -> Any:
+        if isinstance(names, str):
+            return shared(self._source[names])
+        if isinstance(names, list | tuple) and names and all(isinstance(name, str) for name in names):
+            return apply("stack", [self[name] for name in names], 1)
+        fix = "index a column or t.matrix(); choose rows with qs.where(condition, t['age'], 0)"
+        raise NotOnShares("a table takes only names of columns as its index", fix=fix)
+
+    def __getattr__(self, name: str) -> Any:
+        if not name.startswith("_") and name in self:
+            return self[name]
+        fix = f"use a column, such as t[{self.columns[0]!r}], or t.matrix()"
+        raise AttributeError(name) from NotOnShares(f"a secret table has no {name}", fix=fix)
+
+    def __str__(self) -> str:
+        return str(self[self.columns[0]])
+
+    def matrix(self) -> Any:
+        """All columns, side by side."""
+        return self[self.columns]
+
+
+def trace(function: Callable[..., Any], given: Sequence[Any], named: Mapping[str, Any], places: int | None) -> Traced:
+    """Raises a UserError that names the line of the function, or the cell of the data."""
+    signature, title = inspect.signature(function), getattr(function, "__name__", "program")
+    try:
+        call = signature.bind(*given, **named)
+    except TypeError as fault:
+        raise WrongArguments(str(fault), field=title, fix=f"call {title}({', '.join(signature.parameters)})") from None
+    call.apply_defaults()
+    for name, value in call.arguments.items():
+        call.arguments[name] = _read(value, name, places)
+    try:
+        return _with_room(function, call, USUAL_PLACES if places is None else places)
+    except (BadPlan, NotOnShares, SecretInPython, AttributeError, ValueError) as fault:
+        # numpy wraps some errors, and `hasattr` needs an AttributeError.
+        refusal = fault.__cause__ if isinstance(fault, AttributeError | ValueError) else fault
+        if not isinstance(refusal, BadPlan | NotOnShares | SecretInPython):
+            raise
+        refusal.message = f"{refusal.field}: {refusal.message}" if refusal.field else refusal.message
+        refusal.field = _line_of(fault) or title
+        raise refusal.with_traceback(None) from None
+
+
+def _line_of(fault: BaseException) -> str:
+    """The innermost line that the user wrote."""
+    lines = [
+        f"{Path(frame.f_code.co_filename).name}, line {line}"
+        for frame, line in traceback.walk_tb(fault.__traceback__)
+        if str(frame.f_globals.get("__name__")).partition(".")[0] not in ("quorate", "numpy", "pandas", "statistics")
+    ]
+    return lines[-1] if lines else ""
+
+
+@dataclass(frozen=True)
+class _TruthValues:
+    column: Column
+
+
+def _read(argument: Any, name: str, places: int | None) -> Any:
+    """Checks the data, once. Arrays are secret also inside a list or a dict."""
+
+    def read(value: Any) -> Any:
+        if isinstance(value, np.generic) or not hasattr(value, "__array__"):
+            return value
+        if hasattr(value, "columns") or getattr(getattr(value, "dtype", None), "names", None):
+            return table(value, places=_places_of(value, places))
+        try:
+            column = column_of(value, name)
+        except BadTable:
+            if places is None:
+                raise
+            column = column_of(value, name, places)
+        return _TruthValues(column) if np.asarray(value).dtype == bool else column
+
+    return mapped(argument, read)
+
+
+def _places_of(frame: Any, places: int | None) -> dict[str, int]:
+    """The program's places hold for the columns of floats that are no short decimals."""
+    if places is None:
+        return {}
+    columns = frame.items() if hasattr(frame, "items") else ((name, frame[name]) for name in frame.dtype.names)
+    floats = {str(name): cells for name, cells in columns if cells.dtype.kind == "f" and np.isfinite(cells).all()}
+    return {name: places for name, cells in floats.items() if (cells.round(FOUND_PLACES_MAX) != cells).any()}
+
+
+def _stand_in(value: Any) -> Any:
+    match value:
+        case DataTable():
+            return SecretTable(value)
+        case _TruthValues():
+            return shared(value.column).astype(bool)
+        case PublicValue():
+            return marked(np.array(value.value))
+    return shared(value)
+
+
+def _with_room(function: Callable[..., Any], call: inspect.BoundArguments, places: int) -> Traced:
+    *finer, coarsest = None, *(bits_for(places) + extra for extra in EXTRA_BITS)
+    for fraction_bits in finer:
+        try:
+            return _once(function, call, fraction_bits)
+        except CouldOverflow:
+            continue
+    return _once(function, call, coarsest)
+
+
+def _once(function: Callable[..., Any], call: inspect.BoundArguments, fraction_bits: int | None) -> Traced:
+    tracing = Tracing(Recording(fraction_bits))
+    before = TRACING.set(tracing)
+    try:
+        result = mapped(function(*mapped(call.args, _stand_in), **mapped(call.kwargs, _stand_in)), shared)
+    finally:
+        TRACING.reset(before)
+    outputs, finish = _ending(tracing, result)
+    plan, arrays = tracing.recording.plan(outputs)
+    try:
+        encode(plan)
+    except MalformedBytes as fault:
+        raise BadPlan(
+            "the public arrays are too large", limit=fault.limit, fix="pass the largest as a secret"
+        ) from None
+    return Traced(plan, arrays, finish)
+
+
+def _ending(tracing: Tracing, result: Any) -> tuple[list[int], bytes]:
+    """The gates that the client gets, and what it does with them."""
+    needed = dict.fromkeys(x.value for x in secrets_in(result))
+    if not needed:
+        fix = "return a value, and pass the data as qs.table(...), qs.secret(...) or a numpy array: a list is public"
+        raise BadPlan("the result depends on no secret", fix=fix)
+    for step in reversed(tracing.client_steps):
+        if step in needed:
+            needed |= dict.fromkeys(x.value for x in secrets_in(step.arguments))
+    opened = [value for value in needed if isinstance(value, Scaled)]
+    steps = [step for step in tracing.client_steps if step in needed]
+    order: list[Scaled | ClientStep] = [*opened, *steps]
+    numbers = {value: Earlier(number) for number, value in enumerate(order)}
+    outputs = {at: number for number, at in enumerate(dict.fromkeys(value.at for value in opened))}
+
+    def named(value: Any) -> Any:
+        return mapped(value, lambda x: numbers[x.value] if isinstance(x, Secret) else x)
+
+    values: list[tuple[Any, ...]] = [(value.kind, "output", outputs[value.at], value.unit) for value in opened]
+    values += [(step.kind, step.name, named(step.arguments), step.keywords) for step in steps]
+    try:
+        return list(outputs), packed(values, named(result))
+    except NoPlainValue as fault:
+        fix = "return numbers, arrays and texts, in lists or dicts"
+        raise BadPlan(f"a part of the result {fault.args[0]}", fix=fix) from None

@@ -1,0 +1,169 @@
+"""The engine of a provider that serves shares jobs. It joins a party's worker to the two other members, and passes all
+other tasks on (ADR 0081). Frames take no turn of the node, and nothing of a session is saved before its claim."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import OrderedDict
+
+from quorate.errors import InvalidField, WorldError
+from quorate.execute.engine import Engine, Execution, Glimpse, Task
+from quorate.execute.parties.task import AskParty, PartyEnded, PartyRound, PartyTask, PartyWorkers, RunParty
+from quorate.model.codec import encode
+from quorate.model.offer import Offer
+from quorate.model.trap import RunStatus
+from quorate.model.units import DIGEST_BYTES, NodeId
+from quorate.mpc.faults import SENTENCES
+from quorate.mpc.session import TICK_MS, SlotHeld, Worked
+from quorate.node.ports import Ports
+from quorate.products.shares.node.memory_budget import OfferedMemory
+from quorate.products.shares.node.session import Conversation
+
+log = logging.getLogger("quorate.node")
+
+ENDED_MAX = 64
+"""So many ended sessions still answer a peer that comes late, so that it need not wait for its clock."""
+
+
+class WithSessions:
+    """An `Engine`. As many parties compute at once as the offer has slots."""
+
+    def __init__(self, others: Engine, workers: PartyWorkers, ports: Ports, offer: Offer) -> None:
+        self._others, self._workers, self._ports = others, workers, ports
+        self._slots = asyncio.Semaphore(offer.slots)
+        self._memory = OfferedMemory(offer.slots, offer.memory_bytes_max)
+        self._runs: dict[bytes, asyncio.Task[PartyEnded]] = {}
+        self._talks: dict[bytes, Conversation] = {}
+        self._ended: OrderedDict[bytes, Conversation] = OrderedDict()
+        self._begun: set[bytes] = set()
+        ports.transport.hear_frames(self._arrived)
+
+    async def start(self) -> None:
+        await self._others.start()
+
+    async def run(self, task: Task) -> Execution:
+        if isinstance(task, PartyTask):
+            return await self._session(task)
+        return await self._memory.run_guest(self._others, task)
+
+    def is_running(self, task_id: bytes) -> bool:
+        return task_id in self._begun or self._others.is_running(task_id)
+
+    def glimpse(self, task_id: bytes) -> Glimpse | None:
+        return Glimpse() if task_id in self._begun else self._others.glimpse(task_id)
+
+    async def cancel(self, task_id: bytes) -> bool:
+        if task_id not in self._runs:
+            return self._memory.cancel(task_id) or await self._others.cancel(task_id)
+        if not self._runs[task_id].cancelling():  # a second time would interrupt the wait for its worker
+            self._runs[task_id].cancel()
+        await asyncio.wait([self._runs[task_id]])
+        return True
+
+    async def close(self) -> None:
+        await asyncio.gather(*map(self.cancel, self._runs))
+        await self._workers.close()
+        await self._others.close()
+
+    def _arrived(self, sender: NodeId, frame: bytes) -> None:
+        """Nothing is kept for a session that has not begun here. Its peers speak again when they are greeted."""
+        agreement = frame[:DIGEST_BYTES]
+        if talk := self._talks.get(agreement) or self._ended.get(agreement):
+            talk.arrived(sender, frame)
+
+    async def _session(self, task: PartyTask) -> Execution:
+        if task.id in self._runs:
+            raise InvalidField("a party with this id is already running", field="id")
+        talk = self._talks[task.trio.agreement] = Conversation(
+            task, self._ports.transport, self._ports.entropy.draw(32)
+        )
+        running = self._runs[task.id] = asyncio.create_task(self._take_part(task, talk))
+        try:
+            while not running.done() and (talk.state.slot == "held" or talk.state.stage != "ended"):
+                talk.tick()
+                await asyncio.wait([running], timeout=TICK_MS / 1000)
+            if running.cancelled():
+                return Execution(status=RunStatus.CANCELLED)
+            return _execution(task, talk, running.result() if running.done() else PartyEnded())
+        finally:
+            talk.unchecked = b""
+            talk.step(Worked("worker"))  # tells the peers, unless they know of another end
+            if not running.done():
+                await self.cancel(task.id)
+            self._forget(task)
+
+    def _forget(self, task: PartyTask) -> None:
+        del self._runs[task.id]
+        self._begun.discard(task.id)
+        self._ended[task.trio.agreement] = self._talks.pop(task.trio.agreement)
+        if len(self._ended) > ENDED_MAX:
+            self._ended.popitem(last=False)
+
+    async def _take_part(self, task: PartyTask, talk: Conversation) -> PartyEnded:
+        if not await talk.until(lambda: talk.state.slot):
+            return PartyEnded()
+        async with self._slots, self._memory.for_party(task):
+            talk.step(SlotHeld())
+            is_working = await talk.until(lambda: talk.state.stage == "working")
+            if task.sent_bytes and not is_working:
+                return PartyEnded()
+            if not task.sent_bytes and is_working:
+                talk.begin_attempt()
+            self._begun.add(task.id)
+            try:
+                async with asyncio.timeout(task.limits.run_ms / 1000), self._workers.worker(task) as ask:
+                    return await (_attempts if task.sent_bytes else _without_rounds)(task, talk, ask)
+            except TimeoutError:
+                talk.step(Worked("stalled", talk.awaited[0]) if talk.awaited else Worked("worker"))
+            except WorldError as fault:
+                log.error("party of %s failed: %s", task.id.hex()[:8], fault)
+                talk.step(Worked("worker"))
+            return PartyEnded()
+
+
+async def _attempts(task: PartyTask, talk: Conversation, ask: AskParty) -> PartyEnded:
+    """Only an interrupted attempt is followed by another. A failed check ends the session."""
+    ended, now_s = PartyEnded(), asyncio.get_running_loop().time
+    while await talk.until(lambda: talk.state.stage == "working"):
+        began_s = now_s()
+        said = await ask(RunParty(task.module, task.trio.place, task.stdin, talk.begin_attempt()))
+        was_dropped = False
+        while isinstance(said, PartyRound):
+            talk.unchecked = said.unchecked or talk.unchecked
+            answers = await talk.exchange(said.messages)
+            said, was_dropped = await ask(PartyRound(answers)), not answers
+        ended = said
+        log.info("attempt of %s took %d ms", task.id.hex()[:8], 1000 * (now_s() - began_s))
+        if not was_dropped:
+            talk.step(Worked("" if ended.opened else "check"))
+    return ended
+
+
+async def _without_rounds(task: PartyTask, talk: Conversation, ask: AskParty) -> PartyEnded:
+    """A peer can finish as soon as this party has said that it is ready. So the party makes its share even if its own
+    session never began. Such a plan uses no masks."""
+    ended = await ask(RunParty(task.module, task.trio.place, task.stdin, dict.fromkeys(task.trio.peers, bytes(32))))
+    if not isinstance(ended, PartyEnded):
+        raise WorldError("it began a round that the plan does not have", field="worker")
+    talk.unchecked = ended.result
+    talk.step(Worked("" if ended.opened else "check"))
+    return ended if talk.nonces else PartyEnded()
+
+
+def _execution(task: PartyTask, talk: Conversation, ended: PartyEnded) -> Execution:
+    record = talk.record(bool(ended.opened))
+    if record.fault:
+        detail = SENTENCES[ended.aborted] if ended.aborted else f"place {record.peer}"
+        log.info("session of %s failed: %s, %s", task.id.hex()[:8], record.fault, detail)
+    return Execution(
+        status=RunStatus.SUCCESS if ended.opened else RunStatus.SESSION_FAILED,
+        output=ended.result or talk.unchecked,
+        log=encode(record),
+        opened=ended.opened,
+        fuel_used=task.fuel if ended.opened else 0,
+        memory_peak_bytes=ended.memory_peak_bytes,
+        cpu_ms=ended.cpu_ms,
+        in_bytes=len(task.stdin),
+        layers=ended.layers,
+    )

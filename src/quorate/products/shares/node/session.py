@@ -1,0 +1,189 @@
+"""One session of a provider on the wire: it steps the machine of `mpc/session.py`, and carries the rounds."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+
+from quorate.errors import PeerError
+from quorate.execute.parties.task import PartyTask
+from quorate.model.mpc_session import SessionRecord
+from quorate.model.units import NodeId
+from quorate.mpc import session
+from quorate.mpc.frames import GREETING, PIECE_BYTES, FrameHead, SealedLine, head_of, mark_of
+from quorate.mpc.session import FrameLost, Greeted, PartyPeer, SessionEvent, SessionState, SessionTick, Worked
+from quorate.ports import Transport
+
+WAITING_MAX = 2
+"""A peer sends a piece only when it has this party's piece before. So an honest one is never further ahead."""
+
+
+@dataclass
+class _Inbox:
+    """The frames of one peer in the present attempt."""
+
+    waiting: deque[bytes] = field(default_factory=deque)
+    count: int = 0
+    opened_bytes: int = 0
+
+
+class Conversation:
+    """`seed` is fresh randomness. `awaited` has the peers whose pieces the present round still needs. `unchecked` is
+    the newest share of the result. The owner needs it if a liar lets only the other peer finish."""
+
+    def __init__(self, task: PartyTask, transport: Transport, seed: bytes) -> None:
+        trio = self.trio = task.trio
+        self._transport, self._bytes_max = transport, task.sent_bytes
+        order = sorted((trio.place, *trio.peers), key=self._node)
+        self.state = SessionState(
+            plan=task.digest,
+            place=trio.place,
+            seed=seed,
+            peers={place: PartyPeer() for place in order if place != trio.place},
+            ahead=tuple(order[: order.index(trio.place)]),
+            # The claim of a failure has to arrive before the requester's own clock ends the job.
+            ticks_left=task.transfer_ms * 3 // 4 // session.TICK_MS,
+        )
+        self.awaited: list[int] = []
+        self.unchecked = b""
+        self.nonces: tuple[bytes, ...] = ()
+        self._attempt = self._rounds = self._sent_bytes = 0
+        self._lines: dict[int, SealedLine] = {}
+        self._inboxes = {peer: _Inbox() for peer in trio.peers}
+        self._heard: set[int] = set()
+        self._news = asyncio.Event()
+
+    def _node(self, place: int) -> NodeId:
+        return self.trio.members[place - 1]
+
+    # The machine
+
+    def step(self, event: SessionEvent) -> None:
+        attempt = self.state.attempt
+        self.state, greeted = session.step(self.state, event)
+        if self.state.attempt != attempt or self.state.stage == "ended":
+            self._inboxes = {peer: _Inbox() for peer in self._inboxes}
+        for peer in greeted:
+            frames = self._lines[peer].sealed if self._attempt == self.state.attempt else 0
+            self._send(peer, self.trio.greet(peer, session.greeting_of(self.state, frames)))
+        self._news.set()
+
+    def tick(self) -> None:
+        reached = self._transport.peers()
+        gone = frozenset(peer for peer in self.trio.peers if self._node(peer) not in reached)
+        self.step(SessionTick(frozenset(self._heard), gone))
+        self._heard.clear()
+
+    async def until(self, holds: Callable[[], object]) -> bool:
+        """Waits for a condition. False if the session has ended."""
+        while self.state.stage != "ended" and not holds():
+            self._news.clear()
+            await self._news.wait()
+        return self.state.stage != "ended"
+
+    # Frames
+
+    def _send(self, peer: int, frame: bytes) -> None:
+        self._transport.send_frame(self._node(peer), frame)
+
+    def arrived(self, sender: NodeId, frame: bytes) -> None:
+        peer, head = next((peer for peer in self.trio.peers if self._node(peer) == sender), 0), head_of(frame)
+        if not peer:
+            return
+        if head is None:
+            self.step(Worked("garbled", peer))
+        elif head.kind == GREETING:
+            self._greeted(peer, frame)
+        elif head.attempt == self.state.attempt and self.state.stage != "ended":
+            self._queue(peer, head, frame)
+
+    def _greeted(self, peer: int, frame: bytes) -> None:
+        try:
+            greeting = self.trio.greeting_in(peer, frame)
+        except PeerError:
+            self.step(Worked("garbled", peer))
+            return
+        self.step(Greeted(peer, greeting))
+        if greeting.attempt == self.state.attempt and greeting.frames > self._inboxes[peer].count:
+            self.step(FrameLost())
+
+    def _queue(self, peer: int, head: FrameHead, frame: bytes) -> None:
+        inbox = self._inboxes[peer]
+        if head.number > inbox.count:
+            self.step(FrameLost())
+        elif head.number < inbox.count or len(inbox.waiting) >= WAITING_MAX:
+            self.step(Worked("garbled", peer))
+        else:
+            inbox.count += 1
+            inbox.waiting.append(frame)
+            self._heard.add(peer)
+            self._news.set()
+
+    # Rounds
+
+    def begin_attempt(self) -> dict[int, bytes]:
+        """Returns the secrets of its masks."""
+        assert self._attempt < self.state.attempt, "keys and masks serve once"
+        self._attempt, self.nonces = self.state.attempt, session.nonces_of(self.state)
+        self._lines = {peer: SealedLine(self.trio, peer, self._attempt, self.nonces) for peer in self.trio.peers}
+        self._rounds = self._sent_bytes = 0
+        return self.trio.masks(self.nonces)
+
+    @property
+    def _is_on(self) -> bool:
+        return self.state.stage == "working" and self.state.attempt == self._attempt
+
+    async def exchange(self, messages: Mapping[int, bytes]) -> dict[int, bytes]:
+        """One round, piece against piece. Returns nothing if the attempt is over."""
+        if not self._is_on:
+            return {}
+        self._rounds += 1
+        for peer, line in self._lines.items():
+            line.sent.append(mark_of(messages[peer]))
+            self._sent_bytes += len(messages[peer])
+        pieces: dict[int, list[bytes]] = {peer: [] for peer in self._lines}
+        whole: dict[int, bytes] = {}
+        start = 0
+        while peers := [peer for peer in pieces if peer not in whole or start < len(messages[peer])]:
+            for peer in peers:
+                self._send(peer, self._lines[peer].seal(messages[peer], start))
+            self.awaited = list(peers)
+            await self.until(lambda: not self._is_on or self._take(pieces, whole))
+            if self._is_on and self.awaited:
+                self.step(Worked("left", self.awaited[0]))
+            if not self._is_on:
+                return {}
+            start += PIECE_BYTES
+        return whole
+
+    def _take(self, pieces: dict[int, list[bytes]], whole: dict[int, bytes]) -> bool:
+        """Opens the awaited pieces that are here. Returns whether no other can come."""
+        for peer in [peer for peer in self.awaited if self._inboxes[peer].waiting]:
+            inbox, line = self._inboxes[peer], self._lines[peer]
+            try:
+                piece, is_last = line.open(inbox.waiting.popleft())
+                inbox.opened_bytes += len(piece)
+                if inbox.opened_bytes > self._bytes_max:
+                    raise PeerError("more bytes than the plan sends")
+            except PeerError:
+                self.step(Worked("garbled", peer))
+                return True
+            self.awaited.remove(peer)
+            pieces[peer].append(piece)
+            if is_last and peer not in whole:
+                whole[peer] = b"".join(pieces[peer])
+                line.received.append(mark_of(whole[peer]))
+        return all(self.state.peers[peer].has_ended for peer in self.awaited)
+
+    def record(self, has_result: bool) -> SessionRecord:
+        """A party that has passed all checks has its result, whatever has become of its peers since."""
+        return SessionRecord(
+            fault="" if has_result else self.state.fault,
+            peer=0 if has_result else self.state.peer,
+            nonces=self.nonces,
+            lines=tuple(line.record() for line in self._lines.values()),
+            rounds=self._rounds,
+            sent_bytes=self._sent_bytes,
+        )

@@ -1,0 +1,221 @@
+"""A receipt while it is being checked: decodes its parts once, and checks signatures.
+
+Reading a property does not verify it. A property only decodes or recomputes, and raises if that fails. The numbered
+steps of `receipt/verify.py` say what must be true.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import cached_property
+from typing import TYPE_CHECKING
+
+from quorate.crypto.batch import Verifier
+from quorate.crypto.checkpoints import Lineage
+from quorate.crypto.digests import body_digest, value_digest
+from quorate.crypto.signing import node_id
+from quorate.errors import BadSignature
+from quorate.ledger.ballots import Ballots, JudgedTerms, gathered, terms_of
+from quorate.ledger.settle import Judgement, judged
+from quorate.market.pricing import meter_of, prices_for
+from quorate.model.agreement import Agreement, EscrowOpened, PanelMembers
+from quorate.model.assignment import Assignment
+from quorate.model.channel import ChannelOpened, Funding, Voucher
+from quorate.model.claim import RoundClose
+from quorate.model.codec import V, decode, noun
+from quorate.model.evidence import Proven, Signed
+from quorate.model.identity import KeyBundle
+from quorate.model.job import Job
+from quorate.model.offer import Offer
+from quorate.model.outcome import Receipt, RoundRecord
+from quorate.model.recovery import KeysReplaced
+from quorate.model.settlement import Settlement
+from quorate.model.signature import Stamp
+from quorate.model.units import Digest, JobId, NodeId
+from quorate.privacy.enclave_evidence import verified
+
+if TYPE_CHECKING:
+    from quorate.attestation.policy import Measured
+
+
+class StepFailed(Exception):
+    """Ends a step of the check. Its text says what is wrong."""
+
+
+def require(holds: bool, sentence: str) -> None:
+    if not holds:
+        raise StepFailed(sentence)
+
+
+def short(identity: bytes) -> str:
+    return identity.hex()[:16]
+
+
+def body_of(signed: Signed, kind: type[V]) -> V:
+    """The signed value. Raises StepFailed if it is of another kind."""
+    if signed.noun != noun(kind):
+        raise StepFailed(f"noun {signed.noun[:32]} stands where {noun(kind)} belongs")
+    return decode(signed.body, kind)
+
+
+class Exam:
+    """One receipt. Properties are computed at their first use."""
+
+    def __init__(self, receipt: Receipt) -> None:
+        self.receipt = receipt
+
+    @cached_property
+    def network(self) -> Digest:
+        return value_digest(self.receipt.genesis)
+
+    @cached_property
+    def lineage(self) -> Lineage:
+        """Who may sign checkpoints. Raises PeerError for a wrong handover."""
+        return Lineage(self.receipt.genesis, self.receipt.handovers)
+
+    @cached_property
+    def ledger(self) -> frozenset[NodeId]:
+        """The keys of the ledger that the genesis names."""
+        return frozenset(node_id(bundle) for bundle in self.receipt.genesis.ledger)
+
+    @cached_property
+    def signed(self) -> tuple[Signed, ...]:
+        """Every signed statement in the receipt."""
+        return signed_parts(self.receipt)
+
+    @cached_property
+    def job(self) -> Job:
+        return body_of(self.receipt.job, Job)
+
+    @cached_property
+    def job_id(self) -> JobId:
+        return JobId(body_digest("job", self.receipt.job.body))
+
+    @cached_property
+    def agreement(self) -> Agreement:
+        return body_of(self.receipt.agreement, Agreement)
+
+    @cached_property
+    def agreement_id(self) -> Digest:
+        return body_digest("agreement", self.receipt.agreement.body)
+
+    @cached_property
+    def offers(self) -> dict[NodeId, Offer]:
+        """The offers by provider, in the order of the receipt."""
+        offers = [body_of(signed, Offer) for signed in self.receipt.offers]
+        return {offer.provider: offer for offer in offers}
+
+    @cached_property
+    def opened(self) -> Funding:
+        event = self.receipt.escrow.event
+        return decode(event, ChannelOpened) if self.agreement.channel else decode(event, EscrowOpened)
+
+    @property
+    def panel(self) -> PanelMembers | None:
+        return self.opened.panel if isinstance(self.opened, EscrowOpened) else None
+
+    @property
+    def beacon(self) -> bytes:
+        """Empty if a channel pays, because its roster has one order only."""
+        return self.opened.beacon if isinstance(self.opened, EscrowOpened) else b""
+
+    @cached_property
+    def voucher(self) -> Voucher | None:
+        return body_of(self.receipt.voucher, Voucher) if self.receipt.voucher else None
+
+    @cached_property
+    def terms(self) -> JudgedTerms:
+        """The terms by which the ledger judges the agreement, with the drawn members."""
+        prices = {provider: prices_for(self.job.core, offer) for provider, offer in self.offers.items()}
+        try:
+            return terms_of(
+                self.agreement, self.agreement_id, self.receipt.roster, prices, self.beacon, meter_of(self.job)
+            )
+        except KeyError as missing:
+            raise StepFailed(f"the offer of drawn member {short(missing.args[0])} is not in the receipt") from None
+
+    @cached_property
+    def operators(self) -> dict[NodeId, str]:
+        """The operators of the drawn members, in the order of the draw."""
+        names = {entry.provider: entry.operator for entry in self.receipt.roster.entries}
+        return {member: names[member] for member in self.terms.members}
+
+    @cached_property
+    def assignments(self) -> tuple[tuple[Assignment, ...], ...]:
+        return tuple(
+            tuple(body_of(signed, Assignment) for signed in record.assignments) for record in self.receipt.rounds
+        )
+
+    @cached_property
+    def closes(self) -> tuple[RoundClose | None, ...]:
+        return tuple(body_of(record.close, RoundClose) if record.close else None for record in self.receipt.rounds)
+
+    @property
+    def asked(self) -> tuple[NodeId, ...]:
+        """The members that were asked, in order."""
+        return tuple(item.member for members in self.assignments for item in members)
+
+    @cached_property
+    def ballots(self) -> Ballots:
+        """All rounds, read by the rules of the ledger. Another step checks the signatures. Raises
+        `ledger.status.Refusal`."""
+        evidence = tuple(signed for record in self.receipt.rounds for signed in statements(record))
+        openings = tuple(opening for record in self.receipt.rounds for opening in record.openings)
+        return gathered(self.terms, (*evidence, *self.receipt.deliveries), openings, lambda signed: None)
+
+    @cached_property
+    def ruling(self) -> Judgement:
+        """The verdict that follows from the openings."""
+        return judged(self.terms, self.ballots)
+
+    @cached_property
+    def settlement(self) -> Settlement | None:
+        proven = self.receipt.settlement
+        return decode(proven.event, Settlement) if proven else None
+
+    @cached_property
+    def measured(self) -> tuple[Measured, ...]:
+        """What each evidence says. Raises EvidenceRefused."""
+        return tuple(verified(self.job.core, self.agreement_id, one.member, one) for one in self.receipt.evidence)
+
+    def verify(self, signed: Signed) -> None:
+        """Raises PeerError unless a stamp and a key bundle of this receipt prove that the signer made the statement."""
+        stamp = self._stamps.get(signed.stamp)
+        if stamp is None:
+            raise BadSignature("its stamp is missing", field="stamp")
+        self._verifier.check_signed(signed, stamp)
+
+    @cached_property
+    def _stamps(self) -> dict[Digest, Stamp]:
+        return {value_digest(stamp): stamp for stamp in self.receipt.stamps}
+
+    @cached_property
+    def keys(self) -> dict[NodeId, KeyBundle]:
+        """The key bundle of each signer. Every signature of the receipt is checked with these."""
+        return keys_by_account(self.receipt.bundles, self.receipt.replaced)
+
+    @cached_property
+    def _verifier(self) -> Verifier:
+        return Verifier(self.keys, self.network)
+
+
+def keys_by_account(bundles: Iterable[KeyBundle], replaced: Proven | None) -> dict[NodeId, KeyBundle]:
+    """A bundle belongs to the account whose id is its digest, unless the event in `replaced` gives it to another."""
+    event = decode(replaced.event, KeysReplaced) if replaced else None
+    return {event.account if event and event.bundle == bundle else node_id(bundle): bundle for bundle in bundles}
+
+
+def signed_parts(receipt: Receipt) -> tuple[Signed, ...]:
+    """Every signed statement of the receipt. Add new fields here: a statement that is not in this list is never
+    verified."""
+    of_rounds = (signed for record in receipt.rounds for signed in (*statements(record), *record.acks))
+    settled = receipt.settlement.checkpoints if receipt.settlement else ()
+    replaced = receipt.replaced.checkpoints if receipt.replaced else ()
+    once = (receipt.job, receipt.agreement, *receipt.escrow.checkpoints, *receipt.deliveries, *settled, *replaced)
+    return (*once, *receipt.offers, *of_rounds, *filter(None, (receipt.voucher,)))
+
+
+def statements(record: RoundRecord) -> tuple[Signed, ...]:
+    """The statements of a round that the ledger accepts as evidence."""
+    ends = tuple(signed for signed in (record.close, record.abort) if signed)
+    return (*record.assignments, *record.commits, *ends)

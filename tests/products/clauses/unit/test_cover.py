@@ -1,0 +1,102 @@
+"""The shipped cover, and what a witness agrees to. The contract's own tests lie beside it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+
+import pytest
+from msgspec.structs import replace
+from tests.support.repository import ROOT
+
+from quorate.client.api_client import Courier
+from quorate.errors import BadText, InvalidField, WorldError
+from quorate.language.compiler.program import compile_contract
+from quorate.model.access import DoorAddress
+from quorate.model.units import DAY_MS
+from quorate.policy.facts import SAMPLE, JobQuestion
+from quorate.policy.read import Policy, read_policy
+from quorate.products.clauses.rules.clause import Clause
+from quorate.products.clauses.rules.cover import CoverTerms, first_state, steps_deciding
+from quorate.products.clauses.rules.events import own_event
+from quorate.products.clauses.rules.parser import read_clause
+from quorate.products.clauses.witness.agent_client import OfficeLine
+from quorate.products.clauses.witness.policy import Charter, objection_to, refusal_of_time
+
+ANN, BEN = b"a" * 16, b"b" * 16
+
+
+def flood() -> Clause:
+    return read_clause((ROOT / "examples/flood/flood.toml").read_bytes(), unbound=[])
+
+
+def denying(condition: str, top: str = "") -> Policy:
+    rules = f"[[rule]]\nname = 'any'\nallow = 'true'\n[[rule]]\nname = 'no'\ndeny = '{condition}'"
+    return read_policy(f"policy = 'mine'\nversion = 1\n{top}\n{rules}".encode())
+
+
+def test_the_shipped_binary_is_that_of_the_source() -> None:
+    compiled = compile_contract((ROOT / "contracts/cover/cover.py").read_text(encoding="utf-8"), "cover.py")
+    assert compiled.binary == (ROOT / "src/quorate/products/clauses/rules/cover.mhb").read_bytes()
+
+
+@pytest.mark.parametrize(
+    "terms", [((), 1, 1), ((ANN, ANN), 2, 1), ((ANN, BEN), 0, 1), ((ANN, BEN), 3, 1), ((ANN, BEN), 2, 0)]
+)
+def test_terms_that_cannot_work_are_refused(terms: tuple[tuple[bytes, ...], int, int]) -> None:
+    with pytest.raises(InvalidField):
+        first_state(CoverTerms(*terms))
+
+
+def test_a_witness_sees_the_outputs_that_decide_and_no_others() -> None:
+    clause = flood()
+    assert steps_deciding(clause) == {"flood", "loss"}
+    assert steps_deciding(replace(clause, steps=(replace(clause.steps[0], go_on=None), *clause.steps[1:]))) == {"loss"}
+
+
+def test_a_witness_refuses_what_it_could_not_serve() -> None:
+    clause = flood()
+    for unfit in (replace(clause, steps=clause.steps[:2]), replace(clause, on=replace(clause.on, kind="after"))):
+        with pytest.raises(BadText):
+            Charter("key", {unfit.digest: unfit})
+    with pytest.raises(BadText, match="shadow"):
+        Charter("key", {}, (denying("false", "shadow = true"),))
+
+
+def test_the_clause_counts_more_than_the_word_of_the_office() -> None:
+    clause, harmless = flood(), JobQuestion(SAMPLE["job"] | {"data_class": "public"}, 0, ())
+    charter = Charter("key", {}, (denying('job.data_class == "restricted"'),))
+    assert [objection_to(charter, clause, step, harmless, ()) for step in clause.steps] == ["", 'mine@1, rule "no"', ""]
+
+
+def test_a_witness_objects_to_a_provider_only_if_the_office_allows_it() -> None:
+    clause, policy = flood(), denying('offer.operator == "dune"')
+    asked = JobQuestion(SAMPLE["job"], 0, ({"operator": "acme"}, {"operator": "dune"}))
+    charter = Charter("key", {}, (policy,))
+    assert objection_to(charter, clause, clause.steps[0], asked, ()) == 'mine@1, rule "no"'
+    assert objection_to(charter, clause, clause.steps[0], asked, (policy,)) == ""
+
+
+def test_an_event_is_judged_by_the_clock_of_the_witness() -> None:
+    clause = flood()
+
+    def refusal(day: int) -> str:
+        return refusal_of_time(clause, own_event(clause, "rain", "1", day * DAY_MS, {}), 10 * DAY_MS, 100 * DAY_MS)
+
+    assert (refusal(8), refusal(100)) == ("", "")
+    assert "too old" in refusal(7)
+    assert "future" in refusal(101)
+
+
+async def test_an_office_cannot_fill_the_memory_with_an_endless_answer() -> None:
+    async def endless(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.closing(writer), contextlib.suppress(ConnectionError):
+            writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 99999999999\r\n\r\n")
+            while True:
+                writer.write(bytes(1 << 20))
+                await writer.drain()
+
+    async with await asyncio.start_server(endless, "127.0.0.1", 0) as server:
+        office = OfficeLine(Courier(DoorAddress(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}")))
+        with pytest.raises(WorldError, match="67,108,864"):
+            await office.checkpoint()

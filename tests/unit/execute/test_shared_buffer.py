@@ -1,0 +1,55 @@
+"""The porthole shows the newest bytes of the present guest, nothing of another one, and survives a lying worker."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from random import Random
+
+import pytest
+
+from quorate.execute.engine import Glimpse, Tail
+from quorate.execute.shared_buffer import PORTHOLE_BYTES, Porthole, new_porthole
+from quorate.model.live_log import TAIL_BYTES
+from quorate.model.units import AMOUNT_MAX
+
+
+@pytest.fixture
+def descriptor() -> Iterator[int]:
+    with new_porthole() as made:
+        yield made
+
+
+def test_it_has_the_newest_bytes_of_any_writes(descriptor: int) -> None:
+    worker, pool, dice, written = Porthole(descriptor), Porthole(descriptor), Random(1), b""
+    worker.begin(7)
+    for size in (0, 1, TAIL_BYTES - 1, 5, TAIL_BYTES - 2, TAIL_BYTES, 3 * TAIL_BYTES + 9, 0, 70_000, 70_000):
+        data = dice.randbytes(size)
+        worker.wrote(2, data)
+        written += data
+        assert pool.glimpse(7, 0) == Glimpse(stderr=Tail(len(written), written[-TAIL_BYTES:]))
+
+
+def test_it_shows_nothing_of_another_guest(descriptor: int) -> None:
+    worker, pool = Porthole(descriptor), Porthole(descriptor)
+    worker.begin(7)
+    worker.wrote(1, b"secret")
+    worker.progressed(5)
+    assert pool.glimpse(6, 0) == pool.glimpse(8, 0) == Glimpse()
+    worker.end()
+    worker.begin(8)
+    assert pool.glimpse(8, 0) == Glimpse()
+    assert b"secret" not in os.pread(descriptor, PORTHOLE_BYTES, 0)
+
+
+def test_a_worker_cannot_harm_the_pool_through_it(descriptor: int) -> None:
+    with pytest.raises(PermissionError):
+        os.ftruncate(descriptor, 0)
+    os.pwrite(descriptor, b"\xff" * PORTHOLE_BYTES, 0)
+    most = Tail(AMOUNT_MAX, b"\xff" * TAIL_BYTES)
+    assert Porthole(descriptor).glimpse(2**64 - 1, 0) == Glimpse(0, None, most, most)
+
+
+@pytest.mark.parametrize(("start", "end", "found"), [(7, 9, b"bc"), (0, 8, b"ab"), (0, 5, b""), (7, 11, b"")])
+def test_a_tail_gives_only_bytes_that_reach_to_the_end_asked_for(start: int, end: int, found: bytes) -> None:
+    assert Tail(10, b"abcd").between(start, end) == found
