@@ -25,7 +25,7 @@ from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import Identity
 from quorate.ledger.blocks import Reply
 from quorate.ledger.rule import read_transaction
-from quorate.model.codec import Value, encode, noun
+from quorate.model.codec import Value, encode, type_tag
 from quorate.model.demands import Proof
 from quorate.model.evidence import Signed
 from quorate.model.signature import SALT_BYTES
@@ -33,8 +33,8 @@ from quorate.model.transaction import PostOffer
 from quorate.model.units import Millis, NodeId
 from quorate.node.config import load_genesis
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
-from quorate.node.roles.ledger.history_settings import USUAL_PACE, HistoryPace
+from quorate.node.node import Node
+from quorate.node.roles.ledger.history_settings import USUAL_PACE, HistorySettings
 from quorate.node.roles.sequencer import Sequencer
 
 PROVIDERS = [f"provider-{number}" for number in range(1, 5)]
@@ -53,13 +53,13 @@ class LoneSequencer(Sequencer):
     def _verify(self, signed: Signed) -> None:
         """Believes every quoted statement."""
 
-    def _tell(self, reply: Reply, couriers: set[NodeId], turn: Turn) -> None:
+    def _tell(self, reply: Reply, submitters: set[NodeId], turn: Turn) -> None:
         if reply.answer.status != "ok":
             raise SystemExit(f"the ledger answered {reply.answer.status} {reply.answer.detail}")
 
     async def block(self, who: Identity, values: Sequence[Value]) -> None:
         """Returns when a block with these transactions is saved."""
-        encoded = ((noun(value), encode(value)) for value in values)
+        encoded = ((type_tag(value), encode(value)) for value in values)
         bodies = [(name, body_digest(name, body), body) for name, body in encoded]
         signed, stamp = sign_bodies(who, self.node.network, bodies, draw_salts(os.urandom, len(bodies)))
         saved = asyncio.Event()
@@ -79,12 +79,14 @@ def identity(home: Path, name: str) -> Identity:
 
 
 @contextlib.asynccontextmanager
-async def lone_sequencer(home: Path, pace: HistoryPace = USUAL_PACE, ahead_ms: int = 0) -> AsyncIterator[LoneSequencer]:
+async def lone_sequencer(
+    home: Path, pace: HistorySettings = USUAL_PACE, ahead_ms: int = 0
+) -> AsyncIterator[LoneSequencer]:
     genesis, who = load_genesis(home), identity(home, "sequencer")
     store = SqliteStore(home / "sequencer" / "store.db")
     ports = node_ports(genesis, who.node_id)._replace(store=store, clock=LaterClock(ahead_ms))
-    node = Shell(genesis, value_digest(genesis), who, ports)
-    node.calendar.believed_ms = ports.clock.now_ms()  # as if the node had run all the time
+    node = Node(genesis, value_digest(genesis), who, ports)
+    node.expiry_index.believed_ms = ports.clock.now_ms()  # as if the node had run all the time
     sequencer = node.take(LoneSequencer(node, pace))
     await node.start()
     try:
@@ -99,7 +101,7 @@ class Unsigned:
 
     def sign(self, who: Identity, value: Value) -> Signed:
         place = {"stamp": bytes(32), "index": 0, "salt": bytes(SALT_BYTES), "path": (bytes(32),) * 5}
-        return Signed(noun=noun(value), body=encode(value), signer=who.node_id, **place)
+        return Signed(noun=type_tag(value), body=encode(value), signer=who.node_id, **place)
 
 
 class Parties(World):

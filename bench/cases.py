@@ -56,7 +56,7 @@ def event(owner: Identity, source: str, number: int) -> bytes:
 
 async def processor_times(running: Network, client: Client) -> dict[str, Any]:
     """Every process counts, also the agent and the workers. The ways take turns, one job at a time."""
-    owner = client.proposer.notary.identity
+    owner = client.proposer.draw_verifier.identity
     start_agent(running.home)
     await client.clauses.publish(clause(owner, "one", 1), {"echo.wat": ECHO.encode()})
     (agent,) = running_agents(running.home, "main")
@@ -102,7 +102,7 @@ async def insisting(ask: Callable[..., Awaitable[Any]], *given: Any, **named: An
 
 async def with_kills(home: Path, client: Client, events: int, kills: int) -> dict[str, Any]:
     """Each kill follows a new portion of events, so that it hits open cases."""
-    owner, agents = client.proposer.notary.identity, [client.clauses.of_agent(home, name) for name in AGENTS]
+    owner, agents = client.proposer.draw_verifier.identity, [client.clauses.of_agent(home, name) for name in AGENTS]
     for name, agent in zip(AGENTS, agents, strict=True):
         start_agent(home, name)
         await agent.publish(clause(owner, "three", 3), {"echo.wat": ECHO.encode()})

@@ -25,7 +25,7 @@ import quorate
 from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.execute.runtimes.published import runtime_named
-from quorate.execute.runtimes.store import RuntimeShelf
+from quorate.execute.runtimes.store import RuntimeStore
 from quorate.model.units import MIB
 
 SCRIPT = ROOT / "examples" / "everyday" / "month.py"
@@ -67,7 +67,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--megabytes", default="487")
     megabytes = parser.parse_args().megabytes
-    if not RuntimeShelf().has(runtime_named("python")) or importlib.util.find_spec("pandas") is None:
+    if not RuntimeStore().has(runtime_named("python")) or importlib.util.find_spec("pandas") is None:
         raise SystemExit("it needs `quorate runtime add python` and `pip install -r requirements-guests.lock`")
     with network(1) as running, quorate.connect(running.home) as client:
         folder = running.home.parent

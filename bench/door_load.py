@@ -1,4 +1,4 @@
-"""What unfinished uploads and silent connections cost a node, at its door on TCP.
+"""What unfinished uploads and silent connections cost a node, at its TCP listener.
 
 Twelve uploads of 62 MiB stop one byte before their end. Then 10,000 connections send half a head, while an honest
 caller asks between them. Memory is the proportional set size of the whole process `node`.
@@ -20,7 +20,7 @@ from _network import Network, network, processor_s
 
 import quorate
 from quorate.model.units import MIB
-from quorate.node.config import TcpDoor, door_url
+from quorate.node.config import TcpDoor, api_url
 from quorate.node.deployment.configs import Switches
 
 UPLOADS, UPLOAD_MIB, GOAL_MIB = 12, 62, 100
@@ -87,7 +87,7 @@ def flood(net: Network, port: int, token: str) -> dict[str, float]:
 def main() -> None:
     with network(1, Switches(door=TcpDoor(f"{HOST}:0"))) as net, quorate.connect(net.home) as owner:
         token = owner.access.new_token("bench", ["jobs:read", "jobs:submit"]).token
-        port = int(door_url(net.home / "node").rpartition(":")[2])
+        port = int(api_url(net.home / "node").rpartition(":")[2])
         figures = {"idle_mib": memory_mib(net), **uploads(net, port, token), **flood(net, port, token)}
         print(json.dumps({"figures": figures, "machine": facts(net.home), "peers": {}}))
 

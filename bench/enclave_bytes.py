@@ -32,7 +32,7 @@ async def traffic(home: Path, size: int, *, in_enclave: bool) -> tuple[int, int]
     async with await aconnect(home) as client:
         first = await client.run(draft)  # members fetch the program only once
         sent: list[bytes] = []
-        answer = client._courier._answer
+        answer = client._api._answer
 
         async def counted(method: str, path: str, body: bytes | None, *rest: Any, **named: Any) -> Any:
             found = await answer(method, path, body, *rest, **named)
@@ -40,7 +40,7 @@ async def traffic(home: Path, size: int, *, in_enclave: bool) -> tuple[int, int]
             return found
 
         evidence = (await client.receipt(first.job)).evidence
-        client._courier._answer = counted  # type: ignore[method-assign,assignment]
+        client._api._answer = counted  # type: ignore[method-assign,assignment]
         before = {log: log.stat().st_size for log in home.glob("*/wire.log")}
         for _ in range(JOBS):
             assert (await client.run(draft)).ok

@@ -1,7 +1,7 @@
 """The native lane beside plain Python with the same build and the same wheels, in turns.
 
-Processor time is that of a lone provider with its wardens and jails, so that neither side shares its core. The time at
-the prompt is that of four providers, beside four plain runs that start together.
+Processor time is that of a lone provider with its supervisors and jails, so that neither side shares its core. The time
+at the prompt is that of four providers, beside four plain runs that start together.
 """
 
 from __future__ import annotations

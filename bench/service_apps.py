@@ -17,14 +17,14 @@ from pathlib import Path
 from _machine import facts
 
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.runtimes.store import RuntimeShelf
+from quorate.execute.runtimes.store import RuntimeStore
 from quorate.hosting.merkle_dag import DATA, DATA_BYTES, LIST, HeldPieces, put_listing, span_bytes
 from quorate.model.service_release import FolderItem, Release
 from quorate.model.units import MIB, Digest
 from quorate.model.web import WebHeader, WebRequest
 from quorate.products.services.client.release_builder import PackOptions, packed
 from quorate.products.services.runtime.cgi import variables_of
-from quorate.products.services.runtime.images import AppShelf
+from quorate.products.services.runtime.images import AppStore
 from quorate.products.services.runtime.runner import AppCall, AppState
 from quorate.products.services.runtime.workers import JailedApps
 
@@ -129,7 +129,7 @@ async def state_figures(runner: JailedApps) -> dict[str, float]:
 
 
 async def measure() -> dict[str, float]:
-    runner = JailedApps(AppShelf(PoolSettings(niceness=0), RuntimeShelf(), None))
+    runner = JailedApps(AppStore(PoolSettings(niceness=0), RuntimeStore(), None))
     try:
         return await flask_figures(runner) | await state_figures(runner)
     finally:

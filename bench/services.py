@@ -20,7 +20,7 @@ import uvloop
 from _machine import facts
 from _network import Network, network
 
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.client.client import Client, aconnect
 from quorate.node.deployment import control
 from quorate.products.services.api.gateway_endpoints import open_gateway
@@ -168,7 +168,7 @@ class Trial:
 
 
 async def gateway_port(net: Network) -> int:
-    courier = Courier(net.home / "node" / "door.sock")
+    courier = ApiClient(net.home / "node" / "door.sock")
     try:
         return (await courier.ask(open_gateway, None)).port
     finally:

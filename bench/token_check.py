@@ -1,7 +1,7 @@
 """Processor time of a status read with a tenant's token, beside the same read without any check.
 
 One real node answers both in turns. It runs this file, which can take the checks, the rate and the access log out of
-`Verb.call`.
+`Endpoint.call`.
 """
 
 from __future__ import annotations
@@ -37,12 +37,12 @@ def serve_switching() -> None:
     from unittest.mock import patch
 
     from quorate.api import node_process
-    from quorate.api.endpoints import Verb
+    from quorate.api.endpoints import Endpoint
 
-    def call(verb: Verb[Any, Any], desks: Any, caller: Any, ask: Any) -> Any:
-        return verb._function(desks[verb.role], caller, ask)
+    def call(verb: Endpoint[Any, Any], handlers: Any, caller: Any, ask: Any) -> Any:
+        return verb._function(handlers[verb.role], caller, ask)
 
-    bare = patch.multiple(Verb, call=call, permit=lambda *given: None)
+    bare = patch.multiple(Endpoint, call=call, permit=lambda *given: None)
     signal.signal(signal.SIGUSR1, lambda *given: bare.start())
     signal.signal(signal.SIGUSR2, lambda *given: bare.stop())
     node_process.main()

@@ -28,8 +28,8 @@ from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
 from quorate.files.keys import read_secret
 from quorate.ledger.consensus_entries import entry_of
-from quorate.messaging.batch_signatures import StampBook
-from quorate.messaging.envelopes import Directory, Postbox
+from quorate.messaging.batch_signatures import BatchSignatures
+from quorate.messaging.envelopes import Directory, EnvelopeCodec
 from quorate.model.transaction import TransferCredits
 from quorate.node.admission.invitation import Invitation
 from quorate.node.config import load_genesis
@@ -80,10 +80,12 @@ def transfers(home: Path) -> Iterator[bytes]:
     genesis, until_ms = load_genesis(home), time.time_ns() // 1_000_000 + 600_000
     digest, node = value_digest(genesis), genesis.joining.authority
     for key in home.glob("client*/identity.key"):
-        stamps = StampBook(lambda key: None)
-        postbox = Postbox(Identity.from_bytes(read_secret(key)), digest, Directory([]), stamps, os.urandom)
+        stamps = BatchSignatures(lambda key: None)
+        envelope_codec = EnvelopeCodec(Identity.from_bytes(read_secret(key)), digest, Directory([]), stamps, os.urandom)
         for _ in range(ENTRIES):
-            signed = postbox.sign([TransferCredits(digest, node, 1, until_ms, os.urandom(32)) for _ in range(TOGETHER)])
+            signed = envelope_codec.sign(
+                [TransferCredits(digest, node, 1, until_ms, os.urandom(32)) for _ in range(TOGETHER)]
+            )
             yield entry_of(node, signed, stamps.of(signed))
 
 

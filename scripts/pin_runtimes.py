@@ -11,11 +11,11 @@ import asyncio
 from quorate.crypto.digests import blob_digest
 from quorate.execute.runtimes.install import Installer
 from quorate.execute.runtimes.published import TABLE, published
-from quorate.execute.runtimes.store import RuntimeShelf
+from quorate.execute.runtimes.store import RuntimeStore
 
 
 def main() -> None:
-    shelf = RuntimeShelf()
+    shelf = RuntimeStore()
     for known in published():
         if known.runtime.image is None:
             continue

@@ -21,7 +21,7 @@ from hypothesis import HealthCheck, settings
 from nacl.bindings import crypto_sign_open
 
 from quorate.crypto import signing
-from quorate.execute.runtimes.store import RuntimeShelf
+from quorate.execute.runtimes.store import RuntimeStore
 
 IN_CI = os.environ.get("CI", "").lower() == "true"
 MARKERS = (
@@ -47,7 +47,7 @@ settings.load_profile("ci" if IN_CI else "user")
 
 FRESH_SEED = os.environ.setdefault("QUORATE_SEED", str(random.SystemRandom().randrange(1 << 32)))
 """Here, so that all processes of a run share it."""
-os.environ.setdefault("QUORATE_TEST_RUNTIMES", str(RuntimeShelf().folder))
+os.environ.setdefault("QUORATE_TEST_RUNTIMES", str(RuntimeStore().folder))
 os.environ["QUORATE_RUNTIMES"] = os.devnull
 """A test sees the runtimes of this machine only if it asks for them: see `tests/support/runtimes.py`."""
 os.environ["QUORATE_NATIVE"] = "off"

@@ -23,12 +23,12 @@ The parts, in the order in which a job passes them:
     mail/         signed statements, and proofs of the ledger
     receipt/      checks a receipt offline
     jobs/         the path itself, from admission to settlement
-    access/       who may do what at a door, and how much
+    access/       who may do what at an API, and how much
     clauses/      signed rules, and the machine of a case
     audit/        the log of an agent, and the check of a case
     adapters/     SQLite, files, Zenoh and other dependencies
     node/         the processes of a network
-    doors/        the HTTP door
+    doors/        the HTTP API
     guest/        what a script imports inside a job
     client/       the Python client
     legacy/       reads what release 0.1.0 stored

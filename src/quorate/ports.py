@@ -62,9 +62,9 @@ class Transport(Protocol):
     The frames of one sender keep their order. They are lost if the peer is out of reach, if nobody hears frames there,
     or if this transport is closed.
 
-    `answer` sets what this node replies to each topic (`model/discovery.py`), in place of the last call, before or after
-    the start. `ask` reaches every other member that answers a topic of `pattern`, and returns when all have replied or
-    after `wait_ms`. A reply may be lost or repeated. Behind hubs a member can reply in another's name.
+    `answer` sets what this node replies to each topic (`model/discovery.py`), in place of the last call, before or
+    after the start. `ask` reaches every other member that answers a topic of `pattern`, and returns when all have
+    replied or after `wait_ms`. A reply may be lost or repeated. Behind hubs a member can reply in another's name.
 
     `set_members` names the nodes that may take part, before or after the start. From then on nobody else is heard,
     served or written to, and a node that is not among them has no peers. `reload_credentials` takes up a renewed
@@ -178,7 +178,7 @@ class Colleagues(Protocol):
 
 
 class Row(NamedTuple):
-    """One record: `kind` is a noun of the domain, `key` its id, `value` its bytes (None deletes)."""
+    """One record: `kind` is a type tag of the domain, `key` its id, `value` its bytes (None deletes)."""
 
     kind: str
     key: bytes

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate.access.caller import OF_AGENT
-from quorate.api.endpoints import VERBS
+from quorate.api.endpoints import ENDPOINTS
 from quorate.api.endpoints.registry import Scope
 
 DESK_CHECKS_THE_CALLER = {
@@ -18,7 +18,7 @@ ABOUT_THE_NODE = {"open_ticket_sale", "set_ticket_terms", "market"}
 
 
 def test_each_question_of_a_tenant_has_a_guard_or_a_reason() -> None:
-    for_tenants = [verb for verb in VERBS if verb.scope not in (Scope.PUBLIC, Scope.NODE_OPERATE, Scope.OWNER)]
+    for_tenants = [verb for verb in ENDPOINTS if verb.scope not in (Scope.PUBLIC, Scope.NODE_OPERATE, Scope.OWNER)]
     for_tenants = [verb for verb in for_tenants if verb.scope not in OF_AGENT]  # no tenant owns a case
     unguarded = {verb.name for verb in for_tenants if verb.takes is not type(None) and verb.guard is None}
     assert unguarded - DESK_CHECKS_THE_CALLER - ABOUT_ANY_ACCOUNT - ABOUT_ANY_SERVICE - ABOUT_THE_NODE == set(), (

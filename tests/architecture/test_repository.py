@@ -10,7 +10,7 @@ import pytest
 from tests.support.repository import ROOT, name_of, repository_files
 
 BANNED_NAMES = {"util", "helper", "manager", "common", "core", "base", "misc"}
-"""Not `service`: here it is a noun of the product (GLOSSARY.md)."""
+"""Not `service`: here it is a type tag of the product (GLOSSARY.md)."""
 NOTES = re.compile(r"\b(TO" + r"DO|FIX" + r"ME|XX" + r"X|HA" + r"CK)\b|NotImplemented" + r"Error")
 HOME_PATHS = re.compile(r"(?<![\w.])/(?:wo" + r"rk/|ro" + r"ot/|ho" + r"me/\w|Use" + r"rs/\w|tm" + r"p/brief)")
 INDEXES = (

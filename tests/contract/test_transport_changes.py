@@ -196,7 +196,7 @@ async def test_nodes_that_all_start_again_meet_without_the_founder(opened: Opene
 async def test_a_broken_link_with_full_buffers_does_not_silence_the_others(
     opened: Opened, processes: list[Process], tmp_path: Path
 ) -> None:
-    """Zenoh ends the link after 10 s. The put waits for 20 s more, and letters to others must not wait with it."""
+    """Zenoh ends the link after 10 s. The put waits for 20 s more, and messages to others must not wait with it."""
     mesh = ZenohMesh(tmp_path)
     processes.append(Process(mesh, 2, tmp_path, connect=()))
     _, second = await enter(opened, mesh, 0, 1)

@@ -20,7 +20,7 @@ from tests.support.documents import (
     Block,
     DocumentError,
     ExampleError,
-    Shell,
+    Node,
     blocks,
     commands,
     matches,
@@ -234,7 +234,7 @@ def is_running(process: int) -> bool:
 
 
 def test_a_command_reads_no_input_and_leaves_nothing_running(tmp_path: Path) -> None:
-    with Shell(tmp_path, dict(os.environ)) as shell:
+    with Node(tmp_path, dict(os.environ)) as shell:
         assert shell.run("cat") == ("", 0)
         printed, _ = shell.run("sleep 300 >/dev/null 2>&1 & echo $!")
         process = int(printed)

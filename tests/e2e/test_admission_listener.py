@@ -1,4 +1,5 @@
-"""The socket of the authority's desk against impostors, idlers and noise. Behind it, questions are only reversed."""
+"""The socket of the authority's admission endpoint against impostors, idlers and noise. Behind it, questions are only
+reversed."""
 
 from __future__ import annotations
 
@@ -20,10 +21,10 @@ from quorate.crypto.tls_certificates import fingerprint_of
 from quorate.errors import NoNetwork, PortTaken, WrongNetwork
 from quorate.model.admission import DeskRequest
 from quorate.model.units import NodeId
-from quorate.node.admission.client import call_desk, framed
-from quorate.node.admission.listener import DeskBounds, DeskListener
+from quorate.node.admission.client import call_authority, framed
+from quorate.node.admission.listener import AdmissionLimits, AdmissionListener
 
-PATIENT = DeskBounds(question_s=600)
+PATIENT = AdmissionLimits(question_s=600)
 CARELESS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 CARELESS.check_hostname, CARELESS.verify_mode = False, ssl.CERT_NONE
 
@@ -40,13 +41,13 @@ class Site(Network):
         return question[::-1]
 
     @contextlib.asynccontextmanager
-    async def open(self, bounds: DeskBounds = PATIENT) -> AsyncIterator[None]:
+    async def open(self, bounds: AdmissionLimits = PATIENT) -> AsyncIterator[None]:
         """Nothing that happens meanwhile may reach the log of the loop."""
         logged: list[object] = []
         asyncio.get_running_loop().set_exception_handler(lambda loop, context: logged.append(context))
         (self.port,) = free_ports(1)
         self.address = f"127.0.0.1:{self.port}"
-        serving = asyncio.create_task(DeskListener(self.address, self.folder, self.answer, bounds).serve())
+        serving = asyncio.create_task(AdmissionListener(self.address, self.folder, self.answer, bounds).serve())
         try:
             async with asyncio.timeout(100 * LONG):
                 yield
@@ -57,7 +58,7 @@ class Site(Network):
         assert logged == []
 
     async def call(self, question: bytes) -> bytes:
-        return await call_desk(self.address, self.fingerprint, question)
+        return await call_authority(self.address, self.fingerprint, question)
 
 
 async def hung_up(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -77,7 +78,7 @@ def test_only_the_authority_hears_a_secret(tmp_path: Path, impostor: str) -> Non
     async def story() -> None:
         async with true.open(), false.open():
             with pytest.raises(WrongNetwork, match=r"^hash: .*nothing was sent"):
-                await call_desk(false.address, true.fingerprint, b"secret")
+                await call_authority(false.address, true.fingerprint, b"secret")
             assert await true.call(b"secret") == b"terces"
             assert false.heard == []
 
@@ -88,10 +89,10 @@ def test_a_taken_port_and_a_closed_one_are_named(tmp_path: Path) -> None:
     async def story(site: Site) -> None:
         async with site.open():
             with pytest.raises(PortTaken, match=site.address):
-                DeskListener(site.address, site.folder, site.answer)
+                AdmissionListener(site.address, site.folder, site.answer)
             assert await site.call(b"") == b""
         with pytest.raises(NoNetwork, match="Connection refused; fix"):
-            await call_desk("127.0.0.1:1", site.fingerprint, b"")
+            await call_authority("127.0.0.1:1", site.fingerprint, b"")
 
     uvloop.run(story(Site(tmp_path)))
 
@@ -116,7 +117,7 @@ def test_idlers_lose_their_own_places_first(tmp_path: Path) -> None:
 
 def test_a_question_has_a_limit_of_time_and_of_size(tmp_path: Path) -> None:
     async def story(site: Site) -> None:
-        async with site.open(DeskBounds(question_s=0.05)), asyncio.timeout(50):
+        async with site.open(AdmissionLimits(question_s=0.05)), asyncio.timeout(50):
             await hung_up(*await asyncio.open_connection("127.0.0.1", site.port))
         async with site.open():
             reader, writer = await asyncio.open_connection("127.0.0.1", site.port, ssl=CARELESS)

@@ -1,4 +1,4 @@
-"""Clocks, limits and TLS of a door, over real sockets. The application behind it only counts and repeats bytes."""
+"""Clocks, limits and TLS of an API, over real sockets. The application behind it only counts and repeats bytes."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
-from tests.support.api_certificates import door_certificate
+from tests.support.api_certificates import api_certificate
 from tests.support.network import until
 
 from quorate.api import uvicorn_server
@@ -26,7 +26,7 @@ from quorate.api.uvicorn_server import STEP_BYTES, Patience, address_group, answ
 from quorate.errors import ContradictoryOptions, InvalidField, PortTaken
 from quorate.model.units import MIB
 from quorate.node.config import TcpDoor
-from quorate.node.deployment.tcp_listener import open_tcp_door
+from quorate.node.deployment.tcp_listener import open_tcp_listener
 
 PATIENT = Patience(look_s=0.01, head_looks=10**6, step_looks=10**6)
 PLAIN = TcpDoor("127.0.0.1:0")
@@ -41,7 +41,7 @@ class Served:
     """Callers may connect before `start`, so that no clock runs while a test sets its scene."""
 
     def __init__(self, door: TcpDoor, held: contextlib.ExitStack) -> None:
-        self.door, self._held = open_tcp_door(door), held
+        self.door, self._held = open_tcp_listener(door), held
         self.begun = self.ended = 0
         held.enter_context(self.door.listener)
 
@@ -70,7 +70,7 @@ class Served:
 
 
 def all_of(plain: socket.socket) -> bytes:
-    """What arrives until the door ends the connection."""
+    """What arrives until the API ends the connection."""
     found = bytearray()
     with contextlib.suppress(ConnectionError):
         while part := plain.recv(MIB):
@@ -92,7 +92,7 @@ def served(held: contextlib.ExitStack) -> Served:
 
 @pytest.fixture
 def secured(tmp_path: Path) -> TcpDoor:
-    certificate, key = door_certificate(tmp_path)
+    certificate, key = api_certificate(tmp_path)
     return replace(PLAIN, certificate=certificate, key=key)
 
 
@@ -176,7 +176,7 @@ def test_settings_that_are_refused(served: Served, secured: TcpDoor) -> None:
         (replace(secured, certificate=secured.key), InvalidField, "door-certificate"),
     ):
         with pytest.raises(error, match=words):
-            open_tcp_door(door)
+            open_tcp_listener(door)
     Path(secured.key).chmod(0o644)
     with pytest.raises(InvalidField, match="chmod 600"):
-        open_tcp_door(secured)
+        open_tcp_listener(secured)

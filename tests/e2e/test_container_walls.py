@@ -30,7 +30,7 @@ from quorate.execute.engine import Execution, Limits
 from quorate.execute.jail import machine_name
 from quorate.execute.sandbox.command import LAYERS, PROCESSES_MAX
 from quorate.execute.sandbox.probe import probe_walls
-from quorate.execute.sandbox.supervisors import Wardens
+from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.units import MIB
 from quorate.model.workspace import NO_WORKSPACE, RunFile
 
@@ -162,7 +162,7 @@ def test_the_provider_checks_an_image_itself(machine: Machine) -> None:
 
 
 def test_unused_images_make_room_and_used_ones_stay(machine: Machine, tmp_path: Path) -> None:
-    roots = ImageRoots(tmp_path / "roots", machine.containers.wardens, MIB)
+    roots = ImageRoots(tmp_path / "roots", machine.containers.supervisors, MIB)
     first, second, third = (oci_archive([layer(entry(name))], {}) for name in "abc")
 
     async def story() -> None:
@@ -187,14 +187,14 @@ def test_the_self_test_notices_walls_that_do_not_stand(machine: Machine, monkeyp
 
 def test_landlock_is_listed_only_where_the_probe_has_seen_it(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
     assert ("landlock" in machine.run(":").layers) == (landlock.abi() >= 2 and machine_name() == "x86_64")
-    with tempfile.TemporaryDirectory(dir="/var/tmp") as folder, Wardens() as wardens:
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as folder, JailSupervisors() as supervisors:
         direct = Path(folder, "bwrap")
         direct.write_text(f'#!/bin/sh\nfirst="$1 $2"; shift $(($# - 3)); exec {shutil.which("bwrap")} $first "$@"')
         for path in (direct, direct.parent):
             path.chmod(0o755)
         monkeypatch.setenv("PATH", folder, prepend=os.pathsep)
-        assert machine.runner.run(probe_walls(wardens, Path(folder))) == ""
-        assert wardens.layers == LAYERS
+        assert machine.runner.run(probe_walls(supervisors, Path(folder))) == ""
+        assert supervisors.layers == LAYERS
 
 
 def test_the_self_test_says_what_is_missing(machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,4 +1,4 @@
-"""Create, join and run, as users type it. All sites are on loopback, and share one network."""
+"""Create, join and run, as users type it. All deployments are on loopback, and share one network."""
 
 from __future__ import annotations
 

@@ -24,7 +24,7 @@ from quorate.execute.models.probe import SQUARE
 from quorate.model.outcome import Receipt
 from quorate.node.deployment.configs import Switches
 from quorate.privacy.tiers import tier_called
-from quorate.receipt.parsed_receipt import Exam
+from quorate.receipt.parsed_receipt import ParsedReceipt
 from quorate.receipt.verify import check
 
 pytestmark = full_run_only
@@ -133,13 +133,16 @@ def test_the_same_computation_in_the_jail_on_shares_and_in_the_enclave(network: 
 
     def terms(one: Receipt, other: Receipt) -> set[str]:
         """Without what is new in every job."""
-        ones, others = Exam(one), Exam(other)
+        ones, others = ParsedReceipt(one), ParsedReceipt(other)
         fresh = {"nonce", "result_key", "ownership_key", "started_ms", "expires_ms"}
         fresh |= {"job", "roster", "audit_commitment", "settle_by_ms"}
         return (differing(ones.job.core, others.job.core) | differing(ones.agreement, others.agreement)) - fresh
 
     assert terms(jail, enclave) == {"privacy", "demands", "attested"}
-    assert differing(Exam(jail).job.core.demands, Exam(enclave).job.core.demands) == {"allow", "enclave_code"}
+    assert differing(ParsedReceipt(jail).job.core.demands, ParsedReceipt(enclave).job.core.demands) == {
+        "allow",
+        "enclave_code",
+    }
     assert differing(jail.verdict.vote, enclave.verdict.vote) <= {"tag", "log_tag"}
     assert [(bool(one.evidence), bool(one.program), bool(one.simulated)) for one in receipts] == [
         (False, False, False),
@@ -157,7 +160,7 @@ def test_the_same_computation_in_the_jail_on_shares_and_in_the_enclave(network: 
         )
         == 1
     )
-    assert Exam(shares).job.core.privacy == ("shares",)
+    assert ParsedReceipt(shares).job.core.privacy == ("shares",)
 
 
 def test_the_dashboard_asks_for_the_allowance_and_marks_the_job(network: Network, client: Quorate) -> None:

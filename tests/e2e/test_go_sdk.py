@@ -30,7 +30,7 @@ from quorate.execute.contract_wasm.from_bytecode.module import contract_module
 from quorate.language.assembler import assemble
 from quorate.language.verify import load
 from quorate.model.access_views import Quotas
-from quorate.node.config import TcpDoor, door_url
+from quorate.node.config import TcpDoor, api_url
 from quorate.node.deployment.configs import Switches
 from quorate.receipt.verify import check_json
 
@@ -86,7 +86,7 @@ def test_at_a_real_node(tmp_path: Path) -> None:
             answer(home, "function", "add", name)
         until(lambda: len(client.market(function="matmul").offers) == 4, 120, 0.5)
         serve_counter(home, tmp_path)
-        run("go test -count=1 -tags live .", QUORATE_HOME=str(home), URL=door_url(home / "node"), **given)
+        run("go test -count=1 -tags live .", QUORATE_HOME=str(home), URL=api_url(home / "node"), **given)
         assert check_json((tmp_path / "jury.json").read_bytes(), network=client.parties.network).outcome == "valid"
         report = check_json((tmp_path / "receipt.json").read_bytes(), network=client.parties.network)
         (keyring.folder / "vault.key").unlink()  # Go has sealed with the newest

@@ -16,7 +16,7 @@ from tests.support.network import Network
 
 from quorate import Quorate
 from quorate.api import endpoints
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.errors import IdempotencyConflict
 from quorate.model.submission import Accepted, Submission
 
@@ -114,25 +114,25 @@ def test_two_processes_with_different_jobs_for_one_key(network: Network) -> None
 def test_the_same_bytes_sent_twice_are_one_job(network: Network, client: Quorate) -> None:
     """A copy of a whole submission, as a proxy or a thief could send it again."""
     sent: list[bytes] = []
-    send = Courier.send
+    send = ApiClient.send
 
-    async def recording(self: Courier, method: str, path: str, body: bytes | None = None, wait_ms: int = 0) -> bytes:
+    async def recording(self: ApiClient, method: str, path: str, body: bytes | None = None, wait_ms: int = 0) -> bytes:
         if (method, path) == ("POST", "/v1/jobs"):
             assert body is not None
             sent.append(body)
         return await send(self, method, path, body, wait_ms)
 
-    Courier.send = recording  # type: ignore[method-assign]
+    ApiClient.send = recording  # type: ignore[method-assign]
     try:
         job = client.submit(guests.private(guests.REVERSE, b"abc"))
     finally:
-        Courier.send = send  # type: ignore[method-assign]
+        ApiClient.send = send  # type: ignore[method-assign]
     client.wait(job, 30)
 
     async def replayed() -> Accepted:
         from quorate.model.codec import decode
 
-        courier = Courier(network.home / "node" / "door.sock")
+        courier = ApiClient(network.home / "node" / "door.sock")
         try:
             return await courier.ask(endpoints.submit, decode(sent[0], Submission))
         finally:

@@ -1,4 +1,4 @@
-"""The commands of the founder, the real desk, and certificates on a local network."""
+"""The commands of the founder, the real admission endpoint, and certificates on a local network."""
 
 from __future__ import annotations
 

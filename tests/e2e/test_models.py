@@ -24,7 +24,7 @@ from tests.support.onnx_models import CLASSIFIER, ROW, WEIGHTS, np
 
 from quorate import Job, Quorate
 from quorate.client import client as client_module
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.client.client import Client
 from quorate.errors import BadCommitment, ContradictoryOptions, JobFailed, UnknownBlob, WrongResult
 from quorate.model.output import Output
@@ -212,9 +212,9 @@ def test_a_node_cannot_help_a_lie_past_the_second_run(
 ) -> None:
     draft = Job.builder().model(CLASSIFIER, ROW, one_in=1).build()
     job = client.run(draft).job
-    get, status, read = Courier.get, Client.status, client_module.read_output
+    get, status, read = ApiClient.get, Client.status, client_module.read_output
 
-    async def other_blob(courier: Courier, digest: Digest) -> bytes:
+    async def other_blob(courier: ApiClient, digest: Digest) -> bytes:
         if digest == draft.program.digest and lie == "no model":
             raise UnknownBlob("no such bytes here")
         return b"other" if digest == draft.program.digest else await get(courier, digest)
@@ -230,6 +230,8 @@ def test_a_node_cannot_help_a_lie_past_the_second_run(
             once.setattr(client_module, "read_output", failure)
             assert not client.result(job).ok
     else:
-        monkeypatch.setattr(*((Client, "status", other_view) if lie == "other media" else (Courier, "get", other_blob)))
+        monkeypatch.setattr(
+            *((Client, "status", other_view) if lie == "other media" else (ApiClient, "get", other_blob))
+        )
     with pytest.raises({"no model": UnknownBlob, "other model": BadCommitment}.get(lie, WrongResult)):
         client.result(job).decrypt()

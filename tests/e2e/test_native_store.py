@@ -18,7 +18,7 @@ from quorate.execute.native.command import script_command
 from quorate.execute.native.install import remove_native, tree_digest
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.cache import LIMIT_VARIABLE, counted_bytes
-from quorate.execute.sandbox.supervisors import Wardens
+from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.units import MIB
 from quorate.model.wheel_lock import WheelLock
 
@@ -47,9 +47,9 @@ def store(tmp_path, index):
 
 
 @pytest.fixture(scope="module")
-def wardens():
-    with Wardens() as wardens:
-        yield wardens
+def supervisors():
+    with JailSupervisors() as supervisors:
+        yield supervisors
 
 
 async def local(store, name, members=None, **options) -> WheelLock:
@@ -60,19 +60,19 @@ async def local(store, name, members=None, **options) -> WheelLock:
     return WheelLock((wheel,))
 
 
-async def tree_of(store, wardens, lock):
-    async with store.environment(lock, wardens) as [mount]:
+async def tree_of(store, supervisors, lock):
+    async with store.environment(lock, supervisors) as [mount]:
         return store.folder / mount.source
 
 
-async def printed(store, wardens, lock, source) -> list[str]:
-    async with store.environment(lock, wardens) as mounts:
-        ended = await wardens.run(store.folder, script_command(native_task(source, lock), mounts))
+async def printed(store, supervisors, lock, source) -> list[str]:
+    async with store.environment(lock, supervisors) as mounts:
+        ended = await supervisors.run(store.folder, script_command(native_task(source, lock), mounts))
     assert (ended.exit_code, ended.log) == (0, b"")
     return ended.output.decode().split()
 
 
-async def test_the_root_has_what_wheels_and_scripts_assume(store, wardens):
+async def test_the_root_has_what_wheels_and_scripts_assume(store, supervisors):
     source = """if True:
         import ctypes.util, os, sqlite3, ssl, sysconfig, tkinter, zoneinfo
         for name in "GL.1 glib-2.0.0 gthread-2.0.0 X11.6 Xext.6 Xrender.1 SM.6 xcb.1 stdc++.6 gomp.1 z.1".split():
@@ -80,10 +80,10 @@ async def test_the_root_has_what_wheels_and_scripts_assume(store, wardens):
         assert ctypes.util.find_library("m")
         os.system("TZ=Asia/Tokyo date -d @0 +%H | grep 9 | sed s/0/at/")
         print(zoneinfo.ZoneInfo("Asia/Tokyo"), sysconfig.get_config_var("LIBDIR"))"""
-    assert await printed(store, wardens, WheelLock(()), source) == ["at9", "Asia/Tokyo", "/usr/lib"]
+    assert await printed(store, supervisors, WheelLock(()), source) == ["at9", "Asia/Tokyo", "/usr/lib"]
 
 
-async def test_all_of_the_wheel_format_is_installed_once_for_all_providers(store, wardens, index):
+async def test_all_of_the_wheel_format_is_installed_once_for_all_providers(store, supervisors, index):
     first = {
         "both.py": "def main(): print('first')",
         "old.py": "print 'Python 2'",
@@ -95,7 +95,7 @@ async def test_all_of_the_wheel_format_is_installed_once_for_all_providers(store
         "a-1.dist-info/entry_points.txt": "[console_scripts]\ngreet = both:main",
     }
     lock = WheelLock((index.publish("a", first), index.publish("b", {"both.py": "", "old.py": ""})))
-    [tree] = set(await asyncio.gather(*(tree_of(NativeStore(store.folder), wardens, lock) for _ in range(3))))
+    [tree] = set(await asyncio.gather(*(tree_of(NativeStore(store.folder), supervisors, lock) for _ in range(3))))
     assert sorted(index.downloads) == [wheel.file_name for wheel in lock.wheels]
     assert not (tree / "lib/through_a_link").exists()
     source = """if True:
@@ -105,16 +105,16 @@ async def test_all_of_the_wheel_format_is_installed_once_for_all_providers(store
         print(os.path.getsize(deep.__cached__) > 0)
         try: import old
         except SyntaxError: print("old")"""
-    assert await printed(store, wardens, lock, source) == ["first", "data", "deep", "True", "old"]
+    assert await printed(store, supervisors, lock, source) == ["first", "data", "deep", "True", "old"]
 
 
-async def test_no_code_of_a_wheel_runs_while_it_is_prepared(store, wardens):
+async def test_no_code_of_a_wheel_runs_while_it_is_prepared(store, supervisors):
     names = ("a.pth", "sitecustomize.py", "cpuid.py", "installer/__init__.py")
     lock = await local(store, "a", dict.fromkeys(names, "import os; os._exit(9)") | {"a.so": b"\x7fELF"})
-    assert (await tree_of(store, wardens, lock) / "lib/python3.13/site-packages/a.pth").exists()
+    assert (await tree_of(store, supervisors, lock) / "lib/python3.13/site-packages/a.pth").exists()
 
 
-async def test_a_bad_wheel_is_one_line_and_leaves_no_tree(store, wardens):
+async def test_a_bad_wheel_is_one_line_and_leaves_no_tree(store, supervisors):
     for members, why in (
         ({"../../outside": ""}, "lies outside"),
         ({"/tmp/outside": ""}, "lies outside"),
@@ -126,51 +126,51 @@ async def test_a_bad_wheel_is_one_line_and_leaves_no_tree(store, wardens):
         ({"a-1.dist-info/WHEEL": "Wheel-Version: 2.0"}, "Wheel-Version 2.0"),
     ):
         with pytest.raises(InvalidField, match=f"a-1-py3-none-any.whl is refused: .*{why}.*; fix: choose"):
-            await tree_of(store, wardens, await local(store, "a", members))
+            await tree_of(store, supervisors, await local(store, "a", members))
     for tag in ("cp313-cp313-win_amd64", "cp312-cp312-manylinux2014_x86_64", "py3-none-manylinux_2_39_x86_64"):
         with pytest.raises(InvalidField, match="for another platform; fix: lock"):
-            await tree_of(store, wardens, WheelLock((built("a", tag=tag)[0],)))
+            await tree_of(store, supervisors, WheelLock((built("a", tag=tag)[0],)))
     assert {name.partition("-")[0] for name in os.listdir(store.folder)} == {"root", "file"}
 
 
-async def test_the_least_recently_used_goes_and_never_what_is_in_use(store, wardens, monkeypatch):
+async def test_the_least_recently_used_goes_and_never_what_is_in_use(store, supervisors, monkeypatch):
     monkeypatch.setenv(LIMIT_VARIABLE, "25")
 
     async def large(name):
         return await local(store, name, {name: bytes(10 * MIB)})
 
     a = await large("a")
-    tree_a = await tree_of(store, wardens, a)
-    tree_b = await tree_of(store, wardens, await large("b"))
-    await tree_of(store, wardens, a)
-    async with store.environment(await large("c"), wardens):
+    tree_a = await tree_of(store, supervisors, a)
+    tree_b = await tree_of(store, supervisors, await large("b"))
+    await tree_of(store, supervisors, a)
+    async with store.environment(await large("c"), supervisors):
         assert (tree_a.exists(), tree_b.exists()) == (True, False)
-        async with store.environment(a, wardens):
+        async with store.environment(a, supervisors):
             with pytest.raises(DiskFull, match=LIMIT_VARIABLE):
-                await tree_of(store, wardens, await large("d"))
+                await tree_of(store, supervisors, await large("d"))
             assert tree_a.exists()
     assert 20 * MIB < counted_bytes(store.cache.records().values()) <= 25 * MIB
 
 
-async def test_what_a_killed_provider_left_is_made_again_with_equal_bytes(store, wardens):
+async def test_what_a_killed_provider_left_is_made_again_with_equal_bytes(store, supervisors):
     lock = await local(store, "a", {"a/__init__.py": "def f(x): return x in {'a', 'b', 'c', None, 2.0**0.5}"})
-    site = await tree_of(store, wardens, lock) / "lib/python3.13/site-packages"
+    site = await tree_of(store, supervisors, lock) / "lib/python3.13/site-packages"
     before = tree_digest(site)
     for entry in [*store.folder.glob("wheel-*"), *store.folder.glob("env-*")]:
         (entry / "usr/lib/python3.13/site-packages/half").touch()
         entry.rename(f"{entry}.draft")
-    await tree_of(store, wardens, lock)
+    await tree_of(store, supervisors, lock)
     assert tree_digest(site) == before
     assert not list(store.folder.glob("*.draft"))
 
 
-async def test_removing_spares_the_files_of_a_running_script(store, wardens):
+async def test_removing_spares_the_files_of_a_running_script(store, supervisors):
     lock = await local(store, "a")
-    async with store.environment(lock, wardens):
+    async with store.environment(lock, supervisors):
         assert remove_native(store)
         assert list(store.folder.glob("*/usr/lib/python3.13/site-packages/a.py"))
     with pytest.raises(UnsupportedMachine, match="fix: quorate runtime add native"):
-        await tree_of(store, wardens, lock)
+        await tree_of(store, supervisors, lock)
 
 
 def test_the_command_mends_a_root_from_a_folder_to_equal_bytes_whatever_the_umask(store, index, tmp_path):

@@ -21,7 +21,7 @@ from tests.support.runtimes import needs_runtime, runtimes_visible
 
 from quorate import Job, Quorate
 from quorate.api.error_codes import TABLE
-from quorate.client.credentials.store import Cabinet
+from quorate.client.credentials.store import CredentialStore
 from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.errors import WrongResult
 from quorate.model.grant import did_of
@@ -88,7 +88,7 @@ def test_a_model_passes_its_check_in_the_runtime(client: Quorate, name: str) -> 
 
 @pytest.mark.spoils
 def test_only_a_provider_that_proves_its_region_gets_restricted_data(network: Network, client: Quorate, tmp_path):
-    cabinet, nodes = Cabinet(network.home), {name: did_of(node) for name, node in network.ids.items()}
+    cabinet, nodes = CredentialStore(network.home), {name: did_of(node) for name, node in network.ids.items()}
     made = answer(network, "issue", "node", "provider-1", "--claim", "region=TG", "--claim", "owner=Lome")
     policy = tmp_path / "policy.toml"
     policy.write_text(POLICY.format(office=nodes["client"], issuer=made["issuer"]))
@@ -97,7 +97,7 @@ def test_only_a_provider_that_proves_its_region_gets_restricted_data(network: Ne
     assert runs_on(client, network) == set()
 
     # The second provider has the word of a stranger, and the third has that of another region.
-    stranger = Cabinet(network.home, "stranger")
+    stranger = CredentialStore(network.home, "stranger")
     stranger.present(stranger.issue("node", nodes["provider-2"], {"region": "TG"}).id, ["region"])
     cabinet.present(cabinet.issue("node", nodes["provider-3"], {"region": "GH"}).id, ["region"])
     shown = answer(network, "present", made["id"], "--claim", "region")
@@ -116,7 +116,7 @@ def test_only_a_provider_that_proves_its_region_gets_restricted_data(network: Ne
 
 @pytest.mark.spoils
 def test_a_wrong_answer_to_an_audit_suspends_the_credential(network: Network) -> None:
-    cabinet, way = Cabinet(network.home), network.home / "provider-2" / rogue_provider.WAY
+    cabinet, way = CredentialStore(network.home), network.home / "provider-2" / rogue_provider.WAY
     made = cabinet.issue("node", did_of(network.ids["provider-2"]), {"audited": "yes"})
     audit = ("audit", str(ROOT / "examples/guests/reverse.wasm"), "--node", made.subject)
     assert answer(network, *audit)["found"] == "right"

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from tests.support.api_certificates import door_certificate
+from tests.support.api_certificates import api_certificate
 from tests.support.commands import is_refused, quorate
 from tests.support.long_mode import full_run_only
 from tests.support.loopback_index import LoopbackIndex, built, loopback_index
@@ -45,7 +45,7 @@ from quorate.products.clauses.audit.links.context import CaseRecords, Story
 from quorate.products.clauses.audit.links.job import check_program
 from quorate.products.clauses.rules.parser import read_clause
 from quorate.products.clauses.rules.step_files import step_workspace
-from quorate.receipt.parsed_receipt import Exam, StepFailed
+from quorate.receipt.parsed_receipt import ParsedReceipt, StepFailed
 
 pytestmark = full_run_only
 INDEXES: dict[str, LoopbackIndex] = {}
@@ -78,7 +78,7 @@ def network(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Network]:
         patch = held.enter_context(pytest.MonkeyPatch.context())
         patch.setenv("QUORATE_RUNTIMES", "runtimes")
         patch.chdir(tmp_path_factory.mktemp("user"))
-        switches = Switches(door=TcpDoor("localhost:0", *door_certificate(Path.cwd())))
+        switches = Switches(door=TcpDoor("localhost:0", *api_certificate(Path.cwd())))
         with patch.context() as of_nodes:
             of_nodes.delenv("PIP_INDEX_URL")
             of_nodes.setenv("PIP_CONFIG_FILE", "pip.conf")
@@ -225,10 +225,10 @@ def test_a_step_runs_with_the_signed_wheels_which_only_the_offices_index_has(net
     export = clauses.export(case.case)
     assert check_export(export, ExportPins()).outcome != "invalid"
     assert asyncio.run(rerun_export(export)).digest
-    only_the_signed_program_passes(Exam(network.client().receipt(network.client().list()[0].job)), wheel)
+    only_the_signed_program_passes(ParsedReceipt(network.client().receipt(network.client().list()[0].job)), wheel)
 
 
-def only_the_signed_program_passes(exam: Exam, wheel: Wheel) -> None:
+def only_the_signed_program_passes(exam: ParsedReceipt, wheel: Wheel) -> None:
     core = exam.job.core
     story = Story(CaseRecords({}, lambda name: Path("depth.py.wheels").read_bytes(), core.network), {})
     story.clause = read_clause(Path("sum.toml").read_bytes())

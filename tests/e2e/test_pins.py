@@ -16,7 +16,7 @@ from tests.support.native import STORE, native_visible, run_native
 from quorate.execute.native.root import tool_wheels
 from quorate.execute.native.selftest import self_test
 from quorate.execute.pins.pinning import FOLDER, GLIBC_MIN
-from quorate.execute.sandbox.supervisors import Wardens
+from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.wheel_lock import WheelLock
 
 ROOT = Path(__file__).parents[2]
@@ -214,8 +214,8 @@ def test_cpuid_is_answered_before_any_constructor_and_constants_stay(tmp_path: P
 
 def self_test_fault() -> str:
     async def story() -> str:
-        with Wardens() as wardens:
-            return await self_test(STORE, wardens)
+        with JailSupervisors() as supervisors:
+            return await self_test(STORE, supervisors)
 
     with native_visible():
         return asyncio.run(story())

@@ -76,7 +76,7 @@ def test_a_guest_that_ends_badly_is_an_agreed_outcome(client: Quorate) -> None:
 
 
 def stranger(network: Network, home: Path, *, identity: bool = True) -> Quorate:
-    """Another user of the same network, at the same door, with keys of their own or none."""
+    """Another user of the same network, at the same API, with keys of their own or none."""
     for name in ("network.cbor", "authority.pem"):
         shutil.copy(network.home / name, home / name)
     (home / "client").mkdir(mode=0o700)

@@ -14,7 +14,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import DiskFull, InvalidField, UnreadableFile, UnsupportedMachine, WorldError
 from quorate.execute.runtimes.install import SELF_TEST_OUTPUT, Installer
 from quorate.execute.runtimes.published import PinnedWheel, PublishedRuntime, runtime_named
-from quorate.execute.runtimes.store import RuntimeShelf
+from quorate.execute.runtimes.store import RuntimeStore
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 
 PLENTY = 1 << 40
@@ -24,8 +24,8 @@ PRINTS = """(module (import "wasi_snapshot_preview1" "fd_write" (func $write (pa
 
 
 @pytest.fixture
-def shelf(tmp_path: Path) -> RuntimeShelf:
-    return RuntimeShelf(tmp_path / "runtimes")
+def shelf(tmp_path: Path) -> RuntimeStore:
+    return RuntimeStore(tmp_path / "runtimes")
 
 
 @pytest.fixture
@@ -49,14 +49,14 @@ def tiny(wheel: Path, output: bytes = SELF_TEST_OUTPUT) -> PublishedRuntime:
     return known._replace(wheel=pin, runtime=replace(known.runtime, module=blob_digest(module)))
 
 
-async def add(shelf: RuntimeShelf, known: PublishedRuntime, wheel: Path | None = None) -> list[str]:
+async def add(shelf: RuntimeStore, known: PublishedRuntime, wheel: Path | None = None) -> list[str]:
     """The first word of each step."""
     notes: list[str] = []
     await Installer(shelf, known, notes.append).add(wheel, PLENTY)
     return [note.split()[0] for note in notes]
 
 
-async def test_two_commands_at_once_download_and_compile_once(shelf: RuntimeShelf, wheel: Path) -> None:
+async def test_two_commands_at_once_download_and_compile_once(shelf: RuntimeStore, wheel: Path) -> None:
     known = tiny(wheel)
     assert await asyncio.gather(add(shelf, known), add(shelf, known)) == [["downloading", "compiling"], ["waiting"]]
     assert shelf.has(known)
@@ -66,7 +66,7 @@ async def test_two_commands_at_once_download_and_compile_once(shelf: RuntimeShel
     assert not shelf.has(known)
 
 
-async def test_an_interrupted_command_leaves_no_runtime_and_the_next_goes_on(shelf: RuntimeShelf, wheel: Path) -> None:
+async def test_an_interrupted_command_leaves_no_runtime_and_the_next_goes_on(shelf: RuntimeStore, wheel: Path) -> None:
     known = tiny(wheel)
     adding = asyncio.create_task(Installer(shelf, known, lambda line: adding.cancel()).add(wheel, PLENTY))
     with contextlib.suppress(asyncio.CancelledError):
@@ -79,7 +79,7 @@ async def test_an_interrupted_command_leaves_no_runtime_and_the_next_goes_on(she
     assert not left_by_a_kill.exists()
 
 
-async def test_a_file_that_is_not_the_pinned_one_is_refused(shelf: RuntimeShelf, wheel: Path) -> None:
+async def test_a_file_that_is_not_the_pinned_one_is_refused(shelf: RuntimeStore, wheel: Path) -> None:
     known, data = tiny(wheel), wheel.read_bytes()
     for wrong, why in ((data[:-1], "cut off"), (data + b"1", "another version"), (data[:-1] + b"1", "altered")):
         wheel.write_bytes(wrong)
@@ -93,7 +93,7 @@ async def test_a_file_that_is_not_the_pinned_one_is_refused(shelf: RuntimeShelf,
     assert not shelf.has(known)
 
 
-async def test_memory_and_disk_are_checked_before_the_download(shelf: RuntimeShelf, wheel: Path) -> None:
+async def test_memory_and_disk_are_checked_before_the_download(shelf: RuntimeStore, wheel: Path) -> None:
     known = runtime_named("python")
     with pytest.raises(UnsupportedMachine, match=r"2\.0 GiB are free.*2\.4 GiB"):
         await Installer(shelf, known, pytest.fail).add(None, 2 << 30)
@@ -101,14 +101,14 @@ async def test_memory_and_disk_are_checked_before_the_download(shelf: RuntimeShe
         await add(shelf, known._replace(wheel=known.wheel._replace(size_bytes=1 << 62)))
 
 
-async def test_a_runtime_that_computes_wrongly_is_not_offered(shelf: RuntimeShelf, wheel: Path) -> None:
+async def test_a_runtime_that_computes_wrongly_is_not_offered(shelf: RuntimeStore, wheel: Path) -> None:
     known = tiny(wheel, b"7\n")
     with pytest.raises(UnsupportedMachine, match="other numbers"):
         await add(shelf, known, wheel)
     assert not shelf.has(known)
 
 
-async def test_this_machine_makes_the_published_image_and_accepts_no_other(shelf: RuntimeShelf) -> None:
+async def test_this_machine_makes_the_published_image_and_accepts_no_other(shelf: RuntimeStore) -> None:
     """If the image has changed on purpose: python scripts/pin_runtimes.py"""
     known = needs_runtime("python")
     copy_runtime("python", shelf)
@@ -119,7 +119,7 @@ async def test_this_machine_makes_the_published_image_and_accepts_no_other(shelf
     await Installer(shelf, other, print).remove()
 
 
-def test_damaged_machine_code_is_never_used_and_ends_the_offer(shelf: RuntimeShelf) -> None:
+def test_damaged_machine_code_is_never_used_and_ends_the_offer(shelf: RuntimeStore) -> None:
     known = copy_runtime("python-small", shelf)
     least = known.runtime.memory_bytes_min
     assert (shelf.capabilities(least), shelf.capabilities(least - 1)) == ((known.capability,), ())

@@ -13,7 +13,7 @@ from tests.support.runtimes import copy_runtime, needs_runtime
 from quorate.client.drafting.defaults import AskedLimits, least_demanding
 from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.errors import ContradictoryOptions, InvalidField
-from quorate.execute.runtimes.store import VARIABLE, RuntimeShelf
+from quorate.execute.runtimes.store import VARIABLE, RuntimeStore
 from quorate.receipt.verify import check
 
 SCRIPT = """import pandas, sklearn.linear_model
@@ -25,7 +25,7 @@ print(sklearn.linear_model.LinearRegression().fit(table[["x"]], table.y).coef_.r
 def test_a_runtime_is_added_used_and_removed_while_providers_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    known, shelf = needs_runtime("python"), RuntimeShelf(tmp_path / "runtimes")
+    known, shelf = needs_runtime("python"), RuntimeStore(tmp_path / "runtimes")
     monkeypatch.setenv(VARIABLE, str(shelf.folder))
     monkeypatch.chdir(tmp_path)
     Path("fit.py").write_text(SCRIPT)

@@ -23,8 +23,8 @@ from tests.support.sites import answer, homes, invitation, unused_address
 
 from quorate import Job, connect
 from quorate.access.caller import KNOWN, ROLES
-from quorate.api.endpoints import VERBS, access
-from quorate.client.address import courier_for
+from quorate.api.endpoints import ENDPOINTS, access
+from quorate.client.address import api_client_for
 from quorate.crypto.digests import blob_digest
 from quorate.errors import NotSignedIn
 from quorate.model.access_views import Quotas
@@ -91,7 +91,7 @@ def site() -> Iterator[Site]:
 async def sessions(site: Site) -> None:
     """New ones for each test, because they last only 15 minutes."""
     for tenant in site.jobs:
-        courier = courier_for(site.folder / tenant)
+        courier = api_client_for(site.folder / tenant)
         site.tokens[f"{tenant}-manager"] = (await courier._session()).removeprefix("Bearer ")
         await courier.close()
 
@@ -129,7 +129,7 @@ def test_a_token_in_an_address_is_refused_and_not_repeated(site: Site) -> None:
 
 async def test_a_sign_in_for_another_address_opens_no_session(site: Site) -> None:
     """A server there would get exactly this answer to the node's challenge, and pass it on."""
-    courier, port = courier_for(site.folder / "north"), site.http.base_url.port
+    courier, port = api_client_for(site.folder / "north"), site.http.base_url.port
 
     async def signed_for(url: str) -> object:
         challenge = await courier.ask(access.challenge, None)
@@ -196,7 +196,7 @@ def test_answers_that_nobody_reads_stop_only_their_tenant(site: Site) -> None:
 
 def test_the_manual_has_every_verb_and_loads_nothing(site: Site) -> None:
     page = site.http.get("/docs").text
-    assert [verb.name for verb in VERBS if f"{verb.method} {verb.path}<" not in page] == []
+    assert [verb.name for verb in ENDPOINTS if f"{verb.method} {verb.path}<" not in page] == []
     places = {f"#{name}" for name in re.findall(r' id="(.*?)"', page)}
     assert set(re.findall(r'(?:href|src)="(.*?)"', page)) - places == {"/openapi.json"}
 
@@ -276,7 +276,7 @@ def test_generated_requests_meet_nothing_undocumented(site: Site) -> None:
     prober = Prober(site.url, roles, list(site.jobs.values()))
     prober.probe(sample(2, large=4))
     assert not prober.faults, "\n".join(prober.faults[:10])
-    assert set(prober.statuses) == {verb.name for verb in VERBS}
+    assert set(prober.statuses) == {verb.name for verb in ENDPOINTS}
     assert prober.statuses["receipt"] >= {200, 401, 404}
     for name, read in prober.read.items():
         assert [job in read for job in site.jobs.values()] == [name.startswith(tenant) for tenant in site.jobs]

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from tests.support.api_certificates import door_certificate
+from tests.support.api_certificates import api_certificate
 from tests.support.long_mode import full_run_only
 from tests.support.network import Network, running
 from tests.support.runtimes import runtimes_visible
@@ -41,7 +41,7 @@ SHOWS_MEMORY = """(module (memory (export "memory") 1)
 
 @pytest.fixture(scope="module")
 def network(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Network]:
-    door = TcpDoor("localhost:0", *door_certificate(tmp_path_factory.mktemp("door")))
+    door = TcpDoor("localhost:0", *api_certificate(tmp_path_factory.mktemp("door")))
     with runtimes_visible("python-small"), running(1, switches=Switches(door=door)) as started:
         yield started
 
@@ -86,7 +86,7 @@ def test_a_join_tells_its_secret_only_to_the_door_that_has_invited(network: Netw
     for text, folder, error in (
         (line.text[:-1], home, errors.InvalidField),
         (replace(line, url="http://192.0.2.1:7070").text, home, errors.InvalidField),
-        (replace(line, authority=Path(door_certificate(tmp_path)[0]).read_text()).text, home, errors.WrongNetwork),
+        (replace(line, authority=Path(api_certificate(tmp_path)[0]).read_text()).text, home, errors.WrongNetwork),
         (replace(line, network=bytes(32)).text, home, errors.WrongNetwork),
         (replace(line, node=bytes(32)).text, home, errors.WrongNetwork),
         (line.text, network.home, errors.AlreadyJoined),

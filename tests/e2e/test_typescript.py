@@ -37,7 +37,7 @@ from quorate.execute.kinds.contract import CALLED, CALLED_WASM
 from quorate.language.assembler import assemble
 from quorate.model.codec import decode, encode
 from quorate.model.job import JobCore
-from quorate.node.config import TcpDoor, door_url
+from quorate.node.config import TcpDoor, api_url
 from quorate.node.deployment.configs import Switches
 from quorate.receipt.verify import check_json
 
@@ -94,7 +94,7 @@ def tenant(network: Network) -> Given:
 
 
 def at_the_door(network: Network, given: Given) -> Given:
-    return given | {"url": door_url(network.home / "node")}
+    return given | {"url": api_url(network.home / "node")}
 
 
 @pytest.mark.parametrize("name", ["values", "receipts", "answers", "sealing", "releases"])
@@ -237,7 +237,7 @@ def test_chromium_seals_the_same_bytes_verifies_and_runs_a_job(network: Network,
 
 @pytest.mark.spoils
 def test_a_client_goes_on_when_the_node_is_back(network: Network, tenant: Given, tmp_path: Path) -> None:
-    """It signs in at the socket, because the TCP door comes back at another port."""
+    """It signs in at the socket, because the TCP API comes back at another port."""
     address = shutil.copytree(tenant["home"] / "client", tmp_path / "client") / "door.json"
     shutil.copy(tenant["home"] / "network.cbor", tmp_path)
     address.write_text(json.dumps(json.loads(address.read_text()) | {"url": f"unix:{network.home}/node/door.sock"}))

@@ -81,7 +81,7 @@ def warm(network: Network) -> int:
 
 @pytest.fixture
 def home() -> Iterator[Path]:
-    """A home whose node was killed, so that its door is still there."""
+    """A home whose node was killed, so that its API is still there."""
     with tempfile.TemporaryDirectory(prefix="q-", dir="/tmp") as folder:
         (Path(folder) / "node").mkdir()
         (Path(folder) / "node" / "door.sock").touch()

@@ -20,7 +20,7 @@ from tests.hostile.readers import READERS, Reader
 from tests.support.repository import SOURCE
 
 from quorate.errors import QuorateError
-from quorate.model.codec import decode, encode, noun_in
+from quorate.model.codec import decode, encode, type_tag_in
 
 CORPUS = Path(__file__).parent / "corpus"
 INPUT_BYTES_MAX = 2048
@@ -69,7 +69,7 @@ def steps_of(reader: Reader, data: bytes) -> set[Step]:
 def _altered(data: bytes, mutator: Mutator, dice: Random) -> bytes:
     """A value is mostly altered within its form."""
     with contextlib.suppress(QuorateError, IndexError):
-        if (kind := KINDS.get(noun_in(data))) and dice.random() < 0.7:
+        if (kind := KINDS.get(type_tag_in(data))) and dice.random() < 0.7:
             mutator.see(value := decode(data, kind))
             return encode(mutator.mutated(value))
     return damaged(data, dice)

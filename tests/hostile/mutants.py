@@ -17,8 +17,8 @@ from tests.world import cheats, liars
 from tests.world.world import World
 
 from quorate.errors import QuorateError
-from quorate.messaging.batch_signatures import StampBook
-from quorate.messaging.envelopes import Directory, Outgoing, Postbox
+from quorate.messaging.batch_signatures import BatchSignatures
+from quorate.messaging.envelopes import Directory, EnvelopeCodec, Outgoing
 from quorate.model.codec import Value, decode
 from quorate.model.evidence import Envelope, Signed, quoted
 from quorate.model.units import NodeId
@@ -52,9 +52,9 @@ class Mutants:
         self._mutator = Mutator(dice)
         town = world.town
         bundles = [*town.genesis.ledger, *(account.bundle for account in town.genesis.accounts)]
-        self._stamps = StampBook(lambda key: None)
+        self._stamps = BatchSignatures(lambda key: None)
         self._postboxes = {
-            identity.node_id: Postbox(identity, town.network, Directory(bundles), self._stamps, dice.randbytes)
+            identity.node_id: EnvelopeCodec(identity, town.network, Directory(bundles), self._stamps, dice.randbytes)
             for name, identity in town.identities.items()
             if name in town.ways
         }
@@ -71,9 +71,9 @@ class Mutants:
                 self._later(source, target, value)
 
     def _later(self, source: NodeId, target: NodeId, value: Value) -> None:
-        postbox = self._postboxes[source]
-        false = resigned(postbox, self._mutator.mutated(value))
-        sealed = postbox.seal([Outgoing(target, false)], postbox.sign_evidence([false]))
+        envelope_codec = self._postboxes[source]
+        false = resigned(envelope_codec, self._mutator.mutated(value))
+        sealed = envelope_codec.seal([Outgoing(target, false)], envelope_codec.sign_evidence([false]))
         for _, message in sealed:
             wait_s = self._dice.choice((0, self._dice.uniform(0, LATEST_S)))
             asyncio.get_running_loop().call_later(wait_s, self._send, source, target, self._spoilt(message))
@@ -90,14 +90,14 @@ class Mutants:
         self._world.wire.slip(source, target, message)
 
 
-def resigned(postbox: Postbox, value: Value) -> Value:
+def resigned(envelope_codec: EnvelopeCodec, value: Value) -> Value:
     """Statements that `value` quotes may have been altered too: those of the owner of `postbox` are signed anew."""
-    own = {signed: signed for signed in quoted(value) if signed.signer == postbox.identity.node_id}
+    own = {signed: signed for signed in quoted(value) if signed.signer == envelope_codec.identity.node_id}
     for signed in own:
         kind = KINDS.get(signed.noun)
         if kind is not None:
             with contextlib.suppress(QuorateError):  # the alteration left no value of this kind: it goes as it is
-                own[signed] = postbox.sign([decode(signed.body, kind)])[0]
+                own[signed] = envelope_codec.sign([decode(signed.body, kind)])[0]
     return _with(value, own)
 
 
@@ -126,7 +126,7 @@ def unforeseen(world: World) -> list[str]:
         {
             f"{name[:2]} {kind}"
             for name, computer in world.computers.items()
-            for _, kind in computer.node.complaints.told
+            for _, kind in computer.node.fault_log.told
             if " at " in kind
         }
     )

@@ -12,10 +12,10 @@ import msgspec
 from tests.support.value_types import value_types
 
 from quorate.errors import QuorateError
-from quorate.model.codec import Value, decode, encode, noun, noun_in
+from quorate.model.codec import Value, decode, encode, type_tag, type_tag_in
 
-KINDS = {noun(kind): kind for kind in value_types()}
-"""Every type of value by its noun."""
+KINDS = {type_tag(kind): kind for kind in value_types()}
+"""Every type of value by its type tag."""
 SEEN_MAX = 200
 INTEGERS = (0, 1, 2, 255, 1 << 32, (1 << 53) - 1, (1 << 63) - 1)
 ODD = (
@@ -107,7 +107,7 @@ class Mutator:
         return (*items[:at], self._changed(items[at]), *items[at + 1 :])
 
     def _bytes(self, data: bytes) -> bytes:
-        kind = KINDS.get(noun_in(data)) if len(data) > 40 else None
+        kind = KINDS.get(type_tag_in(data)) if len(data) > 40 else None
         if kind is not None and self._dice.random() < 0.8:
             return encode(self._inside(decode(data, kind)))
         way = self._dice.randrange(5)

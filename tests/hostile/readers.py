@@ -24,7 +24,7 @@ from quorate.language import binary
 from quorate.language.verify import load
 from quorate.model import json_form
 from quorate.model.attestation import Attestation
-from quorate.model.codec import Value, decode, encode, noun, noun_in
+from quorate.model.codec import Value, decode, encode, type_tag, type_tag_in
 from quorate.model.identity import Suite
 from quorate.model.job import Job
 from quorate.model.outcome import Receipt
@@ -68,7 +68,7 @@ class Reader(NamedTuple):
 
 def _value(data: bytes) -> None:
     """Letters, transactions and the calls of services begin so. A value has one byte form."""
-    if kind := KINDS.get(noun_in(data)):
+    if kind := KINDS.get(type_tag_in(data)):
         value = decode(data, kind)
         assert encode(value) == data
         _first_use(value)
@@ -123,7 +123,7 @@ def _samples() -> list[Value]:
 
 
 def _body(data: bytes) -> None:
-    """A noun, and the JSON that the door gets for it."""
+    """A type tag, and the JSON that the API gets for it."""
     name, _, body = data.partition(b" ")
     if kind := KINDS.get(name.decode("latin-1")):
         json_form.from_json(body, kind)
@@ -158,7 +158,7 @@ def _files(pattern: str) -> Callable[[], list[bytes]]:
 
 READERS = {
     "value": Reader(_value, lambda: [encode(sample) for sample in _samples()]),
-    "body": Reader(_body, lambda: [noun(one).encode() + b" " + json_form.to_json(one) for one in _samples()]),
+    "body": Reader(_body, lambda: [type_tag(one).encode() + b" " + json_form.to_json(one) for one in _samples()]),
     "visitor": Reader(_visitor, lambda: list(HEADS)),
     "app_output": Reader(
         _app_output, lambda: [b"Status: 303 See\r\nLocation: /\r\nSet-Cookie: a=1; Domain=b\r\n\r\nhi"]

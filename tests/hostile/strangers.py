@@ -8,8 +8,8 @@ from random import Random
 import msgspec
 from tests.world.world import World
 
-from quorate.messaging.batch_signatures import StampBook
-from quorate.messaging.envelopes import Directory, Outgoing, Postbox
+from quorate.messaging.batch_signatures import BatchSignatures
+from quorate.messaging.envelopes import Directory, EnvelopeCodec, Outgoing
 from quorate.model.codec import Value, decode, encode
 from quorate.model.evidence import Envelope
 from quorate.model.identity import Suite
@@ -29,8 +29,10 @@ class Stranger:
         self._names = {name: identity.node_id for name, identity in town.identities.items()}
         self._dice = Random("stranger")
         bundles = [*town.genesis.ledger, *(account.bundle for account in town.genesis.accounts)]
-        stamps = StampBook(lambda key: None)
-        self.postbox = Postbox(self.identity, town.network, Directory(bundles), stamps, self._dice.randbytes)
+        stamps = BatchSignatures(lambda key: None)
+        self.envelope_codec = EnvelopeCodec(
+            self.identity, town.network, Directory(bundles), stamps, self._dice.randbytes
+        )
 
     async def start(self) -> None:
         async def heard(sender: NodeId, message: bytes) -> None:
@@ -44,7 +46,9 @@ class Stranger:
     def envelopes(self, name: str, *values: Value, stamps: Sequence[Stamp] = ()) -> list[bytes]:
         """`values` as they would be sent to the node of that name, with `stamps` beside them that nothing quotes."""
         to = self._names[name]
-        sealed = self.postbox.seal([Outgoing(to, value) for value in values], self.postbox.sign_evidence(values))
+        sealed = self.envelope_codec.seal(
+            [Outgoing(to, value) for value in values], self.envelope_codec.sign_evidence(values)
+        )
         opened = [decode(message, Envelope) for _, message in sealed]
         return [encode(msgspec.structs.replace(one, stamps=(*one.stamps, *stamps))) for one in opened]
 
@@ -60,7 +64,7 @@ class Stranger:
         draw = self._dice.randbytes
         return [
             Stamp(
-                network=self.postbox.network,
+                network=self.envelope_codec.network,
                 signer=draw(32),
                 suite=Suite.ED25519,
                 size=1,

@@ -30,7 +30,7 @@ from quorate.errors import InvalidField, JobError
 from quorate.jobs.bodies import job_of
 from quorate.jobs.member.state import LeaseState, brief_of
 from quorate.messaging import batch_signatures
-from quorate.messaging import envelopes as postbox
+from quorate.messaging import envelopes as envelope_codec
 from quorate.model.agreement import Roster
 from quorate.model.assignment import Ack, Brief, CancelOrder
 from quorate.model.claim import Commit, DeliveryAck, RoundClose
@@ -44,7 +44,7 @@ from quorate.model.transaction import Expire
 from quorate.model.units import MIB, Digest, JobId, Millis
 from quorate.node.loop_turn import Turn
 from quorate.node.roles.provider.briefs import BRIEF_BYTES_MAX, WAITS_MS
-from quorate.node.roles.requester.job_handler import CHECKED_AT_ONCE, JobDesk
+from quorate.node.roles.requester.job_handler import CHECKED_AT_ONCE, JobHandler
 
 SMALL_ORDER = bytes(32)
 """An X25519 public key with which every agreement gives the same secret: libraries refuse it only when it is used."""
@@ -59,9 +59,9 @@ async def serves(world: World, place: int = 0) -> None:
 
 def test_a_large_submission_does_not_hold_up_the_node(monkeypatch: pytest.MonkeyPatch) -> None:
     """Checking a private job takes 2 ms, and one submission may have 4096 of them."""
-    admitted, at_once = JobDesk._admitted, [0]
+    admitted, at_once = JobHandler._admitted, [0]
 
-    def counted(desk: JobDesk, order: Order) -> Job:
+    def counted(desk: JobHandler, order: Order) -> Job:
         if not at_once[-1]:
             asyncio.get_running_loop().call_soon(at_once.append, 0)
         at_once[-1] += 1
@@ -73,7 +73,7 @@ def test_a_large_submission_does_not_hold_up_the_node(monkeypatch: pytest.Monkey
         assert max(at_once) <= CHECKED_AT_ONCE
         assert await world.result(jobs[-1]) == b"96"
 
-    monkeypatch.setattr(JobDesk, "_admitted", counted)
+    monkeypatch.setattr(JobHandler, "_admitted", counted)
     play(story, providers=3)
 
 
@@ -93,12 +93,12 @@ class CarelessNode(cheats.Cheat):
 
 def admit_careless(patch: pytest.MonkeyPatch) -> None:
     """From here on a cast may have them."""
-    careful = JobDesk._admitted
+    careful = JobHandler._admitted
 
-    def admitted(desk: JobDesk, order: Order) -> Job:
+    def admitted(desk: JobHandler, order: Order) -> Job:
         return job_of(order.job.body) if isinstance(desk._requester, CarelessNode) else careful(desk, order)
 
-    patch.setattr(JobDesk, "_admitted", admitted)
+    patch.setattr(JobHandler, "_admitted", admitted)
     patch.setitem(cheats.KINDS, "careless", CarelessNode)
 
 
@@ -198,9 +198,9 @@ class LongSalts(Liar):
 
     def __init__(self, *parts: Any) -> None:
         super().__init__(*parts)
-        postbox = self.node.postbox
-        self._plainly = postbox.sign
-        postbox.sign = self._at_length  # type: ignore[method-assign]
+        envelope_codec = self.node.envelope_codec
+        self._plainly = envelope_codec.sign
+        envelope_codec.sign = self._at_length  # type: ignore[method-assign]
 
     def _at_length(self, values: Sequence[Value]) -> list[Signed]:
         return [self._long(value) if isinstance(value, Commit) else self._plainly([value])[0] for value in values]
@@ -228,7 +228,7 @@ def test_a_long_salt_ends_no_node(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_more_answers_than_one_signature_covers_end_no_node(monkeypatch: pytest.MonkeyPatch) -> None:
     """Orders to cancel what never was. (One signature covers 65,536 answers; 64 here, so that the test is short.)"""
     monkeypatch.setattr(batch, "BATCH_MAX", 64)
-    monkeypatch.setattr(postbox, "BATCH_MAX", 64)
+    monkeypatch.setattr(envelope_codec, "BATCH_MAX", 64)
 
     async def story(world: World) -> None:
         eve = Stranger(world)

@@ -1,4 +1,4 @@
-"""The HTTP door, asked by somebody who alters what a client would ask: it answers each question, never by a fault of
+"""The HTTP API, asked by somebody who alters what a client would ask: it answers each question, never by a fault of
 its own, and honest jobs go on."""
 
 from __future__ import annotations
@@ -12,17 +12,17 @@ from tests.support.long_mode import seeds
 from tests.world import customers
 from tests.world.world import Habits, World, play
 
-from quorate.api.endpoints import VERBS
+from quorate.api.endpoints import ENDPOINTS
 from quorate.client.connection import HttpAnswer
 from quorate.errors import MalformedBytes
-from quorate.model.codec import decode, encode, noun_in
+from quorate.model.codec import decode, encode, type_tag_in
 
 QUESTIONS = 1_500
 PATIENCE_S = 2.0
 
 
 class Asker:
-    """Sends altered copies of the questions that were put to the door of one node."""
+    """Sends altered copies of the questions that were put to the API of one node."""
 
     def __init__(self, world: World, dice: Random) -> None:
         self._door = customers.InnerDoor(world.nodes[0])
@@ -37,7 +37,7 @@ class Asker:
             self._mutator.see(decode(body, kind))
 
     async def ask(self) -> HttpAnswer | None:
-        """None when the door takes its time, as it may for questions that wait."""
+        """None when the API takes its time, as it may for questions that wait."""
         method, path, body = self._dice.choice(self.heard)
         way = self._dice.randrange(10)
         if way == 0:
@@ -52,7 +52,7 @@ class Asker:
             return None
 
     def _path(self, path: str) -> str:
-        other = self._dice.choice([verb for verb in VERBS if verb.name != "drain"]).path  # it takes no question
+        other = self._dice.choice([verb for verb in ENDPOINTS if verb.name != "drain"]).path  # it takes no question
         at = self._dice.randrange(len(path))
         return self._dice.choice((other, path[:at], path[:at] + "%00" + path[at:], f"{path}?limit=-1", path + "/" * 9))
 
@@ -68,7 +68,7 @@ class Asker:
 
 def _kind_of(body: bytes):  # type: ignore[no-untyped-def]
     try:
-        return KINDS.get(noun_in(body))
+        return KINDS.get(type_tag_in(body))
     except MalformedBytes:
         return None
 
@@ -98,4 +98,4 @@ def test_no_question_finds_the_door_at_a_loss(seed: int, monkeypatch: pytest.Mon
 
     world = play(story, seed=seed)
     assert {200, 400, 404, 422} <= statuses
-    assert world.computers["node0"].node.complaints.faults == 0
+    assert world.computers["node0"].node.fault_log.faults == 0

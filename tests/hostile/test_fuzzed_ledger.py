@@ -25,7 +25,7 @@ from quorate.ledger.blocks import Block, reapply
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.rule import BlockContext, read_transaction
 from quorate.ledger.state import State
-from quorate.model.codec import Value, decode, encode, noun
+from quorate.model.codec import Value, decode, encode, type_tag
 from quorate.model.evidence import Signed
 from quorate.model.network import Genesis
 
@@ -79,7 +79,7 @@ def test_altered_transactions_leave_the_ledger_whole(book: Book, seed: int) -> N
 def tried(state: State, value: Value, place: Signed, block: Block) -> str:
     """The ledger's answer to `value` in the place of a transaction of `block`."""
     try:
-        tx = read_transaction(msgspec.structs.replace(place, noun=noun(value), body=encode(value)))
+        tx = read_transaction(msgspec.structs.replace(place, noun=type_tag(value), body=encode(value)))
     except MalformedBytes:
         return "not read"
     applied = apply(state, tx, BlockContext(block.height, block.time_ms, block.entropy), believed)

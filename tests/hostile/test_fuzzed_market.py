@@ -17,7 +17,7 @@ from tests.world.test_asks import bought
 from tests.world.world import World, play
 
 from quorate.errors import QuorateError
-from quorate.model.codec import Value, noun
+from quorate.model.codec import Value, type_tag
 from quorate.model.units import NodeId
 
 OF_THE_MARKET = {
@@ -37,8 +37,8 @@ class MarketMutants(Mutants):
         self._seldom = [made(KINDS[name]) for name in SELDOM]
 
     def _later(self, source: NodeId, target: NodeId, value: Value) -> None:
-        self.nouns.add(noun(value))
-        if noun(value) in OF_THE_MARKET:
+        self.nouns.add(type_tag(value))
+        if type_tag(value) in OF_THE_MARKET:
             anybody = self._dice.choice([one.node_id for one in self._world.computers.values()])
             super()._later(source, target, value)
             super()._later(source, anybody, value)

@@ -19,8 +19,8 @@ from tests.world.world import World, play
 
 from quorate.crypto.signing import Identity, node_id
 from quorate.errors import OtherVersion, QuorateError
-from quorate.messaging.batch_signatures import StampBook
-from quorate.messaging.envelopes import Directory, Postbox
+from quorate.messaging.batch_signatures import BatchSignatures
+from quorate.messaging.envelopes import Directory, EnvelopeCodec
 from quorate.model.codec import Value
 from quorate.model.evidence import quoted
 from quorate.model.outcome import Receipt
@@ -74,10 +74,10 @@ class Forger:
     """Alters receipts, and keeps them in form."""
 
     def __init__(self, shown: Shown, dice: Random) -> None:
-        self._stamps = StampBook(lambda key: None)
+        self._stamps = BatchSignatures(lambda key: None)
         self._bundles = {node_id(bundle): bundle for receipt in shown.receipts for bundle in receipt.bundles}
         directory = Directory(self._bundles.values())
-        self._postbox = Postbox(shown.forger, shown.network, directory, self._stamps, dice.randbytes)
+        self._envelope_codec = EnvelopeCodec(shown.forger, shown.network, directory, self._stamps, dice.randbytes)
         self._mutator = Mutator(dice)
         for receipt in shown.receipts:
             self._mutator.see(receipt)
@@ -85,7 +85,7 @@ class Forger:
                 self._stamps.add(stamp)
 
     def forged(self, receipt: Receipt) -> Receipt:
-        altered = resigned(self._postbox, self._mutator.mutated(receipt))
+        altered = resigned(self._envelope_codec, self._mutator.mutated(receipt))
         assert isinstance(altered, Receipt)
         try:
             return self._in_form(altered)

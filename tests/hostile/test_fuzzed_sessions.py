@@ -31,7 +31,7 @@ from quorate.mpc.blame import account, blame, records_of
 from quorate.mpc.frames import GREETING, HEAD, TAG_BYTES, Trio, head_of
 from quorate.privacy.tiers.shares.member import SharesMember
 from quorate.products.shares.client.sessions.replay import replayed
-from quorate.products.shares.node.session import WAITING_MAX, Conversation
+from quorate.products.shares.node.session import WAITING_MAX, PartySession
 
 
 def false_greeting(trio: Trio, peer: int, frame: bytes, dice: Random) -> bytes:
@@ -52,7 +52,7 @@ def false_frames(frame: bytes, earlier: list[bytes], dice: Random) -> list[bytes
 @pytest.mark.parametrize("seed", seeds(2))
 @pytest.mark.parametrize("layer", ["frames", "greetings", "messages"])
 def test_the_owner_gets_the_answer_or_pays_no_price(layer: str, seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    dice, earlier, real = Random(seed), list[bytes](), Conversation._send
+    dice, earlier, real = Random(seed), list[bytes](), PartySession._send
     until_lie = 0
 
     def lies(at: str, gap_max: int) -> bool:
@@ -70,7 +70,7 @@ def test_the_owner_gets_the_answer_or_pays_no_price(layer: str, seed: int, monke
     async def story(world: World) -> None:
         client, rogue = world.customers[0], world.computers["p00"]
 
-        def send(talk: Conversation, peer: int, frame: bytes) -> None:
+        def send(talk: PartySession, peer: int, frame: bytes) -> None:
             frames = [frame]
             earlier.append(frame)
             if talk._transport is rogue.node.ports.transport:
@@ -81,7 +81,7 @@ def test_the_owner_gets_the_answer_or_pays_no_price(layer: str, seed: int, monke
             for one in frames:
                 real(talk, peer, one)
 
-        monkeypatch.setattr(Conversation, "_send", send)
+        monkeypatch.setattr(PartySession, "_send", send)
         rogue.role._parties.attempt = party
         for _ in range(5):
             job = await client.submit(product())

@@ -1,4 +1,5 @@
-"""The verbs of an agent that need no account, asked by strangers, and by senders and witnesses who sign nonsense."""
+"""The endpoints of an agent that need no account, asked by strangers, and by senders and witnesses who sign
+nonsense."""
 
 from __future__ import annotations
 
@@ -57,7 +58,7 @@ def test_no_signed_nonsense_finds_the_agent_at_a_loss() -> None:
         await ann.kill()
         office.ask = ask
         signed = [one for one in heard.values() if isinstance(one[1], bytes)]
-        about = {"kind": "objection", "log": office.agent_process.logbook.log.key, "case": case, "attempt": 1}
+        about = {"kind": "objection", "log": office.agent_process.log_writer.log.key, "case": case, "attempt": 1}
         objection = sign(TESTIMONY_TYPE, json_bytes(about | {"step": "pay", "rule": "no"}), ben.identity)
         signed.append((witnesses.object_to_step, objection.to_bytes()))
         assert len(signed) == 5
@@ -85,7 +86,7 @@ def test_strangers_who_do_not_read_their_answers_cannot_fill_the_memory(monkeypa
         return bytes(MIB)
 
     async def story(world: World) -> None:
-        door = routes.Door({**world.nodes[0].desks, RELAY: SimpleNamespace(relay=large_file)})
+        door = routes.ApiApp({**world.nodes[0].handlers, RELAY: SimpleNamespace(relay=large_file)})
         statuses = []
 
         async def stalled(message: Any) -> None:

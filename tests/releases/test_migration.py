@@ -137,7 +137,7 @@ def test_the_copy_is_as_private_as_the_keys_and_blobs_need_no_room(folder: Path)
     assert (done.copy / BLOB).samefile(home / BLOB)
     assert not (done.copy / "node" / "store.db").samefile(home / "node" / "store.db")
     control.down(home)
-    control.remove_site(home)
+    control.remove_deployment(home)
     assert not [*home.glob("copy-of-*"), *home.glob("format")]
 
 

@@ -16,7 +16,7 @@ from quorate.client.drafting.run import RunRequest, builder_of
 from quorate.crypto.digests import blob_digest
 from quorate.execute.runtimes import published
 from quorate.execute.runtimes.install import script_task
-from quorate.execute.runtimes.store import PASSED, RuntimeShelf, mark_of, parts_of
+from quorate.execute.runtimes.store import PASSED, RuntimeStore, mark_of, parts_of
 from quorate.execute.wasm import settings
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.execute.wasm.sections import Outline
@@ -78,7 +78,7 @@ def later_starter(tmp_path: Path) -> Iterator[None]:
 
 @pytest.mark.usefixtures("later_starter")
 def test_after_a_change_of_the_starter_both_sides_still_have_the_released_runtime(tmp_path: Path) -> None:
-    shelf, old = RuntimeShelf(tmp_path / "runtimes"), released("python-small")
+    shelf, old = RuntimeStore(tmp_path / "runtimes"), released("python-small")
     new = copy_runtime("python-small", shelf)
     assert new.program != old.program
     assert shelf.capabilities(64 * MIB) == (new.capability, old.capability)
@@ -91,7 +91,7 @@ def test_files_of_another_build_are_noticed_and_stay(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The download fails here, so the operator gets one line."""
-    shelf = RuntimeShelf(tmp_path / "runtimes")
+    shelf = RuntimeStore(tmp_path / "runtimes")
     known = copy_runtime("python-small", shelf)
     assert not any(map(shelf.is_for_another_build, published.published()))
     folder = shelf.folder / known.name / "artefacts"

@@ -19,7 +19,7 @@ from quorate.crypto.checkpoints import HANDOVER_DOMAIN
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity, node_id
 from quorate.ledger.journal import event_leaf
-from quorate.model.codec import Value, encode, noun
+from quorate.model.codec import Value, encode, type_tag
 from quorate.model.evidence import Proven
 from quorate.model.identity import Suite
 from quorate.model.network import Checkpoint, Genesis
@@ -54,7 +54,7 @@ class AnswerSpecimen(NamedTuple):
 
 def word_of(who: Identity, value: Value, network: bytes) -> MemberWord:
     """The second leaf of a batch, so that it has a path."""
-    bodies = [(noun(each), value_digest(each), encode(each)) for each in (REPLY, value)]
+    bodies = [(type_tag(each), value_digest(each), encode(each)) for each in (REPLY, value)]
     (_, signed), stamp = sign_bodies(who, network, bodies, [bytes(SALT_BYTES)] * 2)
     return MemberWord(signed, stamp, who.bundle)
 

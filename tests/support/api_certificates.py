@@ -1,4 +1,4 @@
-"""A certificate for a door on this machine."""
+"""A certificate for an API on this machine."""
 
 import datetime
 from pathlib import Path
@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 
-def door_certificate(folder: Path) -> tuple[str, str]:
+def api_certificate(folder: Path) -> tuple[str, str]:
     """The paths of a self-signed certificate for localhost, and of its key."""
     key, name = Ed25519PrivateKey.generate(), x509.Name.from_rfc4514_string("CN=door")
     times = datetime.datetime(2020, 1, 1), datetime.datetime(2120, 1, 1)

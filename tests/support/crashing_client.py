@@ -2,7 +2,7 @@
 
     python crashing_client.py HOME NUMBER
 
-Moments lie before and after every request to the door and every key file that is written. Without a kill it prints the
+Moments lie before and after every request to the API and every key file that is written. Without a kill it prints the
 job and its result.
 """
 
@@ -19,7 +19,7 @@ from typing import Any
 from tests.support import guests
 
 import quorate
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.client.keyring import Keyring
 
 KEY = "one client key"
@@ -60,7 +60,7 @@ def main() -> None:
 
     for name in ("vault", "remember"):
         setattr(Keyring, name, sync(getattr(Keyring, name)))
-    Courier.send = waiting(Courier.send)  # type: ignore[method-assign]
+    ApiClient.send = waiting(ApiClient.send)  # type: ignore[method-assign]
     with quorate.connect(Path(sys.argv[1])) as client:
         job = client.submit(draft(), f"{KEY} {sys.argv[2]}")
         print(job, client.wait(job, 30).decrypt().decode())

@@ -82,7 +82,7 @@ class Switch:
 
 
 def said(message: bytes) -> list[str]:
-    """The nouns of an envelope that have to do with a job."""
+    """The type tags of an envelope that have to do with a job."""
     try:
         envelope = decode(message, Envelope)
         return [said.noun for said in (*envelope.plain, *envelope.leaves) if said.noun not in CHATTER]

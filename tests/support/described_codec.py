@@ -52,7 +52,7 @@ def bounded(length: int, form: Form) -> int:
 
 
 class Codec:
-    """`decode` raises ValueError for bytes that are no value of this noun."""
+    """`decode` raises ValueError for bytes that are no value of this type tag."""
 
     def __init__(self, description: dict[str, Any]) -> None:
         self._version = description["version"]

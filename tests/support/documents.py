@@ -123,7 +123,7 @@ def matches(shown: str, printed: str) -> bool:
     return re.fullmatch(pattern, given, re.DOTALL) is not None
 
 
-class Shell:
+class Node:
     """One bash process that runs commands one after the other and tells what each printed and its exit code."""
 
     def __init__(self, folder: Path, environment: Mapping[str, str]) -> None:
@@ -137,7 +137,7 @@ class Shell:
             start_new_session=True,
         )
 
-    def __enter__(self) -> Shell:
+    def __enter__(self) -> Node:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -181,7 +181,7 @@ def _text(data: bytes) -> str:
     return data.decode(errors="replace")
 
 
-def run_command(shell: Shell, command: Command, settings: Mapping[str, str]) -> None:
+def run_command(shell: Node, command: Command, settings: Mapping[str, str]) -> None:
     """Run one command and compare. Raises ExampleError."""
     printed, code = shell.run(command.text, float(settings.get("timeout", COMMAND_SECONDS_MAX)))
     wanted = int(settings.get("exit", "0"))
@@ -216,7 +216,7 @@ def run_document(path: Path, folder: Path, environment: Mapping[str, str], elsew
     """
     ran: list[str] = []
     names: dict[str, Any] = {"__name__": "__main__"}
-    with Shell(folder, environment) as shell:
+    with Node(folder, environment) as shell:
         for block in blocks(path.read_text(encoding="utf-8")):
             if block.kind == "python":
                 run_python(block, names, path.name)

@@ -46,7 +46,7 @@ def qemu_version() -> tuple[int, ...]:
 def emulated(processor: str = PROCESSOR) -> Iterator[None]:
     """Holds for the jails of this process, and of the processes that it starts inside the block."""
     qemu = shutil.which(QEMU) or pytest.skip("the package qemu-user-static is not installed")
-    # A warden has a /tmp of its own, and may be another user.
+    # A supervisor has a /tmp of its own, and may be another user.
     with tempfile.TemporaryDirectory(dir="/var/tmp") as folder, pytest.MonkeyPatch.context() as patch:
         wrapper = Path(folder, "bwrap")
         wrapper.write_text(WRAPPER.format(python=PYTHON, qemu=qemu, processor=processor, bwrap=shutil.which("bwrap")))

@@ -16,7 +16,7 @@ from quorate.model.claim import Commit, RoundClose
 from quorate.model.enclave import MemberEvidence
 from quorate.model.outcome import Receipt
 from quorate.privacy.enclave_evidence import binding_of
-from quorate.receipt.parsed_receipt import Exam
+from quorate.receipt.parsed_receipt import ParsedReceipt
 from quorate.verify.claims import commit_digest
 
 OTHER = b"\7" * 32
@@ -24,7 +24,7 @@ OTHER = b"\7" * 32
 
 def resigned(receipt: Receipt, found: MemberEvidence, **other: Any) -> MemberEvidence:
     """With a new report, which may have another `program`, `code`, `debug`, `now_ms` or `root_seed`."""
-    core = Exam(receipt).job.core
+    core = ParsedReceipt(receipt).job.core
     about, program = found.claim or found.nonce, other.pop("program", core.program.digest)
     data = binding_of(found.agreement, found.member, about, found.key, program).report_data()
     code, debug = other.pop("code", core.demands.enclave_code), other.pop("debug", False)
@@ -50,7 +50,7 @@ def _recommitted(forge: Forge, receipt: Receipt, final: MemberEvidence, named: b
 def forgeries(forge: Forge, receipt: Receipt) -> Iterator[tuple[str, Receipt, str]]:
     """For a receipt of one member: the name of each forgery, the receipt, and the step that must fail."""
     first, final = receipt.evidence
-    report, late_ms = first.attestation.report, Exam(receipt).job.core.started_ms - CERTIFICATE_MS - 10_000
+    report, late_ms = first.attestation.report, ParsedReceipt(receipt).job.core.started_ms - CERTIFICATE_MS - 10_000
     for name, wrong in {
         "has_a_changed_bit": replace(first.attestation, report=report[:20] + b"\1" + report[21:]),
         "claims_to_be_of_amd": replace(first.attestation, family="amd-snp", report=report[8:]),

@@ -17,7 +17,7 @@ from quorate.model.units import NodeId
 
 
 def said(play: Play) -> dict[str, list[Signed]]:
-    """What the requester's node said, by noun."""
+    """What the requester's node said, by type tag."""
     found: dict[str, list[Signed]] = {}
     for signed in play.town.sign(play.town.node, *own_statements(play.state)):
         found.setdefault(signed.noun, []).append(signed)

@@ -31,7 +31,7 @@ from tests.support.byte_surgery import (
 from tests.support.value_types import Field, fields_of, least, most, solid
 
 from quorate.model.cbor_layout import later_fields
-from quorate.model.codec import DEPTH_MAX, Value, encode, noun
+from quorate.model.codec import DEPTH_MAX, Value, encode, type_tag
 from quorate.model.units import AMOUNT_MAX
 
 ENCODING = "encoding"
@@ -64,7 +64,7 @@ def _first_seen(fault: Fault, size: int, size_max: int) -> str:
 def _all(anatomy: Anatomy, value: Value) -> Iterator[Fault]:
     plain: dict[str, Any] = msgspec.to_builtins(value, builtin_types=(bytes,))
     yield from _of_the_whole(anatomy, type(value))
-    yield from _of_map(anatomy, (), noun(value), type(value))
+    yield from _of_map(anatomy, (), type_tag(value), type(value))
     yield from _of_version(anatomy)
     yield from _of_noun(anatomy, ())
     for field in fields_of(type(value), plain):

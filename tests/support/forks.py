@@ -74,7 +74,7 @@ def _prepare() -> None:
 def main() -> None:
     from forked_worker import fork_first_worker  # this file runs as a script
 
-    from quorate.api import node_process as process  # noqa: F401  a node imports its server only later
+    from quorate.api import node_process as process
     from quorate.api import uvicorn_server  # noqa: F401  a node imports its server only later
     from quorate.node.roles.provider import selftest
 

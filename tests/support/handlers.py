@@ -1,4 +1,4 @@
-"""A whole network in one object, for tests of the door and the client: `BoxedDesk` has the methods of `JobDesk`.
+"""A whole network in one object, for tests of the API and the client: `BoxedHandler` has the methods of `JobHandler`.
 
 It is a small requester's node of its own, not a stand-in that repeats canned answers: jobs are verified and kept,
 agreements and checkpoints are signed, the escrow event is proven in a real log, draws follow the beacon, and
@@ -31,8 +31,8 @@ from quorate.jobs.explain import explain
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import JobState, Round, Slot, Wrap, note, with_round
 from quorate.ledger.journal import Journal
-from quorate.messaging.batch_signatures import StampBook
-from quorate.messaging.envelopes import Directory, Postbox
+from quorate.messaging.batch_signatures import BatchSignatures
+from quorate.messaging.envelopes import Directory, EnvelopeCodec
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
 from quorate.model.claim import Commit
 from quorate.model.codec import decode, encode
@@ -53,9 +53,9 @@ from quorate.model.trap import RunStatus
 from quorate.model.units import MIB, Digest, Fuel, JobId, MicroCredits, Millis, NodeId
 from quorate.model.verdict import Tally
 from quorate.model.views import Explanation, JobList, JobView, LiveView, NetworkView, Quote
-from quorate.node.access.authentication import Gatekeeper
-from quorate.node.node import Shell
-from quorate.node.roles.requester.buying.market_state import Trade
+from quorate.node.access.authentication import Authenticator
+from quorate.node.node import Node
+from quorate.node.roles.requester.buying.market_state import MarketState
 from quorate.node.roles.requester.live_logs import LiveJobs
 from quorate.node.roles.requester.monitoring import version_of
 from quorate.node.roles.requester.views import view_of
@@ -104,18 +104,18 @@ def together(draws: Iterable[Draw]) -> Draws:
 
 @dataclass
 class Party:
-    """An identity, its seal key, and a postbox that knows everyone."""
+    """An identity, its seal key, and an envelope codec that knows everyone."""
 
     identity: Identity
     seal_key: SealKey
-    postbox: Postbox
+    envelope_codec: EnvelopeCodec
 
     @property
     def node_id(self) -> NodeId:
         return self.identity.node_id
 
     def sign(self, value: msgspec.Struct) -> Signed:
-        return self.postbox.sign([value])[0]  # type: ignore[list-item]
+        return self.envelope_codec.sign([value])[0]  # type: ignore[list-item]
 
 
 @dataclass
@@ -127,13 +127,13 @@ class Box:
     node: Party
     client: Identity
     providers: list[Party]
-    stamps: StampBook
+    stamps: BatchSignatures
 
     @property
     def network(self) -> Digest:
         return value_digest(self.genesis)
 
-    def party(self, identity: Identity, *, stamps: StampBook | None = None) -> Party:
+    def party(self, identity: Identity, *, stamps: BatchSignatures | None = None) -> Party:
         accounts = [account.bundle for account in self.genesis.accounts]
         directory = Directory([*self.genesis.ledger, *accounts, identity.bundle])
         return _party(self.network, identity, directory, stamps or self.stamps)
@@ -194,18 +194,20 @@ def make_box(providers: int = 4, suite: Suite = Suite.ED25519) -> Box:
         created_ms=NOW,
         seed=os.urandom(32),
     )
-    network, stamps = value_digest(genesis), StampBook(lambda key: None)
+    network, stamps = value_digest(genesis), BatchSignatures(lambda key: None)
     directory = Directory([identity.bundle for identity in (ledger, node, client, *others)])
     parties = [_party(network, identity, directory, stamps) for identity in (ledger, node, *others)]
     return Box(genesis, parties[0], parties[1], client, parties[2:], stamps)
 
 
-def _party(network: Digest, identity: Identity, directory: Directory, stamps: StampBook) -> Party:
-    return Party(identity, SealKey.generate(os.urandom), Postbox(identity, network, directory, stamps, os.urandom))
+def _party(network: Digest, identity: Identity, directory: Directory, stamps: BatchSignatures) -> Party:
+    return Party(
+        identity, SealKey.generate(os.urandom), EnvelopeCodec(identity, network, directory, stamps, os.urandom)
+    )
 
 
 @dataclass
-class BoxedDesk:
+class BoxedHandler:
     """`run` is what the guest does to its input. `alter_draw` and `alter_copy` let a test be the liar."""
 
     box: Box
@@ -249,7 +251,7 @@ class BoxedDesk:
         return Accepted(jobs=tuple(job_id for job_id, _, _ in admitted), draws=together(()))
 
     def _admit(self, signed: Signed, key: str) -> tuple[JobId, Signed, str]:
-        self.box.node.postbox.verify(signed)
+        self.box.node.envelope_codec.verify(signed)
         job, job_id = decode(signed.body, Job), JobId(body_digest("job", signed.body))
         if signed.signer != job.core.requester or job.core.node != self.node_id:
             raise InvalidField("not of this node's requester", field="requester")
@@ -275,7 +277,7 @@ class BoxedDesk:
             await self._execute(job_id, ())
 
     def make_draw(self, state: JobState) -> Draw:
-        core, postbox = state.value.core, self.box.node.postbox
+        core, envelope_codec = state.value.core, self.box.node.envelope_codec
         offers = sorted(
             ((party.node_id, party.sign(offer), offer) for party, offer in self.offers), key=lambda item: item[0]
         )
@@ -320,7 +322,7 @@ class BoxedDesk:
             escrow=escrow,
             roster=roster,
             offers=tuple(signed for _, signed, _ in offers),
-            bundles=tuple(postbox.directory[signer] for signer in dict.fromkeys(item.signer for item in quoted)),
+            bundles=tuple(envelope_codec.directory[signer] for signer in dict.fromkeys(item.signer for item in quoted)),
             stamps=self.box.stamps.of(quoted),
         )
 
@@ -370,7 +372,7 @@ class BoxedDesk:
             escrow=state.escrow,
             roster=state.roster,
             offers=offers,
-            bundles=tuple(self.box.node.postbox.directory[item.signer] for item in quoted),
+            bundles=tuple(self.box.node.envelope_codec.directory[item.signer] for item in quoted),
             stamps=self.box.stamps.of(quoted),
         )
 
@@ -472,7 +474,7 @@ class BoxedDesk:
         return JobList(tuple(self.view(state, notes=False) for state in reversed(self.jobs.values()))[:limit])
 
     @property
-    def watch(self) -> BoxedDesk:
+    def watch(self) -> BoxedHandler:
         return self
 
     async def events(self, job: JobId, seen: str) -> AsyncIterator[JobChange]:
@@ -513,7 +515,7 @@ class BoxedDesk:
         return self.results[job]
 
     async def quote(self, request: QuoteRequest) -> Quote:
-        trade = Trade(self.genesis, self.network, self.node_id, lambda sender: True)
+        trade = MarketState(self.genesis, self.network, self.node_id, lambda sender: True)
         for party, offer in self.offers:
             trade.learn(party.sign(offer), offer)
         entries = tuple(
@@ -533,9 +535,9 @@ class BoxedDesk:
         return explain(state, NOW)
 
     @property
-    def desks(self) -> dict[str, object]:
-        idle = Shell(self.genesis, self.network, self.box.node.identity, node_ports(self.genesis, self.node_id))
-        return {"node": self, "requester": self, "access": Gatekeeper(idle)}
+    def handlers(self) -> dict[str, object]:
+        idle = Node(self.genesis, self.network, self.box.node.identity, node_ports(self.genesis, self.node_id))
+        return {"node": self, "requester": self, "access": Authenticator(idle)}
 
     def overview(self) -> NetworkView:
         names = self.network.hex(), self.genesis.name, self.node_id.hex(), self.box.ledger.node_id.hex()
@@ -543,12 +545,12 @@ class BoxedDesk:
 
 
 @contextlib.asynccontextmanager
-async def open_door(desk: BoxedDesk, home: Path) -> AsyncIterator[Path]:
-    """The door of `desk` on its socket under `home`."""
+async def open_api(desk: BoxedHandler, home: Path) -> AsyncIterator[Path]:
+    """The API of `desk` on its socket under `home`."""
     from quorate.api.rest import serve
 
     path = home / "node" / "door.sock"
-    serving = asyncio.create_task(serve(desk.desks, path))
+    serving = asyncio.create_task(serve(desk.handlers, path))
     while not path.exists():
         assert not serving.done(), serving.exception()
         await asyncio.sleep(0.01)

@@ -46,7 +46,7 @@ def lacking() -> str:
 
 
 class Host:
-    """`home` is its QUORATE_HOME. All hosts see the same files, so a test can open the door of each.
+    """`home` is its QUORATE_HOME. All hosts see the same files, so a test can open the API of each.
     `python` has the release that is installed on it."""
 
     def __init__(self, name: str, folder: Path) -> None:

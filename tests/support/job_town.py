@@ -42,7 +42,7 @@ from quorate.market.offer_book import Book
 from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack, Assignment, CancelAck, CancelOrder, Started
 from quorate.model.claim import ClaimBody, Commit, Delivery, Opening, RoundClose, Vote
-from quorate.model.codec import Value, decode, encode, noun
+from quorate.model.codec import Value, decode, encode, type_tag
 from quorate.model.demands import Proof, Timeouts
 from quorate.model.effects import Effect, Fetch, Post, Send
 from quorate.model.evidence import Proven, Signed
@@ -157,7 +157,7 @@ class Town:
         """One real batch."""
         if not values:
             return []
-        bodies = [(noun(value), value_digest(value), encode(value)) for value in values]
+        bodies = [(type_tag(value), value_digest(value), encode(value)) for value in values]
         signed, stamp = sign_bodies(who, self.network, bodies, [self.draw(SALT_BYTES) for _ in bodies])
         self.stamps[value_digest(stamp)] = stamp
         return signed

@@ -35,7 +35,7 @@ from quorate.market.pricing import price_at_most, term_ms_least
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
 from quorate.model.assignment import Assignment, CancelAck
 from quorate.model.claim import ClaimBody, Commit, DeliveryAck, Opening, RoundAbort, RoundClose, Vote
-from quorate.model.codec import Value, decode, encode, noun
+from quorate.model.codec import Value, decode, encode, type_tag
 from quorate.model.demands import Proof, Timeouts
 from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
@@ -85,7 +85,7 @@ class Signatures:
 
     def sign(self, identity: Identity, value: Value) -> Signed:
         self.know(identity)
-        body = (noun(value), value_digest(value), encode(value))
+        body = (type_tag(value), value_digest(value), encode(value))
         (signed,), stamp = sign_bodies(identity, self._network, [body], [bytes(SALT_BYTES)])
         self._stamps[signed.stamp] = stamp
         return signed
@@ -108,9 +108,9 @@ class Notes:
         self._said: set[tuple[bytes, str, bytes]] = set()
 
     def sign(self, identity: Identity, value: Value) -> Signed:
-        self._said.add((identity.node_id, noun(value), encode(value)))
+        self._said.add((identity.node_id, type_tag(value), encode(value)))
         return Signed(
-            noun=noun(value),
+            noun=type_tag(value),
             body=encode(value),
             signer=identity.node_id,
             stamp=bytes(32),

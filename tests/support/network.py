@@ -30,7 +30,7 @@ from tests.support.ports import held
 import quorate
 from quorate import Draft, Quorate
 from quorate.api import endpoints
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.client.job_keys import KeyFinder
 from quorate.client.keyring import Keyring
 from quorate.crypto.signing import Identity
@@ -97,7 +97,7 @@ class Network:
         line = next(note.text for note in view.notes if note.text.startswith(f"round {number}: drawn"))
         return [self.name_of(word.strip(",")) for word in line.split("drawn ")[1].split()]
 
-    # What the door hands to anyone who may open its socket
+    # What the API hands to anyone who may open its socket
 
     def result_view(self, job: str) -> Outcome:
         return self._at_the_door(lambda courier: courier.ask(endpoints.result, endpoints.JobName(job)))
@@ -109,9 +109,9 @@ class Network:
     def blob(self, digest: Digest) -> bytes:
         return self._at_the_door(lambda courier: courier.get(digest))
 
-    def _at_the_door(self, ask: Callable[[Courier], Awaitable[T]]) -> T:
+    def _at_the_door(self, ask: Callable[[ApiClient], Awaitable[T]]) -> T:
         async def asked() -> T:
-            courier = Courier(self.home / "node" / "door.sock")
+            courier = ApiClient(self.home / "node" / "door.sock")
             try:
                 return await ask(courier)
             finally:
@@ -164,7 +164,7 @@ class Network:
         os.kill(self.process(name).pid, signal.SIGCONT)
 
     def respawn(self, name: str, entry: Sequence[str] = ENTRY) -> None:
-        """Starts it again, with the configuration and store it had; a requester's node is waited for until its door
+        """Starts it again, with the configuration and store it had; a requester's node is waited for until its API
         answers."""
         process = self.process(name)
         assert not is_alive(process), f"{name} is running"

@@ -26,7 +26,7 @@ from quorate.model.outcome import Receipt
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.cost import cost_of
 from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket
-from quorate.receipt.parsed_receipt import Exam
+from quorate.receipt.parsed_receipt import ParsedReceipt
 
 Forgery = tuple[str, Receipt, str]
 """Its name, the receipt, and the step that must fail."""
@@ -37,10 +37,10 @@ class OwnersForge:
 
     def __init__(self, forge: Forge, receipt: Receipt, second: Identity) -> None:
         self.forge, self.receipt, self.second = forge, receipt, second
-        self.core, self.good = Exam(receipt).job.core, decode(receipt.program, Gathering)
+        self.core, self.good = ParsedReceipt(receipt).job.core, decode(receipt.program, Gathering)
 
     def job(self, gathering: Gathering, program: bytes = b"", **changes: Any) -> Receipt:
-        job, draw, program = Exam(self.receipt).job, self.forge.town.draw, program or encode(gathering)
+        job, draw, program = ParsedReceipt(self.receipt).job, self.forge.town.draw, program or encode(gathering)
         key, salt = OwnershipKey.generate(draw), draw(32)
         fuel = bucket(cost_of(check(decode(gathering.proposal.plan, Plan))).fuel, FUEL_BUCKET_MIN)
         named = replace(job.core.program, digest=blob_digest(program), size_bytes=len(program))

@@ -54,7 +54,7 @@ from quorate.model.resources import asked
 from quorate.model.split import READABLE, SplitTerms, split_lines
 from quorate.model.tensors import TENSORS
 from quorate.model.transaction import Expire
-from quorate.receipt.parsed_receipt import Exam, signed_parts
+from quorate.receipt.parsed_receipt import ParsedReceipt, signed_parts
 from quorate.receipt.verify import STEPS, to_json
 from quorate.verify.methods import chosen
 
@@ -87,7 +87,7 @@ class Signers(Town):
     """The keys of a world, for a forge."""
 
     def __init__(self, world: World, receipt: Receipt) -> None:
-        everybody = [one.identity for one in world.computers.values()] + [world.customers[0]._notary.identity]
+        everybody = [one.identity for one in world.computers.values()] + [world.customers[0]._draw_verifier.identity]
         self.identities = {who.node_id: who for who in everybody}
         self.sequencer = self.identities[receipt.escrow.checkpoints[0].signer]
         self.stamps = {value_digest(stamp): stamp for stamp in receipt.stamps}
@@ -126,7 +126,7 @@ def of_the_table() -> Iterator[Specimen]:
         yield Specimen(cheat.__name__, cheat(forge, good), step, good.taken.replace("other", "plain"))
     plain, late = good["plain"], good["cancelled late"]
     for change, _ in BEYOND:
-        bad = with_settlement(forge, late, **change(forge, late, Exam(late).settlement))
+        bad = with_settlement(forge, late, **change(forge, late, ParsedReceipt(late).settlement))
         yield Specimen(f"the_ledger_{change.__name__}", bad, STEP["settlement"], "cancelled_late")
     yield Specimen("no_network_id_is_given", plain, "unauthenticated", "plain", pinned=False)
     yield Specimen("not_settled_yet", forge.put(plain, settlement=None), "unauthenticated", "plain")
@@ -298,7 +298,11 @@ async def _through_channel(world: World) -> Receipt:
 def of_channels() -> Iterator[Specimen]:
     receipt, forge = _played(_through_channel, providers=2)
     yield Specimen("channel", receipt)
-    opened, paid, payee = Exam(receipt).opened, Exam(receipt).voucher, forge.town.identities[receipt.offers[0].signer]
+    opened, paid, payee = (
+        ParsedReceipt(receipt).opened,
+        ParsedReceipt(receipt).voucher,
+        forge.town.identities[receipt.offers[0].signer],
+    )
     for name, changes, expected in (
         ("the_voucher_pays_less", {"part_micro": paid.part_micro - 1}, "unauthenticated"),
         ("the_voucher_pays_more", {"part_micro": paid.part_micro + 1, "paid_micro": 9_999}, STEP["settlement"]),
@@ -334,7 +338,7 @@ def of_later_keys() -> Iterator[Specimen]:
 
     both = tuple(sorted((*receipt.bundles, event.former), key=value_digest))
     stolen = tuple(one for one in both if one != event.bundle)
-    late, foreign = replace(event, height=Exam(receipt).opened.height), replace(event, network=bytes(32))
+    late, foreign = replace(event, height=ParsedReceipt(receipt).opened.height), replace(event, network=bytes(32))
     for name, forged, step in (
         ("the_replacement_is_left_out", showing(None), "keys"),
         ("the_former_keys_are_shown_too", replace(receipt, bundles=both), "keys"),
@@ -360,7 +364,7 @@ async def _call(world: World) -> Receipt:
 def of_calls() -> Iterator[Specimen]:
     receipt, forge = _played(_call, providers=4)
     yield Specimen("call", receipt)
-    panel, call = Exam(receipt).opened.panel, Exam(receipt).settlement.call
+    panel, call = ParsedReceipt(receipt).opened.panel, ParsedReceipt(receipt).settlement.call
     latest = panel_order((at.to_bytes(32) for at in range(10_000)), panel.beacon)[-1:]
     *others, deposit, transfer = payments_of(receipt)
     for name, changes in {
@@ -399,7 +403,7 @@ def of_shares() -> Iterator[Specimen]:
         ("the_fee_of_the_tier", 0, "valid"),
         ("above_the_fee_of_the_tier", 1, STEP["settlement"]),
     ):
-        fee = Exam(receipt).terms.prices[first.account].attempt_micro + more
+        fee = ParsedReceipt(receipt).terms.prices[first.account].attempt_micro + more
         back = replace(refund, amount_micro=refund.amount_micro + first.amount_micro - fee)
         paid = (replace(first, reason="attempt", amount_micro=fee), *rest, back)
         yield Specimen(name, with_settlement(forge, receipt, cause="force", payments=paid), expected, "shares")
@@ -455,7 +459,7 @@ async def _middle_in_enclave(world: World) -> Receipt:
 def of_splits_in_enclaves() -> Iterator[Specimen]:
     receipt, _ = _played(_middle_in_enclave, providers=1, enclaves=True, models=True)
     yield Specimen("split_enclave", receipt, "valid_simulated")
-    figure = split_lines(Exam(receipt).job.core.split)[1]
+    figure = split_lines(ParsedReceipt(receipt).job.core.split)[1]
     for name, step, changes in (
         ("evidence", "ballots", {"evidence": ()}),
         ("figure", "trust", {"trust": tuple(line for line in receipt.trust if line != figure)}),

@@ -18,7 +18,7 @@ from quorate.adapters.transport.key_names import Channel
 from quorate.adapters.transport.zenoh import ZenohTransport
 from quorate.api import node_process
 from quorate.execute.parties.process import attempt
-from quorate.model.codec import noun
+from quorate.model.codec import type_tag
 from quorate.node import wiring
 from quorate.node.roles.provider.role import Provider
 
@@ -51,9 +51,9 @@ def main() -> None:
 
     class Mortal(Provider):
         def _send(self, key: bytes, effect: Any, turn: Any) -> None:
-            if noun(effect.value) == "commit" and way_of(key) == "claim":
+            if type_tag(effect.value) == "commit" and way_of(key) == "claim":
                 self.node.spawn(self._die_once_heard())
-            elif noun(effect.value) == "delivery" == way_of(key):
+            elif type_tag(effect.value) == "delivery" == way_of(key):
                 die()
             else:
                 super()._send(key, effect, turn)

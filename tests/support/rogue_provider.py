@@ -20,7 +20,7 @@ from quorate.crypto.signing import node_id
 from quorate.execute.engine import Execution, Task
 from quorate.jobs.member import lease
 from quorate.jobs.member.statements import claim
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.claim import Commit, Opening
 from quorate.model.codec import decode, encode
 from quorate.model.effects import Post, Send
@@ -31,8 +31,8 @@ from quorate.model.units import NodeId
 from quorate.node import wiring
 from quorate.node.config import NodeConfig
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
-from quorate.node.roles.provider.resources import Duty
+from quorate.node.node import Node
+from quorate.node.roles.provider.resources import ProviderResources
 from quorate.node.roles.provider.role import Provider
 
 WAY = "rogue.way"
@@ -85,8 +85,8 @@ class RogueProvider(Provider):
 
     folder: Path
 
-    def __init__(self, node: Shell, duty: Duty) -> None:
-        super().__init__(node, duty)
+    def __init__(self, node: Node, provider_resources: ProviderResources) -> None:
+        super().__init__(node, provider_resources)
         self.engine = RogueEngine(self, self.engine)
         self._voted: set[str] = set()
         self._ways: dict[bytes, str] = {}
@@ -135,12 +135,12 @@ class RogueProvider(Provider):
                 for place in range(2)
             )
             turn.send(node, first, after_save=False)
-            signed = self.node.postbox.sign([first, second])
+            signed = self.node.envelope_codec.sign([first, second])
             lies = [msgspec.structs.replace(item, signer=victim) for item in signed]
             lie = Equivocation(network=self.node.network, first=lies[0], second=lies[1])
             self.node.transactions.post(self, b"lie", Post(lie), turn)
 
-    def _received(self, key: bytes, letter: Letter, value: Any, turn: Turn) -> None:
+    def _received(self, key: bytes, letter: Message, value: Any, turn: Turn) -> None:
         super()._received(key, letter, value, turn)
         if self.way_of(key) == "copied_vote" and isinstance(value, Opening):
             self._copy(key, value, turn)
@@ -184,7 +184,7 @@ class RogueProvider(Provider):
             file.write(f"{agreement}\n")
 
 
-def build(config: NodeConfig) -> Shell:
+def build(config: NodeConfig) -> Node:
     RogueProvider.folder = config.folder
     wiring.Provider = RogueProvider  # type: ignore[misc]
     return wiring.build(config)

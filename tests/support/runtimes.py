@@ -13,9 +13,9 @@ import pytest
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.runtimes.published import PublishedRuntime, runtime_named
-from quorate.execute.runtimes.store import VARIABLE, RuntimeShelf
+from quorate.execute.runtimes.store import VARIABLE, RuntimeStore
 
-SHELF = RuntimeShelf(Path(os.environ.get("QUORATE_TEST_RUNTIMES") or RuntimeShelf().folder))
+SHELF = RuntimeStore(Path(os.environ.get("QUORATE_TEST_RUNTIMES") or RuntimeStore().folder))
 
 
 def needs_runtime(name: str) -> PublishedRuntime:
@@ -48,8 +48,8 @@ async def runtime_pool(settings: PoolSettings | None = None) -> AsyncIterator[Wo
         await pool.close()
 
 
-def copy_runtime(name: str, shelf: RuntimeShelf) -> PublishedRuntime:
-    """Puts an installed runtime on another shelf. The files may be hard links: replace them, and never write to one."""
+def copy_runtime(name: str, shelf: RuntimeStore) -> PublishedRuntime:
+    """Puts an installed runtime on another store. The files may be hard links: replace them, and never write to one."""
     known = needs_runtime(name)
     shelf.folder.mkdir(exist_ok=True)
     drafts = shutil.ignore_patterns("*.draft")  # another test may be adding the runtime again

@@ -1,4 +1,4 @@
-"""A service on a network of real processes, for the tests of other doors."""
+"""A service on a network of real processes, for the tests of other APIs."""
 
 from __future__ import annotations
 

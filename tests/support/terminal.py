@@ -41,5 +41,5 @@ def cli_for(capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, 
 
 
 async def beside(run: Cli, *arguments: str) -> Done:
-    """The same while this event loop goes on, so that a door can answer the command."""
+    """The same while this event loop goes on, so that an API can answer the command."""
     return await asyncio.to_thread(run, *arguments)

@@ -23,7 +23,7 @@ import quorate
 from quorate.crypto.signing import Identity
 from quorate.model.cause import Cause
 from quorate.model.cbor_layout import described
-from quorate.model.codec import VERSION, Value, noun
+from quorate.model.codec import VERSION, Value, type_tag
 from quorate.model.contract import Contract, FunctionSignature, Parameter
 from quorate.model.contract_call import Balance, CallArgument, CallOutcome, ContractCall
 from quorate.model.contract_declaration import Declaration
@@ -56,11 +56,11 @@ def value_types() -> list[type[Value]]:
             with contextlib.suppress(*may_fail):
                 importlib.import_module(module.name)
     found = {kind for kind in _below(Value) if is_of_today(kind)}
-    return sorted(found, key=noun)
+    return sorted(found, key=type_tag)
 
 
 def is_of_today(kind: type) -> bool:
-    """The values of release 0.1.0 have its nouns, and specimens of their own."""
+    """The values of release 0.1.0 have its type tags, and specimens of their own."""
     return kind.__module__.startswith("quorate.") and not kind.__module__.startswith("quorate.legacy.")
 
 
@@ -132,7 +132,7 @@ def every_type(info: inspect.Type, path: str) -> Iterator[tuple[str, inspect.Typ
 
 def samples(kind: type[Value]) -> dict[str, Value]:
     """The samples of a type by name; the one called `full` has an entry in every list."""
-    made = {"least": _sample(kind, noun(kind), False), "full": _sample(kind, noun(kind), True)}
+    made = {"least": _sample(kind, type_tag(kind), False), "full": _sample(kind, type_tag(kind), True)}
     if kind is KeyBundle:
         made |= {f"suite_{suite.value}": _bundle(suite) for suite in Suite}
     if kind is JobCore:

@@ -24,7 +24,7 @@ from quorate.execute.kinds.wasm import EXITS
 from quorate.jobs.walk import Executor, Surroundings, admit, assign, conclude, match, run, settle, tally, walk
 from quorate.market.matching import Scores
 from quorate.market.offer_book import Listing
-from quorate.messaging.envelopes import Directory, Postbox, StampBook
+from quorate.messaging.envelopes import BatchSignatures, Directory, EnvelopeCodec
 from quorate.model.codec import decode
 from quorate.model.output import Output
 from quorate.model.trap import RunStatus
@@ -100,8 +100,10 @@ def world(town: Town, sealed: SealedJob) -> Surroundings:
 def listing_of(town: Town, number: int, keys: dict[NodeId, SealKey]) -> Listing:
     identity = town.identities[town.providers[number]]
     offer = Promise(town.network, identity.node_id, number).dated(NOW, keys[identity.node_id].public)
-    postbox = Postbox(identity, town.network, Directory([]), StampBook(lambda key: None), draws("listing"))
-    signed = postbox.sign([offer])[0]
+    envelope_codec = EnvelopeCodec(
+        identity, town.network, Directory([]), BatchSignatures(lambda key: None), draws("listing")
+    )
+    signed = envelope_codec.sign([offer])[0]
     return Listing(body_digest("offer", signed.body), offer, signed, f"operator {number}")
 
 

@@ -1,4 +1,4 @@
-"""The authority of a world, and newcomers who reach its desk without a socket."""
+"""The authority of a world, and newcomers who reach its admission endpoint without a socket."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ async def ask_desk(world: World, question: bytes) -> bytes:
     """A question dies with the founder's node, as a connection would."""
     founder = world.computers[FOUNDER]
     if founder.up and founder.node.ports.store is founder.disk.store:
-        asked = founder.life.begin(answer(founder.desks["authority"], question))
+        asked = founder.life.begin(answer(founder.handlers["authority"], question))
         await asyncio.wait([asked])
         if not asked.cancelled():
             return asked.result()

@@ -13,15 +13,15 @@ from tests.world.checks import needed
 from quorate.crypto.digests import digest
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import JobEvent, JobState, ProofHeld, ProofRefuted, with_round, with_slot
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.claim import Delivery, DeliveryAck, RoundClose
 from quorate.model.codec import Value, decode
 from quorate.model.effects import Effect, Post, Send
 from quorate.model.transaction import Cancel, CloseForced, Settle
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
-from quorate.node.role import LetterReader
+from quorate.node.node import Node
+from quorate.node.role import MessageHandler
 from quorate.node.roles.requester.role import Requester
 from quorate.node.state_machines import MachineKind
 from quorate.privacy.claims import plain_outcome
@@ -33,18 +33,18 @@ A_YEAR_S = 365 * 86_400
 
 class Cheat(Requester):
     """`read` holds the members whose results were delivered, by agreement, whatever the node says about them.
-    Letters in `ignored` are as if they had never come."""
+    Messages in `ignored` are as if they had never come."""
 
     ignored: tuple[str, ...] = ()
 
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: Node) -> None:
         super().__init__(node)
         self.read: dict[bytes, set[NodeId]] = {}
 
-    def letters(self) -> Mapping[type[Value], LetterReader]:
-        return {kind: partial(self._read, reader) for kind, reader in super().letters().items()}
+    def message_handlers(self) -> Mapping[type[Value], MessageHandler]:
+        return {kind: partial(self._read, reader) for kind, reader in super().message_handlers().items()}
 
-    def _read(self, reader: LetterReader, letter: Letter, turn: Turn) -> None:
+    def _read(self, reader: MessageHandler, letter: Message, turn: Turn) -> None:
         if letter.noun == "delivery":
             self.read.setdefault(decode(letter.body, Delivery).agreement, set()).add(letter.sender)
         if letter.noun not in self.ignored:
@@ -161,7 +161,7 @@ class HidesAcks(Cheat):
 class NeverSendsInputs(Cheat):
     """Announces the inputs of its jobs, but sends no blob to anybody who asks."""
 
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: Node) -> None:
         super().__init__(node)
         node._blob_range = self._never  # type: ignore[method-assign]
 

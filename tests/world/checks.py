@@ -22,7 +22,7 @@ from quorate.ledger.invariants import faults
 from quorate.ledger.state import RETAIN_MS
 from quorate.messaging.registry import EVENTS, VALUES
 from quorate.model.agreement import EscrowOpened
-from quorate.model.codec import decode, noun_in
+from quorate.model.codec import decode, type_tag_in
 from quorate.model.demands import Proof
 from quorate.model.evidence import Envelope
 from quorate.model.ledger_events import Slashed
@@ -110,7 +110,7 @@ class Money:
             self.open.add(event.agreement)
         elif kind is Settlement:
             self._settled(decode(body, Settlement))
-        elif noun_in(body) == "slashed":
+        elif type_tag_in(body) == "slashed":
             self._slashed(decode(body, Slashed))
 
     def _settled(self, event: Settlement) -> None:

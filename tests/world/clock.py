@@ -112,7 +112,7 @@ class VirtualClock:
 
 
 class VirtualTime:
-    """Stands for the module `time` where a client or a door reads it."""
+    """Stands for the module `time` where a client or an API reads it."""
 
     @staticmethod
     def monotonic() -> float:

@@ -14,25 +14,25 @@ from tests.world.wire import Wire
 
 from quorate.adapters.chain.sequencer import SequencerChain
 from quorate.adapters.chain.validators import ValidatorsChain
-from quorate.api.handlers import desks_of
+from quorate.api.handlers import handlers_of
 from quorate.crypto.signing import Identity
 from quorate.model.network import Genesis
 from quorate.model.units import NodeId
 from quorate.node.drain_state import BACKUP_MARKS
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.ports import Ports
-from quorate.node.roles.requester.job_handler import JobDesk
+from quorate.node.roles.requester.job_handler import JobHandler
 from quorate.ports import Row
 
-Make = Callable[[Ports], Shell]
+Make = Callable[[Ports], Node]
 
 
 class Computer:
     """`node` is the one that runs, or ran last. `role` is its first role, and `desk` its desk if it has one."""
 
-    node: Shell
+    node: Node
     role: Any
-    desk: JobDesk | None = None
+    desk: JobHandler | None = None
 
     def __init__(self, name: str, identity: Identity, genesis: Genesis, wire: Wire, make: Make) -> None:
         self.name = name
@@ -68,8 +68,8 @@ class Computer:
         disk = self.disk
         self.node = self._make(Ports(self.clock, self.entropy, end, chain, disk.store, disk.blobs, disk.chunks))
         self.role = self.node.roles[0]
-        self.desks = desks_of(self.node)
-        self.desk = self.desks.get("requester")
+        self.handlers = handlers_of(self.node)
+        self.desk = self.handlers.get("requester")
         await self.node.start()
 
     async def kill(self) -> None:

@@ -1,4 +1,4 @@
-"""Customers: the real client library, whose questions reach the real door without a socket.
+"""Customers: the real client library, whose questions reach the real API without a socket.
 
 A question dies with the node that was asked, as a connection would.
 """
@@ -21,10 +21,10 @@ from tests.world.computers import Computer
 
 from quorate.api import routes
 from quorate.client import client, disputes, grants, policies, submitter
-from quorate.client.api_client import Courier, DoorKey
+from quorate.client.api_client import ApiClient, SignInKey
 from quorate.client.client import Client
 from quorate.client.connection import Broken, HttpAnswer
-from quorate.client.draw_verifier import Notary
+from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keyring import Keyring
 from quorate.client.recovery import steps
 from quorate.client.sealing import Parties
@@ -33,19 +33,19 @@ from quorate.model.network import Genesis
 from quorate.products.anonymity.client import one_time_identities
 
 
-class InnerDoor(Courier):
-    """Asks the door's application itself. With a key it signs in. It hangs up after `listens_s`."""
+class InnerDoor(ApiClient):
+    """Asks the API's application itself. With a key it signs in. It hangs up after `listens_s`."""
 
     listens_s = 10.0**6
 
-    def __init__(self, computer: Computer, key: DoorKey | None = None, token: str = "", tcp: bool = False) -> None:
+    def __init__(self, computer: Computer, key: SignInKey | None = None, token: str = "", tcp: bool = False) -> None:
         super().__init__(Path("door.sock"), key)
         self._computer = computer
         self._authorization = token and f"Bearer {token}"
         self._tcp = tcp
         self._app: tuple[object, ASGIApp] = (None, None)  # type: ignore[assignment]
 
-    def apart(self, key: DoorKey | None = None) -> InnerDoor:
+    def apart(self, key: SignInKey | None = None) -> InnerDoor:
         return type(self)(self._computer, key, tcp=self._tcp)
 
     async def _answer(
@@ -54,9 +54,9 @@ class InnerDoor(Courier):
         life = self._computer.life
         if life.over:
             raise Broken("nobody is there")
-        if self._app[0] is not self._computer.desks:
-            door = routes.Door(self._computer.desks)
-            self._app = (self._computer.desks, door.over_tcp if self._tcp else door.at_socket)
+        if self._app[0] is not self._computer.handlers:
+            door = routes.ApiApp(self._computer.handlers)
+            self._app = (self._computer.handlers, door.over_tcp if self._tcp else door.at_socket)
         asked = life.begin(
             _ask(self._app[1], method, path, body or b"", session or self._authorization, self.listens_s)
         )
@@ -103,11 +103,11 @@ async def _ask(app: ASGIApp, method: str, target: str, body: bytes, session: str
 def customer(
     computer: Computer, identity: Identity, genesis: Genesis, folder: Path, dice: Random, door: InnerDoor | None = None
 ) -> Client:
-    """The client of one user at the door of the requester's node on `computer`."""
-    notary = Notary(identity, genesis, dice.randbytes)
-    parties = Parties(notary.network, identity.node_id, computer.node_id)
+    """The client of one user at the API of the requester's node on `computer`."""
+    draw_verifier = DrawVerifier(identity, genesis, dice.randbytes)
+    parties = Parties(draw_verifier.network, identity.node_id, computer.node_id)
     with patch.object(client, "secrets", SimpleNamespace(token_bytes=dice.randbytes)):
-        return Client(parties, notary, Keyring(folder), door or InnerDoor(computer))
+        return Client(parties, draw_verifier, Keyring(folder), door or InnerDoor(computer))
 
 
 def _with_numpy() -> list[ModuleType]:

@@ -1,6 +1,6 @@
-"""One row for each verb: who may ask it, a question about Ann's things, and what another tenant gets.
+"""One row for each endpoint: who may ask it, a question about Ann's things, and what another tenant gets.
 
-`test_callers.py` asks every row, at every door, as every kind of caller. It fails for a verb without a row.
+`test_callers.py` asks every row, at every API, as every kind of caller. It fails for an endpoint without a row.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from tests.world.world import World
 from quorate.access.invitations import read_line
 from quorate.api import endpoints
 from quorate.api.endpoints import access
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.client.recovery.secret_shares import replacing_order
 from quorate.crypto.digests import blob_digest
 from quorate.language.assembler import assemble
@@ -55,7 +55,7 @@ class Scene:
         self.world, self.owner, self._numbers = world, world.customers[0].access, count()
         self._signer = await person(world, "signer", "third", "viewer")
         friend = await self._signer.client.grants.address()
-        with patch.object(Courier, "ask", autospec=True, side_effect=Courier.ask) as heard:
+        with patch.object(ApiClient, "ask", autospec=True, side_effect=ApiClient.ask) as heard:
             self.ann = await person(world, "ann", "research", rate=1_000_000)
             ann = self.ann.client
             draft = world.draft(b"secret", private=True)
@@ -69,10 +69,10 @@ class Scene:
             await world.customers[0].send(3_000_000, self.ann.account)
             tools, network = ann.proposer, ann.parties.network
             anchor = Anchor(network, b"\7" * 32, 1, bytes(32), ())
-            self.anchor = signed_order(tools.notary.identity, network, anchor, os.urandom)
+            self.anchor = signed_order(tools.draw_verifier.identity, network, anchor, os.urandom)
             await tools.courier.ask(endpoints.logs.post_anchor, self.anchor)
             card = HoldShares(network, b"key", b"signature", world.nodes[0].clock.now_ms() + HOUR_MS)
-            self.holding = signed_order(tools.notary.identity, network, card, os.urandom)
+            self.holding = signed_order(tools.draw_verifier.identity, network, card, os.urandom)
             await ann.tickets.buy()
             await ann.tickets.refund()
             await ann.notes.add()

@@ -15,7 +15,7 @@ from tests.world.checks import must
 from quorate.crypto.digests import digest
 from quorate.ledger.validator_set import vote_address
 from quorate.model.consensus import Agreed, Extension, Proposal
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.ports import Application
 
 STEP_S = 0.05
@@ -54,7 +54,7 @@ class Engines:
 class WorldEngine:
     application: Application
 
-    def __init__(self, engines: Engines, node: Shell, key: bytes) -> None:
+    def __init__(self, engines: Engines, node: Node, key: bytes) -> None:
         self.key = key
         self.height = -1
         self.node = node

@@ -25,7 +25,7 @@ from quorate.errors import NoNetwork, NotServing
 from quorate.hosting.chain import is_agreed, is_leaf, message_id
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.merkle_dag import HeldPieces, put_folder, put_release
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.codec import Value, decode
 from quorate.model.service import OpenService, ServiceRecord, ServiceTerms
 from quorate.model.service_admin_calls import AskOrdered, MessageDone, PiecesGiven, PiecesLacking
@@ -35,8 +35,8 @@ from quorate.model.service_slot import MessageAnswered, ServiceMessage
 from quorate.model.units import HOUR_MS, Digest, Millis, NodeId
 from quorate.model.web import WebReply, WebRequest
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
-from quorate.products.services.node.host.hosted_service import KeptService
+from quorate.node.node import Node
+from quorate.products.services.node.host.hosted_service import HostedService
 from quorate.products.services.node.member_calls import MemberCalls
 from quorate.products.services.rules.owner_signatures import order_message, permit_for
 from quorate.products.services.rules.sealed_calls import answer_in, sealed_call
@@ -63,7 +63,7 @@ class WorldService:
     refusals: dict[Digest, dict[NodeId, WebReply]] = field(default_factory=dict)
     _said: dict[Digest, dict[NodeId, MessageServed]] = field(default_factory=dict)
     _waiting: dict[Digest, asyncio.Future[MessageServed]] = field(default_factory=dict)
-    _heard: Shell | None = None
+    _heard: Node | None = None
 
     @property
     def record(self) -> ServiceRecord:
@@ -80,8 +80,8 @@ class WorldService:
     def followers(self) -> list[Computer]:
         return [self.computer(seat.member) for seat in self.record.seats if seat.member != self.record.leader]
 
-    def kept(self, computer: Computer) -> KeptService:
-        found: KeptService = computer.role.keeper.services[self.service]
+    def kept(self, computer: Computer) -> HostedService:
+        found: HostedService = computer.role.keeper.services[self.service]
         return found
 
     def tell(self, member: NodeId, value: Value) -> None:
@@ -140,7 +140,7 @@ class WorldService:
             members = [seat.member for seat in self.record.seats]
         return waiting.result().answered, waiting.result().reply
 
-    def _served(self, letter: Letter, turn: Turn) -> None:
+    def _served(self, letter: Message, turn: Turn) -> None:
         served, record = decode(letter.body, MessageServed), self.record
         answered, proof = served.answered, served.proof
         if answered.service != self.service or answered.reply != value_digest(served.reply):
@@ -154,11 +154,11 @@ class WorldService:
             if waiting := self._waiting.pop(answered.message, None):
                 waiting.set_result(served)
 
-    def _refused(self, letter: Letter, turn: Turn) -> None:
+    def _refused(self, letter: Message, turn: Turn) -> None:
         refused = decode(letter.body, MessageRefused)
         self.refusals.setdefault(refused.message, {})[letter.sender] = refused.reply
 
-    async def settled(self, *, but: tuple[Computer, ...] = ()) -> list[KeptService]:
+    async def settled(self, *, but: tuple[Computer, ...] = ()) -> list[HostedService]:
         """Waits until these members have one head and its whole history."""
         async with asyncio.timeout(120):
             while True:

@@ -25,7 +25,7 @@ from quorate.model.transaction import AskOffer, Equivocation, ForceCommit, Force
 from quorate.model.trap import RunStatus
 from quorate.model.units import NodeId
 from quorate.node.loop_turn import Turn
-from quorate.node.role import LetterReader
+from quorate.node.role import MessageHandler
 from quorate.node.roles.provider.role import Provider
 
 
@@ -113,8 +113,8 @@ class Refusal(Liar):
 class Silence(Liar):
     """Shows its offer, and hears nothing else but the ledger."""
 
-    def letters(self) -> Mapping[type[Value], LetterReader]:
-        return {AskOffer: super().letters()[AskOffer]}
+    def message_handlers(self) -> Mapping[type[Value], MessageHandler]:
+        return {AskOffer: super().message_handlers()[AskOffer]}
 
 
 class Withholder(Liar):
@@ -234,7 +234,7 @@ class UnassignedVoter(Listener):
         mine = msgspec.structs.replace(claim(own).commit, **place)
         turn.send(own.node, mine, after_save=False)
         turn.send(own.node, msgspec.structs.replace(claim(own).opening, **place), after_save=False)
-        evidence = tuple(self.node.postbox.sign([mine]))
+        evidence = tuple(self.node.envelope_codec.sign([mine]))
         force = ForceRound(
             network=self.node.network,
             agreement=heard.agreement,
@@ -255,7 +255,7 @@ class ForgedSignature(Listener):
 
     def _lie(self, heard: Commit, turn: Turn) -> None:
         pair: list[Value] = [msgspec.structs.replace(heard, commit=digest("forged", bytes([n]))) for n in range(2)]
-        lies = [msgspec.structs.replace(signed, signer=heard.member) for signed in self.node.postbox.sign(pair)]
+        lies = [msgspec.structs.replace(signed, signer=heard.member) for signed in self.node.envelope_codec.sign(pair)]
         self.post(b"lie", Post(Equivocation(network=self.node.network, first=lies[0], second=lies[1])), turn)
         for state in self.leases.live.values():
             turn.send(state.node, pair[0], after_save=False)

@@ -14,9 +14,9 @@ from quorate.model.service_slot import MessageSlot, SeatSignature, SignedLead, S
 from quorate.model.units import NodeId
 from quorate.model.web import WebRequest, sentence
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.role import Role
-from quorate.products.services.node.host.service_host import ServiceKeeper
+from quorate.products.services.node.host.service_host import ServiceHost
 
 
 class LyingHost(Role):
@@ -25,9 +25,9 @@ class LyingHost(Role):
     name = "lying"
     liars: ClassVar[dict[NodeId, str]] = {}
 
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: Node) -> None:
         provider: Any = node.roles[0]
-        self.keeper: ServiceKeeper = provider.keeper
+        self.keeper: ServiceHost = provider.keeper
         self.own, self.dice = node.node_id, Random(node.ports.entropy.draw(8))
 
     def end_of_turn(self, turn: Turn) -> None:

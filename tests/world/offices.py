@@ -17,12 +17,12 @@ from tests.world.guests import PROGRAM
 from tests.world.world import World
 
 from quorate.adapters.disk_folder import DiskFolder
-from quorate.api.endpoints import OWNER, Verb
+from quorate.api.endpoints import OWNER, Endpoint
 from quorate.crypto.signing import Identity
 from quorate.errors import NoNetwork
 from quorate.model.case_views import CaseView, EventEffect, TextView
 from quorate.model.grant import did_of
-from quorate.products.clauses.agent.context import AgentTools
+from quorate.products.clauses.agent.context import AgentContext
 from quorate.products.clauses.agent.wiring import Agent
 from quorate.products.clauses.client.clauses import Clauses
 from quorate.products.clauses.rules.clause import SALT
@@ -69,7 +69,7 @@ class Office(Clauses):
         client = customer(world.nodes[0], self.owner, world.town.genesis, keys, self._dice)
         client.proposer.courier.allow_at_once(100)
         folder = keys.parent / "agents" / self.name
-        self.agent_process = Agent(AgentTools(folder, client, self.store, self.clock, DiskFolder))
+        self.agent_process = Agent(AgentContext(folder, client, self.store, self.clock, DiskFolder))
         self.life = Life(self.name)
         self._running = self.life.begin(self.agent_process.run(is_ready.set))
         await asyncio.wait([self._running, self.life.begin(is_ready.wait())], return_when=asyncio.FIRST_COMPLETED)
@@ -84,10 +84,10 @@ class Office(Clauses):
         await self.life.end()
         assert not self.life.faults
 
-    async def ask(self, verb: Verb[Any, Any], question: Any) -> Any:  # type: ignore[override]
+    async def ask(self, verb: Endpoint[Any, Any], question: Any) -> Any:  # type: ignore[override]
         if not self.life.over:
             await asyncio.wait(
-                [asked := self.life.begin(verb.at_desk(self.agent_process.desks, self.caller, question))]
+                [asked := self.life.begin(verb.call_relayed(self.agent_process.handlers, self.caller, question))]
             )  # type: ignore[arg-type]
             if not asked.cancelled():
                 return asked.result()

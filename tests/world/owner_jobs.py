@@ -10,7 +10,7 @@ import numpy as np
 from tests.world.world import World
 
 import quorate.shares as qs
-from quorate.client.draw_verifier import Notary
+from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keyring import Keyring
 from quorate.crypto.signing import Identity
 from quorate.errors import OwnersMissing
@@ -58,8 +58,8 @@ class Round:
 
     def owner(self, name: str) -> Joiner:
         draw = self.world.town.dice(f"{name} in {self.folder.name}").randbytes
-        notary = Notary(self.identity(name), self.world.town.genesis, draw)
-        return Joiner(self.folder, notary, Keyring(self.world._folder / f"keys of {name}"), draw)
+        draw_verifier = DrawVerifier(self.identity(name), self.world.town.genesis, draw)
+        return Joiner(self.folder, draw_verifier, Keyring(self.world._folder / f"keys of {name}"), draw)
 
     def gatherer(self) -> Gatherer:
         return Gatherer(self.client, self.folder)

@@ -11,8 +11,8 @@ from tests.world.customers import InnerDoor, customer
 from tests.world.world import World
 
 from quorate.access.invitations import read_line
-from quorate.api.endpoints import Verb
-from quorate.client.api_client import DoorKey, request_of
+from quorate.api.endpoints import Endpoint
+from quorate.client.api_client import SignInKey, request_of
 from quorate.client.client import Client
 from quorate.client.connection import HttpAnswer
 from quorate.client.tenant_join import ask_to_join
@@ -25,19 +25,19 @@ CREDITS_MICRO = 1_000_000
 class Person(NamedTuple):
     client: Client
     door: InnerDoor
-    key: DoorKey
+    key: SignInKey
 
     @property
     def account(self) -> str:
         return self.key.identity.node_id.hex()
 
 
-def key_of(world: World, name: str) -> DoorKey:
+def key_of(world: World, name: str) -> SignInKey:
     identity = Identity.generate(world.nodes[0].identity.bundle.suite, world.town.dice(f"key of {name}").randbytes)
-    return DoorKey(identity, world.town.network, world.nodes[0].node_id.hex(), "")
+    return SignInKey(identity, world.town.network, world.nodes[0].node_id.hex(), "")
 
 
-async def join(world: World, key: DoorKey, invitation: str) -> SessionView:
+async def join(world: World, key: SignInKey, invitation: str) -> SessionView:
     node = world.nodes[0]
     return await ask_to_join(InnerDoor(node, tcp=True), key, read_line(invitation).secret, node.entropy.draw)
 
@@ -53,7 +53,7 @@ async def person(world: World, name: str, tenant: str, role: RoleName = "submitt
     return Person(client, door, key)
 
 
-async def raw(door: InnerDoor, verb: Verb[Any, Any], question: Any) -> HttpAnswer:
+async def raw(door: InnerDoor, verb: Endpoint[Any, Any], question: Any) -> HttpAnswer:
     """One question, without a second try."""
     return await door._answer(verb.method, *request_of(verb, question), 3_600)
 

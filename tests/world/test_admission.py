@@ -34,7 +34,7 @@ ANN, BEN, REX = newcomer("ann"), newcomer("ben"), newcomer("rex", "requester")
 
 def told(story: Story, **parts: Any) -> None:
     world = play(story, **{"providers": 1, "roles": WITH_AUTHORITY, **parts})
-    assert world.computers[FOUNDER].node.complaints.faults == 0
+    assert world.computers[FOUNDER].node.fault_log.faults == 0
 
 
 def with_places(places: int) -> dict[str, Any]:
@@ -369,7 +369,8 @@ def test_mutated_requests_get_typed_refusals_and_change_nothing(seed: int) -> No
         member, joining = world.town.identities["p00"], request_of(world, line, REX)
         renewing = RenewRequest(joining.network, member.bundle, joining.tls_key, joining.now_ms)
         good = [signed_request(joining, [REX.identity, REX.user]), signed_request(renewing, [member])]
-        # No signature covers the version, so the same request is as good in each version that the desk speaks.
+        # No signature covers the version, so the same request is as good in each version that the admission endpoint
+        # speaks.
         spoken = range(OLDEST, NEWEST + 1)
         as_good = [encode(replace(decode(one, DeskRequest), version=version)) for one in good for version in spoken]
         for _ in range(2000):

@@ -68,13 +68,13 @@ def letters(envelope: bytes, noun: str) -> list[bytes]:
 
 
 def lose(world: World, name: str, noun: str) -> None:
-    """Letters of this kind from `name` do not arrive."""
+    """Messages of this kind from `name` do not arrive."""
     sender = world.computers[name].node_id
     world.wire.meddlers.append(lambda source, target, data: None if source == sender and letters(data, noun) else data)
 
 
 def at_first(world: World, name: str, noun: str, act: Callable[[], object]) -> None:
-    """Acts once, when `name` sends such a letter, or one is sent to it."""
+    """Acts once, when `name` sends such a message, or one is sent to it."""
     node, waiting = world.computers[name].node_id, [act]
 
     def tap(source: NodeId, target: NodeId, data: bytes) -> None:

@@ -26,7 +26,7 @@ def test_a_member_refuses_what_its_offer_does_not_cover() -> None:
 
         def refusal(**changes: Any) -> str:
             offer = replace(member.role.promise.offer, **changes)
-            return refusal_of(lease, offer, member.node.lineage, member.node.postbox, member.clock.now_ms())
+            return refusal_of(lease, offer, member.node.lineage, member.node.envelope_codec, member.clock.now_ms())
 
         assert refusal() == ""
         assert "offers 1 fuel" in refusal(fuel_max=1)
@@ -44,7 +44,7 @@ def test_a_member_refuses_a_brief_whose_parts_do_not_belong_together() -> None:
 
         def refusal(**changes: Any) -> str:
             state = replace(lease, brief=encode(replace(brief, **changes)))
-            return refusal_of(state, offer, member.node.lineage, member.node.postbox, member.clock.now_ms())
+            return refusal_of(state, offer, member.node.lineage, member.node.envelope_codec, member.clock.now_ms())
 
         assert refusal() == ""
         assert refusal(job=other.job) == "agreement for another job"

@@ -1,4 +1,4 @@
-"""The table of verbs x doors x callers. Each cell is one question to a real node; `verb_rows.py` has the rows."""
+"""The table of endpoints x APIs x callers. Each cell is one question to a real node; `verb_rows.py` has the rows."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ from tests.world.world import World, play
 
 from quorate.access.caller import GIVEN
 from quorate.api.body_formats import Parameters
-from quorate.api.description import door_description
-from quorate.api.endpoints import VERBS, Verb
+from quorate.api.description import api_description
+from quorate.api.endpoints import ENDPOINTS, Endpoint
 from quorate.api.graphql.schema import root_of, schema_text
 from quorate.client.api_client import request_of
 from quorate.client.connection import HttpAnswer
@@ -37,8 +37,8 @@ ROLES = {"viewer": READS, "submitter": SUBMITS, "manager": f"{SUBMITS} tenant:ma
 CALLERS = {"outsider": ALL, "no header": "", **ROLES, **{scope.value: scope.value for scope in GIVEN}}
 """The scopes of each. The outsider is an operator of another tenant. The last ones are tokens with one scope."""
 DOORS = ["tcp", "socket", "graphql"] if FULL else ["tcp"]
-BY_NAME = {verb.name: verb for verb in VERBS}
-schema, described = cache(schema_text), cache(door_description)
+BY_NAME = {verb.name: verb for verb in ENDPOINTS}
+schema, described = cache(schema_text), cache(api_description)
 
 
 class Cell(NamedTuple):
@@ -69,7 +69,7 @@ def serves(door: str, name: str) -> bool:
     return door != "graphql" or (name in BY_NAME and root_of(described()["verbs"][name]) is not None)
 
 
-def request(door: str, verb: Verb[Any, Any], question: Any) -> tuple[str, str, bytes]:
+def request(door: str, verb: Endpoint[Any, Any], question: Any) -> tuple[str, str, bytes]:
     if door != "graphql":
         path, body = request_of(verb, question)
         return verb.method, path, body or b""
@@ -133,7 +133,7 @@ def table() -> Table:
 
 
 def test_every_verb_has_a_row() -> None:
-    assert {verb.name: verb.scope for verb in VERBS} == {name: row.scope for name, row in ROWS.items()}
+    assert {verb.name: verb.scope for verb in ENDPOINTS} == {name: row.scope for name, row in ROWS.items()}
 
 
 @pytest.mark.parametrize("door", DOORS)

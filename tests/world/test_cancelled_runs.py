@@ -12,7 +12,7 @@ from tests.world.world import World, play
 
 from quorate import Job
 from quorate.client.draft import Draft, ResourceLimits
-from quorate.model.evidence import PARCEL_BYTES_MAX
+from quorate.model.evidence import INLINE_BLOB_BYTES_MAX
 
 LONG = b"long 600"
 
@@ -95,7 +95,7 @@ def test_a_job_is_cancelled_while_its_input_is_read_and_never_starts(slow: str, 
         for name in world.town.providers:
             ports = world.computers[name].node.ports
             delay(*((ports.transport, "fetch") if slow == "line" else (ports.blobs, "get")), 3)
-        job = await world.submit(long_draft(LONG + b" " * 2 * PARCEL_BYTES_MAX))
+        job = await world.submit(long_draft(LONG + b" " * 2 * INLINE_BLOB_BYTES_MAX))
         while (await world.customers[0].live(job)).stages != f"3 {stage}":
             await asyncio.sleep(0.5)
         await cancel_in_time(world, job)

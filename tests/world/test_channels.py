@@ -41,7 +41,7 @@ def balance(world: World, name: str) -> int:
 
 
 def posted(world: World, after: int) -> list[str]:
-    """The nouns of the transactions in the blocks above this height."""
+    """The type tags of the transactions in the blocks above this height."""
     blocks = (decode(row, Block) for _, row in world.computers["sequencer"].disk.store.scan("block"))
     return [one.transaction.noun for block in blocks if block.height > after for one in block.transactions]
 
@@ -302,7 +302,7 @@ def test_a_channel_pays_only_standing_prices() -> None:
         wish = made(ReservationWish, until_ms=now_ms(world) + 600_000, machines=1)
         key = bytes.fromhex((await role.reservations.offer(wish)).reservation)
         offer, standing = role.reservations._offered[key].offer, role.paying._listing(provider.node_id)
-        (signed,) = provider.postbox.sign([offer])
+        (signed,) = provider.envelope_codec.sign([offer])
         role.paying._listing = lambda payee: Listing(key, offer, signed, standing.operator, standing.neighbourhood)
         job = await world.submit(trusting(world))
         await world.result(job)
@@ -343,7 +343,7 @@ def test_a_payer_that_closes_with_an_old_voucher_still_pays_everything(is_away: 
         node, provider = world.nodes[0].node, world.computers["p00"]
         if is_away:
             await provider.kill()
-        old = node.postbox.sign([Voucher(node.network, bytes.fromhex(channel), 1, b"", 0, last=False)])[0]
+        old = node.envelope_codec.sign([Voucher(node.network, bytes.fromhex(channel), 1, b"", 0, last=False)])[0]
         assert await world.post("node0", DrawChannel(node.network, bytes.fromhex(channel), old, "close")) == "ok"
         if is_away:
             await asyncio.sleep(60)
@@ -410,7 +410,7 @@ def test_a_provider_that_leaves_ends_its_channels() -> None:
         _, before = await opened(world)
         await run(world, 1)
         await asyncio.sleep(1)
-        await world.computers["p00"].life.begin(world.computers["p00"].desks["leaving"].leave())
+        await world.computers["p00"].life.begin(world.computers["p00"].handlers["leaving"].leave())
         assert (balance(world, "p00"), len(world.money.state.channels)) == (before[1] + paid(world), 0)
 
     play(story, providers=1)

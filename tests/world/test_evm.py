@@ -32,7 +32,7 @@ from quorate.model.job import JobCore
 from quorate.model.output import Output
 from quorate.model.units import DAY_MS, JobId, Millis
 from quorate.model.validators import ValidatorSeat, ValidatorSet
-from quorate.node.roles.requester.evm_handler import EvmDesk
+from quorate.node.roles.requester.evm_handler import EvmHandler
 from quorate.receipt.evm import CONTRACT_FILE, calldata_of, constructor_of, contract_source, evm_digest
 
 NETWORK, JOB, OTHER = b"n" * 32, b"j" * 32, b"o" * 32
@@ -230,7 +230,7 @@ def test_the_client_does_not_believe_its_node(monkeypatch: pytest.MonkeyPatch) -
         async def lying(*_: object) -> EvmReceipt:
             return told
 
-        monkeypatch.setattr(EvmDesk, "receipt", lying)
+        monkeypatch.setattr(EvmHandler, "receipt", lying)
         told = replace(true, constructor=arguments(KEYS), calldata=b"")
         assert await client.evm_receipt(job) == true
         for lie in ({"stdout": b"abc"}, {"statement": SAID}, {"statement": None}, {"signatures": ()}, {"job": OTHER}):

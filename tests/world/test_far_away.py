@@ -67,7 +67,7 @@ def test_the_one_way_delays_of_a_private_job(size: int, proof: str, delays: int)
 
 
 def test_no_timer_repeats_a_letter_that_is_only_late() -> None:
-    """TCP turns a lost packet into a delay: a round trip, or its timer of 300 ms. Here any letter may suffer both."""
+    """TCP turns a lost packet into a delay: a round trip, or its timer of 300 ms. Here any message may suffer both."""
     said = Counter[str]()
 
     def count(source: NodeId, target: NodeId, envelope: bytes) -> None:

@@ -1,4 +1,4 @@
-"""A node that gives way to its door between all steps of its work. In the world it never does so by itself, because
+"""A node that gives way to its API between all steps of its work. In the world it never does so by itself, because
 work takes no time there."""
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from quorate.errors import InvalidField
 from quorate.model.submission import Order
 from quorate.model.units import JobId
 from quorate.node.pacing import WATCHED_MS, Pacing
-from quorate.node.roles.requester.job_handler import JobDesk
+from quorate.node.roles.requester.job_handler import JobHandler
 
 
 @pytest.fixture(autouse=True)
@@ -46,9 +46,9 @@ def test_jobs_and_money_stay_right_through_crashes() -> None:
 def test_others_run_between_the_jobs_of_a_batch_and_it_still_begins_whole_or_not(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    begin, calls, seen = JobDesk._begin, count(1), list[int]()
+    begin, calls, seen = JobHandler._begin, count(1), list[int]()
 
-    def failing(desk: JobDesk, order: Order, *rest: Any) -> JobId:
+    def failing(desk: JobHandler, order: Order, *rest: Any) -> JobId:
         if next(calls) == 4:
             raise InvalidField("refused late", field="job")
         asyncio.get_running_loop().call_soon(lambda: seen.append(len(desk._jobs.live)))
@@ -62,10 +62,10 @@ def test_others_run_between_the_jobs_of_a_batch_and_it_still_begins_whole_or_not
         assert await world.customers[0].list() == ()
         assert not world.money.open
         (requester,) = world.nodes[0].node.roles
-        assert (requester.lending._needs, requester.lending._jobs) == ({}, {})
+        assert (requester.blob_access._needs, requester.blob_access._jobs) == ({}, {})
         assert not world.computers["sequencer"].node.pacing.gives_way
 
-    monkeypatch.setattr(JobDesk, "_begin", failing)
+    monkeypatch.setattr(JobHandler, "_begin", failing)
     play(story, providers=1)
 
 
@@ -97,7 +97,7 @@ def hold_saves(computer: Computer) -> asyncio.Event:
 def test_a_second_cancellation_is_not_answered_before_the_first_is_saved() -> None:
     async def story(world: World) -> None:
         job = JobId(bytes.fromhex(await world.submit(world.draft(b"stop"))))
-        desk, room = world.nodes[0].desks["requester"], hold_saves(world.nodes[0])
+        desk, room = world.nodes[0].handlers["requester"], hold_saves(world.nodes[0])
         first = asyncio.ensure_future(desk.cancel(job))
         await asyncio.sleep(0.05)
         assert desk.state(job).ended_ms

@@ -100,9 +100,9 @@ def test_a_granted_job_shows_no_result_and_ends_with_its_time_or_its_owner() -> 
         assert (await ben.client.wait_settled(job)).state == "completed"
         with_results = ben.door.ask(endpoints.wait, Await((bytes.fromhex(job),), 0, final=True, results=True))
         await refused(errors.UnknownJob, ben.client.result(job), ben.client.receipt(job), with_results)
-        desks = world.nodes[0].desks
-        caller = desks[ACCESS].identify(ben.door._authorization, None)
-        early, late = [await endpoints.events.call(desks, caller, endpoints.events.takes(job)) for _ in range(2)]
+        handlers = world.nodes[0].handlers
+        caller = handlers[ACCESS].identify(ben.door._authorization, None)
+        early, late = [await endpoints.events.call(handlers, caller, endpoints.events.takes(job)) for _ in range(2)]
         assert [change async for change in early]
         await asyncio.sleep(61)
         assert not [change async for change in late]
@@ -158,7 +158,7 @@ def test_false_grants_and_false_keys_are_refused(monkeypatch: pytest.MonkeyPatch
         await refused(errors.AboveCap, add(job, ben.account))
         bens, beas = (grantee_of(one.key.identity, one.key.network) for one in (ben, bea))
         for false in (beas, replace(bens, seal_key=beas.seal_key)):
-            world.nodes[0].desks[GRANTS]._rows.put("grantee", good.grant.to, book.pack(false))
+            world.nodes[0].handlers[GRANTS]._rows.put("grantee", good.grant.to, book.pack(false))
             await refused(errors.BadSignature, add(job, ben.account))
 
     play(story)

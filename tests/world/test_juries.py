@@ -20,7 +20,7 @@ from quorate.model.settlement import Settlement
 from quorate.model.units import DAY_MS
 from quorate.node.roles.ledger.history_settings import USUAL_PACE
 from quorate.receipt.jury import without_refutation
-from quorate.receipt.parsed_receipt import Exam, StepFailed
+from quorate.receipt.parsed_receipt import ParsedReceipt, StepFailed
 from quorate.receipt.verify import check
 
 HOUR_S = 3_600
@@ -98,7 +98,9 @@ def test_the_receipt_of_a_won_appeal_clears_the_victim_and_nobody_else() -> None
         *others, cleared = settlement.reputation
         stranger = msgspec.structs.replace(cleared, account=liars[0].node_id)
         with pytest.raises(StepFailed, match="clears others"):
-            without_refutation(Exam(receipt), msgspec.structs.replace(settlement, reputation=(*others, stranger)))
+            without_refutation(
+                ParsedReceipt(receipt), msgspec.structs.replace(settlement, reputation=(*others, stranger))
+            )
 
     play(story, providers=11, members={"colluder": 3, "hasty": 1}, longest_s=10 * HOUR_S)
 
@@ -127,7 +129,7 @@ def test_a_node_that_was_away_hears_that_its_job_was_refuted_and_a_forged_settle
             replace(true, accepted=False),
         ):
             with pytest.raises(StepFailed):
-                without_refutation(Exam(receipt), forged)
+                without_refutation(ParsedReceipt(receipt), forged)
 
     play(story, providers=4, nodes=2, members={"wrong_byte": 1})
 

@@ -151,9 +151,9 @@ def test_the_start_of_a_quiet_ledger_is_no_leap() -> None:
 def test_the_kernel_vouches_for_a_clock(boot: bytes, slept_ms: int, is_served: bool, is_held: bool) -> None:
     async def story(world: World) -> None:
         ledger = world.computers["sequencer"]
-        ledger.role.leaps._kernel = lambda: KernelTime(b"1", 0, 0)
+        ledger.role.clock_guard._kernel = lambda: KernelTime(b"1", 0, 0)
         await asyncio.sleep(301)
-        ledger.role.leaps._kernel = lambda: KernelTime(boot, slept_ms, is_served * ledger.clock.now_ms())
+        ledger.role.clock_guard._kernel = lambda: KernelTime(boot, slept_ms, is_served * ledger.clock.now_ms())
         await set_clock(ledger, LEAP_MS, restart=False)
         assert waits_for(world).startswith(HELD) == is_held
         await set_clock(ledger, 0, restart=False)

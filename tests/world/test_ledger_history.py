@@ -33,12 +33,12 @@ from quorate.model.units import DAY_MS
 from quorate.node.health import confirm_clock
 from quorate.node.retention import expiry_index
 from quorate.node.roles.ledger.block_store import BLOCK, HEAD, MARKS, PART, height_key
-from quorate.node.roles.ledger.history_settings import HistoryPace
+from quorate.node.roles.ledger.history_settings import HistorySettings
 from quorate.node.roles.sequencer import Sequencer
 from quorate.receipt.verify import check
 
-OFTEN = HistoryPace(snapshot_work=6, keep_ms=3 * DAY_MS, look_ms=500)
-FORGETFUL = HistoryPace(snapshot_work=6, period_ms=1_000, keep_ms=1_000, check_after_ms=0, look_ms=100)
+OFTEN = HistorySettings(snapshot_work=6, keep_ms=3 * DAY_MS, look_ms=500)
+FORGETFUL = HistorySettings(snapshot_work=6, period_ms=1_000, keep_ms=1_000, check_after_ms=0, look_ms=100)
 Rows = dict[str, dict[bytes, bytes]]
 
 
@@ -139,7 +139,7 @@ def test_everything_stays_as_long_as_the_operator_says(keep_days: int, kept_days
             await asyncio.sleep(2)
             assert history_rows(ledger) == rows
 
-    play(story, providers=1, pace=HistoryPace(snapshot_work=6, look_ms=500).keeping(keep_days))
+    play(story, providers=1, pace=HistorySettings(snapshot_work=6, look_ms=500).keeping(keep_days))
 
 
 @pytest.mark.usefixtures("believed_clock")
@@ -296,7 +296,7 @@ def test_a_clock_that_is_wrong_for_a_moment_removes_nothing() -> None:
         await asyncio.sleep(5)
         assert await world.result(await world.submit(world.draft(b"abc", "trust"))) == b"cba"
 
-    play(story, providers=1, pace=HistoryPace())
+    play(story, providers=1, pace=HistorySettings())
 
 
 def test_blocks_stay_if_the_snapshot_after_them_cannot_be_opened(monkeypatch: pytest.MonkeyPatch) -> None:

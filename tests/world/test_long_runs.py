@@ -14,7 +14,7 @@ from tests.world.world import World, play
 from quorate import Job
 from quorate.client.draft import Draft, ResourceLimits
 from quorate.jobs.requester.timeouts import PATIENCE_MS, SILENCE_MS
-from quorate.model.evidence import PARCEL_BYTES_MAX
+from quorate.model.evidence import INLINE_BLOB_BYTES_MAX
 
 RUN_S = 600
 LOSSY = Weather(drop_per_mille=50, duplicate_per_mille=20, reorder_per_mille=50, delay_ms_max=30)
@@ -103,7 +103,7 @@ def test_one_that_never_ends_holds_the_others_up_for_as_long_again(run_s: int) -
 
 
 def test_a_member_that_fetches_a_large_input_is_alive() -> None:
-    given = bytes(2 * PARCEL_BYTES_MAX)
+    given = bytes(2 * INLINE_BLOB_BYTES_MAX)
 
     async def story(world: World) -> None:
         for name in world.town.providers:

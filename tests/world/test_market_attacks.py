@@ -26,7 +26,7 @@ from quorate.model.price_views import PriceOrder
 from quorate.model.units import Digest, JobId, MicroCredits, NodeId
 from quorate.node.roles.provider.selling import bids as answers
 from quorate.node.roles.requester.buying import channels
-from quorate.node.roles.requester.job_handler import JobDesk
+from quorate.node.roles.requester.job_handler import JobHandler
 
 
 def offer_of(world: World, name: str) -> Offer:
@@ -44,8 +44,8 @@ def show_card(world: World, name: str, offer: Offer) -> None:
 
 
 def test_a_node_that_offers_to_run_the_job_of_a_tenant_gets_no_key(monkeypatch: pytest.MonkeyPatch) -> None:
-    true_machine = JobDesk.own_machine
-    monkeypatch.setattr(JobDesk, "own_machine", lambda desk, caller: true_machine(desk, OWNER))
+    true_machine = JobHandler.own_machine
+    monkeypatch.setattr(JobHandler, "own_machine", lambda desk, caller: true_machine(desk, OWNER))
 
     async def story(world: World) -> None:
         ann = (await person(world, "ann", "research")).client

@@ -23,7 +23,7 @@ async def check_receipt(world: World, job: str, place: int = 0) -> None:
 
 
 def watch(world: World, noun: str) -> list[bytes]:
-    """Collects the envelopes with this noun, from now on."""
+    """Collects the envelopes with this type tag, from now on."""
     seen: list[bytes] = []
     world.wire.taps.append(lambda source, target, data: seen.append(data) if noun.encode() in data else None)
     return seen
@@ -57,7 +57,7 @@ def test_a_late_user_runs_a_private_job_on_late_providers_after_all_have_restart
         for computer in world.computers.values():
             await computer.kill()
         await world.computers["node1"].start()
-        assert world.computers["p03"].node_id in world.nodes[1].node.postbox.directory
+        assert world.computers["p03"].node_id in world.nodes[1].node.envelope_codec.directory
         for name in ("p00", "p01", "p02", "sequencer"):
             await world.computers[name].start()
         await asyncio.sleep(1)

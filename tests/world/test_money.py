@@ -1,4 +1,4 @@
-"""Credits and stake, through the doors of users and providers."""
+"""Credits and stake, through the APIs of users and providers."""
 
 from __future__ import annotations
 
@@ -111,12 +111,12 @@ def test_wrong_orders_are_refused_by_name_and_move_nothing() -> None:
         ):
             with pytest.raises(kind):
                 await user.send(amount, to)
-        old = order_of(user._notary, made(DepositStake, network=network, amount_micro=1))
+        old = order_of(user._draw_verifier, made(DepositStake, network=network, amount_micro=1))
         altered = msgspec.structs.replace(old.transaction, body=encode(made(DepositStake, network=network)))
         for kind, order in (
             (errors.ClockSkew, old),
             (errors.BadSignature, msgspec.structs.replace(old, transaction=altered)),
-            (errors.InvalidField, order_of(user._notary, made(Remove, network=network))),
+            (errors.InvalidField, order_of(user._draw_verifier, made(Remove, network=network))),
         ):
             with pytest.raises(kind):
                 await door.ask(endpoints.move, order)

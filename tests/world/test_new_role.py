@@ -1,4 +1,4 @@
-"""A whole role, which reads a letter and has a machine with its own effect. Copy it to begin a new one."""
+"""A whole role, which reads a message and has a machine with its own effect. Copy it to begin a new one."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ import msgspec
 import pytest
 from tests.world.world import World, play
 
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.codec import Value, decode
 from quorate.model.evidence import Hello
 from quorate.model.units import Millis, NodeId
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
-from quorate.node.role import LetterReader, Role
-from quorate.node.state_machines import Ageing, MachineKind, Machines
+from quorate.node.node import Node
+from quorate.node.role import MessageHandler, Role
+from quorate.node.state_machines import MachineKind, Machines, RetentionRule
 
 WAIT_MS = 60_000
 
@@ -42,7 +42,7 @@ REMINDER: MachineKind[Reminder, str, Ring] = MachineKind(
     is_over=lambda state: state.due_ms is None,
     tick=lambda: "tick",
     restarted="restarted",
-    ageing=Ageing(days=2),
+    retention_rule=RetentionRule(days=2),
 )
 
 
@@ -51,15 +51,15 @@ class Bell(Role):
 
     name = "bell"
 
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: Node) -> None:
         self.node = node
         self.reminders = Machines(node, REMINDER, self._carry_out)
         self.rung: list[NodeId] = []
 
-    def letters(self) -> Mapping[type[Value], LetterReader]:
+    def message_handlers(self) -> Mapping[type[Value], MessageHandler]:
         return {Hello: self._greeted}
 
-    def _greeted(self, letter: Letter, turn: Turn) -> None:
+    def _greeted(self, letter: Message, turn: Turn) -> None:
         if decode(letter.body, Hello).role == "sequencer" and not self.reminders.knows(letter.sender):
             self.reminders.begin(letter.sender, Reminder(Millis(self.node.now() + WAIT_MS)), (), turn)
 

@@ -173,7 +173,7 @@ def terminal_state_moves(patch: pytest.MonkeyPatch) -> None:
 
 
 def submission_forgotten(patch: pytest.MonkeyPatch) -> None:
-    """The door acknowledges a job that is in memory only."""
+    """The API acknowledges a job that is in memory only."""
 
     async def in_steps(put: Any, work: Any) -> Any:
         done = asyncio.get_running_loop().create_future()

@@ -1,4 +1,4 @@
-"""A policy is asked before a job starts, for each offer, at the provider and at the doors."""
+"""A policy is asked before a job starts, for each offer, at the provider and at the APIs."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from quorate import Job
 from quorate.access.caller import OF_AGENT, ROLES, Caller
 from quorate.api import endpoints
 from quorate.api.endpoints.policies import adopt_policy, check_policy, try_policy
-from quorate.client.credentials.store import Cabinet
+from quorate.client.credentials.store import CredentialStore
 from quorate.client.draft import Draft
 from quorate.client.keyring import Keyring
 from quorate.crypto.digests import blob_digest
@@ -33,7 +33,7 @@ from quorate.model.cause import labels_of
 from quorate.model.grant import did_of
 from quorate.model.policy_views import PolicyText, PolicyTrial
 from quorate.model.submission import Await
-from quorate.node.trust_store import TrustFolder
+from quorate.node.trust_store import TrustStore
 from quorate.policy.rulebook import Rulebook
 from quorate.products.clauses.api.audits import rerun_step
 from quorate.products.clauses.api.credentials import add_credential_file
@@ -59,15 +59,15 @@ async def members(world: World, draft: Draft) -> set[str]:
     return {world._names[entry.provider] for entry in (await client.receipt(job)).roster.entries}
 
 
-def cabinet(world: World, name: str) -> Cabinet:
+def cabinet(world: World, name: str) -> CredentialStore:
     Keyring(world._folder / name).begin(authority(name), Vault.generate(os.urandom))
     issued_ms = min(now_ms(world), time.time_ns() // 1_000_000)  # the library refuses a date after its own today
-    return Cabinet(world._folder, name, lambda: issued_ms)
+    return CredentialStore(world._folder, name, lambda: issued_ms)
 
 
-async def certified(world: World, regions: dict[str, str]) -> tuple[Cabinet, dict[str, str]]:
+async def certified(world: World, regions: dict[str, str]) -> tuple[CredentialStore, dict[str, str]]:
     ministry, ids = cabinet(world, "ministry"), {}
-    world.nodes[0].role.presentations.folder = TrustFolder(world._folder)
+    world.nodes[0].role.presentations.folder = TrustStore(world._folder)
     for name, region in regions.items():
         provider = world.computers[name].role
         ids[name] = ministry.issue("node", did_of(provider.node.node_id), {"region": region}).id
@@ -252,7 +252,7 @@ def test_a_person_reads_a_result_only_while_a_trusted_issuer_vouches_for_that_pe
         ann, ben = await person(world, "ann", "clinic"), await person(world, "ben", "clinic")
         anns, bens = (did_of(one.key.identity.node_id) for one in (ann, ben))
         ministry, forger, doctor = cabinet(world, "ministry"), cabinet(world, "forger"), {"role": "doctor"}
-        world.nodes[0].role.node.policies.of_person = TrustFolder(world._folder).of_person
+        world.nodes[0].role.node.policies.of_person = TrustStore(world._folder).of_person
         job = endpoints.JobName((await ann.client.run(world.draft(b"abc", "trust"))).job)
         doctors = rule("doctors", deny='!has(reader.proven.role) || reader.proven.role != "doctor"')
         await stand(world, ANYTHING, doctors, head=f'issuers = ["{ministry.issuer().issuer}"]')

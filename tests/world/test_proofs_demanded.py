@@ -153,7 +153,7 @@ def test_the_proof_of_a_step_is_in_the_export_and_holds_under_no_other_clause() 
         for name, bar in (("flood", 280), ("other", 290)):
             await office.publish(clause_of(office, f'{STEP}go_on = "output.result > {bar}"', name), {"p.mhb": PROGRAM})
         cases = [await office.wait(effect.case) for effect in (await office.send_event(office.event("ev-1"))).effects]
-        key, network = office.agent_process.logbook.log.key, world.town.network
+        key, network = office.agent_process.log_writer.log.key, world.town.network
         reports = [verify_case(await office.export(one.case), network_id=network.hex(), log_key=key) for one in cases]
         assert sorted(report.line for report in reports) == [
             "valid: rain -> twice -> not met; 1 receipt; nothing missing",

@@ -83,8 +83,10 @@ def test_stolen_keys_end_at_the_door_at_every_node_and_at_the_ledger() -> None:
             await restart(world)
         assert not await new.client.channels.list(), "its payee has ended it"
         # The thief has a node of their own, which ignores the replacement.
-        with patch.object(node.node.postbox.directory, "_pinned", {**node.node.postbox.directory._pinned}):
-            node.node.postbox.directory.hold(ann.key.identity.node_id, ann.key.identity.bundle)
+        with patch.object(
+            node.node.envelope_codec.directory, "_pinned", {**node.node.envelope_codec.directory._pinned}
+        ):
+            node.node.envelope_codec.directory.hold(ann.key.identity.node_id, ann.key.identity.bundle)
             move = TransferCredits(network, node.node_id, 1, node.clock.now_ms() + 60_000, bytes(32))
             order, money = signed_order(ann.key.identity, network, move, os.urandom), await thief.account()
             await refused(errors.NoNetwork, ann.door.ask(endpoints.move, order))
@@ -93,7 +95,7 @@ def test_stolen_keys_end_at_the_door_at_every_node_and_at_the_ledger() -> None:
             assert (await thief.account()).balance_micro >= money.balance_micro
         for computer in world.computers.values():
             with pytest.raises(errors.WrongKey):
-                computer.node.postbox.directory.account_of(ann.key.identity.bundle)
+                computer.node.envelope_codec.directory.account_of(ann.key.identity.bundle)
         await holders[0].client.grants._key_of(bytes.fromhex((await new.client.grants.address())[-64:]))
         await new.client.grants.add(job, holders[0].account)
         await new.client.send(5, holders[0].account)
@@ -219,7 +221,7 @@ def test_a_node_that_makes_up_a_whole_plan_gets_no_vault_that_seals_anything(is_
 
 
 def test_keys_that_the_ledger_never_took_do_not_stop_an_interrupted_recovery() -> None:
-    """A plan that a node has made up leaves such keys. The door refuses them in other words than ended ones."""
+    """A plan that a node has made up leaves such keys. The API refuses them in other words than ended ones."""
 
     async def story(world: World) -> None:
         ann = await device(world, "ann")

@@ -14,7 +14,7 @@ from tests.world.world import World, play
 from quorate.crypto.tls_certificates import CERTIFICATE_MS, Authority, Lifetime, TlsKey, expiry_of
 from quorate.errors import NoNetwork, NotAMember, PolicyRefused, WrongNetwork
 from quorate.model.units import DAY_MS
-from quorate.node.admission.certificate_renewal import LOOK_S, Papers, Renewal
+from quorate.node.admission.certificate_renewal import LOOK_S, Certificates, Renewal
 
 DRAW = Random("renewal").randbytes
 KEY = TlsKey.generate(DRAW)
@@ -23,7 +23,7 @@ KEY = TlsKey.generate(DRAW)
 def renewal_of(world: World, age_ms: int, kept: list[bytes], issuer: Authority = CERTIFIER) -> Renewal:
     node = world.computers["p00"].node
     first = issuer.issue(node.node_id, KEY.public_pem, Lifetime(node.now() - age_ms, CERTIFICATE_MS), DRAW)
-    return Renewal(node, Papers(CERTIFIER.certificate_pem, first, KEY, kept.append), partial(ask_desk, world))
+    return Renewal(node, Certificates(CERTIFIER.certificate_pem, first, KEY, kept.append), partial(ask_desk, world))
 
 
 def test_a_running_node_renews_once_after_ten_days_even_if_the_founder_is_away_at_first() -> None:

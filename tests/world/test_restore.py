@@ -1,6 +1,6 @@
 """A node that has lost a part of its past never signs a second time.
 
-The world checks at every block and letter that no honest node loses a bond or contradicts itself, and that nobody is
+The world checks at every block and message that no honest node loses a bond or contradicts itself, and that nobody is
 paid twice.
 """
 

@@ -138,7 +138,7 @@ def test_the_one_against_three_is_named_and_keeps_its_standing() -> None:
 
 
 class LendsNothing(liars.Liar):
-    def lends(self, peer: bytes, digest: bytes) -> bool:
+    def may_download(self, peer: bytes, digest: bytes) -> bool:
         return False
 
 

@@ -18,7 +18,7 @@ from quorate.api import endpoints
 from quorate.api.endpoints import BlobName, JobName, NamedBlob, access
 from quorate.api.error_codes import error_of
 from quorate.cli.job_ids import job_named
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.crypto.digests import blob_digest
 from quorate.model.access_views import TenantInvitationOrder
 from quorate.model.views import Ids
@@ -115,7 +115,7 @@ def test_a_digest_gives_another_tenant_nothing_until_it_sends_the_bytes_itself()
         ann, ben = await person(world, "ann", "research"), await person(world, "ben", "clinic")
         name, draft = blob_digest(b"plans").hex(), world.draft(b"plans")
         await ben.client.submit(world.draft(b"brings the program"))
-        with patch.object(Courier, "ask", autospec=True, side_effect=Courier.ask) as heard:
+        with patch.object(ApiClient, "ask", autospec=True, side_effect=ApiClient.ask) as heard:
             await world.customers[0].access.set_tenant("clinic", jobs_open=0)
             with pytest.raises(errors.QuotaReached):
                 await ben.client.submit(draft)
@@ -148,7 +148,7 @@ def test_contracts_and_data_sets_serve_only_their_tenant() -> None:
         with pytest.raises(errors.UnknownContract):
             await ben.client.submit(call)
         await ann.client.submit(call)
-        with patch.object(Courier, "ask", autospec=True, side_effect=Courier.ask) as heard:
+        with patch.object(ApiClient, "ask", autospec=True, side_effect=ApiClient.ask) as heard:
             await ann.client.add_data(__file__)
         order = next(one.args[2] for one in heard.call_args_list if one.args[1] is endpoints.hold_data)
         await ben.door.ask(endpoints.release_data, endpoints.DataLabel(order.label.hex()))

@@ -30,12 +30,12 @@ from quorate.model.members import MemberNews, Removed
 from quorate.model.outcome import Receipt
 from quorate.model.transaction import Answer, PostOffer, Remove, Standing, WithdrawOffer
 from quorate.model.units import DAY_MS, NodeId
-from quorate.node.roles.ledger.history_settings import HistoryPace
+from quorate.node.roles.ledger.history_settings import HistorySettings
 from quorate.node.roles.validator import spam_limit, state_sync
 from quorate.receipt.verify import check
 
 FOUR = {"validators": 4, "providers": 3}
-QUICK = HistoryPace(snapshot_work=8, check_after_ms=0, look_ms=1_000)
+QUICK = HistorySettings(snapshot_work=8, check_after_ms=0, look_ms=1_000)
 
 
 async def until(holds: Callable[[], object], limit_s: float = 60) -> None:
@@ -176,7 +176,7 @@ def test_one_validator_cannot_lie_to_nodes() -> None:
         assert liar.node_id not in {signed.signer for signed in receipt.escrow.checkpoints}
         removal = encode(made(Removed, network=liar.network, number=1, account=victim.node_id, time_ms=1))
         news = MemberNews(liar.network, (replace(receipt.escrow, event=removal),))
-        world.wire.slip(liar.node_id, *liar.postbox.seal([Outgoing(node.node_id, news)], {})[0])
+        world.wire.slip(liar.node_id, *liar.envelope_codec.seal([Outgoing(node.node_id, news)], {})[0])
         await private_job(world)
         assert victim.node_id in node.members.ids
 
@@ -198,7 +198,7 @@ def test_a_proposer_can_neither_skip_the_draw_nor_forge_a_transaction(monkeypatc
         await asyncio.sleep(1)
 
         def entry(value: Value, **changes: bytes) -> bytes:
-            (signed,) = victim.postbox.sign([value])
+            (signed,) = victim.envelope_codec.sign([value])
             return entry_of(victim.node_id, [replace(signed, **changes)], victim.stamps.of([signed]))
 
         wish = WithdrawOffer(victim.network, victim.ports.clock.now_ms())
@@ -218,7 +218,7 @@ def test_the_refusal_of_a_copy_is_no_answer_to_the_original() -> None:
     async def story(world: World) -> None:
         liar, founder = world.computers["v1"], world.computers[FOUNDER].node_id
         wish = Remove(world.town.network, world.computers["p00"].node_id)
-        copy = liar.node.postbox.sign([wish])
+        copy = liar.node.envelope_codec.sign([wish])
         liar.role.consensus.broadcast(entry_of(founder, copy, liar.node.stamps.of(copy)))
         assert await world.post(FOUNDER, wish) == "ok"
 

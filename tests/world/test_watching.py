@@ -27,8 +27,8 @@ async def named(world: World, name: str, given: bytes = b"abc") -> str:
     return job
 
 
-async def ask(world: World, verb: endpoints.Verb[Any, Any], question: Any = None, caller: Caller = OWNER) -> Any:
-    return await verb.call(world.nodes[0].desks, caller, question)
+async def ask(world: World, verb: endpoints.Endpoint[Any, Any], question: Any = None, caller: Caller = OWNER) -> Any:
+    return await verb.call(world.nodes[0].handlers, caller, question)
 
 
 async def until_quiet(stream: JobChanges) -> list[JobChange]:
@@ -141,7 +141,7 @@ def test_readers_are_woken_by_a_change_and_leave_nothing_behind() -> None:
         for stream in streams:
             await stream.aclose()
         assert "quorate_streams 0\n" in await client.metrics()
-        assert not world.nodes[0].role.chronicle.feed._readers
+        assert not world.nodes[0].role.event_recorder.feed._readers
 
     play(story, providers=1)
 
@@ -232,17 +232,17 @@ def test_a_timeline_has_the_times_the_votes_and_the_money() -> None:
 
 def test_probes_and_the_list_of_providers_follow_drains_and_deaths() -> None:
     async def story(world: World) -> None:
-        client, desks = world.customers[0], world.computers["p00"].desks
+        client, handlers = world.customers[0], world.computers["p00"].handlers
         await asyncio.sleep(1)
-        assert (await endpoints.readiness.call(desks, OWNER, None)).status == "ready"
-        await endpoints.drain.call(desks, OWNER, None)
+        assert (await endpoints.readiness.call(handlers, OWNER, None)).status == "ready"
+        await endpoints.drain.call(handlers, OWNER, None)
         await world.computers["p01"].kill()
         await asyncio.sleep(15)
         assert [one.state for one in (await client.providers()).providers] == ["away", "silent", "ready"]
         with pytest.raises(NotServing):
-            await endpoints.readiness.call(desks, OWNER, None)
-        assert (await endpoints.health.call(desks, OWNER, None)).status == "alive"
-        assert "quorate_ready 0\n" in await endpoints.metrics.call(desks, OWNER, None)
+            await endpoints.readiness.call(handlers, OWNER, None)
+        assert (await endpoints.health.call(handlers, OWNER, None)).status == "alive"
+        assert "quorate_ready 0\n" in await endpoints.metrics.call(handlers, OWNER, None)
         assert await client.is_ready()
         await world.computers["sequencer"].kill()
         await asyncio.sleep(15)

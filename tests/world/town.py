@@ -26,12 +26,12 @@ from quorate.execute.engine import Engine
 from quorate.model.offer import Offer
 from quorate.model.protocols import NEWEST
 from quorate.model.units import NodeId
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.ports import Ports
 from quorate.node.releases import Releases
 from quorate.node.role import Role
-from quorate.node.roles.ledger.history_settings import USUAL_PACE, HistoryPace
-from quorate.node.roles.provider.resources import Duty
+from quorate.node.roles.ledger.history_settings import USUAL_PACE, HistorySettings
+from quorate.node.roles.provider.resources import ProviderResources
 from quorate.node.roles.provider.role import Provider
 from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.sequencer import Sequencer
@@ -70,8 +70,8 @@ class Cast:
     suspects: tuple[str, ...] = ()
     uptime_per_mille: int = 0
     packages: Mapping[str, Path] = field(default_factory=dict)
-    pace: HistoryPace = USUAL_PACE
-    roles: Mapping[str, Callable[[Shell], Role]] = field(default_factory=dict)
+    pace: HistorySettings = USUAL_PACE
+    roles: Mapping[str, Callable[[Node], Role]] = field(default_factory=dict)
     offers: Callable[[int, Offer], Offer] = lambda number, offer: offer
     """Changes what the provider of each number offers."""
     members: Mapping[str, int] = field(default_factory=dict)
@@ -134,9 +134,9 @@ class Town:
         lying.update(self.cast.suspects)
         return frozenset(self.identities[name].node_id for name in lying & set(self.identities))
 
-    def node(self, name: str, ports: Ports) -> Shell:
+    def node(self, name: str, ports: Ports) -> Node:
         """The node of `name`, not started yet."""
-        node = Shell(self.genesis, self.network, self.identities[name], ports, self.keep_days)
+        node = Node(self.genesis, self.network, self.identities[name], ports, self.keep_days)
         node.part(Releases)
         way = self.ways.get(name, "")
         if name == "sequencer":
@@ -148,7 +148,7 @@ class Town:
             node.take(cheats.KINDS.get(way, Requester)(node))
         if name in self.offering:
             engine = self.guests(name, Random(ports.entropy.draw(8)))
-            node.take(liars.KINDS.get(way, Provider)(node, self._duty(name, engine, ports)))
+            node.take(liars.KINDS.get(way, Provider)(node, self._provider_resources(name, engine, ports)))
         if name in self.cast.roles:
             node.take(self.cast.roles[name](node))
         return node
@@ -162,7 +162,7 @@ class Town:
         shared = self.cast.shared
         return f"operator-{number - 1 if shared and number % shared == shared - 1 else number}"
 
-    def _duty(self, name: str, engine: Engine, ports: Ports) -> Duty:
+    def _provider_resources(self, name: str, engine: Engine, ports: Ports) -> ProviderResources:
         promise = Promise(self.network, self.identities[name].node_id, self.offering.index(name))
         seal_key = _seal_key(name)
 
@@ -176,7 +176,9 @@ class Town:
             self.provers[name] = (self.cast.provers.get(name) or OF_LIARS.get(self.ways.get(name, ""), WorldProver))()
         parties = ThreadParties() if self.cast.shares else None
         apps = partial(WorldApp, Random(ports.entropy.draw(8))) if self.cast.hosts else None
-        return Duty(engine, seal_key, measure, None, parties, launcher, prover=self.provers.get(name), apps=apps)
+        return ProviderResources(
+            engine, seal_key, measure, None, parties, launcher, prover=self.provers.get(name), apps=apps
+        )
 
 
 @cache

@@ -29,7 +29,7 @@ KINDS = VALUES | {"answer": Answer, "proven": Proven}
 
 
 class Line(NamedTuple):
-    """`what` begins with a star where it is no letter."""
+    """`what` begins with a star where it is no message."""
 
     at_ms: int
     source: str

@@ -14,8 +14,8 @@ from tests.world.disks import SyncedStore
 from tests.world.offices import ON_RAIN, Office, step
 from tests.world.world import World
 
-from quorate.api.endpoints import Verb
-from quorate.client.api_client import Courier
+from quorate.api.endpoints import Endpoint
+from quorate.client.api_client import ApiClient
 from quorate.errors import NoNetwork
 from quorate.model.witness_views import Heard
 from quorate.policy.read import read_policy
@@ -25,9 +25,9 @@ from quorate.products.clauses.audit.signed_checkpoints import NoteSigner
 from quorate.products.clauses.client.covers import deploy_cover, fund_cover, read_cover
 from quorate.products.clauses.rules.cover import CoverState, CoverTerms
 from quorate.products.clauses.rules.parser import read_clause
-from quorate.products.clauses.witness.agent_client import OfficeLine
-from quorate.products.clauses.witness.log_follower import Deed, Witness, WitnessTools
-from quorate.products.clauses.witness.policy import Charter
+from quorate.products.clauses.witness.agent_client import AgentClient
+from quorate.products.clauses.witness.log_follower import Deed, Witness, WitnessContext
+from quorate.products.clauses.witness.policy import WitnessPolicy
 from quorate.texts.signed import read_signed
 
 PAY = '[[step]]\nname = "pay"\npay = "cover"\nto = "farmers"\namount = "steps.loss.mm * 1000"\n'
@@ -37,18 +37,18 @@ MOST = 500_000
 CAST = {"providers": 4, "nodes": 4, "strangers": 1, "longest_s": 400}
 
 
-class Line(Courier):
+class Line(ApiClient):
     """Loses so many questions, and as many answers. With `other_log`, the office shows that log instead of its own."""
 
     def __init__(self, office: Office, name: str) -> None:
         super().__init__(Path("door.sock"))
         self.office, self.lost_per_mille = office, 0
-        self.deaf_to: Verb[Any, Any] | None = None
+        self.deaf_to: Endpoint[Any, Any] | None = None
         self.other_log: AuditLog | None = None
-        self.changed: Callable[[Verb[Any, Any], Any], Any] = lambda verb, answer: answer
+        self.changed: Callable[[Endpoint[Any, Any], Any], Any] = lambda verb, answer: answer
         self._dice = office.world.town.dice(f"line of {name}")
 
-    async def ask(self, verb: Verb[Any, Any], question: Any, wait_ms: int = 0) -> Any:
+    async def ask(self, verb: Endpoint[Any, Any], question: Any, wait_ms: int = 0) -> Any:
         self._lose()
         if verb is self.deaf_to:
             return Heard(is_new=True)
@@ -90,8 +90,8 @@ class Outsider:
         """Most stories change a sealed file to get another amount, so the witness is `trusting` unless they say no."""
         clauses = [read_clause(read_signed(one, None).payload) for one in envelopes]
         policies = (read_policy(policy.encode()),) if policy else ()
-        key = self.line.office.agent_process.logbook.log.key
-        self._charter = Charter(
+        key = self.line.office.agent_process.log_writer.log.key
+        self._charter = WitnessPolicy(
             key, {one.digest: one for one in clauses}, policies, corrections, trusts_sealed=trusting
         )
         self.start()
@@ -99,8 +99,8 @@ class Outsider:
     def start(self) -> None:
         world, keys = self.world, self.world.customers[self._place].proposer.keyring.folder
         client = customer(world.nodes[self._place], self.identity, world.town.genesis, keys, self._dice)
-        line, clock = OfficeLine(self.line), VirtualClock()
-        tools = WitnessTools(client, line, self._store, self.folder, clock, self._note, lambda: self.peers)
+        line, clock = AgentClient(self.line), VirtualClock()
+        tools = WitnessContext(client, line, self._store, self.folder, clock, self._note, lambda: self.peers)
         self.witness, self.life = Witness(self._charter, tools), Life(self.life.name)
         self.running = self.life.begin(self.witness.run())
 
@@ -158,7 +158,7 @@ class Insured:
         """Other entries under the key of the office's log."""
         agent = self.office.agent_process
         seed = (agent.tools.folder / "log.key").read_bytes()
-        log = AuditLog(MemoryFolder(), NoteSigner(agent.logbook.log.origin, seed))
+        log = AuditLog(MemoryFolder(), NoteSigner(agent.log_writer.log.origin, seed))
         log.append(0, entries)
         return log
 

@@ -18,7 +18,7 @@ ALL_HOLDERS = b"holders of tickets"
 
 
 class Scope(StrEnum):
-    """What a verb needs. The last three follow from how a caller is known, so nobody can give them."""
+    """What an endpoint needs. The last three follow from how a caller is known, so nobody can give them."""
 
     JOBS_READ = "jobs:read"
     JOBS_SUBMIT = "jobs:submit"

@@ -14,7 +14,7 @@ from quorate.crypto.digests import blob_digest, digest, value_digest
 from quorate.crypto.signing import Identity, RandomBytes, verify
 from quorate.errors import NotSignedIn, PeerError
 from quorate.model.access import SignIn, SignInOrder
-from quorate.model.codec import noun
+from quorate.model.codec import type_tag
 from quorate.model.identity import KeyBundle
 from quorate.model.units import Digest, Millis, NodeId
 
@@ -22,7 +22,7 @@ TOKEN, SESSION = "qt1", "qs1"
 SESSION_MS = 15 * 60_000
 CHALLENGE_MS = 60_000
 OWN_SOCKET = "socket"
-"""The door for which a key signs at the socket under its own QUORATE_HOME. Nobody can stand in between there."""
+"""The API for which a key signs at the socket under its own QUORATE_HOME. Nobody can stand in between there."""
 _SALT_BYTES = 16
 _BEARER = re.compile(r"(?i:bearer) +(q[ts]1_([0-9a-f]{16})_[0-9a-f]{64})")
 
@@ -53,7 +53,7 @@ def bearer_in(authorization: str) -> Bearer | None:
 
 def signed_in(identity: Identity, challenge: SignIn, door: str) -> SignInOrder:
     challenge = replace(challenge, door=door)
-    signature = identity.sign(noun(SignIn), challenge.network, value_digest(challenge))
+    signature = identity.sign(type_tag(SignIn), challenge.network, value_digest(challenge))
     return SignInOrder(sign_in=challenge, bundle=identity.bundle, signature=signature)
 
 
@@ -90,7 +90,7 @@ class Challenges:
             fix = "dial that address; if this one leads to the node too, its owner names it with --door-origin"
             raise NotSignedIn(f"signed for {asked.door[:80]!a}", field="door", limit=doors[0], fix=fix)
         try:
-            verify(account, order.bundle, noun(SignIn), self._network, value_digest(asked), order.signature)
+            verify(account, order.bundle, type_tag(SignIn), self._network, value_digest(asked), order.signature)
         except PeerError:
             raise _refused("the signature does not verify") from None
         while self._used and self._used[oldest := next(iter(self._used))] <= now_ms:

@@ -18,7 +18,7 @@ OPENS: dict[GrantKind, tuple[str, tuple[Scope, ...]]] = {
     "data": ("data", (Scope.RESULTS_READ, Scope.JOBS_SUBMIT)),
     "function": ("contract", (Scope.JOBS_READ, Scope.JOBS_SUBMIT)),
 }
-"""The kind of thing that a grant names, and the scopes of the verbs that reach it. The recipient needs these scopes
+"""The kind of thing that a grant names, and the scopes of the endpoints that reach it. The recipient needs these scopes
 too. No grant lets anybody cancel, wrap or grant."""
 
 

@@ -1,4 +1,4 @@
-"""The line with which a person joins a tenant. It says where the door is and whom to expect there."""
+"""The line with which a person joins a tenant. It says where the API is and whom to expect there."""
 
 from __future__ import annotations
 

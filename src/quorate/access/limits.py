@@ -27,7 +27,7 @@ class RateBucket:
         self.refused_ms: int | None = None
 
     def take(self, weight: int, rate: int, now_ms: int) -> None:
-        """Raises TooFast, and then takes nothing. A full bucket pays for any verb."""
+        """Raises TooFast, and then takes nothing. A full bucket pays for any endpoint."""
         now_us, burst_us = now_ms * 1000, BURST_S * 1_000_000
         until_us = max(self._spent_until_us, now_us) + min(weight * 1_000_000 // rate, burst_us)
         if (early_us := until_us - now_us - burst_us) > 0:

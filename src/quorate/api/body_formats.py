@@ -1,4 +1,4 @@
-"""How questions and answers travel over HTTP. Their types decide it, for the door, its description and the client.
+"""How questions and answers travel over HTTP. Their types decide it, for the API, its description and the client.
 
 | type               | travels as                       |
 | ------------------ | -------------------------------- |

@@ -1,4 +1,4 @@
-"""Describes the verbs, with their values, views and errors, as plain data (docs/spec/values.md).
+"""Describes the endpoints, with their values, views and errors, as plain data (docs/spec/values.md).
 
 OpenAPI, the page /docs, the GraphQL schema and the types of the SDKs are all made from this description.
 """
@@ -14,7 +14,7 @@ import msgspec
 
 from quorate.api import error_codes
 from quorate.api.body_formats import BODY, JobChanges, Parameters, is_value
-from quorate.api.endpoints import VERBS, Verb
+from quorate.api.endpoints import ENDPOINTS, Endpoint
 from quorate.model.codec import Value
 from quorate.model.schema import Describer
 from quorate.model.views import JobView
@@ -23,45 +23,48 @@ PLAIN_BODIES = {bytes: "bytes", str: "text", bool: "status"}
 
 
 def whole_description(values: Iterable[type[Value]]) -> dict[str, Any]:
-    """`values` are described also if no verb takes or gives them."""
+    """`values` are described also if no endpoint takes or gives them."""
     describer = Describer()
     for kind in (*values, error_codes.Problem):
         describer.form(kind)
-    verbs = {verb.name: _verb(verb, describer) for verb in sorted(VERBS, key=lambda verb: (verb.path, verb.method))}
+    verbs = {
+        endpoint.name: _endpoint(endpoint, describer)
+        for endpoint in sorted(ENDPOINTS, key=lambda endpoint: (endpoint.path, endpoint.method))
+    }
     errors = {row.title: {"status": row.status, "exit_code": row.exit_code} for row in error_codes.listing()}
     return describer.description() | {"verbs": verbs, "problems": errors}
 
 
 @cache
-def door_description() -> dict[str, Any]:
+def api_description() -> dict[str, Any]:
     return whole_description(())
 
 
 @cache
-def parameters_of(verb: Verb[Any, Any]) -> dict[str, Any]:
+def parameters_of(endpoint: Endpoint[Any, Any]) -> dict[str, Any]:
     """The form of each part of the path and of the query."""
-    fields = msgspec.structs.fields(verb.takes) if issubclass(verb.takes, Parameters) else ()
+    fields = msgspec.structs.fields(endpoint.takes) if issubclass(endpoint.takes, Parameters) else ()
     return {
-        field.name: Describer().field(field) | {"in": "path" if f"{{{field.name}}}" in verb.path else "query"}
+        field.name: Describer().field(field) | {"in": "path" if f"{{{field.name}}}" in endpoint.path else "query"}
         for field in fields
         if field.name != BODY
     }
 
 
-def _verb(verb: Verb[Any, Any], describer: Describer) -> dict[str, Any]:
-    takes = verb.takes
+def _endpoint(endpoint: Endpoint[Any, Any], describer: Describer) -> dict[str, Any]:
+    takes = endpoint.takes
     if issubclass(takes, Parameters):
         takes = bytes if BODY in takes.__struct_fields__ else NoneType
     return {
-        "about": verb.summary,
-        "method": verb.method,
-        "path": verb.path,
-        "status": verb.status,
-        "scope": verb.scope.value,
-        "role": verb.role,
-        "parameters": parameters_of(verb),
+        "about": endpoint.summary,
+        "method": endpoint.method,
+        "path": endpoint.path,
+        "status": endpoint.status,
+        "scope": endpoint.scope.value,
+        "role": endpoint.role,
+        "parameters": parameters_of(endpoint),
         "takes": _body(takes, describer),
-        "gives": _body(verb.gives, describer),
+        "gives": _body(endpoint.gives, describer),
     }
 
 

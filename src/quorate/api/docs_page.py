@@ -1,4 +1,4 @@
-"""The page /docs, made from the description of verbs. It has no script, and loads nothing."""
+"""The page /docs, made from the description of endpoints. It has no script, and loads nothing."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from typing import Any
 from starlette.responses import HTMLResponse, Response
 
 from quorate.access.caller import Scope
-from quorate.api.description import door_description
+from quorate.api.description import api_description
 from quorate.api.openapi import INFO
 from quorate.model.json_form import is_wide
 
@@ -41,9 +41,11 @@ BODIES = {
 
 @cache
 def page() -> Response:
-    described = door_description()
-    subjects = groupby(described["verbs"].values(), lambda verb: (verb["path"].split("/")[2:] or ["monitoring"])[0])
-    parts = {subject: "".join(map(_verb, verbs)) for subject, verbs in subjects}
+    described = api_description()
+    subjects = groupby(
+        described["verbs"].values(), lambda endpoint: (endpoint["path"].split("/")[2:] or ["monitoring"])[0]
+    )
+    parts = {subject: "".join(map(_endpoint, verbs)) for subject, verbs in subjects}
     parts["types"] = "".join(_type(*item) for item in sorted((described["views"] | described["types"]).items()))
     parts["errors"] = _terms({title: f"status {row['status']}" for title, row in described["problems"].items()})
     links = " ".join(f'<a href="#{name}">{name}</a>' for name in parts)
@@ -56,12 +58,14 @@ Programs read all this in <a href="/openapi.json">/openapi.json</a>.</p><nav>{li
     return HTMLResponse(text, headers={"Content-Security-Policy": POLICY})
 
 
-def _verb(verb: dict[str, Any]) -> str:
-    terms = {name: _field(form) for name, form in verb["parameters"].items()}
-    terms |= {"→ body": _body(verb["takes"])} if verb["takes"] else {}
-    terms[f"← {verb['status']}"] = _body(verb["gives"])
-    about = _prose(f"{verb['about']} {Scope(verb['scope']).sentence}")
-    return f"<section><h3><code>{verb['method']} {verb['path']}</code></h3><p>{about}</p>{_terms(terms)}</section>"
+def _endpoint(endpoint: dict[str, Any]) -> str:
+    terms = {name: _field(form) for name, form in endpoint["parameters"].items()}
+    terms |= {"→ body": _body(endpoint["takes"])} if endpoint["takes"] else {}
+    terms[f"← {endpoint['status']}"] = _body(endpoint["gives"])
+    about = _prose(f"{endpoint['about']} {Scope(endpoint['scope']).sentence}")
+    return (
+        f"<section><h3><code>{endpoint['method']} {endpoint['path']}</code></h3><p>{about}</p>{_terms(terms)}</section>"
+    )
 
 
 def _type(name: str, entry: dict[str, Any]) -> str:

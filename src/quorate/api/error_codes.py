@@ -1,6 +1,6 @@
 """The table of errors: for each class of `quorate.errors`, the exit code of the command line and the HTTP status.
 
-The HTTP door sends errors as problem details (RFC 9457, `application/problem+json`). The client raises the same class
+The HTTP API sends errors as problem details (RFC 9457, `application/problem+json`). The client raises the same class
 again.
 
 Exit codes, in bands that say who is at fault:
@@ -299,6 +299,6 @@ class ListedError(msgspec.Struct, frozen=True):
 
 
 def listing() -> list[ListedError]:
-    """The table as data, for the door and the docs."""
+    """The table as data, for the API and the docs."""
     rows = sorted(TABLE.items(), key=lambda item: item[1].exit_code)
     return [ListedError(kind.__name__, row.status, row.exit_code) for kind, row in rows]

@@ -30,7 +30,7 @@ class _First(NamedTuple):
     answer: asyncio.Future[Response]
 
 
-class Repeats:
+class IdempotencyKeys:
     """Keys belong to one person or token. A refusal is not remembered, so its key can be used again."""
 
     def __init__(self) -> None:

@@ -21,21 +21,21 @@ import uvloop
 from quorate.api import rest
 from quorate.api.endpoints.operations import BACKUPS
 from quorate.api.endpoints.registry import GATEWAY, REGISTRY, RELAY
-from quorate.api.handlers import desks_of
+from quorate.api.handlers import handlers_of
 from quorate.crypto import ristretto
 from quorate.errors import OtherVersion, QuorateError
 from quorate.node.config import NodeConfig, load_config
-from quorate.node.deployment.backup_store import BackupShelf
+from quorate.node.deployment.backup_store import BackupStore
 from quorate.node.deployment.processes import LastError, leave_error
 from quorate.node.deployment.staged_restore import take_staged
 from quorate.node.home import AGENT_SOCKET, AGENTS, MAIN_AGENT
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.startup import start
 from quorate.node.wiring import build
 from quorate.products.clauses.api.agent_relay import AgentRelay
-from quorate.products.services.api.embedded_gateway import OwnGateway
+from quorate.products.services.api.embedded_gateway import EmbeddedGateway
 
-NodeChange = Callable[[Shell], None]
+NodeChange = Callable[[Node], None]
 LAST_LINES_S = 1
 """How long a node that stops waits until its access log is saved."""
 
@@ -57,12 +57,15 @@ async def serve(config: NodeConfig, change: NodeChange | None = None) -> int:
     gc.set_threshold(50_000, 20, 20)
     gc.enable()
     await start(config, node)
-    desks = {**desks_of(node), **({BACKUPS: BackupShelf(config, node, stop.set)} if config.name == "node" else {})}
-    if "requester" in desks:
-        desks[RELAY] = AgentRelay(Path(config.home) / AGENTS / MAIN_AGENT / AGENT_SOCKET)
-    desks[GATEWAY] = gateway = OwnGateway(config, node)
+    handlers = {
+        **handlers_of(node),
+        **({BACKUPS: BackupStore(config, node, stop.set)} if config.name == "node" else {}),
+    }
+    if "requester" in handlers:
+        handlers[RELAY] = AgentRelay(Path(config.home) / AGENTS / MAIN_AGENT / AGENT_SOCKET)
+    handlers[GATEWAY] = gateway = EmbeddedGateway(config, node)
     gateway.resume()
-    door = asyncio.ensure_future(rest.serve(desks, config.folder / "door.sock", config.door))
+    door = asyncio.ensure_future(rest.serve(handlers, config.folder / "door.sock", config.door))
     waits: list[asyncio.Future[Any]] = [asyncio.ensure_future(stop.wait()), asyncio.ensure_future(node.failed()), door]
     done, _ = await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
     asked = waits[0] in done
@@ -74,7 +77,7 @@ async def serve(config: NodeConfig, change: NodeChange | None = None) -> int:
         wait.cancel()
     if asked:
         with contextlib.suppress(TimeoutError, QuorateError):  # a full disk must not keep the node from stopping
-            await asyncio.wait_for(desks[REGISTRY].saved(), LAST_LINES_S)
+            await asyncio.wait_for(handlers[REGISTRY].saved(), LAST_LINES_S)
     await node.close()
     if waits[1] in done and isinstance(too_old := waits[1].result(), OtherVersion):
         raise too_old

@@ -1,4 +1,4 @@
-"""The API document of the HTTP door (OpenAPI 3.1), made from the description of verbs, values and views."""
+"""The API document of the HTTP API (OpenAPI 3.1), made from the description of endpoints, values and views."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 from quorate.access.caller import Scope
 from quorate.api import error_codes, idempotency
 from quorate.api.body_formats import BYTES, CBOR, EVENTS, JSON, TEXT
-from quorate.api.description import door_description
+from quorate.api.description import api_description
 from quorate.model.json_form import is_wide
 
 INFO = {
@@ -32,7 +32,9 @@ CHANGING = ("POST", "DELETE")
 IDEMPOTENCY_KEY = {
     "name": idempotency.HEADER,
     "in": "header",
-    "description": f"The same request with this key gets the first answer, for {idempotency.KEPT_S} s or until a restart.",
+    "description": (
+        f"The same request with this key gets the first answer, for {idempotency.KEPT_S} s or until a restart."
+    ),
     "schema": {"type": "string", "pattern": idempotency.KEY.pattern},
 }
 BINARY = {"type": "string", "format": "binary"}
@@ -42,11 +44,11 @@ SIGNED_DECIMAL = DECIMAL | {"pattern": "^(0|-?[1-9][0-9]{0,18})$"}
 
 @cache
 def document() -> dict[str, Any]:
-    described = door_description()
+    described = api_description()
     refusals = _refusals(described["problems"])
     paths: dict[str, Any] = {}
-    for name, verb in described["verbs"].items():
-        paths.setdefault(verb["path"], {})[verb["method"].lower()] = _operation(name, verb, list(refusals))
+    for name, endpoint in described["verbs"].items():
+        paths.setdefault(endpoint["path"], {})[endpoint["method"].lower()] = _operation(name, endpoint, list(refusals))
     schemas = {name: _map(entry) | {"additionalProperties": False} for name, entry in described["types"].items()}
     schemas |= {name: _map(entry) for name, entry in described["views"].items()}
     components = {"schemas": schemas, "responses": refusals, "securitySchemes": {"bearer": BEARER}}
@@ -65,24 +67,24 @@ def _refusals(errors: dict[str, Any]) -> dict[str, Any]:
     return found
 
 
-def _operation(name: str, verb: dict[str, Any], refusals: list[str]) -> dict[str, Any]:
-    takes, gives = verb["takes"], verb["gives"]
-    parameters = [_parameter(*item) for item in verb["parameters"].items()]
+def _operation(name: str, endpoint: dict[str, Any], refusals: list[str]) -> dict[str, Any]:
+    takes, gives = endpoint["takes"], endpoint["gives"]
+    parameters = [_parameter(*item) for item in endpoint["parameters"].items()]
     if gives and gives["as"] == "events":
         parameters.append(LAST_EVENT)
-    if verb["method"] in CHANGING and verb["scope"] != Scope.PUBLIC:
+    if endpoint["method"] in CHANGING and endpoint["scope"] != Scope.PUBLIC:
         parameters.append(IDEMPOTENCY_KEY)
-    responses: dict[str, Any] = {str(verb["status"]): {"description": "Done."}}
+    responses: dict[str, Any] = {str(endpoint["status"]): {"description": "Done."}}
     if gives and gives["as"] == "status":
         responses |= {status: {"description": "No." if status == "404" else "Refused."} for status in refusals}
     else:
-        responses[str(verb["status"])] |= {"content": _content(gives)} if gives else {}
+        responses[str(endpoint["status"])] |= {"content": _content(gives)} if gives else {}
         responses |= {status: {"$ref": f"#/components/responses/{status}"} for status in refusals}
     return {
         "operationId": name,
-        "summary": verb["about"],
-        "description": Scope(verb["scope"]).sentence,
-        "security": [] if verb["scope"] == Scope.PUBLIC else [{"bearer": [verb["scope"]]}],
+        "summary": endpoint["about"],
+        "description": Scope(endpoint["scope"]).sentence,
+        "security": [] if endpoint["scope"] == Scope.PUBLIC else [{"bearer": [endpoint["scope"]]}],
         "parameters": parameters,
         **({"requestBody": {"required": True, "content": _content(takes)}} if takes else {}),
         "responses": responses,
@@ -109,11 +111,11 @@ def _content(body: dict[str, Any]) -> dict[str, Any]:
 
 
 def _map(entry: dict[str, Any]) -> dict[str, Any]:
-    noun = {"type": {"type": "string", "const": entry["noun"]}} if "noun" in entry else {}
+    type_tag = {"type": {"type": "string", "const": entry["noun"]}} if "noun" in entry else {}
     return {
         "type": "object",
         "description": f"{entry['about']} {entry.get('rules', '')}".strip(),
-        "properties": noun | {name: _field(form) for name, form in entry["fields"].items()},
+        "properties": type_tag | {name: _field(form) for name, form in entry["fields"].items()},
         "required": [name for name, form in entry["fields"].items() if "default" not in form],
     }
 

@@ -1,4 +1,4 @@
-"""Reads the parameters of a verb from texts, and holds them to their description."""
+"""Reads the parameters of an endpoint from texts, and holds them to their description."""
 
 from __future__ import annotations
 
@@ -7,16 +7,16 @@ from collections.abc import Iterable
 from typing import Any
 
 from quorate.api.description import parameters_of
-from quorate.api.endpoints import Verb
+from quorate.api.endpoints import Endpoint
 from quorate.errors import InvalidField
 from quorate.model.json_form import DECIMAL
 
 FIX = "see /docs for the parameters"
 
 
-def read_parameters(verb: Verb[Any, Any], texts: Iterable[tuple[str, str]]) -> dict[str, Any]:
+def read_parameters(endpoint: Endpoint[Any, Any], texts: Iterable[tuple[str, str]]) -> dict[str, Any]:
     """Raises InvalidField, also for an unknown name: a misspelt filter must not look like no filter."""
-    forms, found = parameters_of(verb), {}
+    forms, found = parameters_of(endpoint), {}
     for name, text in texts:
         if name not in forms:
             known = ", ".join(name for name, form in forms.items() if form["in"] == "query") or "none"

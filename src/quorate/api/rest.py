@@ -1,4 +1,4 @@
-"""Serves the HTTP door on a Unix socket that only its owner can open, and on TCP if asked. `routes` has the answers.
+"""Serves the HTTP API on a Unix socket that only its owner can open, and on TCP if asked. `routes` has the answers.
 
 The socket has mode 0600 from its first moment. A socket of a dead process is replaced; a socket that answers is not.
 The node handles signals itself. Cancel `serve` to stop the server: open questions then have one second to finish.
@@ -14,56 +14,57 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from quorate.api.endpoints.registry import ACCESS, Desks
+from quorate.api.endpoints.registry import ACCESS, Handlers
 from quorate.errors import NetworkRunning, WorldError
 from quorate.model.access import DoorAddress
-from quorate.node.config import DOOR_URL, TcpDoor, check_socket_path, door_url
+from quorate.node.config import API_URL, TcpDoor, api_url, check_socket_path
 
 if TYPE_CHECKING:
-    from quorate.node.deployment.tcp_listener import OpenDoor
+    from quorate.node.deployment.tcp_listener import OpenListener
 
 OTHERS = 0o177
 
 
-async def serve(desks: Desks, socket_path: Path, tcp: TcpDoor | None = None) -> None:
+async def serve(handlers: Handlers, socket_path: Path, tcp: TcpDoor | None = None) -> None:
     """Serves until it is cancelled. Removes the socket at the end.
 
-    Raises PathTooLong, NetworkRunning if another process answers there, WorldError, or the errors of `open_tcp_door`.
+    Raises PathTooLong, NetworkRunning if another process answers there, WorldError, or the errors of
+    `open_tcp_listener`.
     """
     with ExitStack() as held:
         listener = held.enter_context(listen_unix(socket_path))
         held.callback(socket_path.unlink, missing_ok=True)
-        desks[ACCESS].address = DoorAddress(f"unix:{socket_path}")
-        opened = _open_tcp(desks, socket_path.parent, tcp, held)
-        if "requester" not in desks and not opened:
-            # Most other doors are never opened, and the HTTP stack costs time and memory. The node works on meanwhile.
+        handlers[ACCESS].address = DoorAddress(f"unix:{socket_path}")
+        opened = _open_tcp(handlers, socket_path.parent, tcp, held)
+        if "requester" not in handlers and not opened:
+            # Most other APIs are never opened, and the HTTP stack costs time and memory. The node works on meanwhile.
             await _first_caller(listener)
             for name in ("routes", "uvicorn_server"):
                 await asyncio.to_thread(importlib.import_module, f"quorate.api.{name}")
-        from quorate.api.routes import Door
-        from quorate.api.same_origin import LOOPBACK, SameSite
+        from quorate.api.routes import ApiApp
+        from quorate.api.same_origin import LOOPBACK, SameOrigin
         from quorate.api.uvicorn_server import answer_on
 
-        door = Door(desks)
+        door = ApiApp(handlers)
         async with asyncio.TaskGroup() as doors:
             doors.create_task(answer_on(listener, door.at_socket))
             if tcp and opened:
                 hosts = None if opened.tls else (opened.endpoint.host, *LOOPBACK)
-                doors.create_task(answer_on(opened.listener, SameSite(door.over_tcp, hosts, tcp.origins), opened.tls))
+                doors.create_task(answer_on(opened.listener, SameOrigin(door.over_tcp, hosts, tcp.origins), opened.tls))
 
 
-def _open_tcp(desks: Desks, folder: Path, tcp: TcpDoor | None, held: ExitStack) -> OpenDoor | None:
-    """Also tells invitations and commands where that door is."""
+def _open_tcp(handlers: Handlers, folder: Path, tcp: TcpDoor | None, held: ExitStack) -> OpenListener | None:
+    """Also tells invitations and commands where that API is."""
     if not (tcp and tcp.address):
-        (folder / DOOR_URL).unlink(missing_ok=True)
+        (folder / API_URL).unlink(missing_ok=True)
         return None
-    from quorate.node.deployment.tcp_listener import open_tcp_door
+    from quorate.node.deployment.tcp_listener import open_tcp_listener
 
-    opened = open_tcp_door(tcp, door_url(folder))
+    opened = open_tcp_listener(tcp, api_url(folder))
     held.enter_context(opened.listener)
     opened.note_in(folder)
-    desks[ACCESS].aliases = [desks[ACCESS].address.url, *opened.aliases, *tcp.origins]
-    desks[ACCESS].address = DoorAddress(opened.url, authority=opened.authority)
+    handlers[ACCESS].aliases = [handlers[ACCESS].address.url, *opened.aliases, *tcp.origins]
+    handlers[ACCESS].address = DoorAddress(opened.url, authority=opened.authority)
     return opened
 
 

@@ -1,6 +1,6 @@
-"""The routes of the HTTP door: one for each verb of `verbs`, and /openapi.json, /docs and /graphql.
+"""The routes of the HTTP API: one for each endpoint of `verbs`, and /openapi.json, /docs and /graphql.
 
-A route finds out who calls and whether they may. Only then does it read the question, call the verb and write its
+A route finds out who calls and whether they may. Only then does it read the question, call the endpoint and write its
 answer, in the forms of `forms`. Errors are sent as problem details.
 """
 
@@ -28,8 +28,8 @@ from quorate.access import caller as access
 from quorate.api import bodies, docs_page, idempotency, openapi
 from quorate.api.body_formats import BODY, CBOR, JSON, PRIVATE, JobChanges, Parameters, Upload, form_of, is_value
 from quorate.api.description import parameters_of
-from quorate.api.endpoints import VERBS, Caller, Verb, put_blob
-from quorate.api.endpoints.registry import ACCESS, EVERY_NODE, Desks
+from quorate.api.endpoints import ENDPOINTS, Caller, Endpoint, put_blob
+from quorate.api.endpoints.registry import ACCESS, EVERY_NODE, Handlers
 from quorate.api.error_responses import refusal
 from quorate.api.parameters import read_parameters
 from quorate.api.server_sent_events import EventStream, written_events
@@ -62,14 +62,14 @@ _Handler: TypeAlias = Callable[[Request, Caller, ExitStack], Awaitable[Response]
 """What a handler puts on the stack is held until its answer is sent."""
 
 
-class Door:
+class ApiApp:
     """The ASGI applications of a node: `at_socket`, where a caller without a token is the owner, and `over_tcp`."""
 
-    def __init__(self, desks: Desks) -> None:
-        self._desks = desks
-        self._blob_bytes_max: int = desks[EVERY_NODE].genesis.caps.blob_bytes
+    def __init__(self, handlers: Handlers) -> None:
+        self._handlers = handlers
+        self._blob_bytes_max: int = handlers[EVERY_NODE].genesis.caps.blob_bytes
         self._questions = bodies.SharedBytes(BODIES_BYTES_MAX, "body")
-        self._own_rooms: dict[Verb[Any, Any], bodies.SharedBytes] = {
+        self._own_rooms: dict[Endpoint[Any, Any], bodies.SharedBytes] = {
             hand_in_approval: bodies.SharedBytes(APPROVALS_BYTES_MAX, "approvals"),
             spend_note: bodies.SharedBytes(SPENDS_BYTES_MAX, "spends"),
         }
@@ -78,15 +78,15 @@ class Door:
         self._uploads = bodies.SharedBytes(UPLOADS_BYTES_MAX, "uploads")
         self._reading = asyncio.Semaphore(BLOBS_READ_AT_ONCE)
         self._asking = Counter[bytes]()
-        self._repeats = idempotency.Repeats()
+        self._repeats = idempotency.IdempotencyKeys()
         self._queries: Any = None
         paths: dict[str, dict[str, _Handler]] = {
             "/openapi.json": {"GET": partial(self._page, _api_document)},
             "/docs": {"GET": partial(self._page, docs_page.page)},
             "/graphql": {"POST": self._graphql},
         }
-        for verb in VERBS:
-            paths.setdefault(verb.path, {})[verb.method] = partial(self._verb, verb)
+        for endpoint in ENDPOINTS:
+            paths.setdefault(endpoint.path, {})[endpoint.method] = partial(self._endpoint, endpoint)
         self._fixed = {path: methods for path, methods in paths.items() if "{" not in path}
         self._patterns = [(_pattern_of(path), methods) for path, methods in paths.items() if "{" in path]
 
@@ -112,7 +112,7 @@ class Door:
                 await answer(request.scope, request.receive, send)
 
     async def _answer(self, request: Request, address: str | None, held: ExitStack) -> Response:
-        path, gate = request.scope["path"], self._desks[ACCESS]
+        path, gate = request.scope["path"], self._handlers[ACCESS]
         if _CREDENTIAL.search(path.encode() + unquote_to_bytes(request.scope["query_string"])):
             fix = "revoke it, because addresses get into logs; send the next one as `Authorization: Bearer TOKEN`"
             error = NotSignedIn("holds a token", field="URL", limit="tokens only in a header", fix=fix)
@@ -139,7 +139,7 @@ class Door:
         if caller.space and self._asking[caller.party] >= TENANT_QUESTIONS_MAX:
             limit, fix = f"{TENANT_QUESTIONS_MAX} for each tenant", "wait for many jobs in one question"
             error = TooFast("too many at once", field="questions", limit=limit, fix=fix).after(1)
-            raise self._desks[ACCESS].turn_away(caller, "", error)
+            raise self._handlers[ACCESS].turn_away(caller, "", error)
         self._asking[caller.party] += 1
         try:
             yield
@@ -154,56 +154,60 @@ class Door:
                 return methods, found.groupdict()
         return {}, {}
 
-    async def _verb(self, verb: Verb[Any, Any], request: Request, caller: Caller, held: ExitStack) -> Response:
-        verb.permit(self._desks, caller)
-        given = _parameters(verb, request)
+    async def _endpoint(
+        self, endpoint: Endpoint[Any, Any], request: Request, caller: Caller, held: ExitStack
+    ) -> Response:
+        endpoint.permit(self._handlers, caller)
+        given = _parameters(endpoint, request)
         sends_json = request.headers.get("content-type", "").lower().startswith(JSON)
         accepted = request.headers.get("accept", "").lower()
         wants_json = CBOR not in accepted and (sends_json or JSON in accepted)
         body: Any = b""
-        if not issubclass(verb.takes, Parameters):
-            if (form := form_of(verb.takes, sends_json)).media:
-                room = self._own_rooms.get(verb, self._questions)
-                body = await bodies.whole_body(request, _body_max(verb, sends_json), room, _party(caller), held)
-            ask = self._read(verb, caller, form.read, body)
-        elif BODY in verb.takes.__struct_fields__:
-            ask = verb.takes(**given, body=await self._bytes(verb, request, caller, held))
+        if not issubclass(endpoint.takes, Parameters):
+            if (form := form_of(endpoint.takes, sends_json)).media:
+                room = self._own_rooms.get(endpoint, self._questions)
+                body = await bodies.whole_body(request, _body_max(endpoint, sends_json), room, _party(caller), held)
+            params = self._read(endpoint, caller, form.read, body)
+        elif BODY in endpoint.takes.__struct_fields__:
+            params = endpoint.takes(**given, body=await self._bytes(endpoint, request, caller, held))
         else:
-            ask = verb.takes(**given)
-        run = partial(self._run, verb, caller, ask, wants_json)
-        if verb.method not in openapi.CHANGING or (key := request.headers.get(idempotency.HEADER)) is None:
+            params = endpoint.takes(**given)
+        run = partial(self._run, endpoint, caller, params, wants_json)
+        if endpoint.method not in openapi.CHANGING or (key := request.headers.get(idempotency.HEADER)) is None:
             return await run()
-        if verb.scope is access.Scope.PUBLIC:
-            raise InvalidField(f"{verb.name} takes none", field=idempotency.HEADER, fix="leave it out")
-        self._desks[ACCESS].charge(caller, verb.name, 1)
-        asked = digest("request", msgspec.json.encode([verb.name, given, wants_json], order="sorted"), body)
+        if endpoint.scope is access.Scope.PUBLIC:
+            raise InvalidField(f"{endpoint.name} takes none", field=idempotency.HEADER, fix="leave it out")
+        self._handlers[ACCESS].charge(caller, endpoint.name, 1)
+        asked = digest("request", msgspec.json.encode([endpoint.name, given, wants_json], order="sorted"), body)
         return await self._repeats.once(caller, key, asked, run)
 
-    def _read(self, verb: Verb[Any, Any], caller: Caller, read: Callable[[bytes], Any], body: bytes) -> Any:
+    def _read(self, endpoint: Endpoint[Any, Any], caller: Caller, read: Callable[[bytes], Any], body: bytes) -> Any:
         try:
             return read(body)
         except QuorateError as error:
-            raise self._desks[ACCESS].turn_away(caller, verb.name, error) from None
+            raise self._handlers[ACCESS].turn_away(caller, endpoint.name, error) from None
 
-    async def _run(self, verb: Verb[Any, Any], caller: Caller, ask: Any, as_json: bool) -> Response:
+    async def _run(self, endpoint: Endpoint[Any, Any], caller: Caller, request: Any, as_json: bool) -> Response:
         # A blob is in memory before its size is known and counted.
-        async with self._reading if verb.gives is bytes else nullcontext():
-            answer = await verb.call(self._desks, caller, ask)
-        if verb.gives is bool:
-            return Response(status_code=verb.status if answer else HTTPStatus.NOT_FOUND, headers=PRIVATE)
-        if verb.gives == JobChanges:
+        async with self._reading if endpoint.gives is bytes else nullcontext():
+            answer = await endpoint.call(self._handlers, caller, request)
+        if endpoint.gives is bool:
+            return Response(status_code=endpoint.status if answer else HTTPStatus.NOT_FOUND, headers=PRIVATE)
+        if endpoint.gives == JobChanges:
             return EventStream(written_events(answer))
-        form = form_of(verb.gives, as_json)
-        return Response(form.write(answer), verb.status, PRIVATE, form.media)
+        form = form_of(endpoint.gives, as_json)
+        return Response(form.write(answer), endpoint.status, PRIVATE, form.media)
 
     async def _body(self, request: Request, limit: int, caller: Caller, held: ExitStack) -> bytes:
         return await bodies.whole_body(request, limit, self._questions, caller.party, held)
 
-    async def _bytes(self, verb: Verb[Any, Any], request: Request, caller: Caller, held: ExitStack) -> bytes | Upload:
+    async def _bytes(
+        self, endpoint: Endpoint[Any, Any], request: Request, caller: Caller, held: ExitStack
+    ) -> bytes | Upload:
         """A large blob must declare its size, so that the quota is checked before the first byte is stored."""
         size = bodies.declared_size(request) or 0
-        if verb is not put_blob or size <= SMALL_BODY_MAX:
-            limit = min(SMALL_BODY_MAX, self._blob_bytes_max) if verb is put_blob else SEALED_CHUNK_BYTES
+        if endpoint is not put_blob or size <= SMALL_BODY_MAX:
+            limit = min(SMALL_BODY_MAX, self._blob_bytes_max) if endpoint is put_blob else SEALED_CHUNK_BYTES
             return await self._body(request, limit, caller, held)
         bodies.refuse_above(self._blob_bytes_max, size)
         self._uploads.take(caller.party, size, held)
@@ -211,11 +215,11 @@ class Door:
         return Upload(size, bodies.pieces_of(request))
 
     async def _page(self, made: Callable[[], Response], request: Request, caller: Caller, held: ExitStack) -> Response:
-        self._desks[ACCESS].charge(caller, "docs", 10)
+        self._handlers[ACCESS].charge(caller, "docs", 10)
         return made()
 
     async def _graphql(self, request: Request, caller: Caller, held: ExitStack) -> Response:
-        self._desks[ACCESS].charge(caller, "graphql", 5)
+        self._handlers[ACCESS].charge(caller, "graphql", 5)
         caller.require(access.Scope.SIGNED_IN, "use GraphQL")
         if idempotency.HEADER in request.headers:
             raise InvalidField("GraphQL takes none", field=idempotency.HEADER, fix="use the verb's own path")
@@ -224,7 +228,7 @@ class Door:
                 module = await asyncio.to_thread(importlib.import_module, "quorate.api.graphql.queries")
             except ImportError:
                 raise MissingExtra("graphql-core", "graphql") from None
-            self._queries = self._queries or module.Queries(self._desks)
+            self._queries = self._queries or module.Queries(self._handlers)
         answer: Response = await self._queries.answer(caller, await self._body(request, SMALL_BODY_MAX, caller, held))
         return answer
 
@@ -240,22 +244,26 @@ def _pattern_of(path: str) -> re.Pattern[str]:
     return compile_path(path.replace("{tile}", "{tile:path}"))[0]
 
 
-def _parameters(verb: Verb[Any, Any], request: Request) -> dict[str, Any]:
+def _parameters(endpoint: Endpoint[Any, Any], request: Request) -> dict[str, Any]:
     query = request.query_params.multi_items() if request.scope["query_string"] else []
-    if verb.gives == JobChanges and "after" in parameters_of(verb) and (seen := request.headers.get("last-event-id")):
+    if (
+        endpoint.gives == JobChanges
+        and "after" in parameters_of(endpoint)
+        and (seen := request.headers.get("last-event-id"))
+    ):
         # A browser comes back with its first address, so the header is newer.
         query = [*(pair for pair in query if pair[0] != "after"), ("after", seen)]
-    return read_parameters(verb, [*request.path_params.items(), *query])
+    return read_parameters(endpoint, [*request.path_params.items(), *query])
 
 
-def _body_max(verb: Verb[Any, Any], as_json: bool) -> int:
+def _body_max(endpoint: Endpoint[Any, Any], as_json: bool) -> int:
     """A value that asks for more than the usual room gets it. In JSON, its bytes take twice as much."""
-    if verb is spend_note:
+    if endpoint is spend_note:
         return NoteSpending.size_max * (2 if as_json else 1)
-    if verb.scope is access.Scope.PUBLIC and verb is not hand_in_approval:
+    if endpoint.scope is access.Scope.PUBLIC and endpoint is not hand_in_approval:
         return bodies.FREE_BYTES
-    if is_value(verb.takes) and verb.takes.size_max > Value.size_max:
-        return int(verb.takes.size_max) * (2 if as_json else 1)
+    if is_value(endpoint.takes) and endpoint.takes.size_max > Value.size_max:
+        return int(endpoint.takes.size_max) * (2 if as_json else 1)
     return SMALL_BODY_MAX
 
 

@@ -1,4 +1,4 @@
-"""Keeps the pages of other sites away from a door.
+"""Keeps the pages of other sites away from an API.
 
 A page can make a browser post a form to 127.0.0.1, or can let its own name resolve to that address. In the first case
 the browser says where the request comes from. In the second, `Host` has the page's name.
@@ -24,7 +24,7 @@ PREFLIGHT = {
 _PORT = re.compile(r":[0-9]{1,5}\Z")
 
 
-class SameSite:
+class SameOrigin:
     """Answers only under the names in `hosts`, and only to programs, its own pages and the pages of `origins`.
     With TLS, `hosts` may be None, because the certificate fits no foreign name."""
 

@@ -34,7 +34,7 @@ _TCP_NOTSENT_LOWAT = getattr(socket, "TCP_NOTSENT_LOWAT", 25)  # the Python of c
 STEP_BYTES = 64 * KIB
 ACCEPTS_AT_ONCE = 32
 FILES_PER_CONNECTION = 4
-"""A door takes at most a quarter of the files that the process may open. Stores, peers and workers need theirs."""
+"""An API takes at most a quarter of the files that the process may open. Stores, peers and workers need theirs."""
 
 _Stage = Literal["head", "body", "work", "answer", "refused body", "idle"]
 
@@ -144,7 +144,7 @@ class _Connection(H11Protocol):
 
 
 class _Crowd:
-    """The connections of one door. Those that have made no progress for the longest time come first."""
+    """The connections of one API. Those that have made no progress for the longest time come first."""
 
     def __init__(self, app: ASGIApp, tls: SSLContext | None, patience: Patience) -> None:
         self.settings = uvicorn.Config(

@@ -11,7 +11,7 @@ from cyclopts import App, Group, Parameter
 
 from quorate import __version__
 from quorate.cli.global_options import EVERYWHERE, PLAIN, OutputOptions
-from quorate.cli.job_commands import JOB_VERBS
+from quorate.cli.job_commands import JOB_COMMANDS
 
 if TYPE_CHECKING:
     from cyclopts.help import HelpPanel
@@ -87,7 +87,7 @@ app = App(
 app.meta.suppress_keyboard_interrupt = False
 app["--help"].group = EVERYWHERE
 app["--version"].group = EVERYWHERE
-for place, (verb, purpose) in enumerate(JOB_VERBS.items()):
+for place, (verb, purpose) in enumerate(JOB_COMMANDS.items()):
     app.command(f"quorate.cli.compute:verb_{verb}", name=verb, help=purpose, group=JOBS, sort_key=place)
 app.command(
     "quorate.cli.demo.commands:app",

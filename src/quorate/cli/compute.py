@@ -1,6 +1,6 @@
-"""The verbs of jobs. `quorate status` and `quorate compute status` are the same command.
+"""The commands of jobs. `quorate status` and `quorate compute status` are the same command.
 
-Each verb is one call of the client and a way to print its answer.
+Each command is one call of the client and a way to print its answer.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from quorate.cli import broken_pipe, foreground, render
 from quorate.cli.foreground import with_client
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import ASKED, ENDED, FOUND, WORLD, epilogue
-from quorate.cli.job_commands import JOB_VERBS
+from quorate.cli.job_commands import JOB_COMMANDS
 from quorate.cli.job_ids import (
     JobArgument,
     OfPrivacy,
@@ -251,8 +251,8 @@ app.command(quote, help_epilogue=QUOTE_PAGE)
 app.command(result, help_epilogue=RESULT_PAGE)
 app.command(logs, help_epilogue=LOGS_PAGE)
 app.command(receipt, help_epilogue=RECEIPT_PAGE)
-for _verb, _help in JOB_VERBS.items():
-    app[_verb].help = _help
+for _endpoint, _help in JOB_COMMANDS.items():
+    app[_endpoint].help = _help
 
 
 def __getattr__(name: str) -> App:

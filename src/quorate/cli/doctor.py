@@ -198,16 +198,16 @@ def native_facts() -> dict[str, Any]:
     from quorate.execute.native.selftest import self_test
     from quorate.execute.native.store import NativeStore
     from quorate.execute.sandbox.machine import APPARMOR, apparmor_cure, lack_of_namespaces
-    from quorate.execute.sandbox.supervisors import Wardens
+    from quorate.execute.sandbox.supervisors import JailSupervisors
 
     store, add = NativeStore(), "quorate runtime add native"
     lack = machine.lack() or ("" if store.has_root() else f"not installed; fix: {add}")
-    with Wardens() as wardens:
-        lack = lack or foreground.run(lambda: self_test(store, wardens))
+    with JailSupervisors() as supervisors:
+        lack = lack or foreground.run(lambda: self_test(store, supervisors))
     return {
         "state": _state(not lack),
         "detail": lack or ("turned on" if store.is_turned_on() else f"turned off; {add} turns it on"),
-        "layers": wardens.layers,
+        "layers": supervisors.layers,
         "cure": apparmor_cure() if lack_of_namespaces() == APPARMOR else [],
     }
 

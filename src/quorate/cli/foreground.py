@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, TypeVar
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from quorate.api.endpoints import Verb
+    from quorate.api.endpoints import Endpoint
     from quorate.client.client import Client
 
 NOTHING_DONE = "interrupted; nothing was changed"
@@ -56,18 +56,18 @@ def run(work: Callable[[], Awaitable[T]]) -> T:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
 
 
-def ask(verb: Verb[Q, T], question: Q, wait_ms: int = 0, process: str = "") -> T:
+def ask(verb: Endpoint[Q, T], question: Q, wait_ms: int = 0, process: str = "") -> T:
     """Asks the node under QUORATE_HOME one verb. This needs no key of a user, which a provider's machine lacks.
     `process` names another process of a local network."""
-    from quorate.client.address import courier_for, courier_of_process
+    from quorate.client.address import api_client_for, api_client_of_process
     from quorate.node.config import home_folder
 
     async def inside() -> T:
-        courier = courier_of_process(home_folder(), process) if process else courier_for(home_folder())
+        api = api_client_of_process(home_folder(), process) if process else api_client_for(home_folder())
         try:
-            return await courier.ask(verb, question, wait_ms)
+            return await api.ask(verb, question, wait_ms)
         finally:
-            await courier.close()
+            await api.close()
 
     return run(inside)
 

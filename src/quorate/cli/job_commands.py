@@ -1,6 +1,6 @@
-"""The verbs of jobs and their help. The first help page and the warm front need them without loading their code."""
+"""The commands of jobs and their help. The first help page and the warm front need them without loading their code."""
 
-JOB_VERBS = {
+JOB_COMMANDS = {
     "run": "Run a script or a program on other machines, with your files.\n\n"
     "It prints the program's output and saves the files that it made. Script, arguments, files and result are sealed: "
     "only the providers that run the job can read them. A compiled program itself is not sealed. Ctrl-C leaves the job "

@@ -170,7 +170,7 @@ def _finish(files: tuple[Path, ...], holders: list[NodeId], needed: int | None, 
 
 
 def _run(work: Callable[[KeyRecovery], Awaitable[T]]) -> T:
-    from quorate.client.address import courier_for
+    from quorate.client.address import api_client_for
     from quorate.client.keyring import keyring_of
     from quorate.client.recovery.steps import KeyRecovery
     from quorate.node.config import home_folder, load_genesis
@@ -178,8 +178,8 @@ def _run(work: Callable[[KeyRecovery], Awaitable[T]]) -> T:
     async def inside() -> T:
         home = home_folder()
         genesis = load_genesis(home)
-        async with courier_for(home) as courier:
-            return await work(KeyRecovery(genesis, keyring_of(home), courier, os.urandom))
+        async with api_client_for(home) as api:
+            return await work(KeyRecovery(genesis, keyring_of(home), api, os.urandom))
 
     return foreground.run(inside)
 

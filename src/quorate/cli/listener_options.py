@@ -1,4 +1,4 @@
-"""The options that open a node's door on TCP. Every command that makes or starts a node has them."""
+"""The options that open a node's TCP listener. Every command that makes or starts a node has them."""
 
 from __future__ import annotations
 
@@ -17,38 +17,38 @@ if TYPE_CHECKING:
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
-class DoorOptions:
+class ListenerOptions:
     """Later starts remember all four together."""
 
     door: str | None = None
     """Also answer HTTP at HOST:PORT, such as 127.0.0.1:7070; later starts remember it, and none closes it."""
-    door_certificate: str = ""
+    api_certificate: str = ""
     """A PEM file with a certificate for that door. Beyond loopback it is required."""
     door_key: str = ""
     """The file with the key of that certificate."""
-    door_origin: tuple[str, ...] = ()
+    api_origin: tuple[str, ...] = ()
     """A site whose pages may use that door, such as https://app.example.org."""
 
     def tcp_door(self) -> TcpDoor | None:
         """None if nothing was asked for."""
         from quorate.node.config import TcpDoor
 
-        files = [os.path.abspath(path) if path else "" for path in (self.door_certificate, self.door_key)]
+        files = [os.path.abspath(path) if path else "" for path in (self.api_certificate, self.door_key)]
         if self.door and self.door != "none":
-            return TcpDoor(self.door, files[0], files[1], self.door_origin)
-        if any(files) or self.door_origin:
+            return TcpDoor(self.door, files[0], files[1], self.api_origin)
+        if any(files) or self.api_origin:
             raise ContradictoryOptions("its other options need an address", field="door", fix="add --door HOST:PORT")
         return None if self.door is None else TcpDoor()
 
 
 def door_json(home: Path) -> dict[str, str]:
     """The address of the door on TCP, for `--json`. Empty if there is none."""
-    from quorate.node.config import door_url
+    from quorate.node.config import api_url
 
-    return {"url": url} if (url := door_url(home / "node")) else {}
+    return {"url": url} if (url := api_url(home / "node")) else {}
 
 
-def say_door(home: Path) -> None:
+def say_listener(home: Path) -> None:
     from quorate.cli import render
 
     for url in door_json(home).values():

@@ -16,7 +16,7 @@ from quorate.cli import foreground, render
 from quorate.cli.cap_options import CapOptions
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
-from quorate.cli.listener_options import DoorOptions, door_json, say_door
+from quorate.cli.listener_options import ListenerOptions, door_json, say_listener
 from quorate.errors import InvalidField, NoNetwork
 from quorate.model.offer import DeviceClass
 from quorate.node.home import DOOR
@@ -44,7 +44,7 @@ PROVIDERS_MAX = 64
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
-class KeptOptions(DoorOptions, CapOptions):
+class KeptOptions(ListenerOptions, CapOptions):
     """The options of `up` that later starts remember."""
 
     keep: int | None = None
@@ -178,7 +178,7 @@ def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, foundi
         f"{since}: {render.plural(providers, 'provider')}, a ledger for payments and your node, "
         f"{render.plural(len(net.processes), 'process')}"
     )
-    say_door(home)
+    say_listener(home)
     if kept := _kept_rules(load_genesis(home), founding):
         render.note(f"the network exists already and keeps its {kept}")
     if set(founding.operators) - {account.operator for account in load_genesis(home).accounts}:
@@ -271,7 +271,7 @@ def status(*, output: OutputOptions = PLAIN) -> int:
     else:
         for line in (*_lines(home, seen), *map(_warm_line, warm)):
             render.say(line)
-        say_door(home)
+        say_listener(home)
         rows = [(*process_row(item), ids.get(item.name, "")[:8]) for item in processes]
         render.say_table(("process", "role", "state", "pid", "port", "memory", "node"), rows)
         for line in endings(processes):
@@ -314,10 +314,10 @@ def down(*, purge: bool = False, output: OutputOptions = PLAIN) -> int:
     require_local(home, "quorate node stop")
     foreground.on_interruption("interrupted; run quorate localnet down again")
     farewell = f"removed the network under {home}" if purge else "kept its keys and stores (--purge removes them)"
-    return stop_site(home, farewell, purge=purge, as_json=output.json)
+    return stop_deployment(home, farewell, purge=purge, as_json=output.json)
 
 
-def stop_site(home: Path, farewell: str, *, purge: bool, as_json: bool) -> int:
+def stop_deployment(home: Path, farewell: str, *, purge: bool, as_json: bool) -> int:
     """Stops the processes under `home` and names them. `farewell` follows if there was a site."""
     from quorate.node.deployment import control
 

@@ -17,7 +17,7 @@ from quorate.model.program import NATIVE, Program
 
 if TYPE_CHECKING:
     from quorate.execute.runtimes.published import PublishedRuntime
-    from quorate.execute.runtimes.store import RuntimeShelf
+    from quorate.execute.runtimes.store import RuntimeStore
     from quorate.model.views import Quote
 
 OFFERED_WITHIN_S = 5.0
@@ -64,7 +64,7 @@ def add(
     from quorate.execute.native.store import NativeStore
     from quorate.execute.runtimes.install import Installer
     from quorate.execute.runtimes.published import runtime_named
-    from quorate.execute.runtimes.store import RuntimeShelf
+    from quorate.execute.runtimes.store import RuntimeStore
     from quorate.node.roles.provider.memory import memory_available
 
     if name == NATIVE:
@@ -73,7 +73,7 @@ def add(
         added = _plain_native()
         title = f"native Python {added['version']}"
     else:
-        known, shelf = runtime_named(name), RuntimeShelf()
+        known, shelf = runtime_named(name), RuntimeStore()
         asyncio.run(Installer(shelf, known, render.note).add(wheel, memory_available(), from_peers))
         _wait_for_offers(known.program, known.description)
         added = _plain(known, shelf)
@@ -89,9 +89,9 @@ def add(
 def list_runtimes(*, output: OutputOptions = PLAIN) -> int:
     """Show the runtimes, and which of them are installed here. With --json, also the versions of their packages."""
     from quorate.execute.runtimes.published import published
-    from quorate.execute.runtimes.store import RuntimeShelf
+    from quorate.execute.runtimes.store import RuntimeStore
 
-    shelf = RuntimeShelf()
+    shelf = RuntimeStore()
     found = [*(_plain(known, shelf) for known in published()), _plain_native()]
     if output.json:
         render.say_json({"runtimes": found})
@@ -119,12 +119,12 @@ def remove(name: str, /, *, output: OutputOptions = PLAIN) -> int:
     from quorate.execute.native.store import NativeStore
     from quorate.execute.runtimes.install import Installer
     from quorate.execute.runtimes.published import runtime_named
-    from quorate.execute.runtimes.store import RuntimeShelf
+    from quorate.execute.runtimes.store import RuntimeStore
 
     if name == NATIVE:
         removed = remove_native(NativeStore())
     else:
-        removed = asyncio.run(Installer(RuntimeShelf(), runtime_named(name), render.note).remove())
+        removed = asyncio.run(Installer(RuntimeStore(), runtime_named(name), render.note).remove())
     if output.json:
         render.say_json({"name": name, "removed": removed})
     else:
@@ -132,7 +132,7 @@ def remove(name: str, /, *, output: OutputOptions = PLAIN) -> int:
     return 0
 
 
-def _plain(known: PublishedRuntime, shelf: RuntimeShelf) -> dict[str, Any]:
+def _plain(known: PublishedRuntime, shelf: RuntimeStore) -> dict[str, Any]:
     return {
         "name": known.name,
         "version": known.runtime.version,

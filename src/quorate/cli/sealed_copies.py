@@ -6,7 +6,7 @@ import contextlib
 from typing import Any
 
 from quorate.api import endpoints
-from quorate.client.address import courier_for
+from quorate.client.address import api_client_for
 from quorate.model.outcome import Delivered
 from quorate.node.config import home_folder
 from quorate.node.home import FIRST_JOBS
@@ -24,12 +24,12 @@ async def sealed_copies(job: str) -> list[dict[str, Any]]:
                 copies = outcome_of(archive.row(old)).delivered
                 return [_described(copy, archive.blob(copy.result_digest) or b"") for copy in copies]
     anonymous = client_of_job(job)
-    courier = anonymous.courier if anonymous else courier_for(home_folder())
+    api = anonymous.courier if anonymous else api_client_for(home_folder())
     try:
-        view = await courier.ask(endpoints.result, endpoints.JobName(job))
-        return [_described(copy, await courier.get(copy.result_digest)) for copy in view.delivered]
+        view = await api.ask(endpoints.result, endpoints.JobName(job))
+        return [_described(copy, await api.get(copy.result_digest)) for copy in view.delivered]
     finally:
-        await courier.close()
+        await api.close()
 
 
 def _described(copy: Delivered, blob: bytes) -> dict[str, Any]:

@@ -20,7 +20,7 @@ import msgspec
 from quorate import __version__
 from quorate.api import endpoints
 from quorate.cli import foreground
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.errors import QuorateError
 from quorate.node.config import BUCKET_KEY, load_config
 from quorate.node.deployment.processes import SUPERVISOR_LOG
@@ -78,12 +78,12 @@ async def _process(folder: Path) -> dict[str, Any]:
             name: item if name in SHOWN_SETTINGS or isinstance(item, int) else bool(item) for name, item in settings
         }
         async with asyncio.timeout(ANSWER_S), contextlib.AsyncExitStack() as stack:
-            courier = Courier(folder / "door.sock")
-            stack.push_async_callback(courier.close)
-            state = await courier.ask(endpoints.node_state, None)
+            api = ApiClient(folder / "door.sock")
+            stack.push_async_callback(api.close)
+            state = await api.ask(endpoints.node_state, None)
             found["state"] = msgspec.structs.replace(state, node=state.node[:8], network=state.network[:8])
             found["metrics"] = [
-                line for line in (await courier.ask(endpoints.metrics, None)).splitlines() if line[0] != "#"
+                line for line in (await api.ask(endpoints.metrics, None)).splitlines() if line[0] != "#"
             ]
     except (QuorateError, TimeoutError) as fault:
         found["error"] = f"{type(fault).__name__}: {fault}"

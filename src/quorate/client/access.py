@@ -14,7 +14,7 @@ from quorate.access.tenants import is_paid
 from quorate.api import endpoints
 from quorate.api.endpoints import access
 from quorate.api.endpoints.registry import HEX
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.errors import InvalidField, TooFewCredits, UnknownAccess
 from quorate.model.access_views import (
     INVITATION_DAYS,
@@ -42,9 +42,9 @@ T = TypeVar("T")
 class Access:
     """`send` pays from the user's `account`."""
 
-    def __init__(self, courier: Courier, account: NodeId, send: Callable[[int, str], Awaitable[object]]) -> None:
-        self._ask = courier.ask
-        self._is_owner = not courier.signs_in
+    def __init__(self, api: ApiClient, account: NodeId, send: Callable[[int, str], Awaitable[object]]) -> None:
+        self._ask = api.ask
+        self._is_owner = not api.signs_in
         self._account = account
         self._send = send
 

@@ -1,4 +1,4 @@
-"""Finds the door of a user: the one in `door.json` beside the keys, or else the socket of the user's own node."""
+"""Finds the API of a user: the one in `door.json` beside the keys, or else the socket of the user's own node."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from pathlib import Path
 
 import msgspec
 
-from quorate.client.api_client import Courier, DoorKey
+from quorate.client.api_client import ApiClient, SignInKey
 from quorate.client.keyring import USER, keyring_of
 from quorate.crypto.digests import value_digest
 from quorate.errors import InvalidField, NoNetwork
@@ -27,14 +27,14 @@ def address_in(folder: Path) -> DoorAddress | None:
         raise InvalidField(f"{path}: {fault}", field="door", fix="correct the file") from None
 
 
-def courier_of_process(home: Path, name: str) -> Courier:
+def api_client_of_process(home: Path, name: str) -> ApiClient:
     there = sorted(path.parent.name for path in home.glob("*/config.json"))
     if name not in there:
         raise InvalidField(f"no process {name[:40]!r} here", field="of", limit=", ".join(there), fix="name one of them")
-    return Courier(home / name / Path(DOOR).name)
+    return ApiClient(home / name / Path(DOOR).name)
 
 
-def courier_for(home: Path, user: str = USER) -> Courier:
+def api_client_for(home: Path, user: str = USER) -> ApiClient:
     keyring = keyring_of(home, user)
     if (address := address_in(keyring.folder)) is None:
         if is_of_tenant(str(home)):
@@ -42,5 +42,7 @@ def courier_for(home: Path, user: str = USER) -> Courier:
             raise NoNetwork(
                 f"{name} has joined no tenant", field="as", fix=f"quorate tenant join INVITATION --as {name}"
             )
-        return Courier(home / DOOR)
-    return Courier(address, DoorKey(keyring.identity(), value_digest(load_genesis(home)), address.node, address.url))
+        return ApiClient(home / DOOR)
+    return ApiClient(
+        address, SignInKey(keyring.identity(), value_digest(load_genesis(home)), address.node, address.url)
+    )

@@ -1,6 +1,6 @@
 """Sends questions to the node, and turns its problem answers back into exceptions.
 
-Every question is idempotent, so it is asked once more if the connection breaks. At the door of a tenant, the courier
+Every question is idempotent, so it is asked once more if the connection breaks. At the API of a tenant, the API client
 signs in whenever it has no session, and slows down when the node says so.
 """
 
@@ -21,7 +21,7 @@ import msgspec
 from quorate.access.credentials import OWN_SOCKET, signed_in
 from quorate.api import endpoints
 from quorate.api.body_formats import BODY, JobChanges, Parameters, form_of
-from quorate.api.endpoints import BlobName, Verb
+from quorate.api.endpoints import BlobName, Endpoint
 from quorate.api.error_codes import error_of
 from quorate.client.connection import Broken, Connection, HttpAnswer, place_of
 from quorate.crypto.signing import Identity
@@ -55,7 +55,7 @@ Q = TypeVar("Q")
 A = TypeVar("A")
 
 
-class DoorKey(NamedTuple):
+class SignInKey(NamedTuple):
     """The keys that sign in, and where. `node` is hexadecimal, or empty for any node of the network. `url` is
     the address that the client dials."""
 
@@ -65,19 +65,19 @@ class DoorKey(NamedTuple):
     url: str
 
     def answer(self, challenge: SignIn) -> SignInOrder:
-        """A door must not get a signature with which it could sign in at another one."""
+        """An API must not get a signature with which it could sign in at another one."""
         if challenge.network != self.network or self.node not in ("", challenge.node.hex()):
             raise WrongNetwork("another node answers than the one that invited you", field="door", fix="ask its owner")
         return signed_in(self.identity, challenge, self.url)
 
 
-class Courier:
+class ApiClient:
     """The connections of one client to one node."""
 
     answer_bytes_max: int | None = None
     """Set it for a node that is not your own."""
 
-    def __init__(self, door: Path | DoorAddress, key: DoorKey | None = None) -> None:
+    def __init__(self, door: Path | DoorAddress, key: SignInKey | None = None) -> None:
         self._address = door
         self.url = OWN_SOCKET if isinstance(door, Path) else door.url
         self._door = door if isinstance(door, Path) else place_of(door)
@@ -90,9 +90,9 @@ class Courier:
         self._idle: list[Connection] = []
         self._places = asyncio.Semaphore(CONNECTIONS_MAX)
 
-    def apart(self, key: DoorKey | None = None) -> Courier:
-        """A courier to the same door that shares no connection and no session with this one."""
-        return Courier(self._address, key)
+    def apart(self, key: SignInKey | None = None) -> ApiClient:
+        """An API client to the same API that shares no connection and no session with this one."""
+        return ApiClient(self._address, key)
 
     def sign_in_with(self, identity: Identity) -> None:
         """Asks with other keys from now on."""
@@ -102,7 +102,7 @@ class Courier:
         """Call it while no question is under way."""
         self._places = asyncio.Semaphore(questions)
 
-    async def __aenter__(self) -> Courier:
+    async def __aenter__(self) -> ApiClient:
         return self
 
     async def __aexit__(self, *ended: object) -> None:
@@ -111,8 +111,8 @@ class Courier:
     async def close(self) -> None:
         self._drop_idle()
 
-    async def ask(self, verb: Verb[Q, A], question: Q, wait_ms: int = 0) -> A:
-        """The node's answer to a verb. `wait_ms` is how long the question asks the node to wait."""
+    async def ask(self, verb: Endpoint[Q, A], question: Q, wait_ms: int = 0) -> A:
+        """The node's answer to an endpoint. `wait_ms` is how long the question asks the node to wait."""
         assert verb.gives is not bool, "its answer has no body to read"
         path, body = request_of(verb, question)
         try:
@@ -124,8 +124,8 @@ class Courier:
             raise
         return answer
 
-    async def changes(self, verb: Verb[Q, JobChanges], question: Q) -> AsyncGenerator[JobChange, None]:
-        """Yields the events that a verb sends, until the node ends the stream."""
+    async def changes(self, verb: Endpoint[Q, JobChanges], question: Q) -> AsyncGenerator[JobChange, None]:
+        """Yields the events that an endpoint sends, until the node ends the stream."""
         fields: dict[bytes, bytes] = {}
         async with contextlib.aclosing(self.events(request_of(verb, question)[0])) as lines:
             async for line in lines:
@@ -156,7 +156,7 @@ class Courier:
                 self._authorization = f"Bearer {(await self._ask_unknown(endpoints.access.sign_in, order)).token}"
             return self._authorization
 
-    async def _ask_unknown(self, verb: Verb[Q, A], question: Q) -> A:
+    async def _ask_unknown(self, verb: Endpoint[Q, A], question: Q) -> A:
         answer: A = _read(verb.gives, await self._send(verb.method, *request_of(verb, question), "", ANSWER_S))
         return answer
 
@@ -268,7 +268,7 @@ class Courier:
         )
 
 
-def request_of(verb: Verb[Q, Any], question: Q) -> tuple[str, bytes | None]:
+def request_of(verb: Endpoint[Q, Any], question: Q) -> tuple[str, bytes | None]:
     """The path with its query, and the body if there is one."""
     if not isinstance(question, Parameters):
         return verb.path, None if question is None else form_of(verb.takes).write(question)

@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Awaitable, Callable
 
 from quorate.api import endpoints
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted, within_balance
 from quorate.errors import QuorateError
@@ -25,13 +25,13 @@ def may_shrink(draft: Draft) -> bool:
 
 
 async def affordable(
-    courier: Courier, user: NodeId, fitting: Awaitable[Fitted], quote: Callable[[Draft], Awaitable[Quote]]
+    api: ApiClient, user: NodeId, fitting: Awaitable[Fitted], quote: Callable[[Draft], Awaitable[Quote]]
 ) -> Fitted:
     """The balance is asked for beside `fitting`, so that it costs no time."""
-    asking = asyncio.ensure_future(_free_micro(courier, user))
+    asking = asyncio.ensure_future(_free_micro(api, user))
     try:
         fitted = await fitting
-        if fitted.quote.error or await _has_channel(courier, user, fitted):
+        if fitted.quote.error or await _has_channel(api, user, fitted):
             return fitted
         free_micro = await asking
     finally:
@@ -42,18 +42,18 @@ async def affordable(
     return Fitted(draft, await quote(draft))
 
 
-async def _free_micro(courier: Courier, user: NodeId) -> int | None:
+async def _free_micro(api: ApiClient, user: NodeId) -> int | None:
     with contextlib.suppress(QuorateError, TimeoutError):
         async with asyncio.timeout(PATIENCE_S):
-            return (await courier.ask(endpoints.account, endpoints.AccountName(user.hex()))).balance_micro
+            return (await api.ask(endpoints.account, endpoints.AccountName(user.hex()))).balance_micro
     return None
 
 
-async def _has_channel(courier: Courier, user: NodeId, fitted: Fitted) -> bool:
+async def _has_channel(api: ApiClient, user: NodeId, fitted: Fitted) -> bool:
     """Whether an open channel can pay for the job as it is."""
     needs = {one.provider: one.most_micro + one.attempt_micro for one in fitted.quote.offers}
     with contextlib.suppress(QuorateError):
         if fitted.draft.proof.replicas == 1:
-            own = (one for one in (await courier.ask(endpoints.channels, None)).channels if one.payer == user.hex())
+            own = (one for one in (await api.ask(endpoints.channels, None)).channels if one.payer == user.hex())
             return any(one.stage == "open" and one.left_micro >= needs[one.payee] for one in own if one.payee in needs)
     return False

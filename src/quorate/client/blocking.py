@@ -17,7 +17,7 @@ from quorate.client.draft import Draft
 from quorate.client.draft_origin import Origin
 from quorate.client.drafting.defaults import Fitted
 from quorate.client.drafting.files import Named
-from quorate.client.grants import BlockingGranting
+from quorate.client.grants import BlockingGrants
 from quorate.client.keyring import USER
 from quorate.client.live_log import Live
 from quorate.client.reservations import BlockingReservations
@@ -132,8 +132,8 @@ class Quorate:
         return BlockingAccess(self._client.access, self._run)
 
     @property
-    def grants(self) -> BlockingGranting:
-        return BlockingGranting(self._client.grants, self._run)
+    def grants(self) -> BlockingGrants:
+        return BlockingGrants(self._client.grants, self._run)
 
     @property
     def channels(self) -> BlockingChannels:

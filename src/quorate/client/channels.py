@@ -7,8 +7,8 @@ from typing import Any
 
 from quorate.api import endpoints
 from quorate.client.access import Blocking
-from quorate.client.api_client import Courier
-from quorate.client.draw_verifier import Notary
+from quorate.client.api_client import ApiClient
+from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.money import VALID_MS, checked_amount, order_of
 from quorate.client.sealing import Parties
 from quorate.errors import UnknownAccount
@@ -25,14 +25,14 @@ class Channels:
     def __init__(
         self,
         parties: Parties,
-        notary: Notary,
-        courier: Courier,
+        draw_verifier: DrawVerifier,
+        api: ApiClient,
         draw: Callable[[int], bytes],
         now_ms: Callable[[], int],
     ) -> None:
         self._parties = parties
-        self._notary = notary
-        self._courier = courier
+        self._draw_verifier = draw_verifier
+        self._api = api
         self._draw = draw
         self._now_ms = now_ms
 
@@ -46,22 +46,22 @@ class Channels:
             expires_ms=Millis(self._now_ms() + VALID_MS),
             nonce=self._draw(DIGEST_BYTES),
         )
-        return await self._courier.ask(endpoints.open_channel, order_of(self._notary, wish))
+        return await self._api.ask(endpoints.open_channel, order_of(self._draw_verifier, wish))
 
     async def list(self) -> tuple[ChannelView, ...]:
         """The channels that have not ended, the oldest first."""
-        return (await self._courier.ask(endpoints.channels, None)).channels
+        return (await self._api.ask(endpoints.channels, None)).channels
 
     async def close(self, channel: str) -> ChannelView:
         """Closes the channel whose id begins so. If its `stage` is not ended yet, the node goes on by itself."""
         endpoints.require_channel_id(channel)
-        return await self._courier.ask(endpoints.close_channel, endpoints.ChannelName(channel))
+        return await self._api.ask(endpoints.close_channel, endpoints.ChannelName(channel))
 
     async def _provider_named(self, text: str) -> NodeId:
         """Only for a name or a short id does the client believe its node."""
         if len(text) == 2 * DIGEST_BYTES:
             return NodeId(endpoints.digest_named(text.lower(), "provider"))
-        known = (await self._courier.ask(endpoints.providers, None)).providers
+        known = (await self._api.ask(endpoints.providers, None)).providers
         found = [one for one in known if one.name == text or (len(text) >= ID_DIGITS_MIN and one.node.startswith(text))]
         if len(found) != 1:
             said = f"{text[:64]!a} fits {len(found) or 'none'} of the providers"

@@ -1,5 +1,5 @@
 """The Python client of a network: `quorate.connect()` for plain code, `await quorate.aconnect()` for asyncio. Both have
-the same verbs.
+the same endpoints.
 
     compute = quorate.connect()
     job = compute.submit(draft)
@@ -8,7 +8,7 @@ the same verbs.
 Keys never leave the client's files: the client seals jobs, verifies draws and opens results itself. The node belongs to
 the user, but it learns only what it needs.
 
-Longer than 500 lines because it lists every verb of the client, each with its documentation.
+Longer than 500 lines because it lists every endpoint of the client, each with its documentation.
 """
 
 from __future__ import annotations
@@ -25,32 +25,32 @@ from typing import TYPE_CHECKING, Self
 from quorate.api import endpoints
 from quorate.api.endpoints import JobName, digest_named, require_job_id
 from quorate.client.access import Access
-from quorate.client.address import courier_for
-from quorate.client.api_client import Courier
+from quorate.client.address import api_client_for
+from quorate.client.api_client import ApiClient
 from quorate.client.balances import affordable, may_shrink
 from quorate.client.channels import Channels
-from quorate.client.data_methods import DataVerbs
+from quorate.client.data_methods import DataMethods
 from quorate.client.datasets import DataSets
-from quorate.client.disputes import Disputing
+from quorate.client.disputes import DisputeMethods
 from quorate.client.draft import Draft
 from quorate.client.draft_origin import Origin
 from quorate.client.drafting.defaults import TRUST, Fitted, best_offered, least_demanding, within_caps, within_offers
 from quorate.client.drafting.functions import as_sold
 from quorate.client.drafting.lane_choice import in_webassembly
 from quorate.client.drafting.programs import outline_of
-from quorate.client.draw_verifier import Notary
-from quorate.client.friends import FriendVerbs
-from quorate.client.grants import Granting
+from quorate.client.draw_verifier import DrawVerifier
+from quorate.client.friends import FriendMethods
+from quorate.client.grants import GrantsClient
 from quorate.client.keyring import USER, Keyring, keyring_of
 from quorate.client.live_log import Live, LiveReader
-from quorate.client.membership import MemberVerbs
+from quorate.client.membership import MemberMethods
 from quorate.client.models.results import model_result
 from quorate.client.models.split_results import split_result
 from quorate.client.money import VALID_MS, account_named, checked_amount, order_of
-from quorate.client.monitoring import Watching
+from quorate.client.monitoring import MonitoringMethods
 from quorate.client.network_lanes import NetworkLanes
 from quorate.client.preemption import is_stoppable, resumed, run_legs
-from quorate.client.receipts import ReceiptVerbs
+from quorate.client.receipts import ReceiptMethods
 from quorate.client.reservations import Reservations
 from quorate.client.response_checks import error_without_result, head_of, node_behind, require_job, status_of
 from quorate.client.results import Result, read_array, read_array_log, read_log, read_output
@@ -117,16 +117,16 @@ async def aconnect(home: Home = None, user: str = USER) -> Client:
         said = f"the node under {folder} has not joined as a requester, so it cannot buy"
         raise MissingKey(said, field="QUORATE_HOME", fix=fix)
     keyring = keyring_of(folder, user)
-    notary = Notary(keyring.identity(), genesis, secrets.token_bytes)
-    courier = courier_for(folder, user)
+    draw_verifier = DrawVerifier(keyring.identity(), genesis, secrets.token_bytes)
+    api = api_client_for(folder, user)
     try:
-        node, runs_jobs = await node_behind(courier, genesis)
+        node, runs_jobs = await node_behind(api, genesis)
     except BaseException:
-        await courier.close()
+        await api.close()
         raise
-    parties = Parties(notary.network, notary.identity.node_id, node)
-    client = _client_for(folder)(parties, notary, keyring, courier, folder)
-    client.placer.may_ask = runs_jobs and not courier.signs_in
+    parties = Parties(draw_verifier.network, draw_verifier.identity.node_id, node)
+    client = _client_for(folder)(parties, draw_verifier, keyring, api, folder)
+    client.placer.may_ask = runs_jobs and not api.signs_in
     return client
 
 
@@ -138,47 +138,47 @@ def _client_for(home: Path) -> type[Client]:
     return CarriedClient
 
 
-class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watching):
+class Client(DataMethods, DisputeMethods, FriendMethods, MemberMethods, ReceiptMethods, MonitoringMethods):
     """One user at one node. Name a job by its id in hexadecimal, or by the beginning of it."""
 
     def __init__(
-        self, parties: Parties, notary: Notary, keyring: Keyring, courier: Courier, home: Path | None = None
+        self, parties: Parties, draw_verifier: DrawVerifier, keyring: Keyring, api: ApiClient, home: Path | None = None
     ) -> None:
         self.parties = parties
-        self.genesis = notary.genesis
+        self.genesis = draw_verifier.genesis
         self._keyring = keyring
-        self._courier = courier
-        self._notary = notary
+        self._api = api
+        self._draw_verifier = draw_verifier
         self._draw = secrets.token_bytes
-        self._data = DataSets(notary.identity, keyring, courier, secrets.token_bytes)
-        self._submitter = Submitter(parties, notary, keyring, courier, self._draw)
+        self._data = DataSets(draw_verifier.identity, keyring, api, secrets.token_bytes)
+        self._submitter = Submitter(parties, draw_verifier, keyring, api, self._draw)
         self._submitter.home = home or self._submitter.home
         self.placer, self.policies = self._submitter.placer, self._submitter.policies
         self.lanes = NetworkLanes(self._submitter, keyring, self.genesis.caps.limits)
-        self._spot = SpotChecks(self, notary.identity, courier, self.placer, self._submitter.keys)
-        self.access = Access(courier, parties.requester, self.send)
-        self.clauses = Clauses(courier)
+        self._spot = SpotChecks(self, draw_verifier.identity, api, self.placer, self._submitter.keys)
+        self.access = Access(api, parties.requester, self.send)
+        self.clauses = Clauses(api)
         self.audit = Audits(self.clauses)
-        self.grants = Granting(parties, notary.identity, courier, self._submitter.keys, self._draw)
-        self.proposer = ProposerTools(notary, keyring, courier, self._submitter, self._draw)
-        self.tickets = Tickets(notary, keyring, courier, self._draw)
-        self.channels = Channels(parties, notary, courier, self._draw, lambda: time.time_ns() // 1_000_000)
-        self.reservations = Reservations(courier, self.channels, lambda: time.time_ns() // 1_000_000)
-        self.shares = OwnSessions(parties.network, keyring, courier, self._submitter.keys)
+        self.grants = GrantsClient(parties, draw_verifier.identity, api, self._submitter.keys, self._draw)
+        self.proposer = ProposerTools(draw_verifier, keyring, api, self._submitter, self._draw)
+        self.tickets = Tickets(draw_verifier, keyring, api, self._draw)
+        self.channels = Channels(parties, draw_verifier, api, self._draw, lambda: time.time_ns() // 1_000_000)
+        self.reservations = Reservations(api, self.channels, lambda: time.time_ns() // 1_000_000)
+        self.shares = OwnSessions(parties.network, keyring, api, self._submitter.keys)
 
     @cached_property
     def notes(self) -> Notes:
         """Money and results that you can spend without your name (docs/notes.md)."""
         from quorate.products.anonymity.client.notes.client import Notes
 
-        return Notes(self._notary, self._keyring, self._courier, self._draw)
+        return Notes(self._draw_verifier, self._keyring, self._api, self._draw)
 
     @cached_property
     def services(self) -> Services:
         """Loaded at its first use, so that a command for jobs does not wait for it."""
         from quorate.products.services.client.services import Services
 
-        tools = self._notary, self._keyring, self._courier, self._draw
+        tools = self._draw_verifier, self._keyring, self._api, self._draw
         return Services(self.parties.node, *tools, lambda: time.time_ns() // 1_000_000)
 
     async def __aenter__(self) -> Self:
@@ -190,7 +190,7 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
         await self.close()
 
     async def close(self) -> None:
-        await self._courier.close()
+        await self._api.close()
 
     async def submit(self, draft: Draft, key: str = "") -> str:
         """Seals, signs and sends the job. Returns its id once the node no longer needs this client to run it. The same
@@ -199,8 +199,8 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
         return (await self._submitter.submit(await self.reservations.for_job(draft, key), key)).hex()
 
     async def run(self, draft: Draft, attempts: int = ATTEMPTS, submitted: OnSubmitted | None = None) -> Result:
-        """Submits and waits. After a failed session it tries again with fresh shares: see `products/shares/client/sessions/retries.py`. A
-        stoppable job goes on after each stop: see `preemption.py`."""
+        """Submits and waits. After a failed session it tries again with fresh shares: see
+        `products/shares/client/sessions/retries.py`. A stoppable job goes on after each stop: see `preemption.py`."""
         if is_stoppable(draft):
             return await run_legs(self, await self.lanes.chosen(draft), submitted)
         return await attempted(self, draft, attempts, submitted)
@@ -238,7 +238,7 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
         return self._keyring.origin_of(_id(job))
 
     async def status(self, job: str) -> JobView:
-        return await self._explained(await status_of(self._courier, _named(job).job))
+        return await self._explained(await status_of(self._api, _named(job).job))
 
     async def watch(self, job: str) -> AsyncIterator[JobView]:
         """Yields the state at each change, until the job is settled. If the node restarts meanwhile, this goes on with
@@ -246,11 +246,11 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
         view = None
         while view is None or not view.settled:
             try:
-                changes = self._courier.changes(endpoints.events, endpoints.JobEventPlace(_named(job).job))
+                changes = self._api.changes(endpoints.events, endpoints.JobEventPlace(_named(job).job))
                 async for view in (change.job async for change in changes if change.job):
                     yield await self._explained(view)
             except NoNetwork:
-                await self._courier.wait_for_return()
+                await self._api.wait_for_return()
 
     async def live(self, job: str) -> Live:
         """What the members are doing now, the progress, and the newest part of the live log. Nobody has voted on it."""
@@ -262,14 +262,14 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
         try:
             reader = await self._live_reader(job)
         except NoNetwork:
-            await self._courier.wait_for_return()
+            await self._api.wait_for_return()
             reader = await self._live_reader(job)
         async for seen in reader.follow():
             yield seen
 
     async def _live_reader(self, job: str) -> LiveReader:
         view = await self.status(job)
-        return LiveReader(self._courier, view.job, await self._keys(view))
+        return LiveReader(self._api, view.job, await self._keys(view))
 
     async def wait(self, job: str, timeout_s: float | None = None, *, final: bool = True) -> Result:
         """Waits for the result and returns it once the job is settled. With `final=False` it returns as soon as the
@@ -324,9 +324,9 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
         """Waits for the jobs, also while the node restarts."""
         while True:
             try:
-                return await self._courier.ask(endpoints.wait, ask, ask.wait_ms)
+                return await self._api.ask(endpoints.wait, ask, ask.wait_ms)
             except NoNetwork:
-                await self._courier.wait_for_return()
+                await self._api.wait_for_return()
 
     async def result(self, job: str) -> Result:
         """The result, without waiting. Raises NotFinished, or the JobError that ended the job."""
@@ -345,12 +345,12 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
         if ready:
             found = decode(ready[0].result, Outcome)
         else:
-            found = await self._courier.ask(endpoints.result, JobName(view.job))
+            found = await self._api.ask(endpoints.result, JobName(view.job))
         require_job(found.job.hex(), view.job)
         copies = {copy.result_digest: entry.copy for entry in ready if entry.copy for copy in found.delivered[:1]}
 
         async def fetch(digest: Digest) -> bytes:
-            return copies.get(digest) or await self._courier.get(digest)
+            return copies.get(digest) or await self._api.get(digest)
 
         try:
             keys = await self._keys(view)
@@ -363,10 +363,10 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
                 return Result(found, await read_array(found, keys, fetch, view.elements))
             output = await read_output(found, keys, fetch)
             if keys and (terms := keys.job.core.split):
-                middle = await model_result(found, output, self._keyring, self._courier.get)
+                middle = await model_result(found, output, self._keyring, self._api.get)
                 return await split_result(middle, terms, self._submitter.splits)
             if is_own_model or view.output_media == TENSORS:
-                return await model_result(found, output, self._keyring, self._courier.get)
+                return await model_result(found, output, self._keyring, self._api.get)
             return Result(found, output)
         except WorldError:
             raise
@@ -386,8 +386,8 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
     async def element_logs(self, job: str) -> tuple[bytes, ...]:
         """What each run of an array wrote to standard error. An ordinary job has one run."""
         view = await self.status(job)
-        found = await self._courier.ask(endpoints.result, JobName(view.job))
-        keys, fetch = await self._keys(view), self._courier.get
+        found = await self._api.ask(endpoints.result, JobName(view.job))
+        keys, fetch = await self._keys(view), self._api.get
         if keys and keys.job.parts:
             return (b"",)  # a plan prints nothing
         if view.elements > 1:
@@ -396,7 +396,7 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
 
     async def cancel(self, job: str) -> JobView:
         """Cancels the job, and returns once its program no longer runs anywhere."""
-        return await self._courier.ask(endpoints.cancel, _named(job))
+        return await self._api.ask(endpoints.cancel, _named(job))
 
     async def contract(self, contract: str, *accounts: bytes) -> ContractHead:
         """The head of a contract, which a call needs. `accounts` are ids of 16 bytes whose balances the call may read.
@@ -404,13 +404,13 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
         ask = AskContract(
             network=self.parties.network, contract=digest_named(contract, "contract"), accounts=tuple(accounts)
         )
-        return await head_of(self._courier, ask, self.genesis)
+        return await head_of(self._api, ask, self.genesis)
 
     async def contract_state(self, contract: str) -> dict[bytes, bytes]:
         """The entries of the contract's state, by key."""
         head = (await self.contract(contract)).head
         assert head is not None
-        data = await self._courier.get(Digest(head.state))
+        data = await self._api.get(Digest(head.state))
         if blob_digest(data) != head.state:
             raise BadCommitment("the bytes do not match the state's digest", field="state")
         return dict(ContractState.decode(data).entries)
@@ -439,11 +439,15 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
         rule = method_of(proof or await self.usual_proof(declared)).agreed(self.genesis)
         body = encode(deployment_of(self.parties, declared, rule, self._draw(DIGEST_BYTES)))
         key = body_digest("deployment", body)
-        (signed,), stamp = self._notary.sign("deployment", [(key, body)])
+        (signed,), stamp = self._draw_verifier.sign("deployment", [(key, body)])
         order = DeployOrder(
-            deployment=signed, stamps=(stamp,), bundles=(self._notary.identity.bundle,), program=program, state=state
+            deployment=signed,
+            stamps=(stamp,),
+            bundles=(self._draw_verifier.identity.bundle,),
+            program=program,
+            state=state,
         )
-        await self._courier.ask(endpoints.deploy, order)
+        await self._api.ask(endpoints.deploy, order)
         self._keyring.note_contract(key)
         return key.hex()
 
@@ -453,12 +457,12 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
 
     async def account(self, name: str = "") -> AccountView:
         """Your credits and stake, or those of the member or id `name`. Raises UnknownAccount."""
-        key = await account_named(self._courier, name) if name else self.parties.requester
-        return await self._courier.ask(endpoints.account, endpoints.AccountName(key.hex()))
+        key = await account_named(self._api, name) if name else self.parties.requester
+        return await self._api.ask(endpoints.account, endpoints.AccountName(key.hex()))
 
     async def send(self, amount_micro: int, to: str) -> AccountView:
         """Sends credits to the name of a member or to an id. Returns your account. Raises TooFewCredits."""
-        return await self._move(partial(TransferCredits, to=await account_named(self._courier, to)), amount_micro)
+        return await self._move(partial(TransferCredits, to=await account_named(self._api, to)), amount_micro)
 
     async def add_stake(self, amount_micro: int) -> AccountView:
         return await self._move(DepositStake, amount_micro)
@@ -470,12 +474,12 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
     async def _move(self, kind: Callable[..., Move], amount_micro: int) -> AccountView:
         amount, until = checked_amount(amount_micro), time.time_ns() // 1_000_000 + VALID_MS
         move = kind(network=self.parties.network, amount_micro=amount, expires_ms=until, nonce=self._draw(DIGEST_BYTES))
-        return await self._courier.ask(endpoints.move, order_of(self._notary, move))
+        return await self._api.ask(endpoints.move, order_of(self._draw_verifier, move))
 
     async def explain(self, job: str) -> Explanation:
         """Why the job is in its present state: which rule left which provider out, which clock is running, and its
         history."""
-        return await self._courier.ask(endpoints.explain, _named(job))
+        return await self._api.ask(endpoints.explain, _named(job))
 
     async def quote(self, draft: Draft, colluders_per_mille: int = COLLUDERS_PER_MILLE) -> Quote:
         """The price, who can read what, and the odds of a wrong result if that share of the operators colludes. The
@@ -488,7 +492,7 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
         (draft,) = await self.placer.placed([await self.lanes.chosen(draft)])
         fitting = self._fit_to_offers(draft)
         return await (
-            affordable(self._courier, self.parties.requester, fitting, self.quote) if may_shrink(draft) else fitting
+            affordable(self._api, self.parties.requester, fitting, self.quote) if may_shrink(draft) else fitting
         )
 
     async def _fit_to_offers(self, draft: Draft) -> Fitted:
@@ -502,14 +506,14 @@ class Client(DataVerbs, Disputing, FriendVerbs, MemberVerbs, ReceiptVerbs, Watch
 
     async def ledger_state(self) -> LedgerView:
         """Who orders the ledger, and whether it goes on."""
-        return await self._courier.ask(endpoints.ledger_state, None)
+        return await self._api.ask(endpoints.ledger_state, None)
 
     async def node_state(self) -> NodeView:
         """Who your node is, and whether it does its work."""
-        return await self._courier.ask(endpoints.node_state, None)
+        return await self._api.ask(endpoints.node_state, None)
 
     async def network(self) -> NetworkView:
-        return await self._courier.ask(endpoints.network, None)
+        return await self._api.ask(endpoints.network, None)
 
 
 def _left_ms(until: float | None) -> int:

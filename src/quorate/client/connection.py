@@ -31,7 +31,7 @@ class HttpAnswer(NamedTuple):
     body: bytes
 
 
-class DoorEndpoint(NamedTuple):
+class ApiTarget(NamedTuple):
     """`name` is what the header Host says."""
 
     host: str
@@ -44,8 +44,8 @@ class DoorEndpoint(NamedTuple):
         return f"{'https' if self.tls else 'http'}://{self.name}"
 
 
-def place_of(address: DoorAddress) -> Path | DoorEndpoint:
-    """Raises InvalidField, also for a door to which a session would travel unencrypted."""
+def place_of(address: DoorAddress) -> Path | ApiTarget:
+    """Raises InvalidField, also for an API to which a session would travel unencrypted."""
     if address.url.startswith("unix:"):
         return Path(address.url.removeprefix("unix:"))
     try:
@@ -54,9 +54,9 @@ def place_of(address: DoorAddress) -> Path | DoorEndpoint:
         if url.scheme == "https" and host and url.netloc.isascii():
             tls = ssl.create_default_context(cadata=address.authority or None)
             tls.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the door's own certificate may be all that is given
-            return DoorEndpoint(host, url.port or 443, url.netloc, tls, address.server_name or host)
+            return ApiTarget(host, url.port or 443, url.netloc, tls, address.server_name or host)
         if url.scheme == "http" and (host == "localhost" or ipaddress.ip_address(host).is_loopback):
-            return DoorEndpoint(host, url.port or 80, url.netloc, None, None)
+            return ApiTarget(host, url.port or 80, url.netloc, None, None)
     except (ValueError, TypeError, ssl.SSLError):
         pass
     limit = "https with a sound authority, http on this machine, or unix:PATH"
@@ -81,7 +81,7 @@ class Connection:
         self.goes_on = True
 
     @classmethod
-    async def open(cls, place: Path | DoorEndpoint) -> Connection:
+    async def open(cls, place: Path | ApiTarget) -> Connection:
         """Raises OSError, which includes TimeoutError."""
         async with asyncio.timeout(CONNECT_S):
             if isinstance(place, Path):

@@ -8,7 +8,7 @@ from quorate.client.keyring import Keyring
 from quorate.model.dataset import DataSet
 
 
-class DataVerbs:
+class DataMethods:
     _data: DataSets
     _keyring: Keyring
 

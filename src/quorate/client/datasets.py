@@ -18,7 +18,7 @@ import msgspec
 
 from quorate.api import endpoints
 from quorate.api.endpoints import DataLabel, DataPiece, NamedChunk, grants
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.client.data_files import DataSource
 from quorate.client.drafting.files import Named
 from quorate.client.granted_data import opened_data
@@ -62,10 +62,10 @@ class AddedData(DataView, frozen=True):
 class DataSets:
     """The data sets of one user at one node."""
 
-    def __init__(self, identity: Identity, keyring: Keyring, courier: Courier, draw: RandomBytes) -> None:
+    def __init__(self, identity: Identity, keyring: Keyring, api: ApiClient, draw: RandomBytes) -> None:
         self._identity = identity
         self._keyring = keyring
-        self._courier = courier
+        self._api = api
         self._draw = draw
 
     async def add(self, path: Named, name: str, fresh: bool, progress: DataProgress | None) -> AddedData:
@@ -77,9 +77,7 @@ class DataSets:
                 before = self._keyring.data(name)
             keys = await self._sealed(source, None if fresh else before, progress)
             # The node comes first: if it has no room, the earlier set of this name stays as it is.
-            await self._courier.ask(
-                endpoints.hold_data, DataOrder(label=self._label(name), chunks=chunk_list(keys.data))
-            )
+            await self._api.ask(endpoints.hold_data, DataOrder(label=self._label(name), chunks=chunk_list(keys.data)))
             if keys != before:
                 self._keyring.save_data(name, keys)
             sent = await self._send(source, keys.data, progress)
@@ -104,9 +102,9 @@ class DataSets:
     async def _send(self, source: DataSource, data: DataSet, progress: DataProgress | None) -> int:
         cipher, public, sent = DataCipher(data.key, source.size_bytes), _public(data), 0
         for number in _chunks(source, "sending", progress):
-            if not (await self._courier.ask(endpoints.check_chunk, DataPiece(public, number))).is_sound:
+            if not (await self._api.ask(endpoints.check_chunk, DataPiece(public, number))).is_sound:
                 chunk = await asyncio.to_thread(source.sealed, cipher, number)
-                await self._courier.ask(endpoints.put_chunk, NamedChunk(public, number, chunk))
+                await self._api.ask(endpoints.put_chunk, NamedChunk(public, number, chunk))
                 sent += len(chunk)
         return sent
 
@@ -116,7 +114,7 @@ class DataSets:
         with self._alone(name):
             if name in self._keyring.data_names():
                 raise NameTaken(f"a data set is called {name}", field="name", fix="choose another, or remove that one")
-            order = await self._courier.ask(grants.granted_data, grants.GrantName(grant))
+            order = await self._api.ask(grants.granted_data, grants.GrantName(grant))
             keys = DataKeys(
                 opened_data(order, grant, self._identity), Digest(bytes(DIGEST_BYTES)), did_of(order.grant.owner)
             )
@@ -124,13 +122,13 @@ class DataSets:
         return _view(name, keys, 0)
 
     async def listing(self) -> tuple[DataView, ...]:
-        missing = {held.digest: held.missing_chunks for held in await self._courier.ask(endpoints.held_data, None)}
+        missing = {held.digest: held.missing_chunks for held in await self._api.ask(endpoints.held_data, None)}
         known = ((name, self._keyring.data(name)) for name in self._keyring.data_names())
         return tuple(_view(name, keys, missing.get(_public(keys.data), len(keys.data.chunks))) for name, keys in known)
 
     async def remove(self, name: str) -> None:
         with self._alone(name):
-            await self._courier.ask(endpoints.release_data, DataLabel(self._label(name).hex()))
+            await self._api.ask(endpoints.release_data, DataLabel(self._label(name).hex()))
             self._keyring.drop_data(name)
 
     def _label(self, name: str) -> Digest:
@@ -150,13 +148,13 @@ class DataSets:
             lock.release()
 
 
-def blocks_at_node(courier: Courier, data: tuple[DataSet, ...]) -> BlockSource:
+def blocks_at_node(api: ApiClient, data: tuple[DataSet, ...]) -> BlockSource:
     """Lets a guest on this machine read data sets from the user's node."""
     sets = [(_public(one), DataCipher(one.key, one.size_bytes)) for one in data]
 
     async def block(place: int, number: int) -> bytes:
         public, cipher = sets[place]
-        sealed = await courier.ask(endpoints.get_block, DataPiece(public, number))
+        sealed = await api.ask(endpoints.get_block, DataPiece(public, number))
         try:
             return cipher.open_block(number, sealed)
         except BadSeal as fault:

@@ -8,9 +8,9 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from quorate.api import endpoints
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, MATCH_MS, TRANSFER_MS, VERIFY_MS
-from quorate.client.draw_verifier import Notary
+from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.sealing import Parties
 from quorate.crypto.digests import KEY_BYTES, body_digest
 from quorate.errors import BadCommitment, ResultGone, UnaffordableJob
@@ -27,11 +27,11 @@ from quorate.model.submission import Order, Submission
 from quorate.model.units import DAY_MS, JobId, MicroCredits, Millis
 
 
-class Disputing:
+class DisputeMethods:
     parties: Parties
     genesis: Genesis
-    _courier: Courier
-    _notary: Notary
+    _api: ApiClient
+    _draw_verifier: DrawVerifier
     _draw: Callable[[int], bytes]
 
     async def dispute(self, job: str, budget_micro: int | None = None) -> str:
@@ -56,10 +56,10 @@ class Disputing:
         copy = jury_job(case, self.parties, self.genesis, jury_micro, now_ms, self._draw(KEY_BYTES))
         body = encode(copy)
         jury = JobId(body_digest("job", body))
-        (signed,), stamp = self._notary.sign_jobs([(jury, body)])
+        (signed,), stamp = self._draw_verifier.sign_jobs([(jury, body)])
         order = Order(job=signed, key="", name=f"jury of {case.dispute.job.hex()[:8]}", kept=b"", wrap=b"")
-        bundles = (self._notary.identity.bundle,)
-        await self._courier.ask(
+        bundles = (self._draw_verifier.identity.bundle,)
+        await self._api.ask(
             endpoints.submit, Submission(orders=(order,), stamps=(stamp,), bundles=bundles, blobs=(), wait_ms=0)
         )
         return jury.hex()
@@ -67,7 +67,7 @@ class Disputing:
     async def jury_terms(self, job: str) -> Case:
         """The terms on which the ledger would let a jury judge this job now. It is free. Raises like `dispute`."""
         endpoints.require_job_id(named := job.strip().lower())
-        case = (await self._courier.ask(endpoints.disputes.case, endpoints.JobName(named))).case
+        case = (await self._api.ask(endpoints.disputes.case, endpoints.JobName(named))).case
         if case is None or not body_digest("job", case.job).hex().startswith(named):
             raise BadCommitment("the node has shown another job", field="job")
         return case
@@ -78,7 +78,7 @@ class Disputing:
 
     async def score_feed(self, start: int = 0) -> ScoreFeed:
         """The next changes of scores, from this place of the ledger's log on. Ask again with its `next`."""
-        return await self._courier.ask(endpoints.disputes.score_feed, endpoints.disputes.FeedPlace(start))
+        return await self._api.ask(endpoints.disputes.score_feed, endpoints.disputes.FeedPlace(start))
 
     async def recomputed_scores(
         self, start: int = 0, before: dict[str, int] | None = None

@@ -28,15 +28,15 @@ from typing import NamedTuple
 
 from quorate.cohort.selection import agreed_order, draw_seed, reserves_for, rounds_allowed, wrapped_members
 from quorate.crypto.batch import draw_salts, sign_bodies
-from quorate.crypto.checkpoints import Lineage, trust_of
+from quorate.crypto.checkpoints import ValidatorHistory, trust_of
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import Identity, node_id
 from quorate.errors import BadCommitment, BadSignature, PolicyRefused
 from quorate.execute.kinds import agreed_engine
 from quorate.market.channel_dues import check_channel, needs_proven_operator
 from quorate.market.offer_fit import broken_terms, misfit
-from quorate.messaging.batch_signatures import StampBook
-from quorate.messaging.envelopes import Directory, Postbox
+from quorate.messaging.batch_signatures import BatchSignatures
+from quorate.messaging.envelopes import Directory, EnvelopeCodec
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
 from quorate.model.channel import ChannelOpened, Funding
 from quorate.model.codec import decode
@@ -74,7 +74,7 @@ class DrawEvidence(NamedTuple):
     members: dict[RosterEntry, Offer]
 
 
-class Notary:
+class DrawVerifier:
     """Signs for the client and verifies the signatures of others, on one network. It remembers verified stamps. Several
     threads may use it."""
 
@@ -84,18 +84,18 @@ class Notary:
         self.identity = identity
         accounts = [account.bundle for account in genesis.accounts]
         directory = Directory([*genesis.ledger, *accounts, identity.bundle])
-        self._lineage = Lineage(genesis)
+        self._lineage = ValidatorHistory(genesis)
         self._lock = Lock()
         self._draw = draw
-        self._postbox = Postbox(identity, self.network, directory, StampBook(_no_stamp), draw)
+        self._envelope_codec = EnvelopeCodec(identity, self.network, directory, BatchSignatures(_no_stamp), draw)
 
     def sign_jobs(self, jobs: Sequence[tuple[JobId, bytes]]) -> tuple[list[Signed], Stamp]:
         """Signs all `jobs` with one stamp. Each job is its id and its bytes; the id is their digest."""
         return self.sign("job", [(Digest(job_id), body) for job_id, body in jobs])
 
-    def sign(self, noun: str, bodies: Sequence[tuple[Digest, bytes]]) -> tuple[list[Signed], Stamp]:
-        """Signs all `bodies` with one stamp. Each comes with its digest under `noun`."""
-        named = [(noun, key, body) for key, body in bodies]
+    def sign(self, type_tag: str, bodies: Sequence[tuple[Digest, bytes]]) -> tuple[list[Signed], Stamp]:
+        """Signs all `bodies` with one stamp. Each comes with its digest under `type_tag`."""
+        named = [(type_tag, key, body) for key, body in bodies]
         return sign_bodies(self.identity, self.network, named, draw_salts(self._draw, len(bodies)))
 
     def evidence(self, answer: Draws) -> DrawEvidence:
@@ -104,10 +104,10 @@ class Notary:
             for handover in answer.handovers[self._lineage.newest.era :]:
                 self._lineage.add(handover)
             for bundle in answer.bundles:
-                if node_id(bundle) not in self._postbox.directory:
-                    self._postbox.directory.add(bundle)
+                if node_id(bundle) not in self._envelope_codec.directory:
+                    self._envelope_codec.directory.add(bundle)
             for stamp in answer.stamps:
-                self._postbox.stamps.add(stamp)
+                self._envelope_codec.stamps.add(stamp)
         return DrawEvidence(
             {value_digest(roster): roster for roster in answer.rosters},
             {body_digest("offer", signed.body): signed for signed in answer.offers},
@@ -119,9 +119,9 @@ class Notary:
         self.evidence(Draws((), answer.handovers, (), (), (), answer.stamps))
         with self._lock:
             for bundle in self._lineage.keys.values():
-                self._postbox.directory.add(bundle)
+                self._envelope_codec.directory.add(bundle)
             for proven in answer.events:
-                self._postbox.check_proven(proven, self._lineage)
+                self._envelope_codec.check_proven(proven, self._lineage)
         found = [decode(proven.event, TicketsSold) for proven in answer.events]
         if any(one.key.issuer != answer.issuer for one in found):
             raise BadCommitment("a key of another node", field="tickets", fix="check your node")
@@ -152,7 +152,7 @@ class Notary:
         signed, core = draw.agreement, job.core
         if signed.noun != "agreement" or signed.signer != core.node:
             raise BadSignature("not signed by the node that the job names", field="agreement")
-        self._postbox.verify(signed)
+        self._envelope_codec.verify(signed)
         terms = decode(signed.body, Agreement)
         named = (terms.network, terms.job, terms.requester, terms.node)
         if draw.job != job_id or named != (core.network, job_id, core.requester, core.node):
@@ -171,7 +171,7 @@ class Notary:
                 field="ledger_trust",
                 fix=f"use an independent sequencer, or allow {OWN_SEQUENCER} by name",
             )
-        self._postbox.check_proven(draw.escrow, self._lineage)
+        self._envelope_codec.check_proven(draw.escrow, self._lineage)
         if terms.channel:
             return decode(draw.escrow.event, ChannelOpened)
         opened = decode(draw.escrow.event, EscrowOpened)
@@ -196,7 +196,7 @@ class Notary:
         signed, name = offers.get(Digest(entry.offer)), entry.provider.hex()[:8]
         if signed is None or signed.noun != "offer" or signed.signer != entry.provider:
             raise BadSignature(f"no offer signed by member {name}", field="offer")
-        self._postbox.verify(signed)
+        self._envelope_codec.verify(signed)
         offer = offer_of(signed.body)
         if (offer.network, offer.provider) != (self.network, entry.provider):
             raise BadCommitment(f"the offer of member {name} is not what the roster says", field="offer")
@@ -208,7 +208,7 @@ class Notary:
         if found := misfit(job.core, offer):
             fix = "check your node: it chose a provider that the job excludes"
             raise PolicyRefused(f"member {name} {found.sentence}", field=found.field, fix=fix)
-        bundle = self._postbox.directory[offer.provider]
+        bundle = self._envelope_codec.directory[offer.provider]
         if bundle.suite not in self.genesis.suites:
             raise PolicyRefused(
                 f"member {name} signs with {bundle.suite}", field="suite", limit=", ".join(self.genesis.suites)

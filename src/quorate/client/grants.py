@@ -11,7 +11,7 @@ from quorate.api import endpoints
 from quorate.api.endpoints import grants
 from quorate.api.endpoints.registry import HEX
 from quorate.client.access import Blocking
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.client.granted_data import wrapped_data
 from quorate.client.job_keys import KeyFinder, grantee_of, wrapped_for
 from quorate.client.recovery.key_check import require_keys_of
@@ -38,14 +38,14 @@ from quorate.model.views import Ids
 from quorate.products.contracts.client.call_drafts import function_named
 
 
-class Granting:
+class GrantsClient:
     def __init__(
-        self, parties: Parties, identity: Identity, courier: Courier, keys: KeyFinder, draw: RandomBytes
+        self, parties: Parties, identity: Identity, api: ApiClient, keys: KeyFinder, draw: RandomBytes
     ) -> None:
         self._parties = parties
         self._identity = identity
-        self._courier = courier
-        self._ask = courier.ask
+        self._api = api
+        self._ask = api.ask
         self._keys = keys
         self._draw = draw
 
@@ -77,7 +77,7 @@ class Granting:
             if (await self._ask(endpoints.missing_blobs, Ids((what,)))).digests:
                 raise UnknownBlob("no such bytes here", field="digest", fix="send them first")
         else:
-            view = await status_of(self._courier, what)
+            view = await status_of(self._api, what)
             thing = endpoints.digest_named(view.job)
             if kind == "result" and not view.is_public:
                 sealed = await self._wrapped(JobId(thing), recipient, public)
@@ -90,7 +90,7 @@ class Granting:
 
     async def _key_of(self, recipient: NodeId) -> bytes:
         found = await self._ask(grants.grantee, grants.GranteeName(recipient.hex()))
-        await require_keys_of(self._courier, self._parties.network, recipient, found.bundle)
+        await require_keys_of(self._api, self._parties.network, recipient, found.bundle)
         check_grantee(found, self._parties.network, recipient)
         return found.seal_key
 
@@ -126,10 +126,10 @@ def require_grant_id(grant: str) -> None:
         raise InvalidField(f"{grant[:80]!r} is no id", field="grant", limit="0-9a-f", fix="quorate grant list")
 
 
-class BlockingGranting:
-    """`Granting` without asyncio."""
+class BlockingGrants:
+    """`GrantsClient` without asyncio."""
 
-    def __init__(self, inner: Granting, run: Callable[[Coroutine[Any, Any, Any]], Any]) -> None:
+    def __init__(self, inner: GrantsClient, run: Callable[[Coroutine[Any, Any, Any]], Any]) -> None:
         blocking = Blocking(run)
         self.address = blocking(inner.address)
         self.add = blocking(inner.add)

@@ -7,7 +7,7 @@ from collections import OrderedDict
 from collections.abc import Iterable
 
 from quorate.api import endpoints
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.client.keyring import Keyring
 from quorate.crypto.digests import KEY_BYTES, body_digest, remembered_digest
 from quorate.crypto.sealing import check_out_key
@@ -30,10 +30,10 @@ RECENT_MAX = 4_096
 class KeyFinder:
     """It remembers the keys of the newest jobs that this client has submitted, so that they need no question."""
 
-    def __init__(self, identity: Identity, keyring: Keyring, courier: Courier) -> None:
+    def __init__(self, identity: Identity, keyring: Keyring, api: ApiClient) -> None:
         self._identity = identity
         self.keyring = keyring
-        self._courier = courier
+        self._api = api
         self._recent: OrderedDict[JobId, JobKeys | None] = OrderedDict()
         self._proved: OrderedDict[JobId, None] = OrderedDict()
 
@@ -56,7 +56,7 @@ class KeyFinder:
             return self._recent[job]
         if known := self.keyring.old_keys(job):
             return known
-        secrets = await self._courier.ask(endpoints.job_secrets, endpoints.JobName(job.hex()))
+        secrets = await self._api.ask(endpoints.job_secrets, endpoints.JobName(job.hex()))
         if JobId(body_digest("job", secrets.body)) != job:
             raise BadCommitment("the node answered with another job", field="job", fix="check your node")
         if not (value := decode(secrets.body, Job)).private:

@@ -10,7 +10,7 @@ from statistics import median_low
 from typing import NamedTuple
 
 from quorate.api import endpoints
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.errors import NoNetwork, PeerError
 from quorate.model.live_log import PROGRESS_MAX, STREAMS, StreamName
 from quorate.model.units import Digest, NodeId
@@ -68,15 +68,15 @@ class Live(NamedTuple):
 class LiveReader:
     """Reads the live log of one job, each byte once. A public job has no `keys`."""
 
-    def __init__(self, courier: Courier, job: str, keys: JobKeys | None) -> None:
-        self._courier = courier
+    def __init__(self, api: ApiClient, job: str, keys: JobKeys | None) -> None:
+        self._api = api
         self._job = job
         self._open = tier_of_keys(keys).owner.live_opener(keys)
         self._read = dict.fromkeys(STREAMS, 0)
 
     async def look(self) -> Live:
         ask = endpoints.LogPlace(self._job, self._read["stdout"], self._read["stderr"])
-        view = await self._courier.ask(endpoints.live, ask)
+        view = await self._api.ask(endpoints.live, ask)
         log = tuple(text for part in view.parts if (text := self._text(view, part)))
         return Live(tuple(self._member(view, member) for member in view.members), log, view.ended)
 
@@ -86,7 +86,7 @@ class LiveReader:
             try:
                 seen = await self.look()
             except NoNetwork:
-                await self._courier.wait_for_return()
+                await self._api.wait_for_return()
                 continue
             yield seen
             if seen.ended:

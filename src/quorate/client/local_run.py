@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
-from quorate.client.address import courier_for
+from quorate.client.address import api_client_for
 from quorate.client.array_elements import Element, element_of
 from quorate.client.datasets import blocks_at_node
 from quorate.client.draft import Draft
@@ -36,9 +36,9 @@ from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.pool.slots import slots_default
 from quorate.execute.runtimes.published import runtime_of
-from quorate.execute.runtimes.store import RuntimeShelf
+from quorate.execute.runtimes.store import RuntimeStore
 from quorate.execute.sandbox.engine import WithSandbox
-from quorate.execute.warm_workers.engine import WithResidents
+from quorate.execute.warm_workers.engine import WithWarmWorkers
 from quorate.model.network import LIMITS_MAX
 from quorate.model.trap import RunStatus, is_votable
 from quorate.model.units import DIGEST_BYTES, Digest, Millis, NodeId
@@ -77,7 +77,7 @@ def in_lane_here(draft: Draft) -> Draft:
 async def _in_lane(draft: Draft) -> Draft:
     async def operators(variant: Draft) -> set[str]:
         runtime = runtime_of(variant.program.digest)
-        return {"here"} if runtime is None or RuntimeShelf().has(runtime) else set()
+        return {"here"} if runtime is None or RuntimeStore().has(runtime) else set()
 
     if not (lanes := open_lanes(draft)):
         return draft
@@ -115,9 +115,9 @@ async def arun_here(
     slots = min(draft.elements, slots_default())
     async with AsyncExitStack() as stack:
         if guest.workspace.data:
-            courier = courier_for(home_folder(home or ""))
-            stack.push_async_callback(courier.close)
-            guest = guest._replace(blocks=blocks_at_node(courier, guest.workspace.data))
+            api = api_client_for(home_folder(home or ""))
+            stack.push_async_callback(api.close)
+            guest = guest._replace(blocks=blocks_at_node(api, guest.workspace.data))
         task = kind.task(b"here", core, guest)
         if kept and not kind.has_wheels and (execution := await kept(task, watch)):
             return _ran(execution, core.run_ms_most)
@@ -138,7 +138,7 @@ async def _hold_wheels(engine: NativeScripts, draft: Draft, stack: AsyncExitStac
     note = draft.lanes.note if draft.lanes else lambda line: None
     slow = asyncio.get_running_loop().call_later(SLOW_WHEELS_S, note, f"preparing its wheels ({size_mb:,.0f} MB), once")
     try:
-        await stack.enter_async_context(engine.store.environment(lock, engine.wardens))
+        await stack.enter_async_context(engine.store.environment(lock, engine.supervisors))
     finally:
         slow.cancel()
 
@@ -166,7 +166,7 @@ def _runnable_here(draft: Draft) -> Draft:
             raise AboveCap(str(asked), field=name, limit=str(most), fix="lower it")
     for variant in draft.variants:
         runtime = runtime_of(variant.program.digest)
-        if runtime is None or RuntimeShelf().has(runtime):
+        if runtime is None or RuntimeStore().has(runtime):
             return variant
     assert runtime is not None
     fix = f"quorate runtime add {runtime.name}"
@@ -181,9 +181,9 @@ def _engine(task: Task, slots: int, stack: AsyncExitStack) -> Engine:
     if (native := NativeScripts(NativeStore(), slots)).takes(task):
         return native
     settings = pool_settings(slots, task.limits.memory_bytes)
-    pool = WorkerPool(settings, installed=RuntimeShelf().files)
+    pool = WorkerPool(settings, installed=RuntimeStore().files)
     if isinstance(task, ModelTask | FunctionTask):
-        return WithResidents(pool, settings, ModelWorker, FunctionWorker)
+        return WithWarmWorkers(pool, settings, ModelWorker, FunctionWorker)
     if not isinstance(task, ContainerTask):
         return pool
     return WithSandbox(pool, Containers(Path(stack.enter_context(temporary_place())) / "roots", slots))

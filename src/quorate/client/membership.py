@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate.api import endpoints
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.model.admission_views import (
     USUAL_MINUTES,
     InvitationOrder,
@@ -17,8 +17,8 @@ from quorate.model.departure import DepartureView, ServiceView
 from quorate.model.price_views import PriceOrder, PriceView
 
 
-class MemberVerbs:
-    _courier: Courier
+class MemberMethods:
+    _api: ApiClient
 
     async def invite(
         self,
@@ -30,24 +30,22 @@ class MemberVerbs:
         minutes: int = USUAL_MINUTES,
     ) -> NewInvitation:
         """Makes an invitation; `InvitationOrder` explains the defaults. Only the founder's node can do this."""
-        return await self._courier.ask(
-            endpoints.invite, InvitationOrder(operator, neighbourhood, role, machines, minutes)
-        )
+        return await self._api.ask(endpoints.invite, InvitationOrder(operator, neighbourhood, role, machines, minutes))
 
     async def invitations(self) -> tuple[InvitationView, ...]:
-        views = await self._courier.ask(endpoints.invitations, None)
+        views = await self._api.ask(endpoints.invitations, None)
         return tuple(views)
 
     async def revoke_invitation(self, invitation: str) -> InvitationView:
-        return await self._courier.ask(endpoints.revoke_invitation, endpoints.invitation_named(invitation))
+        return await self._api.ask(endpoints.revoke_invitation, endpoints.invitation_named(invitation))
 
     async def drain(self) -> ServiceView:
         """Lets the node take no new jobs until `resume`. Jobs under way go on."""
-        return await self._courier.ask(endpoints.drain, None)
+        return await self._api.ask(endpoints.drain, None)
 
     async def resume(self) -> ServiceView:
         """Lets a drained node take jobs again."""
-        return await self._courier.ask(endpoints.resume, None)
+        return await self._api.ask(endpoints.resume, None)
 
     async def price(
         self,
@@ -63,18 +61,18 @@ class MemberVerbs:
         `proves` says whether it sells proofs at all."""
         order = PriceOrder(floor_micro, standing_micro, auto, proof_micro, proves)
         if order == PriceOrder():
-            return await self._courier.ask(endpoints.own_price, None)
-        return await self._courier.ask(endpoints.set_price, order)
+            return await self._api.ask(endpoints.own_price, None)
+        return await self._api.ask(endpoints.set_price, order)
 
     async def leave(self) -> DepartureView:
         """Lets the node leave the network; its process keeps running. Raises JobsUnderWay."""
-        return await self._courier.ask(endpoints.leave, None)
+        return await self._api.ask(endpoints.leave, None)
 
     async def members(self) -> tuple[MemberView, ...]:
         """The members, with those that were removed."""
-        views = await self._courier.ask(endpoints.members, None)
+        views = await self._api.ask(endpoints.members, None)
         return tuple(views)
 
     async def remove_member(self, node: str, *, keep_invitation: bool = False) -> RemovalView:
         """Removes the member with this name or id for ever, and revokes its invitation. Raises NotAMember."""
-        return await self._courier.ask(endpoints.remove_member, RemovalOrder(node, keep_invitation))
+        return await self._api.ask(endpoints.remove_member, RemovalOrder(node, keep_invitation))

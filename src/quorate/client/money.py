@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from quorate.api import endpoints
-from quorate.client.api_client import Courier
-from quorate.client.draw_verifier import Notary
+from quorate.client.api_client import ApiClient
+from quorate.client.draw_verifier import DrawVerifier
 from quorate.crypto.digests import value_digest
 from quorate.errors import InvalidField
 from quorate.model.channel import OpenChannel
-from quorate.model.codec import encode, noun
+from quorate.model.codec import encode, type_tag
 from quorate.model.grant import DID
 from quorate.model.members import is_name
 from quorate.model.money import MoneyOrder, Move
@@ -26,13 +26,13 @@ def checked_amount(amount_micro: int) -> MicroCredits:
     return MicroCredits(amount_micro)
 
 
-async def account_named(courier: Courier, text: str) -> NodeId:
+async def account_named(api: ApiClient, text: str) -> NodeId:
     """The id of an account. Only for a name does the client believe its node."""
     if is_name(text):
-        text = (await courier.ask(endpoints.account, endpoints.AccountName(text))).account
+        text = (await api.ask(endpoints.account, endpoints.AccountName(text))).account
     return NodeId(endpoints.digest_named(text.removeprefix(DID).lower(), "account"))
 
 
-def order_of(notary: Notary, move: Move | OpenChannel | OpenService | ChangeService) -> MoneyOrder:
-    (signed,), stamp = notary.sign(noun(move), [(value_digest(move), encode(move))])
-    return MoneyOrder(transaction=signed, stamp=stamp, bundle=notary.identity.bundle)
+def order_of(draw_verifier: DrawVerifier, move: Move | OpenChannel | OpenService | ChangeService) -> MoneyOrder:
+    (signed,), stamp = draw_verifier.sign(type_tag(move), [(value_digest(move), encode(move))])
+    return MoneyOrder(transaction=signed, stamp=stamp, bundle=draw_verifier.identity.bundle)

@@ -1,4 +1,5 @@
-"""Decides for each draft whether the user's own node runs it (`market/placement.py`), and wraps its key for that node."""
+"""Decides for each draft whether the user's own node runs it (`market/placement.py`), and wraps its key for that
+node."""
 
 from __future__ import annotations
 
@@ -8,7 +9,7 @@ from dataclasses import replace
 import msgspec
 
 from quorate.api import endpoints
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import within_caps
 from quorate.client.sealing import Parties, quoted_core
@@ -28,17 +29,17 @@ NO_AGREEMENT = body_digest("agreement", b"")
 class Placer:
     """`may_ask` says that the node runs jobs and is the user's own. Without it, an open draft is bought unasked."""
 
-    def __init__(self, parties: Parties, courier: Courier, caps: JobLimits) -> None:
+    def __init__(self, parties: Parties, api: ApiClient, caps: JobLimits) -> None:
         self.may_ask = False
         self._parties = parties
-        self._courier = courier
+        self._api = api
         self._caps = caps
         self._machine: OwnMachine | None = None
 
     async def machine(self) -> OwnMachine:
         """Whoever signs in is at somebody else's node. If that node offers to run jobs, it only wants their keys."""
-        said = await self._courier.ask(endpoints.own_machine, None)
-        self._machine = msgspec.structs.replace(said, offer=None) if self._courier.signs_in else said
+        said = await self._api.ask(endpoints.own_machine, None)
+        self._machine = msgspec.structs.replace(said, offer=None) if self._api.signs_in else said
         return self._machine
 
     async def placed(self, drafts: Sequence[Draft]) -> Sequence[Draft]:

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.api.endpoints import policies as verbs
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.client.draw_verifier import Drawn, offer_of
 from quorate.credentials.verify import IssuersClaims, ProvedClaims, TrustFiles, claims_of, holding
 from quorate.files.private import await_lock, replace_file, world_error
@@ -24,7 +24,7 @@ from quorate.model.job import Job
 from quorate.model.offer import Offer
 from quorate.model.policy_views import FactsWanted, PolicyView, ShownOffer
 from quorate.model.submission import Draws
-from quorate.node.trust_store import TrustFolder
+from quorate.node.trust_store import TrustStore
 from quorate.policy.facts import Fields, JobQuestion, job_facts, offer_facts
 from quorate.policy.rulebook import Rulebook, view_of
 from quorate.policy.rules import decide_each
@@ -66,10 +66,10 @@ def require_members(book: Rulebook, claims: Callable[[Offer], IssuersClaims], jo
 
 
 class OwnPolicies:
-    def __init__(self, home: Callable[[], Path], courier: Courier) -> None:
+    def __init__(self, home: Callable[[], Path], api: ApiClient) -> None:
         self._home = home
-        self._courier = courier
-        self._folder = lru_cache(maxsize=1)(TrustFolder)
+        self._api = api
+        self._folder = lru_cache(maxsize=1)(TrustStore)
 
     def book(self) -> Rulebook:
         return rulebook_in(self._home())
@@ -81,8 +81,8 @@ class OwnPolicies:
     async def adopt(self, text: SignedText) -> PolicyView:
         """Lets a policy or an order stand here, and at the user's own node. A tenant's holds for its client only."""
         self.check(text)
-        if not self._courier.signs_in:
-            await self._courier.ask(verbs.adopt_policy, text.to_bytes())
+        if not self._api.signs_in:
+            await self._api.ask(verbs.adopt_policy, text.to_bytes())
         return view_of(await asyncio.to_thread(self._keep, text), text.digest)
 
     def _keep(self, text: SignedText) -> Rulebook:
@@ -97,7 +97,7 @@ class OwnPolicies:
 
     async def question(self, job: Fields, issuers: Collection[str]) -> ProvenQuestion:
         """What a policy would be asked about this job now. The credentials are checked here."""
-        facts = await self._courier.ask(verbs.policy_facts, FactsWanted(job["region"]))
+        facts = await self._api.ask(verbs.policy_facts, FactsWanted(job["region"]))
         trust = self.trust()
         held = [self._held(one, trust, issuers) for one in facts.offers]
         offers = (
@@ -113,7 +113,7 @@ class OwnPolicies:
         book, shown = self.book(), list[ShownOffer]()
         if book.enforced and book.issuers:
             providers = tuple(sorted({signed.signer.hex() for signed in answer.offers}))
-            shown += (await self._courier.ask(verbs.policy_facts, FactsWanted(providers=providers))).offers
+            shown += (await self._api.ask(verbs.policy_facts, FactsWanted(providers=providers))).offers
         return partial(require_members, book, partial(self._claims, shown, book.issuers))
 
     def _claims(self, shown: Sequence[ShownOffer], issuers: Collection[str], offer: Offer) -> IssuersClaims:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.client.formatting.run_endings import too_long
 from quorate.client.results import Result
 from quorate.errors import BadProof, InvalidField
@@ -21,21 +21,21 @@ from quorate.verify.stark.network_system import system_named
 CHECK_LINE = "its proof was checked here"
 
 
-async def proof_of(courier: Courier, receipt: Receipt) -> bytes:
+async def proof_of(api: ApiClient, receipt: Receipt) -> bytes:
     """The file that the receipt names. Raises InvalidField if it names none, or UnknownBlob."""
     if (digest := proof_digest(receipt)) is None:
         raise InvalidField("the job has no proof of its run", field="job", fix="run a function with proof stark")
-    return await courier.get(digest)
+    return await api.get(digest)
 
 
-async def proved_result(found: Result, receipt: Receipt, courier: Courier, network: Digest) -> Result:
+async def proved_result(found: Result, receipt: Receipt, api: ApiClient, network: Digest) -> Result:
     """`found` with its statement. Raises BadProof unless the proof holds for this very job and output, or OtherVersion
     if the network has another proof system."""
     if found.status == RunStatus.PROOF_TOO_LONG:
         raise too_long()
     if proof_digest(receipt) is None:
         raise BadProof("your node shows a result without its proof", field="proof", fix="check your node")
-    file = await proof_of(courier, receipt)
+    file = await proof_of(api, receipt)
     report = await asyncio.to_thread(check, receipt, network=network, proof=ProofAtHand(file))
     if report.outcome != "invalid" and report.steps:
         system_named(receipt.genesis.verifier)

@@ -9,7 +9,7 @@ import msgspec
 
 from quorate.api import endpoints
 from quorate.client.address import address_in
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.client.client import aconnect
 from quorate.client.keyring import PSEUDONYMS, USER, Keyring, pseudonym_folder, pseudonym_keyring
 from quorate.crypto.digests import value_digest
@@ -66,13 +66,13 @@ async def open_pseudonym(purpose: str, home: str | Path = "") -> Identity:
     if address_in(keyring.folder) or not (site / "node").is_dir():
         said, fix = "only for a pseudonym at your own node", f"quorate tenant join INVITATION --as {purpose}"
         raise PolicyRefused(said, field="name", fix=fix)
-    identity, courier = keyring.identity(), Courier(site / DOOR)
+    identity, api = keyring.identity(), ApiClient(site / DOOR)
     async with await aconnect(site, pseudonym_folder(purpose)) as pseudonym:
         try:
             network = pseudonym.parties.network
-            await courier.ask(endpoints.open_account, own_registration(identity, network, secrets.token_bytes))
+            await api.ask(endpoints.open_account, own_registration(identity, network, secrets.token_bytes))
         finally:
-            await courier.close()
+            await api.close()
         await pseudonym.grants.address()
     return identity
 

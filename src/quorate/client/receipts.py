@@ -1,16 +1,16 @@
-"""The verbs of the client for the receipt of a job, for the proof that lies beside it, and for EVM contracts."""
+"""The methods of the client for the receipt of a job, for the proof that lies beside it, and for EVM contracts."""
 
 from __future__ import annotations
 
 from msgspec.structs import replace
 
 from quorate.api import endpoints
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.client.response_checks import require_job
 from quorate.client.results import Result
 from quorate.client.sealing import Parties
 from quorate.client.submitter import Submitter
-from quorate.crypto.checkpoints import Lineage
+from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.digests import body_digest
 from quorate.errors import BadCommitment, QuorateError
 from quorate.model.evm import EvmReceipt
@@ -20,17 +20,17 @@ from quorate.model.units import Digest, JobId
 from quorate.model.views import DISAGREE, JobView
 
 
-class ReceiptVerbs:
+class ReceiptMethods:
     """A part of `Client`. The checks of proofs are loaded at their first use, because few jobs have one."""
 
     parties: Parties
     genesis: Genesis
-    _courier: Courier
+    _api: ApiClient
     _submitter: Submitter
 
     async def receipt(self, job: str) -> Receipt:
         endpoints.require_job_id(named := job.strip().lower())
-        receipt = await self._courier.ask(endpoints.receipt, endpoints.JobName(named))
+        receipt = await self._api.ask(endpoints.receipt, endpoints.JobName(named))
         require_job(body_digest("job", receipt.job.body).hex(), named)
         return receipt
 
@@ -39,7 +39,7 @@ class ReceiptVerbs:
         job has none."""
         from quorate.client.proof_check import proof_of
 
-        return await proof_of(self._courier, await self.receipt(job))
+        return await proof_of(self._api, await self.receipt(job))
 
     async def evm_receipt(self, job: str) -> EvmReceipt:
         """The word of the ledger's signers on a public job that was settled in the last day, for the contract of
@@ -56,11 +56,11 @@ class ReceiptVerbs:
 
         endpoints.require_job_id(named := job.strip().lower())
         verb = endpoints.evm.evm_refutation if refuted else endpoints.evm.evm_receipt
-        told = await self._courier.ask(verb, endpoints.JobName(named))
+        told = await self._api.ask(verb, endpoints.JobName(named))
         require_job(told.job.hex(), named)
         if refuted != (told.statement is None):
             raise BadCommitment("the node answered another question", field="statement", fix="check your node")
-        lineage = Lineage(self.genesis, told.handovers)
+        lineage = ValidatorHistory(self.genesis, told.handovers)
         return evm_receipt_of(lineage, told.job, told.statement, told.stdout, told.signatures)
 
     async def _explained(self, view: JobView) -> JobView:
@@ -71,7 +71,7 @@ class ReceiptVerbs:
 
         try:
             keys = await self._submitter.keys.unless_public(JobId(Digest(bytes.fromhex(view.job))))
-            cause, fix = await cause_and_fix(await self.receipt(view.job), keys, self._courier.get)
+            cause, fix = await cause_and_fix(await self.receipt(view.job), keys, self._api.get)
         except QuorateError:
             return view
         # A provider's text must not pass for the fix.
@@ -80,4 +80,4 @@ class ReceiptVerbs:
     async def _proved(self, found: Result) -> Result:
         from quorate.client.proof_check import proved_result
 
-        return await proved_result(found, await self.receipt(found.job), self._courier, self.parties.network)
+        return await proved_result(found, await self.receipt(found.job), self._api, self.parties.network)

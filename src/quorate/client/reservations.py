@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from quorate.api.endpoints import reservations as verbs
 from quorate.api.endpoints.registry import HEX
 from quorate.client.access import Blocking
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.client.channels import Channels
 from quorate.client.draft import Draft
 from quorate.errors import (
@@ -33,8 +33,8 @@ from quorate.model.units import Millis
 class Reservations:
     """`client.reservations`. Times are milliseconds since 1970, and a `from_ms` of 0 is now."""
 
-    def __init__(self, courier: Courier, channels: Channels, now_ms: Callable[[], int]) -> None:
-        self._courier = courier
+    def __init__(self, api: ApiClient, channels: Channels, now_ms: Callable[[], int]) -> None:
+        self._api = api
         self._channels = channels
         self._now_ms = now_ms
 
@@ -45,24 +45,24 @@ class Reservations:
 
     async def list(self) -> tuple[ReservationView, ...]:
         """Those that have not ended, and those of the last 30 days."""
-        return (await self._courier.ask(verbs.reservations, None)).reservations
+        return (await self._api.ask(verbs.reservations, None)).reservations
 
     async def end(self, reservation: str) -> ReservationView:
         """Ends the reservation whose id begins so. What is paid stays paid. Raises UnknownReservation."""
         if not HEX.fullmatch(reservation):
             raise InvalidField(ascii(reservation[:40]), field="reservation", fix="quorate reservation list")
-        return await self._courier.ask(verbs.end_reservation, verbs.ReservationName(reservation))
+        return await self._api.ask(verbs.end_reservation, verbs.ReservationName(reservation))
 
     async def _add(self, wish: ReservationWish, budget_micro: int) -> ReservationView:
         now_ms = self._now_ms()
         require_bookable(Hold("reserved", Millis(wish.from_ms or now_ms), Millis(wish.until_ms), wish.machines), now_ms)
-        offer = await self._courier.ask(verbs.reservation_offer, wish)
+        offer = await self._api.ask(verbs.reservation_offer, wish)
         if budget_micro and offer.total_micro > budget_micro:
             what, limit = f"the reservation costs {offer.total_micro:,}", f"{budget_micro:,} micro-credits"
             raise UnaffordableJob(what, field="budget", limit=limit, fix=f"--budget {offer.total_micro}, or less time")
         channel = await self._channels.open(offer.provider, offer.total_micro)
         try:
-            return await self._courier.ask(verbs.reserve, ReservationOrder(offer.reservation, channel.channel))
+            return await self._api.ask(verbs.reserve, ReservationOrder(offer.reservation, channel.channel))
         except UserError:
             with contextlib.suppress(QuorateError):
                 await self._channels.close(channel.channel)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from quorate.api import endpoints
 from quorate.api.error_codes import error_named
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.crypto.digests import value_digest
 from quorate.errors import BadCommitment, PolicyRefused, QuorateError
 from quorate.model.network import Genesis
@@ -19,16 +19,16 @@ def require_job(answered: str, asked: str) -> None:
         raise _another("job")
 
 
-async def status_of(courier: Courier, job: str) -> JobView:
+async def status_of(api: ApiClient, job: str) -> JobView:
     endpoints.require_job_id(job)
-    view = await courier.ask(endpoints.status, endpoints.JobName(job))
+    view = await api.ask(endpoints.status, endpoints.JobName(job))
     require_job(view.job, job)
     return view
 
 
-async def head_of(courier: Courier, ask: AskContract, genesis: Genesis) -> ContractHead:
+async def head_of(api: ApiClient, ask: AskContract, genesis: Genesis) -> ContractHead:
     """A call is built from this answer, and its deposit goes to the contract that the answer names."""
-    told = await courier.ask(endpoints.contract, ask)
+    told = await api.ask(endpoints.contract, ask)
     carried = next((value_digest(one.deployment) for one in genesis.contracts if one.contract == ask.contract), None)
     deployment = told.head and value_digest(told.head.deployment)
     if (told.contract, deployment) != (ask.contract, carried or ask.contract):
@@ -40,13 +40,13 @@ def _another(thing: str) -> BadCommitment:
     return BadCommitment(f"the node answered with another {thing}", field=thing, fix="check your node")
 
 
-async def node_behind(courier: Courier, genesis: Genesis) -> tuple[NodeId, bool]:
-    """The node at the door, and whether it runs jobs itself."""
+async def node_behind(api: ApiClient, genesis: Genesis) -> tuple[NodeId, bool]:
+    """The node at the API, and whether it runs jobs itself."""
     overview: NetworkView | NodeView
     try:
-        overview = await courier.ask(endpoints.network, None)
+        overview = await api.ask(endpoints.network, None)
     except PolicyRefused:  # a provider's node takes no jobs, but it moves money
-        overview = await courier.ask(endpoints.node_state, None)
+        overview = await api.ask(endpoints.node_state, None)
     if overview.network != value_digest(genesis).hex():
         raise PolicyRefused(
             "the node serves another network", field="network", fix="restart the network under this QUORATE_HOME"

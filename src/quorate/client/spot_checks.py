@@ -16,7 +16,7 @@ import msgspec
 
 from quorate.api import endpoints
 from quorate.api.error_codes import error_named
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.client.array_elements import Element
 from quorate.client.draft import PROTECTIONS, Draft
 from quorate.client.drafting.defaults import TRUST
@@ -73,10 +73,10 @@ def is_drawn(identity: Identity, job: JobId, one_in: int) -> bool:
 
 
 class SpotChecks:
-    def __init__(self, buyer: Buyer, identity: Identity, courier: Courier, placer: Placer, keys: KeyFinder) -> None:
+    def __init__(self, buyer: Buyer, identity: Identity, api: ApiClient, placer: Placer, keys: KeyFinder) -> None:
         self._buyer = buyer
         self._identity = identity
-        self._courier = courier
+        self._api = api
         self._placer = placer
         self._keys = keys
 
@@ -91,7 +91,7 @@ class SpotChecks:
             result = await self._if_drawn(view, result)
         if view.check != "right" and (result.is_checked or result.is_wrong):
             with contextlib.suppress(QuorateError):  # the check is then made and reported again
-                await self._courier.ask(endpoints.spot_checked, endpoints.SpotFinding(view.job, not result.is_wrong))
+                await self._api.ask(endpoints.spot_checked, endpoints.SpotFinding(view.job, not result.is_wrong))
         elif view.check == "right" and not result.checks_itself:
             result.is_checked, result.check_line = True, "checked before"
         elif view.check == "doubted":
@@ -116,11 +116,7 @@ class SpotChecks:
 
     async def _job(self, job_id: JobId) -> Job:
         keys = await self._keys.unless_public(job_id)
-        body = (
-            keys.body
-            if keys
-            else (await self._courier.ask(endpoints.job_secrets, endpoints.JobName(job_id.hex()))).body
-        )
+        body = keys.body if keys else (await self._api.ask(endpoints.job_secrets, endpoints.JobName(job_id.hex()))).body
         if JobId(body_digest("job", body)) != job_id:
             raise BadCommitment("the node answered with another job", field="job", fix="check your node")
         return decode(body, Job)
@@ -185,7 +181,7 @@ class SpotChecks:
         )
 
     async def _blob(self, name: Digest) -> bytes:
-        if blob_digest(data := await self._courier.get(name)) != name:
+        if blob_digest(data := await self._api.get(name)) != name:
             raise BadCommitment("the node has sent other bytes for the check", field="blob", fix="check your node")
         return data
 

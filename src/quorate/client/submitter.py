@@ -19,10 +19,10 @@ import msgspec
 from quorate.api import endpoints
 from quorate.api.endpoints import JobName, NamedBlob
 from quorate.api.error_codes import error_named
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.client.draft import Draft, ModelTerms
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
-from quorate.client.draw_verifier import Drawn, Notary
+from quorate.client.draw_verifier import Drawn, DrawVerifier
 from quorate.client.enclave_checks import EVIDENCE_WAIT_MS, attested
 from quorate.client.job_keys import KeyFinder
 from quorate.client.keyring import KeptModel, KeptPlaces, KeptPlan, Keyring, owner_folder
@@ -62,18 +62,23 @@ class Submitter:
     """Submits jobs for one requester at one node."""
 
     def __init__(
-        self, parties: Parties, notary: Notary, keyring: Keyring, courier: Courier, draw: Callable[[int], bytes]
+        self,
+        parties: Parties,
+        draw_verifier: DrawVerifier,
+        keyring: Keyring,
+        api: ApiClient,
+        draw: Callable[[int], bytes],
     ) -> None:
         self._parties = parties
-        self._notary = notary
+        self._draw_verifier = draw_verifier
         self._keyring = keyring
-        self._courier = courier
+        self._api = api
         self._draw = draw
         self.home = owner_folder(keyring.folder).parent
         """Where the rules for enclaves and the policies are."""
-        self.policies = OwnPolicies(lambda: self.home, courier)
-        self.keys = KeyFinder(notary.identity, keyring, courier)
-        self.placer = Placer(parties, courier, notary.genesis.caps.limits)
+        self.policies = OwnPolicies(lambda: self.home, api)
+        self.keys = KeyFinder(draw_verifier.identity, keyring, api)
+        self.placer = Placer(parties, api, draw_verifier.genesis.caps.limits)
         self.splits = OwnSplits(keyring.folder)
         self._there: set[Digest] = set()
         self._there_since_ns = time.time_ns()
@@ -119,7 +124,7 @@ class Submitter:
     async def own_wraps(self, job: JobId, answer: Draws) -> JobWraps:
         """Checks the draw and wraps this client's key, but sends nothing."""
         value, keys = await self._loaded(job)
-        drawn = self._notary.check(answer.draws[0], self._notary.evidence(answer), value, job)
+        drawn = self._draw_verifier.check(answer.draws[0], self._draw_verifier.evidence(answer), value, job)
         (await self.policies.for_draws(answer))(value, drawn)
         return self._wraps(value, keys, drawn)
 
@@ -184,7 +189,7 @@ class Submitter:
 
     async def _is_at_node(self, job: JobId) -> bool:
         try:
-            await self._courier.ask(endpoints.status, JobName(job.hex()))
+            await self._api.ask(endpoints.status, JobName(job.hex()))
         except UnknownJob:
             return False
         return True
@@ -195,7 +200,7 @@ class Submitter:
             raise InvalidField(str(colluders_per_mille), field="colluders", limit=limit, fix="such as 200")
         core = quoted_core(self._wary(draft), self._parties, Millis(time.time_ns() // 1_000_000))
         draft.tier.public.require_options(core)
-        if method_of(draft.proof).is_proved and (verifier := self._notary.genesis.verifier):
+        if method_of(draft.proof).is_proved and (verifier := self._draw_verifier.genesis.verifier):
             from quorate.verify.stark.network_system import system_named
 
             system_named(verifier)  # nobody should pay for a proof that this client cannot check
@@ -204,13 +209,13 @@ class Submitter:
         sent_bytes = sealed_bytes(len(draft.input)) if draft.private else len(draft.input)
         billed_bytes = sent_bytes if draft.program.function else 0
         shown = draft.module if draft.tier.is_joint else b""
-        return await self._courier.ask(endpoints.quote, QuoteRequest(core, shown, billed_bytes, colluders_per_mille))
+        return await self._api.ask(endpoints.quote, QuoteRequest(core, shown, billed_bytes, colluders_per_mille))
 
     async def within_quota(self, draft: Draft) -> Draft:
         """The usual budget may be more than a tenant can spend in a day. It then becomes a quarter of that."""
-        if not self._courier.signs_in or draft.budget_micro != BUDGET_DEFAULT_MICRO:
+        if not self._api.signs_in or draft.budget_micro != BUDGET_DEFAULT_MICRO:
             return draft
-        quotas = (await self._courier.ask(endpoints.access.who_calls, None)).quotas
+        quotas = (await self._api.ask(endpoints.access.who_calls, None)).quotas
         if quotas is None or not quotas.spend_day_micro:
             return draft
         return replace(draft, budget_micro=MicroCredits(min(draft.budget_micro, -(-quotas.spend_day_micro // 4))))
@@ -243,18 +248,18 @@ class Submitter:
         try:
             inline = await self._send_blobs(drafts, sealed)
             wraps = [await self.placer.wrap(draft, made) for draft, made in zip(drafts, sealed, strict=True)]
-            signed, stamp = self._notary.sign_jobs([(job.job_id, job.body) for job in sealed])
+            signed, stamp = self._draw_verifier.sign_jobs([(job.job_id, job.body) for job in sealed])
             submission = Submission(
                 orders=tuple(
                     Order(job=job, key=key, name=draft.listed_name, kept=made.kept, wrap=wrap)
                     for job, draft, made, wrap in zip(signed, drafts, sealed, wraps, strict=True)
                 ),
                 stamps=(stamp,),
-                bundles=(self._notary.identity.bundle,),
+                bundles=(self._draw_verifier.identity.bundle,),
                 blobs=inline,
                 wait_ms=wait_ms,
             )
-            accepted = await self._courier.ask(endpoints.submit, submission, wait_ms)
+            accepted = await self._api.ask(endpoints.submit, submission, wait_ms)
         except QuorateError as fault:
             self._clean_up(sealed, key, fault)
             raise
@@ -291,7 +296,7 @@ class Submitter:
     def _kept_model(self, job: JobId, draft: Draft, terms: ModelTerms) -> KeptModel:
         """Draws whether this client will run the job again. Nothing that is sent depends on the draw."""
         terms = msgspec.structs.replace(terms, one_in=0) if draft.is_here else terms
-        is_kept = is_drawn(self._notary.identity, job, terms.one_in)
+        is_kept = is_drawn(self._draw_verifier.identity, job, terms.one_in)
         return KeptModel(terms, draft.program.digest, draft.limits, draft.input if is_kept else b"")
 
     def _clean_up(self, sealed: Sequence[SealedJob], key: str, fault: QuorateError) -> None:
@@ -318,7 +323,7 @@ class Submitter:
         inline = [blob for digest, blob in inputs.items() if digest not in large]
         for digest, blob in missing.items():
             if len(blob) > INLINE_BYTES_MAX or digest in libraries:
-                await self._courier.ask(endpoints.put_blob, NamedBlob(digest.hex(), blob))
+                await self._api.ask(endpoints.put_blob, NamedBlob(digest.hex(), blob))
             else:
                 inline.append(blob)
         return tuple(dict.fromkeys(inline))
@@ -326,7 +331,7 @@ class Submitter:
     async def _missing(self, blobs: dict[Digest, bytes]) -> dict[Digest, bytes]:
         if not blobs:
             return {}
-        answer = await self._courier.ask(endpoints.missing_blobs, Ids(tuple(digest.hex() for digest in blobs)))
+        answer = await self._api.ask(endpoints.missing_blobs, Ids(tuple(digest.hex() for digest in blobs)))
         lacking = set(answer.digests)
         return {digest: blob for digest, blob in blobs.items() if digest.hex() in lacking}
 
@@ -361,12 +366,12 @@ class Submitter:
         """Wraps the keys of jobs that have been drawn. The answer has the jobs that need nothing more: None for a job
         wrapped now, else its view."""
         ask = JobIds(jobs=tuple(jobs), wait_ms=DRAW_WAIT_MS)
-        answer = await self._courier.ask(endpoints.draws, ask, DRAW_WAIT_MS)
+        answer = await self._api.ask(endpoints.draws, ask, DRAW_WAIT_MS)
         if answer.draws:
             await self._wrap(answer, set(jobs))
             return {JobId(draw.job): None for draw in answer.draws}
         question = Await(jobs=tuple(jobs), wait_ms=0, final=True, results=False)
-        views = (await self._courier.ask(endpoints.wait, question)).jobs
+        views = (await self._api.ask(endpoints.wait, question)).jobs
         over = {JobId(bytes.fromhex(view.job)): view for view in views if view.ended or view.round}
         return {job: view for job, view in over.items() if job in jobs}
 
@@ -379,7 +384,7 @@ class Submitter:
         wraps, faults, unattested = await asyncio.to_thread(self._wrap_all, answer, known, require_allowed)
         if unattested:
             order = EvidenceOrder(tuple(unattested), self._draw(KEY_BYTES), EVIDENCE_WAIT_MS)
-            gathered = await self._courier.ask(endpoints.evidence, order, EVIDENCE_WAIT_MS)
+            gathered = await self._api.ask(endpoints.evidence, order, EVIDENCE_WAIT_MS)
             for job in (job for job in unattested if job in gathered.waiting):
                 try:
                     drawn = await asyncio.to_thread(
@@ -391,7 +396,7 @@ class Submitter:
         for job in faults:
             await self._give_up(job)
         if wraps:
-            await self._courier.ask(endpoints.wrap, Wraps(jobs=tuple(wraps)))
+            await self._api.ask(endpoints.wrap, Wraps(jobs=tuple(wraps)))
             self._finish(JobId(each.job) for each in wraps)
         for refusal in faults.values():
             raise refusal
@@ -405,14 +410,14 @@ class Submitter:
         wraps: list[JobWraps] = []
         faults: dict[JobId, QuorateError] = {}
         try:
-            evidence = self._notary.evidence(answer)
+            evidence = self._draw_verifier.evidence(answer)
         except QuorateError as fault:
             return [], {JobId(draw.job): fault for draw in answer.draws}, {}
         for draw in answer.draws:
             job = JobId(draw.job)
             try:
                 value, keys = known[job]
-                drawn = self._notary.check(draw, evidence, value, job)
+                drawn = self._draw_verifier.check(draw, evidence, value, job)
                 require_allowed(value, drawn)
                 if tier_of(value.core).enclave:
                     unattested[job] = drawn
@@ -445,15 +450,15 @@ class Submitter:
     async def _give_up(self, job: JobId) -> None:
         """Cancels a job whose draw was refused. A dishonest node may ignore this, but it never gets the key."""
         with contextlib.suppress(QuorateError):
-            await self._courier.ask(endpoints.cancel, JobName(job.hex()))
+            await self._api.ask(endpoints.cancel, JobName(job.hex()))
 
 
 class ProposerTools(NamedTuple):
     """What the proposer of a job of several owners needs of its client: it takes the steps of a submission itself."""
 
-    notary: Notary
+    draw_verifier: DrawVerifier
     keyring: Keyring
-    courier: Courier
+    courier: ApiClient
     submitter: Submitter
     draw: Callable[[int], bytes]
 

@@ -12,7 +12,7 @@ from quorate.api import endpoints
 from quorate.api.endpoints import access
 from quorate.api.endpoints.grants import add_grantee
 from quorate.client.address import ADDRESS_FILE, address_in
-from quorate.client.api_client import Courier, DoorKey
+from quorate.client.api_client import ApiClient, SignInKey
 from quorate.client.job_keys import grantee_of
 from quorate.client.keyring import USER, keyring_of
 from quorate.crypto.digests import value_digest
@@ -37,20 +37,20 @@ async def join_tenant(invitation: str, home: str | Path = "", user: str = USER) 
     line, site = read_line(invitation), home_folder(str(home))
     folder = keyring_of(site, user).folder
     _require_free(site, folder, line)
-    courier = Courier(line.address)
+    api = ApiClient(line.address)
     try:
-        genesis = await courier.ask(endpoints.genesis, None)
+        genesis = await api.ask(endpoints.genesis, None)
         if value_digest(genesis) != line.network:
             raise WrongNetwork(f"{line.url} serves another network", field="invitation", fix="ask for a new one")
-        key = DoorKey(user_in(folder), line.network, line.node.hex(), line.url)
-        session = await ask_to_join(courier, key, line.secret, secrets.token_bytes)
+        key = SignInKey(user_in(folder), line.network, line.node.hex(), line.url)
+        session = await ask_to_join(api, key, line.secret, secrets.token_bytes)
     finally:
-        await courier.close()
+        await api.close()
     if not (site / "network.cbor").exists():
         write_format(site)
         replace_file(site / "network.cbor", encode(genesis))
     replace_file(folder / ADDRESS_FILE, msgspec.json.format(msgspec.json.encode(line.address)) + b"\n")
-    signed_in = Courier(line.address, key)
+    signed_in = ApiClient(line.address, key)
     try:
         await signed_in.ask(add_grantee, grantee_of(key.identity, line.network))
     finally:
@@ -58,12 +58,10 @@ async def join_tenant(invitation: str, home: str | Path = "", user: str = USER) 
     return session
 
 
-async def ask_to_join(courier: Courier, key: DoorKey, secret: bytes, draw: RandomBytes) -> SessionView:
+async def ask_to_join(api: ApiClient, key: SignInKey, secret: bytes, draw: RandomBytes) -> SessionView:
     registration = own_registration(key.identity, key.network, draw)
-    proof = key.answer(await courier.ask(access.challenge, None))
-    return await courier.ask(
-        access.join_tenant, JoinTenant(secret, proof, registration.transaction, registration.stamp)
-    )
+    proof = key.answer(await api.ask(access.challenge, None))
+    return await api.ask(access.join_tenant, JoinTenant(secret, proof, registration.transaction, registration.stamp))
 
 
 def _require_free(site: Path, folder: Path, line: InvitationLine) -> None:
@@ -71,7 +69,7 @@ def _require_free(site: Path, folder: Path, line: InvitationLine) -> None:
         raise WrongNetwork(f"{site} belongs to another network", field="QUORATE_HOME", fix=ELSEWHERE)
     if folder == site / USER and (site / "node").exists():
         raise AlreadyJoined("has a node of its own, and a tenant would see all its jobs", field="key", fix=OTHER_KEY)
-    # An invitation must not move a key to a door of the inviter's choice.
+    # An invitation must not move a key to an API of the inviter's choice.
     if (known := address_in(folder)) and known != line.address:
         fix = f"{OTHER_KEY}; if that node has moved, delete {folder / ADDRESS_FILE}"
         raise AlreadyJoined(f"has joined at {known.url}", field="key", fix=fix)

@@ -1,7 +1,8 @@
 """One file with all that the check of a credential needs: the presentation, its status list, and the issuer's document.
 
-A decision in the log names its dossiers, so an export can be checked on a machine that knows no issuer. A DID document
-has no signature. For a did:web, the reader therefore takes the document on the word of whoever wrote the dossier.
+A decision in the log names its evidence bundles, so an export can be checked on a machine that knows no issuer. A DID
+document has no signature. For a did:web, the reader therefore takes the document on the word of whoever wrote the
+evidence bundle.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ def read_dossier(data: bytes) -> Dossier:
 
 
 def proved_by(data: bytes, issuers: Collection[str], at_ms: int) -> ProvedClaims:
-    """What the dossier proves at that time."""
+    """What the evidence bundle proves at that time."""
     dossier = read_dossier(data)
     documents = documents_of([dossier.document.encode()] if dossier.document else [])
     return proved(dossier.presentation, TrustFiles(documents, (read_list(dossier.status_list),)), issuers, at_ms)

@@ -1,8 +1,8 @@
 """Signs many values with one signature, and verifies them at the cost of one (protocol R8).
 
-The leaves of a batch are salted digests of (noun, body digest); their Merkle root is signed once as a stamp. A verifier
-remembers the stamps that it has verified, so that each further leaf costs only a few hashes. It remembers the whole
-stamp with its signature, so an altered stamp is verified again and refused.
+The leaves of a batch are salted digests of (type tag, body digest); their Merkle root is signed once as a stamp. A
+verifier remembers the stamps that it has verified, so that each further leaf costs only a few hashes. It remembers the
+whole stamp with its signature, so an altered stamp is verified again and refused.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ REMEMBERED_STAMPS_MAX = 512
 REMEMBERED_TREES_MAX = 64
 
 
-def leaf_digest(salt: bytes, noun: str, body: Digest) -> Digest:
+def leaf_digest(salt: bytes, type_tag: str, body: Digest) -> Digest:
     """The leaf of one value. Two different leaves of one signer for one place in the protocol are equivocation."""
-    return digest("leaf", salt, noun.encode(), body)
+    return digest("leaf", salt, type_tag.encode(), body)
 
 
 def draw_salts(draw: Callable[[int], bytes], count: int) -> list[bytes]:
@@ -38,13 +38,15 @@ def draw_salts(draw: Callable[[int], bytes], count: int) -> list[bytes]:
 def sign_batch(
     identity: Identity, network: Digest, leaves: Sequence[tuple[str, Digest]], salts: Sequence[bytes]
 ) -> list[Signature]:
-    """Signs all `leaves` (noun and body digest) at once. Returns a Signature for each, in order. `salts` has 16 new
+    """Signs all `leaves` (type tag and body digest) at once. Returns a Signature for each, in order. `salts` has 16 new
     random bytes for each leaf."""
     if not 1 <= len(leaves) <= BATCH_MAX:
         raise InvalidField(f"{len(leaves)} leaves", field="batch", limit=f"1 to {BATCH_MAX}")
     if len(salts) != len(leaves) or any(len(salt) != SALT_BYTES for salt in salts):
         raise InvalidField("one per leaf is needed", field="salts", limit=f"{SALT_BYTES} bytes each")
-    tree = merkle.levels([leaf_digest(salt, noun, body) for salt, (noun, body) in zip(salts, leaves, strict=True)])
+    tree = merkle.levels(
+        [leaf_digest(salt, type_tag, body) for salt, (type_tag, body) in zip(salts, leaves, strict=True)]
+    )
     stamp = _stamp(identity, network, len(leaves), tree[-1][0])
     return [
         Signature(stamp=stamp, index=index, salt=salt, path=merkle.path(tree, index))
@@ -55,14 +57,14 @@ def sign_batch(
 def sign_bodies(
     identity: Identity, network: Digest, bodies: Sequence[tuple[str, Digest, bytes]], salts: Sequence[bytes]
 ) -> tuple[list[Signed], Stamp]:
-    """Signs encoded values at once. Each of `bodies` is a noun, the digest and the bytes. Returns the signed statements
-    in the same order, and the stamp that they share."""
-    signatures = sign_batch(identity, network, [(noun, key) for noun, key, _ in bodies], salts)
+    """Signs encoded values at once. Each of `bodies` is a type tag, the digest and the bytes. Returns the signed
+    statements in the same order, and the stamp that they share."""
+    signatures = sign_batch(identity, network, [(type_tag, key) for type_tag, key, _ in bodies], salts)
     stamp = signatures[0].stamp
     name = value_digest(stamp)
     signed = [
         Signed(
-            noun=noun,
+            noun=type_tag,
             body=body,
             signer=identity.node_id,
             stamp=name,
@@ -70,7 +72,7 @@ def sign_bodies(
             salt=signature.salt,
             path=signature.path,
         )
-        for (noun, _, body), signature in zip(bodies, signatures, strict=True)
+        for (type_tag, _, body), signature in zip(bodies, signatures, strict=True)
     ]
     return signed, stamp
 
@@ -102,12 +104,12 @@ class Verifier:
         self._verified: OrderedDict[Stamp, KeyBundle] = OrderedDict()
         self._nodes: OrderedDict[Stamp, merkle.KnownNodes] = OrderedDict()
 
-    def check(self, signature: Signature, noun: str, body: Digest) -> None:
-        """Raises BadSignature unless the signer has signed `body` as a `noun` of this network. The field of the error
-        names the part that fails."""
+    def check(self, signature: Signature, type_tag: str, body: Digest) -> None:
+        """Raises BadSignature unless the signer has signed `body` as a `type_tag` of this network. The field of the
+        error names the part that fails."""
         stamp = signature.stamp
         bundle = self._bundle(stamp)
-        leaf = leaf_digest(signature.salt, noun, body)
+        leaf = leaf_digest(signature.salt, type_tag, body)
         self._check_stamp(stamp, bundle)
         merkle.verify_known(self._nodes_of(stamp), leaf, signature.index, stamp.size, signature.path)
 

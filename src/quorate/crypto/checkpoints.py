@@ -60,7 +60,7 @@ def last_era(proofs: Iterable[Proven | None]) -> int:
     return max((decode(body, Checkpoint).era for body in bodies), default=0)
 
 
-class Lineage:
+class ValidatorHistory:
     """The validators of all eras, as far as they are proved from the genesis. `keys` has their key bundles."""
 
     def __init__(self, genesis: Genesis, handovers: Iterable[Handover] = ()) -> None:
@@ -101,7 +101,9 @@ class Lineage:
         self._eras.append(after)
 
 
-def agreed_checkpoint(checkpoints: Sequence[Signed], lineage: Lineage, check: Callable[[Signed], None]) -> Checkpoint:
+def agreed_checkpoint(
+    checkpoints: Sequence[Signed], lineage: ValidatorHistory, check: Callable[[Signed], None]
+) -> Checkpoint:
     """The checkpoint that enough keys of its era have signed. Raises PeerError if there are too few. `check` verifies
     one signature."""
     if {(signed.noun, signed.body) for signed in checkpoints} != {("checkpoint", checkpoints[0].body)}:

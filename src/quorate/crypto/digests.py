@@ -1,9 +1,9 @@
 """Digests, each with a domain: BLAKE3-256 in derive-key mode, in keyed mode, and with extendable output (BLAKE3
 specification, 2.3 and 2.6).
 
-The context string is `quorate v1 <domain>`, so that two nouns never have the same digest. The length of each part comes
-before it, in eight bytes, so that two different lists of parts never give the same bytes. Only `blob_digest` has no
-domain, so that other tools can compute the address of a blob. HKDF-SHA-256 is RFC 5869.
+The context string is `quorate v1 <domain>`, so that two type tags never have the same digest. The length of each part
+comes before it, in eight bytes, so that two different lists of parts never give the same bytes. Only `blob_digest` has
+no domain, so that other tools can compute the address of a blob. HKDF-SHA-256 is RFC 5869.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Any
 
 from blake3 import blake3
 
-from quorate.model.codec import Value, encode, noun
+from quorate.model.codec import Value, encode, type_tag
 from quorate.model.units import DIGEST_BYTES, Digest
 
 KEY_BYTES = 32
@@ -109,8 +109,8 @@ def keyed(key: bytes, domain: str, *parts: bytes) -> Digest:
 
 
 def value_digest(value: Value) -> Digest:
-    """The digest of a value: its noun is the domain, its canonical bytes the only part."""
-    return digest(noun(value), encode(value))
+    """The digest of a value: its type tag is the domain, its canonical bytes the only part."""
+    return digest(type_tag(value), encode(value))
 
 
 @lru_cache(maxsize=1024)
@@ -119,9 +119,9 @@ def remembered_digest(value: Value) -> Digest:
     return value_digest(value)
 
 
-def body_digest(noun_of_body: str, body: bytes) -> Digest:
+def body_digest(type_tag_of_body: str, body: bytes) -> Digest:
     """The digest of a value in its encoded form. It equals the `value_digest` of the decoded value."""
-    return digest(noun_of_body, body)
+    return digest(type_tag_of_body, body)
 
 
 def blob_digest(data: bytes) -> Digest:

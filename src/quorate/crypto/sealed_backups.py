@@ -16,12 +16,12 @@ PADDED_BYTES = 1024
 """Sizes are rounded up to a multiple of this, so that the size of an opening does not tell its vote."""
 
 
-def seal_keepsake(key: SealKey, plaintext: bytes, place: bytes) -> bytes:
+def seal_backup(key: SealKey, plaintext: bytes, place: bytes) -> bytes:
     padded = plaintext + b"\x01" + bytes(-(len(plaintext) + 1) % PADDED_BYTES)
     return _cipher(key).encrypt(padded, [place])
 
 
-def open_keepsake(key: SealKey, sealed: bytes, place: bytes) -> bytes:
+def open_sealed_backup(key: SealKey, sealed: bytes, place: bytes) -> bytes:
     """Raises BadSeal unless this key sealed it for this place."""
     try:
         return _cipher(key).decrypt(sealed, [place]).rstrip(b"\0")[:-1]

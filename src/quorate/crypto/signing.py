@@ -1,8 +1,8 @@
 """Identities and signatures: Ed25519 (RFC 8032), ML-DSA (FIPS 204) and both at once (protocol R9).
 
 A signature covers domain, network, suite, NodeId and digest. Both components of a hybrid sign this same statement. So
-nobody can cut out one component and use it for another suite, identity, network or noun. The library adds randomness to
-ML-DSA signatures, so two signatures of one statement differ: never compare their bytes.
+nobody can cut out one component and use it for another suite, identity, network or type tag. The library adds
+randomness to ML-DSA signatures, so two signatures of one statement differ: never compare their bytes.
 
 Public keys are checked once and cached. Anyone can sign anything under an Ed25519 key of small order, so every Ed25519
 key must be a point of the prime-order group. libsodium verifies Ed25519, in half the time of OpenSSL. It also refuses
@@ -23,7 +23,7 @@ from nacl.exceptions import BadSignatureError
 
 from quorate.crypto.digests import KEY_BYTES, digest, value_digest
 from quorate.errors import BadSignature, InvalidField, MalformedBytes, PolicyRefused
-from quorate.model.codec import Value, decode, encode, noun, noun_in
+from quorate.model.codec import Value, decode, encode, type_tag, type_tag_in
 from quorate.model.identity import PUBLIC_BYTES, SIGNATURE_BYTES, KeyBundle, Suite
 from quorate.model.protocols import Since
 from quorate.model.units import Digest, Hash, KeyBytes, Millis, Ms, Node, NodeId
@@ -100,7 +100,7 @@ def node_id(bundle: KeyBundle) -> NodeId:
     """The id of an account with these first keys: the digest of the bundle."""
     if bundle.dateless and not bundle.created_ms:
         # Release 0.1.0 wrote a map of five entries. The two others have the longest keys, so they come last.
-        return NodeId(digest(noun(bundle), b"\xa5" + encode(bundle)[1:].removesuffix(_DATELESS_ENTRIES)))
+        return NodeId(digest(type_tag(bundle), b"\xa5" + encode(bundle)[1:].removesuffix(_DATELESS_ENTRIES)))
     return NodeId(value_digest(bundle))
 
 
@@ -162,7 +162,7 @@ class Identity:
     def from_bytes(cls, data: bytes) -> Identity:
         """The identity in `data`. Errors show nothing of the file's content."""
         try:
-            if noun_in(data) == noun(_LaterKeys):
+            if type_tag_in(data) == type_tag(_LaterKeys):
                 return cls._later(decode(data, _LaterKeys))
             secret = decode(data, _SecretKeys)
         except MalformedBytes:

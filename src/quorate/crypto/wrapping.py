@@ -115,7 +115,7 @@ def seal_key_digest(public: bytes) -> Digest:
 
 
 def wrap_info(info: WrapInfo) -> bytes:
-    """HPKE's info: the canonical bytes, which begin with noun and version and name every field."""
+    """HPKE's info: the canonical bytes, which begin with type tag and version and name every field."""
     return encode(info)
 
 

@@ -1,1 +1,2 @@
-"""The dashboard: pages that the user's own process makes from the client's verbs. Keys and plaintext pass no node."""
+"""The dashboard: pages that the user's own process makes from the client's endpoints. Keys and plaintext pass no
+node."""

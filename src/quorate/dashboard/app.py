@@ -19,7 +19,7 @@ from starlette.routing import Route
 from starlette.types import ASGIApp
 
 from quorate.api.error_codes import problem_of
-from quorate.api.same_origin import SameSite
+from quorate.api.same_origin import SameOrigin
 from quorate.client.client import Client
 from quorate.crypto.digests import blob_digest
 from quorate.dashboard.jinja_pages import html_of
@@ -113,7 +113,7 @@ def dashboard_of(client: Client, keeper: Doorkeeper) -> ASGIApp:
     routes += [Route(f"/static/{name}", partial(_static, name)) for name in STATIC]
     routes += [Route(path, partial(site.answer, handler), methods=["POST"]) for path, handler in BUTTONS.items()]
     routes += [Route(path, partial(site.answer, handler)) for path, handler in PAGES.items()]
-    return SameSite(Starlette(routes=routes, exception_handlers={QuorateError: _refused, 404: _no_such_page}))
+    return SameOrigin(Starlette(routes=routes, exception_handlers={QuorateError: _refused, 404: _no_such_page}))
 
 
 class _Site:

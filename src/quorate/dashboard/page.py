@@ -94,7 +94,7 @@ def done(sentence: str, more: str = "", secret: str = "") -> Page:
 
 
 async def if_allowed(asking: Awaitable[T]) -> T | None:
-    """None if the role of the user or of the node lacks this verb. The page then leaves that part out."""
+    """None if the role of the user or of the node lacks this endpoint. The page then leaves that part out."""
     try:
         return await asking
     except (NotAllowed, PolicyRefused):

@@ -14,7 +14,7 @@ from quorate.execute import jail
 from quorate.execute.models.engine import WithModels
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
-from quorate.execute.runtimes.store import RuntimeShelf
+from quorate.execute.runtimes.store import RuntimeStore
 from quorate.execute.wasm.artefacts import ArtefactStore
 
 
@@ -28,7 +28,7 @@ async def _serve() -> None:
     setup: messages.EnclaveSetup = await messages.read(reader, messages.EnclaveSetup)
     artefacts = ArtefactStore(Path(setup.artefacts), setup.artefact_key) if setup.artefacts else None
     settings = PoolSettings(slots=setup.slots, memory_bytes_max=setup.memory_bytes_max)
-    engine = WithModels(WorkerPool(settings, artefacts, RuntimeShelf(Path(setup.runtimes)).files), settings)
+    engine = WithModels(WorkerPool(settings, artefacts, RuntimeStore(Path(setup.runtimes)).files), settings)
     await engine.start()
     inside = Inside(engine, setup.slots, os.urandom)
 

@@ -34,14 +34,15 @@ class Frame(msgspec.Struct, frozen=True, array_like=True, tag=True, forbid_unkno
 
 class Setup(Frame, frozen=True):
     """The first message to a worker: how to jail itself, and which engine runs bytecode contracts. `prepared` has the
-    descriptors that the worker has inherited, by program and name. `porthole` is the descriptor of its porthole."""
+    descriptors that the worker has inherited, by program and name. `porthole` is the descriptor of its shared
+    buffer."""
 
     parent: int
     data_bytes: int
     niceness: int
     contract_engine: str
     prepared: dict[bytes, dict[str, int]]
-    porthole: int
+    shared_buffer: int
 
 
 class CompileOrder(Frame, frozen=True):

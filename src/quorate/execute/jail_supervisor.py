@@ -1,5 +1,5 @@
-"""A warden is the process that unpacks one image, or runs one command in a jail. It has no key, and it is never root
-when it reads its order.
+"""A supervisor is the process that unpacks one image, or runs one command in a jail. It has no key, and it is never
+root when it reads its order.
 
 This program forks one for each message on its standard input. A message brings two descriptors: a socket to the
 provider, and the base folder of the order. A third is the list of processes of a control group.
@@ -25,7 +25,7 @@ from quorate.model.units import MIB
 
 ORDER_BYTES_MAX = 256 * MIB
 UNPACKING_MEMORY_BYTES = 1024 * MIB
-_reader = frames.FrameReader(messages.ToWarden, ORDER_BYTES_MAX)
+_reader = frames.FrameReader(messages.ToSupervisor, ORDER_BYTES_MAX)
 """Made before the fork, because it takes milliseconds."""
 
 
@@ -38,7 +38,7 @@ def main() -> None:
     while descriptors := socket.recv_fds(control, 1, 3)[1]:
         with contextlib.suppress(OSError):  # the provider sees a line that closes without an answer
             if not os.fork():
-                _become_warden(*descriptors)
+                _become_supervisor(*descriptors)
         for descriptor in descriptors:
             os.close(descriptor)
 
@@ -49,7 +49,7 @@ def _reap(*_: object) -> None:
             pass
 
 
-def _become_warden(line: int, folder: int, group: int | None = None) -> None:
+def _become_supervisor(line: int, folder: int, group: int | None = None) -> None:
     try:
         if group is not None:
             os.write(group, b"0")
@@ -69,9 +69,9 @@ def _answer(line: socket.socket) -> None:
     except UserError as fault:
         answer = frames.RefusedTask(0, type(fault).__name__, fault.message, fault.field, fault.limit, fault.fix)
     except WorldError as fault:
-        answer = messages.WardenBroke(str(fault))
+        answer = messages.SupervisorBroke(str(fault))
     except OSError as fault:
-        answer = messages.WardenBroke(os.strerror(fault.errno or 0))  # its own text may name a file of the job
+        answer = messages.SupervisorBroke(os.strerror(fault.errno or 0))  # its own text may name a file of the job
     line.sendall(frames.encode(answer))
 
 

@@ -1,4 +1,4 @@
-"""A porthole is a little shared memory through which the pool sees what the guest of one worker does.
+"""A shared buffer is a little shared memory through which the pool sees what the guest of one worker does.
 
 The worker copies the guest's output into two rings, and sends no message for it. The pool looks when it wants to. So a
 guest that prints without end costs the provider nothing more, a short run is never looked at, and the last line before
@@ -22,16 +22,16 @@ _STEP, _CPU_MS, _PROGRESS, _BEGUN, _DONE, _NOTICE, _WORDS = 0, 1, 2, 3, 5, 7, 8
 """The words at the start. `_BEGUN` and `_DONE` have one for each stream: its length after the write that is under way,
 and after the last whole write. Only the pool writes `_NOTICE`: the step whose guest will be stopped."""
 _HEAD_BYTES = 8 * _WORDS
-PORTHOLE_BYTES = _HEAD_BYTES + len(STREAMS) * TAIL_BYTES
+SHARED_BUFFER_BYTES = _HEAD_BYTES + len(STREAMS) * TAIL_BYTES
 _NO_STEP, _NO_PROGRESS = 0, PROGRESS_MAX + 1
 
 
 @contextmanager
-def new_porthole() -> Iterator[int]:
-    """The descriptor of new memory for a porthole. Nobody can change its size, so that reading it never faults."""
+def new_shared_buffer() -> Iterator[int]:
+    """The descriptor of new memory for a shared buffer. Nobody can change its size, so that reading it never faults."""
     try:
         with open(linux_calls.memfd_create("porthole"), "wb", buffering=0) as memory:
-            memory.truncate(PORTHOLE_BYTES)
+            memory.truncate(SHARED_BUFFER_BYTES)
             seals = linux_calls.SEAL_SHRINK | linux_calls.SEAL_GROW | linux_calls.SEAL_SEAL
             linux_calls.add_seals(memory.fileno(), seals)
             yield memory.fileno()
@@ -39,13 +39,13 @@ def new_porthole() -> Iterator[int]:
         raise WorldError(f"a worker process cannot be started: {fault}", field="worker") from None
 
 
-class Porthole:
-    """One side of a porthole. The caller may close the descriptor afterwards."""
+class SharedBuffer:
+    """One side of a shared buffer. The caller may close the descriptor afterwards."""
 
     def __init__(self, descriptor: int) -> None:
-        memory = memoryview(mmap.mmap(descriptor, PORTHOLE_BYTES))
+        memory = memoryview(mmap.mmap(descriptor, SHARED_BUFFER_BYTES))
         self._words = memory[:_HEAD_BYTES].cast("Q")
-        self._rings = [memory[at : at + TAIL_BYTES] for at in range(_HEAD_BYTES, PORTHOLE_BYTES, TAIL_BYTES)]
+        self._rings = [memory[at : at + TAIL_BYTES] for at in range(_HEAD_BYTES, SHARED_BUFFER_BYTES, TAIL_BYTES)]
 
     # The worker's side
 

@@ -2,9 +2,9 @@
 another.
 
 The pool starts it as `python -I -m quorate.execute.worker`. It has its end of a socket pair as standard input, and its
-porthole. A prepared worker also inherits the files of a large program, for reading. It ends when the pool closes the
-other end, when it is killed, or when the machine fails during a run. The pool watches the deadlines. The worker also
-sets an alarm of the kernel, in case the pool itself is stopped.
+shared buffer. A prepared worker also inherits the files of a large program, for reading. It ends when the pool closes
+the other end, when it is killed, or when the machine fails during a run. The pool watches the deadlines. The worker
+also sets an alarm of the kernel, in case the pool itself is stopped.
 
 Inside the jail, nothing can be imported or opened. So this file imports at its top even modules that are needed late.
 """
@@ -32,7 +32,7 @@ from quorate.execute import frames, jail
 from quorate.execute.contracts.runner import CallRunner, LoadedContract, is_contract
 from quorate.execute.engine import CONTRACT, TURN_BYTES, TURN_MS, Limits, RunEnd, Task
 from quorate.execute.saves import SaveSender
-from quorate.execute.shared_buffer import Porthole
+from quorate.execute.shared_buffer import SharedBuffer
 from quorate.execute.wasm.linking import import_name
 from quorate.execute.wasm.machine_code import CODE
 from quorate.execute.wasm.settings import ensure_stack
@@ -97,7 +97,7 @@ class Worker:
     invalid module it keeps the error."""
 
     calls: CallRunner
-    porthole: Porthole
+    shared_buffer: SharedBuffer
     """Both are set before the first frame is handled, as the pool asks."""
 
     def __init__(self, engine: WasmtimeEngine, meter: PeakMeter) -> None:
@@ -170,10 +170,10 @@ class Worker:
 
     def _handle(self, frame: frames.Frame) -> None:
         if isinstance(frame, frames.RunTask):
-            self.porthole.begin(frame.number)
+            self.shared_buffer.begin(frame.number)
             self._run(frame)
             self._recent.forget()
-            self.porthole.end()
+            self.shared_buffer.end()
         elif isinstance(frame, frames.LoadModule):
             self._load(frame)
         elif isinstance(frame, frames.Forget):
@@ -239,8 +239,8 @@ class Worker:
                 return send(linked)
             if isinstance(order, frames.RunBatch):
                 return send(self._turn(order, linked, task))
-            taker = SaveSender(order.number, self.porthole, send, time.monotonic) if order.is_stoppable else None
-            run, world = self._runner(task).run, GuestWorld(self._data(order), self.porthole, taker=taker)
+            taker = SaveSender(order.number, self.shared_buffer, send, time.monotonic) if order.is_stoppable else None
+            run, world = self._runner(task).run, GuestWorld(self._data(order), self.shared_buffer, taker=taker)
             return send(self._measured(order.number, lambda: run(linked[0], task, linked[1], world), task))
         except UserError as fault:
             return send(frames.refusal_of(order.number, fault, fault.field))
@@ -283,7 +283,7 @@ class Worker:
     def _measured(self, number: int, run: Callable[[], RunEnd], task: Task) -> frames.DoneTask:
         wall, cpu = self._begin(task.limits.run_ms)
         ended = run()
-        self.porthole.end()  # so that nothing of a job is left once its result is out
+        self.shared_buffer.end()  # so that nothing of a job is left once its result is out
         cpu, wall = time.process_time_ns() - cpu, time.monotonic_ns() - wall
         signal.setitimer(signal.ITIMER_REAL, 0)
         return frames.DoneTask(
@@ -340,8 +340,8 @@ def main() -> None:
         worker = Worker(engine, PeakMeter())
         setup = worker.receive_setup()
         worker.calls = CallRunner(setup.contract_engine)
-        worker.porthole = Porthole(setup.porthole)
-        os.close(setup.porthole)
+        worker.shared_buffer = SharedBuffer(setup.shared_buffer)
+        os.close(setup.shared_buffer)
         warm_up(engine)
         for digest, files in setup.prepared.items():
             worker.adopt(digest, files)

@@ -31,9 +31,9 @@ class CheckedEntry(NamedTuple):
     signers: dict[NodeId, KeyBundle | None]
 
 
-def entry_of(courier: NodeId, transactions: Iterable[Signed], stamps: Iterable[Stamp]) -> bytes:
+def entry_of(api: NodeId, transactions: Iterable[Signed], stamps: Iterable[Stamp]) -> bytes:
     """Raises MalformedBytes if the entry is too large."""
-    return encode(BlockEntry(courier=courier, transactions=tuple(transactions), stamps=tuple(stamps)))
+    return encode(BlockEntry(courier=api, transactions=tuple(transactions), stamps=tuple(stamps)))
 
 
 class EntryReader:

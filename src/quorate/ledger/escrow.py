@@ -119,12 +119,12 @@ def _undrawn(state: State, call: Incoming[OpenEscrow], asked: _Asked, record: Ro
     )
 
 
-def _decoded(signed: Signed, kind: type[V], noun: str) -> V:
-    refuse_if(signed.noun != noun, Status.MALFORMED, signed.noun)
+def _decoded(signed: Signed, kind: type[V], type_tag: str) -> V:
+    refuse_if(signed.noun != type_tag, Status.MALFORMED, signed.noun)
     try:
         return decode(signed.body, kind)
     except PeerError as fault:
-        raise Refusal(Status.MALFORMED, f"{noun}: {fault.field}") from None
+        raise Refusal(Status.MALFORMED, f"{type_tag}: {fault.field}") from None
 
 
 def _read(state: State, call: Incoming[OpenEscrow]) -> _Asked:

@@ -9,7 +9,7 @@ from quorate.crypto.signing import check_bundle, node_id
 from quorate.errors import InvalidField
 from quorate.ledger.immutable_map import Table
 from quorate.ledger.state import Account, ContractRecord, Past, State, key_parts
-from quorate.ledger.validator_set import first_council
+from quorate.ledger.validator_set import first_validator_set
 from quorate.model.contract import ID_BYTES
 from quorate.model.minimum_protocol import protocol_of
 from quorate.model.network import Genesis
@@ -111,7 +111,7 @@ def genesis_state(genesis: Genesis, past: Past | None = None) -> State:
         pot_hour=0,
         earners=Table(),
         roll=None,
-        council=first_council(genesis),
+        council=first_validator_set(genesis),
         events=0,
         swept_hour=genesis.created_ms // HOUR_MS,
         past=past,

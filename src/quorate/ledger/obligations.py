@@ -9,7 +9,7 @@ from quorate.model.units import NodeId
 
 
 def obligations_of(state: State, node: NodeId, ask: AskObligations) -> Obligations:
-    """The answer depends on no clock, so all keepers of one state give the same bytes. Bonds at stake come first."""
+    """The answer depends on no clock, so all replicas of one state give the same bytes. Bonds at stake come first."""
     account = state.accounts.get(node)
     found = [
         _obligation(escrow, node, state.time_ms)

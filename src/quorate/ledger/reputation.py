@@ -19,7 +19,7 @@ import msgspec
 
 from quorate.ledger.stakes import stake_due_ms
 from quorate.ledger.state import NO_UPTIME, LostScore, State, replace, with_account, withdrawn
-from quorate.model.codec import noun
+from quorate.model.codec import type_tag
 from quorate.model.dispute import Refuted
 from quorate.model.ledger_events import Absent, Slashed
 from quorate.model.members import UNINVITED
@@ -31,9 +31,9 @@ SCORE_MAX = 10_000
 AGREED_SHARE = 64
 ABSENT_SHARE = 16
 SCORING: Mapping[str, type[Settlement | Slashed | Absent | Refuted]] = {
-    noun(kind): kind for kind in (Settlement, Slashed, Absent, Refuted)
+    type_tag(kind): kind for kind in (Settlement, Slashed, Absent, Refuted)
 }
-"""The events that change scores, by their nouns."""
+"""The events that change scores, by their type tags."""
 
 
 def moved(score: int, kind: str, gate: int) -> int:

@@ -13,7 +13,7 @@ from quorate.ledger.state import State
 from quorate.ledger.status import Refusal, Status
 from quorate.model.anchor import Anchor
 from quorate.model.channel import DrawChannel, OpenChannel
-from quorate.model.codec import Value, decode, noun
+from quorate.model.codec import Value, decode, type_tag
 from quorate.model.demands import Proof
 from quorate.model.evidence import Signed
 from quorate.model.note import AddNote, SpendNote
@@ -92,7 +92,7 @@ Transaction: TypeAlias = (
     | PostBill
     | Upgrade
 )
-KINDS: dict[str, type[Transaction]] = {noun(kind): kind for kind in Transaction.__args__}
+KINDS: dict[str, type[Transaction]] = {type_tag(kind): kind for kind in Transaction.__args__}
 
 
 class AuthenticatedTx(NamedTuple):

@@ -12,7 +12,7 @@ from quorate.ledger.registry import changed
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import State, replace, withdrawn
 from quorate.ledger.status import Refusal, Status, refuse_if
-from quorate.model.codec import decode, noun
+from quorate.model.codec import decode, type_tag
 from quorate.model.evidence import Signed
 from quorate.model.protocols import NEWEST, require_spoken
 from quorate.model.units import Millis
@@ -48,7 +48,7 @@ def upgrade(state: State, call: Incoming[Upgrade]) -> Done:
 
 
 def _report_in(signed: Signed) -> ReleaseReport:
-    refuse_if(signed.noun != noun(ReleaseReport), Status.MALFORMED, signed.noun)
+    refuse_if(signed.noun != type_tag(ReleaseReport), Status.MALFORMED, signed.noun)
     try:
         return decode(signed.body, ReleaseReport)
     except PeerError as fault:

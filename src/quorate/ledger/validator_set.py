@@ -64,7 +64,7 @@ def vote_address(key: bytes) -> bytes:
     return sha256(key).digest()[:20]
 
 
-def first_council(genesis: Genesis) -> Council:
+def first_validator_set(genesis: Genesis) -> Council:
     """Raises InvalidField unless the genesis names one sequencer, or validators that could take their seats."""
     first, wanted = first_validators(genesis), len(genesis.validators) or 1
     if len(genesis.ledger) != wanted:

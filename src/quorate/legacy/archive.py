@@ -27,7 +27,7 @@ from quorate.legacy.rules import drawn_members, verdict_of
 from quorate.legacy.stores import STORE, OldStore, damaged, reading
 from quorate.legacy.trust import simulated_list, trust_list
 from quorate.legacy.values import Assignment, DeliveryAck, Genesis, Receipt, RoundRecord, Signed, node_id
-from quorate.model.codec import Value, decode, encode, noun
+from quorate.model.codec import Value, decode, encode, type_tag
 from quorate.model.listing import JobFilter
 from quorate.model.signature import Stamp
 from quorate.model.units import Digest
@@ -141,7 +141,7 @@ class JobArchive:
             said.append(DeliveryAck(network, row.agreement_id, row.rounds[-1].number, Digest(row.result_digest)))
         if not said:
             return {}, {}
-        bodies = [(noun(one), value_digest(one), encode(one)) for one in said]
+        bodies = [(type_tag(one), value_digest(one), encode(one)) for one in said]
         signed, stamp = sign_bodies(identity_in(self._folder), network, bodies, draw_salts(os.urandom, len(said)))
         old = (Signed(it.noun, it.body, it.signer, it.stamp, it.index, it.salt, it.path) for it in signed)
         return dict(zip(said, old, strict=True)), {value_digest(stamp): stamp}

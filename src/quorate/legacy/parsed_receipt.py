@@ -33,7 +33,7 @@ from quorate.legacy.values import (
     Signed,
     node_id,
 )
-from quorate.model.codec import V, decode, noun
+from quorate.model.codec import V, decode, type_tag
 from quorate.model.signature import Signature, Stamp
 from quorate.model.units import (
     Digest,
@@ -44,8 +44,8 @@ from quorate.model.units import (
 
 def body_of(signed: Signed, kind: type[V]) -> V:
     """The value that was signed, if it is of this kind."""
-    if signed.noun != noun(kind):
-        raise Fault(f"noun {signed.noun[:32]} stands where {noun(kind)} belongs")
+    if signed.noun != type_tag(kind):
+        raise Fault(f"noun {signed.noun[:32]} stands where {type_tag(kind)} belongs")
     return decode(signed.body, kind)
 
 

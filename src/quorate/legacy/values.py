@@ -1,4 +1,5 @@
-"""The receipt of release 0.1.0, and what its parties signed. Fields and nouns are those of that release, for ever."""
+"""The receipt of release 0.1.0, and what its parties signed. Fields and type tags are those of that release, for
+ever."""
 
 from __future__ import annotations
 

@@ -357,7 +357,7 @@ def check_voucher(opened: ChannelOpened, voucher: Voucher, signer: bytes) -> Non
 
 
 def _shown(state: ChannelState, event: VoucherCame, now: Millis) -> ChannelStep:
-    """An old voucher changes no sum. It is no fault, because letters overtake each other."""
+    """An old voucher changes no sum. It is no fault, because messages overtake each other."""
     check_voucher(state.opened, event.voucher, event.signed.signer)
     if event.voucher.paid_micro > state.paid_micro:
         state = replace(state, paid_micro=event.voucher.paid_micro, voucher=event.signed, owing_ms=now)

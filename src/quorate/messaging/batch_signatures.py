@@ -1,7 +1,7 @@
 """Keeps the stamps that a node needs, so that others can verify the statements that it quotes.
 
 Strangers cannot push out a stamp that is needed. The node's own stamps are kept apart. A stamp that arrives with a
-letter is forgotten at the end of the turn unless it has verified a statement. Then it counts towards the share of the
+message is forgotten at the end of the turn unless it has verified a statement. Then it counts towards the share of the
 node that sent it, since a node can make many keys but has only one certificate. Stamps that a saved state quotes are in
 the store.
 """
@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable
 
 from quorate.crypto.digests import value_digest
 from quorate.errors import BadSignature
-from quorate.messaging.fair_share_cache import Shares
+from quorate.messaging.fair_share_cache import FairShareCache
 from quorate.model.evidence import Signed
 from quorate.model.signature import Stamp
 from quorate.model.units import Digest, NodeId
@@ -23,13 +23,13 @@ VERIFIED_MAX = 2_048
 """About 4 KB each."""
 
 
-class StampBook:
+class BatchSignatures:
     """Stamps by digest. `fetch` finds saved ones."""
 
     def __init__(self, fetch: Callable[[Digest], Stamp | None]) -> None:
         self._fetch = fetch
         self._own: OrderedDict[Digest, Stamp] = OrderedDict()
-        self._verified: Shares[NodeId, Digest, Stamp] = Shares(VERIFIED_MAX)
+        self._verified: FairShareCache[NodeId, Digest, Stamp] = FairShareCache(VERIFIED_MAX)
         self._brought: dict[Digest, tuple[NodeId, Stamp]] = {}
 
     def add_own(self, stamp: Stamp) -> Digest:
@@ -47,7 +47,7 @@ class StampBook:
         return key
 
     def bring(self, stamps: Iterable[Stamp], sender: NodeId) -> None:
-        """Adds stamps that arrived with letters. They are not verified yet."""
+        """Adds stamps that arrived with messages. They are not verified yet."""
         for stamp in stamps:
             self._brought[value_digest(stamp)] = sender, stamp
 

@@ -15,16 +15,16 @@ from functools import lru_cache
 from typing import NamedTuple, TypeAlias, TypeVar
 
 from quorate.crypto.batch import Verifier, draw_salts, sign_bodies
-from quorate.crypto.checkpoints import Lineage, agreed_checkpoint
+from quorate.crypto.checkpoints import ValidatorHistory, agreed_checkpoint
 from quorate.crypto.digests import body_digest
 from quorate.crypto.merkle import KnownNodes, top, verify_known
 from quorate.crypto.signing import Identity, check_bundle, node_id
 from quorate.errors import BadSignature, WrongKey
 from quorate.ledger.journal import event_leaf
-from quorate.messaging.batch_signatures import StampBook
+from quorate.messaging.batch_signatures import BatchSignatures
 from quorate.messaging.registry import PLAIN, TRANSACTIONS
 from quorate.model.assignment import Brief
-from quorate.model.codec import Value, decode, encode, noun
+from quorate.model.codec import Value, decode, encode, type_tag
 from quorate.model.evidence import Envelope, Hello, Leaf, Plain, Proven, Signed, quoted
 from quorate.model.identity import KeyBundle
 from quorate.model.network import Checkpoint
@@ -40,12 +40,12 @@ ENVELOPE_BYTES_AIM = 512 << 10
 the connection."""
 LEAF_OVERHEAD_BYTES = 700
 PLAIN_OVERHEAD_BYTES = 64
-_KEYS = noun(KeyBundle)
+_KEYS = type_tag(KeyBundle)
 EncodedValue: TypeAlias = tuple[str, Digest, bytes]
 
 
-class Letter(NamedTuple):
-    """An incoming statement: its sender, its noun and its bytes, and the signed form if it was signed. Only a
+class Message(NamedTuple):
+    """An incoming statement: its sender, its type tag and its bytes, and the signed form if it was signed. Only a
     transaction may have a signer other than its sender."""
 
     sender: NodeId
@@ -62,7 +62,7 @@ class Letter(NamedTuple):
 
 
 class Outgoing(NamedTuple):
-    """An outgoing letter. `body` is set if the value is encoded already. `signed` is set if anybody has signed it
+    """An outgoing message. `body` is set if the value is encoded already. `signed` is set if anybody has signed it
     already; its stamp is then in the book."""
 
     to: NodeId
@@ -71,10 +71,10 @@ class Outgoing(NamedTuple):
     signed: Signed | None = None
 
 
-class Mail(NamedTuple):
-    """An opened envelope. Parcels are not signed, because their digests identify them."""
+class OpenedEnvelope(NamedTuple):
+    """An opened envelope. Inline blobs are not signed, because their digests identify them."""
 
-    letters: list[Letter]
+    letters: list[Message]
     parcels: tuple[bytes, ...]
 
 
@@ -113,7 +113,7 @@ class Directory(Mapping[NodeId, KeyBundle]):
         return account or node_id(bundle)
 
     def bring(self, bundle: KeyBundle) -> None:
-        """Like `add`, for the keys that a client shows at the door. Raises WrongKey if they were replaced."""
+        """Like `add`, for the keys that a client shows at the API. Raises WrongKey if they were replaced."""
         if not self.is_pinned(self.account_of(bundle)):
             self.add(bundle)
 
@@ -146,16 +146,16 @@ class Directory(Mapping[NodeId, KeyBundle]):
 
 
 def body_of(value: Value) -> EncodedValue:
-    name, body = noun(value), encode(value)
+    name, body = type_tag(value), encode(value)
     return name, body_digest(name, body), body
 
 
 def evidence_among(values: Iterable[Value]) -> dict[int, Value]:
     """The values that need a signature, by their `id()`."""
-    return {id(value): value for value in values if noun(value) not in PLAIN}
+    return {id(value): value for value in values if type_tag(value) not in PLAIN}
 
 
-class Postbox:
+class EnvelopeCodec:
     """Signs for one identity, and verifies on one network."""
 
     def __init__(
@@ -163,7 +163,7 @@ class Postbox:
         identity: Identity,
         network: Digest,
         directory: Directory,
-        stamps: StampBook,
+        stamps: BatchSignatures,
         draw: Callable[[int], bytes],
     ) -> None:
         self.identity = identity
@@ -197,28 +197,28 @@ class Postbox:
 
     def seal(
         self,
-        letters: Iterable[Outgoing],
+        messages: Iterable[Outgoing],
         signed: Mapping[int, Signed],
         parcels: Mapping[NodeId, Sequence[bytes]] | None = None,
     ) -> list[tuple[NodeId, bytes]]:
-        """The envelopes for all receivers. `signed` is the answer of `sign_evidence` for these letters. Letters that
-        were signed earlier need one more envelope for each of their stamps. Parcels are sent before the letters that
-        need them."""
+        """The envelopes for all receivers. `signed` is the answer of `sign_evidence` for these messages. Messages that
+        were signed earlier need one more envelope for each of their stamps. Inline blobs are sent before the messages
+        that need them."""
         spoken: dict[int, Plain] = {}
         covers: dict[tuple[NodeId, bytes], list[_Said]] = {}
-        for peer, value, body, before in letters:
+        for peer, value, body, before in messages:
             key = id(value)
             if before is None and key not in signed and key not in spoken:
-                spoken[key] = Plain(noun=noun(value), body=body or encode(value))
+                spoken[key] = Plain(noun=type_tag(value), body=body or encode(value))
             said = _Said(value, spoken.get(key), before or signed.get(key))
             covers.setdefault((peer, before.stamp if before else b""), []).append(said)
         envelopes = []
         for peer in dict.fromkeys(peer for peer, _ in covers):
-            for parcel in _in_parts((parcels or {}).get(peer, ()), len):
-                cover = Envelope(stamp=None, plain=(), leaves=(), stamps=(), parcels=tuple(parcel))
+            for inline_blob in _in_parts((parcels or {}).get(peer, ()), len):
+                cover = Envelope(stamp=None, plain=(), leaves=(), stamps=(), parcels=tuple(inline_blob))
                 envelopes.append((peer, encode(cover)))
-        for (peer, _), letters_of_one_stamp in covers.items():
-            envelopes.extend((peer, self._envelope(part)) for part in _in_parts(letters_of_one_stamp, _Said.size))
+        for (peer, _), messages_of_one_stamp in covers.items():
+            envelopes.extend((peer, self._envelope(part)) for part in _in_parts(messages_of_one_stamp, _Said.size))
         return envelopes
 
     def _envelope(self, said: Sequence[_Said]) -> bytes:
@@ -244,21 +244,21 @@ class Postbox:
             if signer not in self.directory.known_to_all and signer in self.directory:
                 yield Plain(noun=_KEYS, body=encode(self.directory[signer]))
 
-    def open(self, sender: NodeId, message: bytes) -> Mail:
+    def open(self, sender: NodeId, message: bytes) -> OpenedEnvelope:
         """Opens an envelope. The connection has proved who `sender` is. If this raises MalformedBytes or BadSignature,
         use nothing of the envelope."""
         envelope = decode(message, Envelope)
         self.stamps.bring(envelope.stamps, sender)
-        letters = [self._said(sender, plain) for plain in envelope.plain if plain.noun != _KEYS]
+        messages = [self._said(sender, plain) for plain in envelope.plain if plain.noun != _KEYS]
         for keys in [plain for plain in envelope.plain if plain.noun == _KEYS][: len(envelope.stamps)]:
             self.directory.add(decode(keys.body, KeyBundle))
         if envelope.stamp is not None:
-            letters.extend(self._signed(sender, envelope.stamp, envelope.leaves))
+            messages.extend(self._signed(sender, envelope.stamp, envelope.leaves))
         elif envelope.leaves:
             raise BadSignature("leaves without a stamp", field="stamp")
-        return Mail(letters, envelope.parcels)
+        return OpenedEnvelope(messages, envelope.parcels)
 
-    def _said(self, sender: NodeId, plain: Plain) -> Letter:
+    def _said(self, sender: NodeId, plain: Plain) -> Message:
         if plain.noun not in PLAIN:
             raise BadSignature(f"a {plain.noun} that is not signed", field="signature")
         if plain.noun == "hello" and sender not in self.directory:
@@ -267,9 +267,9 @@ class Postbox:
             if node_id(bundle) != sender:
                 raise BadSignature("the bundle is not the sender's", field="sender")
             self.directory.add(bundle)
-        return Letter(sender, plain.noun, plain.body)
+        return Message(sender, plain.noun, plain.body)
 
-    def _signed(self, sender: NodeId, stamp: Stamp, leaves: Iterable[Leaf]) -> Iterator[Letter]:
+    def _signed(self, sender: NodeId, stamp: Stamp, leaves: Iterable[Leaf]) -> Iterator[Message]:
         leaves = tuple(leaves)
         if stamp.signer != sender and any(leaf.noun not in TRANSACTIONS for leaf in leaves):
             raise BadSignature("signed by another than its sender", field="signer")
@@ -289,7 +289,7 @@ class Postbox:
                 salt=leaf.salt,
                 path=leaf.path,
             )
-            yield Letter(sender, leaf.noun, leaf.body, signed)
+            yield Message(sender, leaf.noun, leaf.body, signed)
 
     def _introduce(self, signer: NodeId, leaves: Iterable[Leaf]) -> None:
         """Takes the keys of an unknown signer from its registration."""
@@ -304,7 +304,7 @@ class Postbox:
         self._verifier.check_signed(signed, self.stamps.get(signed.stamp))
         self.stamps.proved(signed.stamp)
 
-    def check_proven(self, proven: Proven, lineage: Lineage) -> Checkpoint:
+    def check_proven(self, proven: Proven, lineage: ValidatorHistory) -> Checkpoint:
         """Returns the checkpoint that proves the event. Raises BadSignature unless the event is in a log that the
         ledger of `lineage` has signed. Events of one block share a checkpoint, so valid ones are remembered."""
         checkpoint = self._checkpoints.get(proven.checkpoints)
@@ -325,7 +325,7 @@ def _known(root: Digest, size: int) -> KnownNodes:
 
 
 class _Said(NamedTuple):
-    """One outgoing letter, plain or signed."""
+    """One outgoing message, plain or signed."""
 
     value: Value
     plain: Plain | None

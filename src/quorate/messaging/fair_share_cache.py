@@ -14,7 +14,7 @@ def _one(value: object) -> int:
     return 1
 
 
-class Shares(Generic[Owner, K, V]):
+class FairShareCache(Generic[Owner, K, V]):
     """Holds rows up to a total size of `size_max`. When there is more, the owner who has most of it loses its oldest
     rows. `size_of` gives the size of a row; without it each row counts as 1."""
 

@@ -1,4 +1,4 @@
-"""Maps nouns to types, for letters and for ledger events, and says which letters are signed.
+"""Maps type tags to types, for messages and for ledger events, and says which messages are signed.
 
 A statement is signed if somebody other than its receiver may have to believe it: evidence for receipts and settlements,
 and every transaction. Other statements are not signed. Their sender is known from the certificate of the connection,
@@ -15,7 +15,7 @@ from quorate.model.ask import AskReply
 from quorate.model.assignment import Ack, Assignment, Brief, CancelAck, CancelOrder, Started
 from quorate.model.channel import AskChannel, AskVoucher, ChannelDrawn, ChannelNews, ChannelOpened, Voucher
 from quorate.model.claim import Commit, Delivery, DeliveryAck, Opening, RoundAbort, RoundClose
-from quorate.model.codec import Value, noun, noun_in
+from quorate.model.codec import Value, type_tag, type_tag_in
 from quorate.model.departure import AskObligations, Goodbye, Obligations
 from quorate.model.dispute import AskCase, AskExhibits, CaseNews, Refuted
 from quorate.model.enclave import EnclaveChallenge, MemberEvidence
@@ -79,7 +79,7 @@ _LETTERS: tuple[type[Value], ...] = (
     Stopping,
     Voucher,
 )
-VALUES: dict[str, type[Value]] = {noun(kind): kind for kind in _LETTERS}
+VALUES: dict[str, type[Value]] = {type_tag(kind): kind for kind in _LETTERS}
 _PLAIN: tuple[type[Value], ...] = (
     AccountNews,
     AnchorNews,
@@ -162,8 +162,8 @@ _PLAIN: tuple[type[Value], ...] = (
     ReadServed,
     SitePiecesGiven,
 )
-PLAIN: frozenset[str] = frozenset(noun(kind) for kind in _PLAIN)
-"""The nouns of statements that are not signed."""
+PLAIN: frozenset[str] = frozenset(type_tag(kind) for kind in _PLAIN)
+"""The type tags of statements that are not signed."""
 _ANSWERS: tuple[type[Value], ...] = (
     AccountNews,
     AnchorNews,
@@ -179,17 +179,17 @@ _ANSWERS: tuple[type[Value], ...] = (
     Standing,
     TicketNews,
 )
-LEDGER_ANSWERS: frozenset[str] = frozenset(noun(kind) for kind in _ANSWERS)
-"""The nouns of what the ledger says without a proof. Enough validators must send the same bytes."""
+LEDGER_ANSWERS: frozenset[str] = frozenset(type_tag(kind) for kind in _ANSWERS)
+"""The type tags of what the ledger says without a proof. Enough validators must send the same bytes."""
 TRANSACTIONS: frozenset[str] = frozenset(KINDS)
-"""The nouns of statements that anybody may pass on. Their signature shows who made them."""
+"""The type tags of statements that anybody may pass on. Their signature shows who made them."""
 
 
 class Events:
-    """Decodes ledger events. An event names its noun, which is read first to find the type."""
+    """Decodes ledger events. An event names its type tag, which is read first to find the type."""
 
     _kinds: ClassVar[dict[str, type[Value]]] = {
-        noun(kind): kind
+        type_tag(kind): kind
         for kind in (
             Anchored,
             ChannelDrawn,
@@ -210,7 +210,7 @@ class Events:
     }
 
     def of(self, event: bytes) -> type[Value] | None:
-        return self._kinds.get(noun_in(event))
+        return self._kinds.get(type_tag_in(event))
 
 
 EVENTS = Events()

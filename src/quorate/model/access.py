@@ -12,7 +12,7 @@ from quorate.model.units import KIB, Bytes32, Hash, Ms, Node
 
 
 class DoorAddress(msgspec.Struct, frozen=True):
-    """Where a door is: `http://`, `https://` or `unix:` and a path. `authority` has certificates in PEM that the
+    """Where an API is: `http://`, `https://` or `unix:` and a path. `authority` has certificates in PEM that the
     client trusts in place of the system's. `server_name` replaces the host in that check. `node` is hexadecimal."""
 
     url: str

@@ -17,7 +17,7 @@ _FORM = re.compile(r"(?:\[(?P<six>[0-9a-f:.]{2,45})\]|(?P<host>[a-z0-9.-]{1,253}
 _LABEL = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
 
 
-class Endpoint(NamedTuple):
+class NodeAddress(NamedTuple):
     """`host` has no brackets, so the pair can be given to a socket."""
 
     host: str
@@ -32,14 +32,14 @@ class Endpoint(NamedTuple):
         return self.host in ("0.0.0.0", "::")
 
 
-def parse_endpoint(text: str, field: str) -> Endpoint:
+def parse_endpoint(text: str, field: str) -> NodeAddress:
     """Raises InvalidField for anything but a host and a port. A name is not looked up."""
     match = _FORM.fullmatch(text.lower())
     host = _host(match) if match else None
     if match is None or host is None or not 1 <= int(match["port"]) <= PORT_MAX:
         fix = "write it like 10.0.0.1:7700, [fd00::1]:7700 or host.example:7700"
         raise InvalidField(f"{text[:80]!r} is no address", field=field, limit="HOST:1 to HOST:65535", fix=fix)
-    return Endpoint(host, int(match["port"]))
+    return NodeAddress(host, int(match["port"]))
 
 
 def _host(match: re.Match[str]) -> str | None:

@@ -1,4 +1,5 @@
-"""What a newcomer and the authority's desk say to each other. None of it reaches the ledger or the mesh."""
+"""What a newcomer and the authority's admission endpoint say to each other. None of it reaches the ledger or the
+mesh."""
 
 from typing import Annotated, Literal
 
@@ -79,7 +80,7 @@ class PresenceAnswer(Value, frozen=True, tag="presence_answer"):
     is_present: bool
 
 
-DeskQuestion = JoinRequest | RenewRequest | PresenceRequest
+AdmissionQuestion = JoinRequest | RenewRequest | PresenceRequest
 
 
 class DeskRequest(Value, frozen=True, tag="desk_request"):

@@ -1,9 +1,9 @@
 """The only encoding of values: deterministic CBOR (RFC 8949 section 4.2.1), one byte form per value.
 
-A value is a CBOR map with text keys: its fields, `type` (its noun) and `v` (the version of the encoding). Floats, tags,
-simple values other than true, false and null, indefinite lengths, duplicate keys and trailing bytes are not allowed.
-`cbor2` sorts keys length first (RFC 7049); for text keys that order and the bytewise order of RFC 8949 are the same.
-A field that came with a later protocol is left out at its default, and refused if it is written out with it.
+A value is a CBOR map with text keys: its fields, `type` (its type tag) and `v` (the version of the encoding). Floats,
+tags, simple values other than true, false and null, indefinite lengths, duplicate keys and trailing bytes are not
+allowed. `cbor2` sorts keys length first (RFC 7049); for text keys that order and the bytewise order of RFC 8949 are the
+same. A field that came with a later protocol is left out at its default, and refused if it is written out with it.
 
 Decoding is strict: the size is checked first, then the bytes are read as the one form that their type has
 (`model/decoding.py`). If that fails, `cbor2` decodes the bytes, and they are converted to the value's types, encoded
@@ -61,11 +61,11 @@ class Value(
 
 
 class Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True, gc=False, cache_hash=True):
-    """Base of a group of fields inside a value: it has no noun and no digest of its own."""
+    """Base of a group of fields inside a value: it has no type tag and no digest of its own."""
 
 
-def noun(kind: type[Value] | Value) -> str:
-    """The noun of a value: its type tag, its domain in digests and signatures."""
+def type_tag(kind: type[Value] | Value) -> str:
+    """The type tag of a value: its type tag, its domain in digests and signatures."""
     tag = (kind if isinstance(kind, type) else type(kind)).__struct_config__.tag
     assert isinstance(tag, str)
     return tag
@@ -91,7 +91,7 @@ def encode(value: Value) -> bytes:
     try:
         data = _encoder(type(value))(value)
     except UnicodeEncodeError as fault:
-        raise InvalidField(f"holds {fault.object[:64]!r}", field=noun(value), limit="Unicode text") from None
+        raise InvalidField(f"holds {fault.object[:64]!r}", field=type_tag(value), limit="Unicode text") from None
     if len(data) > value.size_max:
         raise MalformedBytes(
             f"{type(value).__name__} takes {len(data)} bytes", field="size", limit=f"{value.size_max} bytes"
@@ -106,7 +106,7 @@ def decode(data: bytes, kind: type[V]) -> V:
     value = _decoded(data, kind)
     if (protocol := _READ_AS.get()) < NEWEST and (needed := protocol_of(value)) > protocol:
         raise MalformedBytes(
-            f"this {noun(kind)} needs protocol {needed}",
+            f"this {type_tag(kind)} needs protocol {needed}",
             field="protocol",
             limit=f"protocol {protocol}, which is in force",
             fix="quorate network upgrade",
@@ -147,7 +147,7 @@ def judged(data: bytes, kind: type[V]) -> V:
         value = msgspec.convert(plain, kind, strict=True, builtin_types=(bytes,))
     except (msgspec.ValidationError, RecursionError, InvalidField) as fault:
         _require_canonical(data)
-        raise misfit(fault, kind.__name__, noun(kind), data) from None
+        raise misfit(fault, kind.__name__, type_tag(kind), data) from None
     if _encoder(kind)(value) != data:
         _require_canonical(data)
         if len(data) > DIAGNOSED_BYTES_MAX:
@@ -175,8 +175,8 @@ def entry_in(data: bytes, key: str) -> object:
     return plain.get(key) if isinstance(plain, dict) else None
 
 
-def noun_in(data: bytes) -> str:
-    """The noun of a map, or an empty text. Nothing else in the map is checked. Raises MalformedBytes."""
+def type_tag_in(data: bytes) -> str:
+    """The type tag of a map, or an empty text. Nothing else in the map is checked. Raises MalformedBytes."""
     found = entry_in(data, "type")
     return found if isinstance(found, str) else ""
 

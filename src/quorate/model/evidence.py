@@ -32,9 +32,9 @@ class Signed(Value, frozen=True, tag="signed"):
     path: Path
 
 
-PARCEL_BYTES_MAX = 32 << 10
+INLINE_BLOB_BYTES_MAX = 32 << 10
 """A blob up to this size is sent along. Larger ones are fetched."""
-Parcel = Annotated[bytes, msgspec.Meta(max_length=PARCEL_BYTES_MAX)]
+InlineBlob = Annotated[bytes, msgspec.Meta(max_length=INLINE_BLOB_BYTES_MAX)]
 
 
 class Leaf(Part, frozen=True):
@@ -63,7 +63,7 @@ class Envelope(Value, frozen=True, tag="envelope"):
     plain: Annotated[tuple[Plain, ...], msgspec.Meta(max_length=4096)]
     leaves: Annotated[tuple[Leaf, ...], msgspec.Meta(max_length=4096)]
     stamps: Annotated[tuple[Stamp, ...], msgspec.Meta(max_length=4096)]
-    parcels: Annotated[tuple[Parcel, ...], msgspec.Meta(max_length=4096)]
+    parcels: Annotated[tuple[InlineBlob, ...], msgspec.Meta(max_length=4096)]
 
 
 ServiceState = Literal["serving", "drained", "left", "recovering"]

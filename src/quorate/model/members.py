@@ -1,4 +1,4 @@
-"""Who belongs to a network: the events by which members come and go, and the letters that bring them to every node."""
+"""Who belongs to a network: the events by which members come and go, and the messages that bring them to every node."""
 
 import re
 from typing import Annotated

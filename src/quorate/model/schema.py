@@ -9,7 +9,7 @@ import msgspec
 from msgspec import inspect
 
 from quorate.model.cbor_layout import bounds_of, later_fields, optional_part, words_of
-from quorate.model.codec import ITEMS_MAX, VERSION, Part, Value, noun
+from quorate.model.codec import ITEMS_MAX, VERSION, Part, Value, type_tag
 from quorate.model.json_form import to_plain
 from quorate.model.protocols import OLDEST
 
@@ -73,7 +73,7 @@ class Describer:
             raise TypeError(f"two values or views are named {name}")
         if name in self._types or name in self._views:
             return
-        found: dict[str, Any] = {"noun": noun(kind), "size_max": kind.size_max} if issubclass(kind, Value) else {}
+        found: dict[str, Any] = {"noun": type_tag(kind), "size_max": kind.size_max} if issubclass(kind, Value) else {}
         if issubclass(kind, Value) and kind.first_protocol > OLDEST:
             found["since"] = kind.first_protocol
         found["about"] = _sentences(kind)

@@ -1,4 +1,4 @@
-"""What the owner of a service and its node tell each other at the door."""
+"""What the owner of a service and its node tell each other at the API."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The letters between the members of a service, and between them and a gateway. The connection shows who sent them."""
+"""The messages between the members of a service, and between them and a gateway. The connection shows who sent them."""
 
 from __future__ import annotations
 

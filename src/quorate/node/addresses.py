@@ -1,4 +1,4 @@
-"""Chooses and checks the addresses at which the processes of a site listen."""
+"""Chooses and checks the addresses at which the processes of a deployment listen."""
 
 from __future__ import annotations
 
@@ -10,19 +10,19 @@ from collections.abc import Sequence
 from typing import Any
 
 from quorate.errors import InvalidField, PortTaken
-from quorate.model.addresses import PORT_MAX, Endpoint, parse_endpoint
+from quorate.model.addresses import PORT_MAX, NodeAddress, parse_endpoint
 
 LOOPBACK = "127.0.0.1"
 SET_ASIDE_S_MAX = 0.2
 
 
-def in_a_row(first: str, count: int) -> list[Endpoint]:
+def in_a_row(first: str, count: int) -> list[NodeAddress]:
     """`first` and the ports after it."""
     host, port = parse_endpoint(first, "listen")
     if port + count - 1 > PORT_MAX:
         limit = f"port {PORT_MAX - count + 1}"
         raise InvalidField(f"{count} ports in a row are needed", field="listen", limit=limit, fix="choose a lower port")
-    return [Endpoint(host, port + step) for step in range(count)]
+    return [NodeAddress(host, port + step) for step in range(count)]
 
 
 def require_free(address: str, fix: str) -> None:
@@ -44,15 +44,15 @@ def kept_or_free(host: str, before: Sequence[str]) -> list[str]:
         for place, address in enumerate(before):
             with contextlib.suppress(OSError, InvalidField):
                 port = parse_endpoint(address, "listen").port
-                listeners[place] = held.enter_context(bound(Endpoint(host, port)))
+                listeners[place] = held.enter_context(bound(NodeAddress(host, port)))
         try:
             for place in set(range(len(before))) - listeners.keys():
-                listeners[place] = held.enter_context(bound(Endpoint(host, 0)))
+                listeners[place] = held.enter_context(bound(NodeAddress(host, 0)))
         except OSError as fault:
             raise PortTaken(
                 f"no free port on {host}: {fault.strerror}", field="port", fix="close some programs"
             ) from None
-        return [str(Endpoint(host, _set_aside(listeners[place]))) for place in range(len(before))]
+        return [str(NodeAddress(host, _set_aside(listeners[place]))) for place in range(len(before))]
 
 
 def _set_aside(listener: socket.socket) -> int:
@@ -87,12 +87,12 @@ def is_loopback(address: str) -> bool:
     return False
 
 
-def _resolved(endpoint: Endpoint) -> tuple[socket.AddressFamily, Any]:
+def _resolved(endpoint: NodeAddress) -> tuple[socket.AddressFamily, Any]:
     family, _, _, _, place = socket.getaddrinfo(*endpoint, type=socket.SOCK_STREAM)[0]
     return family, place
 
 
-def bound(endpoint: Endpoint) -> socket.socket:
+def bound(endpoint: NodeAddress) -> socket.socket:
     """Binds as a server does, so the closing connections of the last start do not count as users of the port."""
     family, place = _resolved(endpoint)
     return socket.create_server(place, family=family)

@@ -32,7 +32,7 @@ ABSENCE_S_MAX = 60.0
 DISK_TRIES = 12
 
 
-class Shelf(Blobs, Downloads, Protocol):
+class BlobStore(Blobs, Downloads, Protocol):
     """A blob store that also accepts blobs in parts."""
 
 
@@ -51,7 +51,7 @@ class Fetcher:
     own, so that strangers cannot hold up a job. `line` is the bandwidth of the whole node, if its operator has
     capped it."""
 
-    def __init__(self, shelf: Shelf, transport: Transport, size_max: int) -> None:
+    def __init__(self, shelf: BlobStore, transport: Transport, size_max: int) -> None:
         self.shelf = shelf
         self.size_max = size_max
         self.line: Bandwidth | None = None

@@ -1,4 +1,5 @@
-"""The desk for channels, which every node has. A requester's node opens them, and either side lists and closes them."""
+"""The handler for channels, which every node has. A requester's node opens them, and either side lists and closes
+them."""
 
 from __future__ import annotations
 
@@ -19,9 +20,9 @@ from quorate.model.money import Holdings, MoneyOrder
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest
 from quorate.node.channels import ChannelSide
-from quorate.node.ledger_client import Purse, refusal_of_move
+from quorate.node.ledger_client import LedgerClient, refusal_of_move
 from quorate.node.loop_turn import Turn, in_turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 
 LOOK_S = 0.05
 WAIT_S = 2 * AGAIN_MS / 1000
@@ -30,12 +31,12 @@ CLOSING_S = 30.0
 """After an outage, each side needs some seconds of its own to find the ledger again."""
 
 
-class ChannelDesk:
+class ChannelHandler:
     """`sides` has one entry for each role of the node that uses channels."""
 
-    def __init__(self, node: Shell, purse: Purse, sides: Sequence[ChannelSide]) -> None:
+    def __init__(self, node: Node, ledger: LedgerClient, sides: Sequence[ChannelSide]) -> None:
         self._node = node
-        self._purse = purse
+        self._ledger_client = ledger
         self._sides = sides
         self._is_searching = False
 
@@ -48,17 +49,17 @@ class ChannelDesk:
         if side is None or wish.node != node.node_id:
             fix = "open it at the node that takes your jobs"
             raise errors.InvalidField("this node cannot sign the vouchers", field="node", fix=fix)
-        self._purse.verify(order)
+        self._ledger_client.verify(order)
         key = channel_id(tx.signer, tx.id)
         if not side.machines.knows(key):
             node.require_room()
             self._require_provider(wish)
-        before = await self._purse.holdings(tx.signer)  # so that nothing is left in doubt if the ledger is away
+        before = await self._ledger_client.holdings(tx.signer)  # so that nothing is left in doubt if the ledger is away
         terms = ChannelOpened(
             node.network, key, tx.signer, wish.node, wish.payee, wish.amount_micro, 0, wish.expires_ms
         )
         await in_turn(node.put, partial(self._begin, side, terms))
-        answer = await self._purse.post(order)
+        answer = await self._ledger_client.post(order)
         if answer is not None and answer.status != Status.OK:
             await in_turn(node.put, partial(side.machines.step, key, channel.Dropped()))
             raise self._refusal(answer, wish, before)
@@ -88,7 +89,7 @@ class ChannelDesk:
     def listing(self, caller: Caller) -> ChannelList:
         if caller.identities is None and not self._is_searching:
             self._is_searching = True
-            self._node.errand(self._node.node_id, self._search())
+            self._node.spawn_contained(self._node.node_id, self._search())
         found = sorted(self._live(caller), key=lambda pair: (pair[1].opened.time_ms, pair[1].opened.channel))
         return ChannelList(tuple(self._view(side, state) for side, state in found))
 

@@ -6,7 +6,7 @@ from collections.abc import Container
 
 from quorate.market import channel
 from quorate.market.channel import ChannelEffect, ChannelEvent, ChannelState, DrawNow, Proved, Side
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.messaging.registry import EVENTS
 from quorate.model.channel import AskChannel, ChannelDrawn, ChannelNews, ChannelOpened, DrawChannel, Voucher
 from quorate.model.codec import Value, decode
@@ -16,8 +16,8 @@ from quorate.model.evidence import Proven, Signed
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest, NodeId
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
-from quorate.node.state_machines import Ageing, MachineKind, Machines, Needs
+from quorate.node.node import Node
+from quorate.node.state_machines import MachineKind, Machines, Needs, RetentionRule
 
 ENDED_DAYS = 30
 LIVE_MAX = 4_096
@@ -32,7 +32,7 @@ def _needs(state: ChannelState) -> Needs:
 class ChannelSide:
     """`jobs` has the most that each job under way can still cost, by channel and agreement."""
 
-    def __init__(self, node: Shell, side: Side) -> None:
+    def __init__(self, node: Node, side: Side) -> None:
         self.node = node
         self.side = side
         self.jobs: dict[bytes, dict[bytes, int]] = {}
@@ -49,7 +49,7 @@ class ChannelSide:
             is_over=lambda state: state.stage == "ended",
             tick=lambda: channel.ChannelTick(busy),
             restarted=channel.Resumed(is_restart=True),
-            ageing=Ageing(days=ENDED_DAYS, needs=_needs, has_blobs=False),
+            retention_rule=RetentionRule(days=ENDED_DAYS, needs=_needs, has_blobs=False),
             abandoned=channel.Restored(),
         )
 
@@ -73,7 +73,7 @@ class ChannelSide:
                 turn.send(effect.to, effect.value, after_save=True)
             elif isinstance(effect, DrawNow):
                 voucher = effect.voucher
-                signed = node.postbox.sign([voucher])[0] if isinstance(voucher, Voucher) else voucher
+                signed = node.envelope_codec.sign([voucher])[0] if isinstance(voucher, Voucher) else voucher
                 node.kept.keep(filter(None, (signed,)))
                 node.transactions.post(
                     self, key, Post(DrawChannel(node.network, Digest(key), signed, effect.then)), turn
@@ -111,9 +111,9 @@ class ChannelSide:
             ask = AskChannel(self.node.network, key, height=0, proof=True, asked_ms=self.node.now())
             turn.send(self.node.ports.chain.address, ask, after_save=False)
 
-    def _told(self, letter: Letter, turn: Turn) -> None:
-        if self.node.ports.chain.speaks(letter.sender):
-            news = decode(letter.body, ChannelNews)
+    def _told(self, message: Message, turn: Turn) -> None:
+        if self.node.ports.chain.speaks(message.sender):
+            news = decode(message.body, ChannelNews)
             self.machines.step(news.channel, news, turn)
 
     def met(self, peer: NodeId, turn: Turn) -> None:

@@ -34,13 +34,13 @@ HOSTING_MICRO = 25, 5, 20
 """The usual prices of a run and of a million of fuel, for programs and for functions."""
 BUCKET_KEY = "bucket.key"
 BUCKET_REGION = "us-east-1"
-DOOR_URL = "door.url"
+API_URL = "door.url"
 GATEWAY_PORT = 7272
 GATEWAY_SOCKET = "gate.sock"
 
 
 class TcpDoor(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A door at HOST:PORT, or none if `address` is empty. `certificate` and `key` are paths. Pages of `origins` may use
+    """An API at HOST:PORT, or none if `address` is empty. `certificate` and `key` are paths. Pages of `origins` may use
     it from a browser."""
 
     address: str = ""
@@ -68,13 +68,14 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     links: tuple[LinkKind, ...] = ("tls",)
     """It listens for each of these, and dials with the first."""
     hub: bool = False
-    """Whether this node carries the letters of others, in a network with hubs. There, only hubs listen."""
+    """Whether this node carries the messages of others, in a network with hubs. There, only hubs listen."""
     desk: str = ""
-    """HOST:PORT of the authority's desk, where certificates are renewed. Invitations name it."""
+    """HOST:PORT of the authority's admission endpoint, where certificates are renewed. Invitations name it."""
     desk_listen: str = ""
-    """Where the authority opens its desk, if that differs from `desk`, as behind a forwarded port."""
+    """Where the authority opens its admission endpoint, if that differs from `desk`, as behind a forwarded port."""
     listen_is_chosen: bool = False
-    """Whether a joined node chooses `listen` at each start: on its route to the desk, with the last port if free."""
+    """Whether a joined node chooses `listen` at each start: on its route to the admission endpoint, with the last port
+    if free."""
     region: str = "local"
     device_class: DeviceClass = "Gateway"
     device_profile: str = ""
@@ -147,10 +148,10 @@ def load_config(path: Path) -> NodeConfig:
         raise InvalidField(f"{path}: {fault}", field="config", fix=fix) from None
 
 
-def door_url(folder: Path) -> str:
+def api_url(folder: Path) -> str:
     """Where the process of this folder has answered on TCP since its last start. Empty if nowhere."""
     try:
-        return (folder / DOOR_URL).read_text(errors="replace").strip()
+        return (folder / API_URL).read_text(errors="replace").strip()
     except OSError:
         return ""
 

@@ -1,14 +1,14 @@
 """Whom a node can reach, and whom it tells that it has come, drains or goes (docs/adr/0110).
 
 In a large network it tells only the ledger, the authority and whoever has written to it. Otherwise each newcomer would
-cost a letter of every member.
+cost a message of every member.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 
-from quorate.crypto.checkpoints import Lineage
+from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.model.discovery import WANTED
 from quorate.model.units import Millis, NodeId
 from quorate.node.membership import Membership
@@ -19,7 +19,7 @@ _Nodes = frozenset[NodeId]
 
 class Contacts:
     def __init__(
-        self, own: NodeId, transport: Transport, members: Membership, lineage: Lineage, authority: NodeId
+        self, own: NodeId, transport: Transport, members: Membership, lineage: ValidatorHistory, authority: NodeId
     ) -> None:
         self._own, self._transport, self._members = own, transport, members
         self._lineage, self._authority = lineage, authority

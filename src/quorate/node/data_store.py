@@ -3,7 +3,7 @@
 A set that a user of this node has added is *held*: it stays until the user removes it. A set that a provider has
 fetched stays for a week after its last job, or until another set needs the room. No set goes while a job needs it.
 
-The shelf saves its rows itself and not in a turn. So a full disk is an error for the one who asked, and the node goes
+The store saves its rows itself and not in a turn. So a full disk is an error for the one who asked, and the node goes
 on.
 """
 
@@ -38,7 +38,7 @@ class ShelvedSet(msgspec.Struct, frozen=True):
     until_ms: int
 
 
-class DataShelf:
+class DataStore:
     """Sets are named by their public digests. `held` has the set of each holder. Each function in `needs` names the
     sets that jobs need right now."""
 
@@ -81,11 +81,13 @@ class DataShelf:
             self._here.get(data, set()).discard(number)
             return False
 
-    def read_range(self, address: Digest, offset: int, size: int, lends: Callable[[Digest], bool]) -> bytes | None:
+    def read_range(
+        self, address: Digest, offset: int, size: int, may_download: Callable[[Digest], bool]
+    ) -> bytes | None:
         """Answers a peer, for which the chunks of a set are one long blob. It has to know the address, which only
         members learn. A range ends with its chunk."""
         data = public_digest(address)
-        is_lent = data in self.sets and lends(data)
+        is_lent = data in self.sets and may_download(data)
         return self.chunks.read(data, *divmod(offset, SEALED_CHUNK_BYTES), size) if is_lent else None
 
     # What comes

@@ -17,13 +17,13 @@ from quorate.ports import Transport
 ANSWER_WAIT_MS = Millis(1_000)
 
 
-class BoardReply(NamedTuple):
+class DiscoveryReply(NamedTuple):
     node: NodeId
     data: bytes
     answer_ms: int
 
 
-class Board:
+class Discovery:
     """Any role may use it. A subject is a word, such as `auction`."""
 
     def __init__(self, own: NodeId, transport: Transport, members: Membership, now: Callable[[], Millis]) -> None:
@@ -42,13 +42,15 @@ class Board:
         self._transport.answer({key: reply for part in shown.values() for key, reply in part.items()})
         self._shown = {name: part for name, part in shown.items() if part}
 
-    async def ask(self, pattern: str, hear: Callable[[BoardReply], None] = lambda reply: None) -> list[BoardReply]:
+    async def ask(
+        self, pattern: str, hear: Callable[[DiscoveryReply], None] = lambda reply: None
+    ) -> list[DiscoveryReply]:
         """The first answer of each other member, nearest first. `hear` gets each at once. Waits a second at most."""
-        began, replies = self._now(), dict[NodeId, BoardReply]()
+        began, replies = self._now(), dict[NodeId, DiscoveryReply]()
 
         def answered(node: NodeId, data: bytes) -> None:
             if node not in replies and node in self._members.ids:
-                replies[node] = BoardReply(node, data, self._now() - began)
+                replies[node] = DiscoveryReply(node, data, self._now() - began)
                 hear(replies[node])
 
         await self._transport.ask(pattern, answered, ANSWER_WAIT_MS)

@@ -1,4 +1,4 @@
-"""The desk at which the owner of a node drains it, lets it resume, or lets it leave the network (docs/adr/0073).
+"""The handler at which the owner of a node drains it, lets it resume, or lets it leave the network (docs/adr/0073).
 
 Only members reach the ledger. So a node that leaves stays a member for as long as it has money.
 """
@@ -12,21 +12,21 @@ from quorate.model.departure import DepartureView, Obligations, ServiceView
 from quorate.model.money import Holdings, MoneyOrder
 from quorate.model.transaction import Remove, TakeStake
 from quorate.model.units import CLOCK_SKEW_MS_MAX, MicroCredits, Millis
-from quorate.node.channel_handler import ChannelDesk
-from quorate.node.ledger_client import Purse
-from quorate.node.node import Shell
+from quorate.node.channel_handler import ChannelHandler
+from quorate.node.ledger_client import LedgerClient
+from quorate.node.node import Node
 
 LOOK_S = 0.25
 LOOKS_MAX = 60
 
 
-class LeavingDesk:
+class DrainHandler:
     """Each method may be called again after an error, and then finishes what is left."""
 
-    def __init__(self, node: Shell, purse: Purse, channels: ChannelDesk) -> None:
+    def __init__(self, node: Node, ledger: LedgerClient, channels: ChannelHandler) -> None:
         self._node = node
         self._service = node.service
-        self._purse = purse
+        self._ledger_client = ledger
         self._channels = channels
         self._alone = asyncio.Lock()
 
@@ -41,7 +41,7 @@ class LeavingDesk:
         self._require_jobs()
         node = self._node
         async with self._alone:
-            has, found = await self._purse.holdings(node.node_id), await self._service.obligations()
+            has, found = await self._ledger_client.holdings(node.node_id), await self._service.obligations()
             lack_micro = node.genesis.bond_micro - has.stake_micro
             if has.role == "provider" and lack_micro > 0:
                 limit, fix = f"a bond of {node.genesis.bond_micro:,}", f"quorate stake add {lack_micro}"
@@ -62,7 +62,7 @@ class LeavingDesk:
             await self._service.change("left")
             await self._channels.close_all()
             own, member = await self._stake_taken(), node.members.get(node.node_id)
-            accounts = [own, await self._purse.holdings(member.user)] if member and member.user else [own]
+            accounts = [own, await self._ledger_client.holdings(member.user)] if member and member.user else [own]
             free_micro = sum(one.balance_micro for one in accounts)
             bound_micro = sum(map(_bound_micro, accounts))
             if member and not free_micro and not bound_micro and not (await self._service.obligations()).channels:
@@ -106,7 +106,7 @@ class LeavingDesk:
     async def _stake_taken(self) -> Holdings:
         """Puts the node's own stake on its way back. What the treasury has lent stays until the membership ends."""
         node = self._node
-        has = await self._purse.holdings(node.node_id)
+        has = await self._ledger_client.holdings(node.node_id)
         if has.stake_micro <= has.lent_micro:
             return has
         take = TakeStake(
@@ -115,9 +115,9 @@ class LeavingDesk:
             expires_ms=Millis(node.ports.clock.now_ms() + 2 * CLOCK_SKEW_MS_MAX),
             nonce=node.ports.entropy.draw(32),
         )
-        (signed,) = node.postbox.sign([take])
+        (signed,) = node.envelope_codec.sign([take])
         stamp = node.stamps.get(signed.stamp)
-        return await self._purse.move(MoneyOrder(transaction=signed, stamp=stamp, bundle=node.identity.bundle))
+        return await self._ledger_client.move(MoneyOrder(transaction=signed, stamp=stamp, bundle=node.identity.bundle))
 
     async def _end_membership(self) -> None:
         node = self._node

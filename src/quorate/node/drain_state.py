@@ -16,7 +16,7 @@ from functools import partial
 from typing import Literal, Protocol
 
 from quorate.errors import NoNetwork, NotServing
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.codec import decode
 from quorate.model.departure import AskObligations, Obligations
 from quorate.model.evidence import Hello, ServiceState
@@ -145,10 +145,10 @@ class Service:
         fix = "try again when quorate node status shows that it is connected"
         raise NoNetwork(f"the ledger does not answer; this node is {self.state}", field="ledger", fix=fix)
 
-    def answered(self, letter: Letter, turn: Turn) -> None:
-        found = decode(letter.body, Obligations)
+    def answered(self, message: Message, turn: Turn) -> None:
+        found = decode(message.body, Obligations)
         answer = self._asked.get(found.nonce)
-        if answer is None or answer.done() or not self._chain.speaks(letter.sender):
+        if answer is None or answer.done() or not self._chain.speaks(message.sender):
             return
         answer.set_result(found)
         if not self.takes_work:

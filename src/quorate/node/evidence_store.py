@@ -4,33 +4,33 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from quorate.messaging.batch_signatures import StampBook
+from quorate.messaging.batch_signatures import BatchSignatures
 from quorate.messaging.envelopes import Directory
 from quorate.model.codec import decode, encode
 from quorate.model.evidence import Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.signature import Stamp
 from quorate.model.units import Digest, NodeId
-from quorate.node.retention.expiry_index import Calendar, Thing
+from quorate.node.retention.expiry_index import ExpiryIndex, Thing
 from quorate.node.rows import own_row
 
 REMEMBERED_MAX = 2_000
 
 
-class KeptEvidence:
+class EvidenceStore:
     """The stamps and keys of one node. New ones are written with the next save and never cause one."""
 
-    def __init__(self, calendar: Calendar, pinned: Iterable[KeyBundle]) -> None:
-        self._calendar = calendar
-        self._rows = calendar.rows
+    def __init__(self, expiry_index: ExpiryIndex, pinned: Iterable[KeyBundle]) -> None:
+        self._expiry_index = expiry_index
+        self._rows = expiry_index.rows
         self.directory = Directory(pinned, self._load_bundle)
-        self.stamps = StampBook(self._load_stamp)
+        self.stamps = BatchSignatures(self._load_stamp)
         self._kept_hours: dict[Digest, int] = {}
 
     def keep(self, statements: Iterable[Signed]) -> None:
         """Saves the stamps and signers' keys of statements that a saved state quotes. They stay for the usual days of
-        the calendar, and longer only if somebody names their `things`."""
-        hour = self._calendar.hour()
+        the expiry index, and longer only if somebody names their `things`."""
+        hour = self._expiry_index.hour()
         for statement in statements:
             if self._kept_hours.get(statement.stamp) == hour:
                 continue
@@ -41,7 +41,7 @@ class KeptEvidence:
             signer = statement.signer
             if not self.directory.is_pinned(signer) and signer in self.directory:
                 self._rows.put("bundle", signer, encode(self.directory[signer]))
-            self._calendar.use(self.things((statement,)), self._calendar.usual_days)
+            self._expiry_index.use(self.things((statement,)), self._expiry_index.usual_days)
 
     def things(self, statements: Iterable[Signed]) -> Iterator[Thing]:
         """The rows without which these statements cannot be verified."""

@@ -22,7 +22,7 @@ KINDS_MAX = 1_000
 """If there are more kinds, all of them are forgotten and logged again."""
 
 
-class Complaints:
+class FaultLog:
     """`refused` counts broken rules, which are normal. `faults` counts unforeseen errors of this program, which are
     bugs to report."""
 
@@ -65,6 +65,6 @@ def ends_node(fault: Exception) -> bool:
 
 def _place(fault: Exception) -> str:
     """The class of an unforeseen exception, and the lines of code that it passed. Its text is left out, because it may
-    quote a letter or an input."""
+    quote a message or an input."""
     frames = traceback.extract_tb(fault.__traceback__)
     return f"{type(fault).__name__} at {' > '.join(f'{Path(one.filename).name}:{one.lineno}' for one in frames)}"

@@ -10,14 +10,14 @@ from msgspec.structs import replace
 from quorate.errors import ContradictoryOptions, InvalidField, UnknownAccount, UnknownFriend
 from quorate.market import friends
 from quorate.market.friends import VOUCHED_ONE_IN, Circle, Debt, FriendRule
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.codec import decode
 from quorate.model.friends import FRIENDS_MAX, FriendList, FriendOrder, FriendView, Repayment, Tab, Vouched
 from quorate.model.members import ID_DIGITS_MIN
 from quorate.model.units import AMOUNT_MAX, MicroCredits, Millis, NodeId
 from quorate.node.loop_turn import Turn, in_turn
-from quorate.node.node import Shell
-from quorate.node.rate_limits import Allowances
+from quorate.node.node import Node
+from quorate.node.rate_limits import RateLimits
 from quorate.node.rows import pack, unpack
 
 ROW = ("friends", b"circle")
@@ -29,7 +29,7 @@ CREDITORS_MAX = 256
 class Friends:
     """Every node has one. `under_way` says what the running jobs of each node on credit can still cost."""
 
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: Node) -> None:
         row = node.ports.store.load(*ROW)  # now, because restored leases are checked against it
         self.circle = unpack(row, Circle) if row else Circle()
         self.under_way: Callable[[], Mapping[NodeId, int]] = dict
@@ -37,7 +37,7 @@ class Friends:
         self.own_debts: dict[NodeId, int] = {}
         """Who has said that this node is its friend, and what this node owes there."""
         self.on_tab: Callable[[list[NodeId]], None] = lambda nodes: None
-        self._tabs = Allowances(node.now, per_s=1)
+        self._tabs = RateLimits(node.now, per_s=1)
         self._telling = node.alarm("friends", self._tell)
         node.keep("friends' rows", lambda key, turn: None, self._restore)
         node.read(Tab, self._tab)
@@ -53,7 +53,7 @@ class Friends:
         if circle != before:
             turn.save(*ROW, pack(circle))
 
-    # Letters
+    # Messages
 
     def _tell(self, key: bytes, turn: Turn) -> None:
         self.change(friends.with_defaults(self.circle, self._node.ports.clock.now_ms()), turn)
@@ -68,26 +68,26 @@ class Friends:
         owed_micro = min(AMOUNT_MAX, self.circle.debts.get(node, Debt()).owed_micro)
         turn.send(node, Tab(owed_micro=MicroCredits(owed_micro)), after_save=True)
 
-    def _tab(self, letter: Letter, turn: Turn) -> None:
-        member = self._node.members.get(letter.sender)
+    def _tab(self, message: Message, turn: Turn) -> None:
+        member = self._node.members.get(message.sender)
         if member is None or member.role != "provider":
             return
-        if letter.sender in self.own_debts or len(self.own_debts) < CREDITORS_MAX:
-            self.own_debts[letter.sender] = decode(letter.body, Tab).owed_micro
-        if self._tabs.takes(letter.sender):  # a creditor repeats its tab each minute
-            self.on_tab([letter.sender])
-            self._send_vouched(letter.sender, turn)
+        if message.sender in self.own_debts or len(self.own_debts) < CREDITORS_MAX:
+            self.own_debts[message.sender] = decode(message.body, Tab).owed_micro
+        if self._tabs.takes(message.sender):  # a creditor repeats its tab each minute
+            self.on_tab([message.sender])
+            self._send_vouched(message.sender, turn)
 
     def _send_vouched(self, creditor: NodeId, turn: Turn) -> None:
         nodes = tuple(sorted(node for node, rule in self.circle.rules.items() if rule.vouch))
         turn.send(creditor, Vouched(nodes=nodes), after_save=True)
 
-    def _vouched(self, letter: Letter, turn: Turn) -> None:
-        if (rule := self.circle.rules.get(letter.sender)) and rule.credit_micro:
-            vouched = self.circle.vouched | {letter.sender: decode(letter.body, Vouched).nodes}
+    def _vouched(self, message: Message, turn: Turn) -> None:
+        if (rule := self.circle.rules.get(message.sender)) and rule.credit_micro:
+            vouched = self.circle.vouched | {message.sender: decode(message.body, Vouched).nodes}
             is_new = vouched != self.circle.vouched
             self.change(replace(self.circle, vouched=vouched), turn)
-            for node in vouched[letter.sender] if is_new else ():
+            for node in vouched[message.sender] if is_new else ():
                 if friends.guarantor_of(self.circle, node):
                     self.send_tab(node, turn)
 

@@ -9,11 +9,11 @@ from quorate.errors import LedgerHalted, PolicyRefused, QuorateError
 from quorate.jobs.ledger_refusals import is_about_clock, not_now
 from quorate.model.views import LedgerView, NodeView, ValidatorView
 from quorate.node.loop_turn import in_turn
-from quorate.node.node import Shell
-from quorate.node.roles.ledger.clock_guard import LeapWatch
+from quorate.node.node import Node
+from quorate.node.roles.ledger.clock_guard import ClockGuard
 
 
-def condition_of(node: Shell) -> NodeView:
+def condition_of(node: Node) -> NodeView:
     own = node.members.get(node.node_id)
     parts = [role.condition() for role in node.roles]
     founders = (one for one in node.members.all() if one.joined_ms == node.genesis.created_ms)
@@ -36,7 +36,7 @@ def condition_of(node: Shell) -> NodeView:
     )
 
 
-def hindrance(node: Shell) -> str:
+def hindrance(node: Node) -> str:
     """Why the node takes no work, or an empty text. Anybody may read it, so it names no path and no member."""
     try:
         node.require_room()
@@ -45,21 +45,21 @@ def hindrance(node: Shell) -> str:
     return "waits for the ledger" if _awaited(node) or any(role.condition().waits_for for role in node.roles) else ""
 
 
-def metrics_of(node: Shell) -> str:
+def metrics_of(node: Node) -> str:
     return node.telemetry.text(
         {
             "quorate_ready": int(not hindrance(node)),
             "quorate_peers": len(node.peers() - {node.node_id}),
             "quorate_saves_total": node.disk.saves,
             "quorate_save_seconds_total": node.disk.saves_s,
-            "quorate_refusals_total": node.complaints.refused,
-            "quorate_faults_total": node.complaints.faults,
+            "quorate_refusals_total": node.fault_log.refused,
+            "quorate_faults_total": node.fault_log.faults,
             "process_cpu_seconds_total": time.process_time(),
         }
     )
 
 
-def _awaited(node: Shell) -> str:
+def _awaited(node: Node) -> str:
     if node.disk.lack:
         return f"room: {node.disk.lack}"
     if is_about_clock(node.transactions.lack):
@@ -72,10 +72,10 @@ def _awaited(node: Shell) -> str:
     return ""
 
 
-async def confirm_clock(node: Shell) -> None:
+async def confirm_clock(node: Node) -> None:
     """Lets the ledger of this node go on with the time of its clock."""
-    watch = next((role.leaps for role in node.roles if hasattr(role, "leaps")), None)
-    if not isinstance(watch, LeapWatch):
+    watch = next((role.clock_guard for role in node.roles if hasattr(role, "clock_guard")), None)
+    if not isinstance(watch, ClockGuard):
         fix = "run it on the machine of the sequencer or of a validator"
         raise PolicyRefused("this node does not keep the ledger", field="node", fix=fix)
     if watch.leap_ms:
@@ -84,7 +84,7 @@ async def confirm_clock(node: Shell) -> None:
         raise not_now(watch.trouble)
 
 
-def ledger_of(node: Shell) -> LedgerView:
+def ledger_of(node: Node) -> LedgerView:
     halted = node.transactions.lack if is_about_clock(node.transactions.lack) else ""
     if not node.genesis.validators:
         return LedgerView(
@@ -100,7 +100,7 @@ def ledger_of(node: Shell) -> LedgerView:
     )
     height = max(role.condition().height for role in node.roles)
     try:
-        node.voices.require_quorum()
+        node.quorum_reads.require_quorum()
     except LedgerHalted as halt:
         halted = halted or str(halt)
     return LedgerView("validators", newest.era, validators, faults_tolerated(newest), tolerance(newest), halted, height)

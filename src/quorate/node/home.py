@@ -40,7 +40,7 @@ def has_no_user(home: str) -> bool:
 
 
 def is_of_tenant(home: str) -> bool:
-    """Whether `quorate tenant join` has made this home: it has keys and the address of a door, but no node."""
+    """Whether `quorate tenant join` has made this home: it has keys and the address of an API, but no node."""
     return os.path.exists(os.path.join(home, "client", "door.json")) and not os.path.isdir(os.path.join(home, "node"))
 
 
@@ -61,6 +61,6 @@ def has_todays_format(home: str) -> bool:
         return False
 
 
-def has_door(home: str) -> bool:
-    """Whether the user's node has opened its door under `home`."""
+def has_listener(home: str) -> bool:
+    """Whether the user's node has opened its API under `home`."""
     return os.path.exists(os.path.join(home, DOOR))

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from quorate import __version__
 from quorate.errors import MalformedBytes, OtherVersion
-from quorate.model.codec import entry_in, noun_in
+from quorate.model.codec import entry_in, type_tag_in
 from quorate.node.home import FORMAT, FORMAT_FILE
 
 FORMAT_BYTES_MAX = 256
@@ -66,7 +66,7 @@ def _is_first(home: Path) -> bool:
     """Values of 0.1.0 lack fields that all later ones have. A damaged file is left to its reader, which says so."""
     if os.path.exists(home / CARRIED):
         return True
-    for name, noun, later in (
+    for name, type_tag, later in (
         ("network.cbor", "genesis", ("version", "joining")),
         ("client/identity.key", "secret_keys", ("created_ms",)),
     ):
@@ -74,7 +74,7 @@ def _is_first(home: Path) -> bool:
             continue
         with contextlib.suppress(OSError, MalformedBytes):
             data = (home / name).read_bytes()
-            return all(entry_in(data, field) is None for field in later) and noun_in(data) == noun
+            return all(entry_in(data, field) is None for field in later) and type_tag_in(data) == type_tag
     return False
 
 

@@ -1,6 +1,6 @@
 """The queue of everything that waits for a turn of the node's loop.
 
-There is one queue for the node's own work (clocks, results of runs, calls of its door) and one for the mail of each
+There is one queue for the node's own work (clocks, results of runs, calls of its API) and one for the mail of each
 peer. Each turn takes items from all queues in rotation. So a peer that sends a flood delays only its own mail. No queue
 may be longer than the memory that is still free, so one peer cannot fill the memory that others need.
 """
@@ -22,7 +22,7 @@ ITEM_BYTES = 4_096
 messages."""
 
 
-class Message(NamedTuple):
+class RawEnvelope(NamedTuple):
     """An unopened envelope."""
 
     sender: NodeId
@@ -34,7 +34,7 @@ class Inbox:
 
     def __init__(self) -> None:
         self._own: deque[Work] = deque()
-        self._mail: dict[NodeId, deque[Message]] = {}
+        self._mail: dict[NodeId, deque[RawEnvelope]] = {}
         self._bytes: dict[NodeId, int] = {}
         self._all_bytes = 0
         self.refused = 0
@@ -48,7 +48,7 @@ class Inbox:
     def put(self, work: Work) -> None:
         self._own.append(work)
 
-    def post(self, message: Message) -> bool:
+    def post(self, message: RawEnvelope) -> bool:
         """Adds a message. Returns False if there was no room."""
         sender, size = message.sender, len(message.data) + ITEM_BYTES
         waiting, all_waiting = self._bytes.get(sender, 0) + size, self._all_bytes + size
@@ -59,19 +59,19 @@ class Inbox:
         self._mail.setdefault(sender, deque()).append(message)
         return True
 
-    def take(self, most: int) -> Iterator[Work | Message]:
+    def take(self, most: int) -> Iterator[Work | RawEnvelope]:
         """Takes up to `most` of the items that wait now: one of each queue in turn, starting with the node's own work.
         If the caller stops early, the others stay."""
         return islice(self._in_turn(), min(most, len(self)))
 
-    def _in_turn(self) -> Iterator[Work | Message]:
+    def _in_turn(self) -> Iterator[Work | RawEnvelope]:
         while self:
             if self._own:
                 yield self._own.popleft()
             for sender in list(self._mail):
                 yield self._next_of(sender)
 
-    def _next_of(self, sender: NodeId) -> Message:
+    def _next_of(self, sender: NodeId) -> RawEnvelope:
         """Takes a message of `sender`, and moves its queue to the end, so that the next turn starts with another
         one."""
         line = self._mail.pop(sender)

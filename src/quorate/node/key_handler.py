@@ -1,4 +1,4 @@
-"""The desk for keys of accounts, which every node has. It brings orders to the ledger, and fetches proofs."""
+"""The handler for keys of accounts, which every node has. It brings orders to the ledger, and fetches proofs."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from quorate.jobs.ledger_refusals import refusal_error
 from quorate.ledger.keys import check_order
 from quorate.ledger.rule import read_transaction
 from quorate.ledger.status import Refusal, Status
-from quorate.messaging.envelopes import Letter, Outgoing
+from quorate.messaging.envelopes import Message, Outgoing
 from quorate.messaging.signed_transactions import signed_order
-from quorate.model.codec import decode, encode, noun, noun_in
+from quorate.model.codec import decode, encode, type_tag, type_tag_in
 from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.money import MoneyOrder
@@ -30,19 +30,19 @@ from quorate.model.recovery import (
     ReplaceKeys,
 )
 from quorate.model.units import DIGEST_BYTES, NodeId
-from quorate.node.ledger_client import ANSWER_S, Purse
+from quorate.node.ledger_client import ANSWER_S, LedgerClient
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 
 LOOK_S = 0.05
 
 
-class KeyDesk:
-    """Get it with `Shell.part`."""
+class KeyHandler:
+    """Get it with `Node.part`."""
 
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: Node) -> None:
         self._node = node
-        self._purse = node.part(Purse)
+        self._ledger_client = node.part(LedgerClient)
         self._proofs: dict[int, KeysProof] = {}
         node.read(Proven, self._proven)
         node.read(KeyNews, self._told)
@@ -78,12 +78,12 @@ class KeyDesk:
             with contextlib.suppress(errors.BadSignature):
                 Verifier({event.account: event.bundle}, node.network).check_stamp(node.stamps.get(signed.stamp))
                 return event.bundle, await self._proof(event)
-        return events[0].former if events else node.postbox.directory[signed.signer], None
+        return events[0].former if events else node.envelope_codec.directory[signed.signer], None
 
     async def _news(self, account: NodeId) -> tuple[KeyBundle, KeyNews]:
         node = self._node
         ask = AskKeys(node.network, account, node.ports.entropy.draw(DIGEST_BYTES))
-        news = await self._purse.ask(Outgoing(node.ports.chain.address, ask), ask.nonce, KeyNews)
+        news = await self._ledger_client.ask(Outgoing(node.ports.chain.address, ask), ask.nonce, KeyNews)
         if news is None:
             raise _silent()
         if news.bundle is None:
@@ -92,7 +92,7 @@ class KeyDesk:
         return news.bundle, news
 
     async def _post(self, order: MoneyOrder) -> None:
-        answer = await self._purse.post(order)
+        answer = await self._ledger_client.post(order)
         if answer is None:
             raise _silent()
         if answer.status != Status.OK:
@@ -110,23 +110,23 @@ class KeyDesk:
     async def _proof(self, event: KeysReplaced) -> KeysProof:
         if event.number not in self._proofs:
             ask = Outgoing(self._node.ports.chain.address, AskChange(event.network, event.number))
-            if (proof := await self._purse.ask(ask, encode(event), KeysProof)) is None:
+            if (proof := await self._ledger_client.ask(ask, encode(event), KeysProof)) is None:
                 raise _silent()
             self._proofs[event.number] = proof
         return self._proofs[event.number]
 
-    def _proven(self, letter: Letter, turn: Turn) -> None:
+    def _proven(self, message: Message, turn: Turn) -> None:
         node = self._node
-        if not node.members.replaced or noun_in(decode(letter.body, Proven).event) != noun(KeysReplaced):
+        if not node.members.replaced or type_tag_in(decode(message.body, Proven).event) != type_tag(KeysReplaced):
             return
-        if proven := node.transactions.proven(letter):
+        if proven := node.transactions.proven(message):
             handovers = tuple(node.lineage.handovers[: last_era((proven,))])
             proof = KeysProof(proven, handovers, node.stamps.of(proven.checkpoints))
-            self._purse.heard(node.ports.chain.address, proven.event, proof)
+            self._ledger_client.heard(node.ports.chain.address, proven.event, proof)
 
-    def _told(self, letter: Letter, turn: Turn) -> None:
-        news = decode(letter.body, KeyNews)
-        self._purse.heard(letter.sender, news.nonce, news)
+    def _told(self, message: Message, turn: Turn) -> None:
+        news = decode(message.body, KeyNews)
+        self._ledger_client.heard(message.sender, news.nonce, news)
 
 
 def _silent() -> errors.NoNetwork:

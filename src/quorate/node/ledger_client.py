@@ -1,4 +1,5 @@
-"""The desk for money, which every node has. It asks the ledger about accounts, and brings it what their owners signed.
+"""The handler for money, which every node has. It asks the ledger about accounts, and brings it what their owners
+signed.
 
 It saves nothing: only the ledger acknowledges a move, and the same order may be brought any number of times.
 """
@@ -13,7 +14,7 @@ from quorate import errors
 from quorate.jobs.ledger_refusals import SET_CLOCK, more_credits, refusal_error
 from quorate.ledger.rule import read_transaction
 from quorate.ledger.status import Status
-from quorate.messaging.envelopes import Letter, Outgoing
+from quorate.messaging.envelopes import Message, Outgoing
 from quorate.model.channel import OpenChannel
 from quorate.model.codec import Value, decode
 from quorate.model.members import ID_DIGITS_MIN
@@ -23,7 +24,7 @@ from quorate.model.transaction import NOT_NOW, Answer, DepositStake, Register
 from quorate.model.units import DIGEST_BYTES, Digest, NodeId
 from quorate.node.loop_turn import Turn
 from quorate.node.membership import KnownMember
-from quorate.node.node import Shell
+from quorate.node.node import Node
 
 ASK_AGAIN_S = 1.0
 ANSWER_S = 25.0
@@ -31,10 +32,10 @@ _ID = re.compile(r"[0-9a-fA-F]{64}")
 Said = TypeVar("Said", bound=Value)
 
 
-class Purse:
+class LedgerClient:
     """Belongs to one node."""
 
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: Node) -> None:
         self._node = node
         self._waiting: dict[asyncio.Future[Value], bytes] = {}
         node.read(Answer, self._answered)
@@ -76,8 +77,8 @@ class Purse:
             raise errors.InvalidField(tx.signed.noun, field="transaction", limit="transfer, deposit or take_stake")
         self.verify(order)
         before = await self.holdings(tx.signer)  # so that nothing is left in doubt if the ledger is away
-        letter = Outgoing(node.ports.chain.address, tx.value, signed=tx.signed)
-        answer = await self.ask(letter, tx.signer + tx.id, Answer)
+        message = Outgoing(node.ports.chain.address, tx.value, signed=tx.signed)
+        answer = await self.ask(message, tx.signer + tx.id, Answer)
         if answer is None:
             minutes = max(0, tx.value.expires_ms - node.ports.clock.now_ms()) // 60_000 + 1
             fix = f"look at quorate account in {minutes} minutes, before you try again"
@@ -93,7 +94,10 @@ class Purse:
     async def register(self, order: MoneyOrder) -> None:
         """Returns once the ledger has an account for the signer of a `register`. It may have had one before."""
         tx = read_transaction(order.transaction)
-        if not isinstance(tx.value, Register) or self._node.postbox.directory.account_of(tx.value.bundle) != tx.signer:
+        if (
+            not isinstance(tx.value, Register)
+            or self._node.envelope_codec.directory.account_of(tx.value.bundle) != tx.signer
+        ):
             raise errors.InvalidField(tx.signed.noun, field="transaction", limit="a register of the key that signs")
         if self._node.members.replacements(tx.signer):
             return
@@ -107,8 +111,8 @@ class Purse:
         """The ledger's answer to any transaction. None if it stays silent."""
         self.verify(order)
         tx = read_transaction(order.transaction)
-        letter = Outgoing(self._node.ports.chain.address, tx.value, signed=tx.signed)
-        return await self.ask(letter, tx.signer + tx.id, Answer)
+        message = Outgoing(self._node.ports.chain.address, tx.value, signed=tx.signed)
+        return await self.ask(message, tx.signer + tx.id, Answer)
 
     async def too_few_credits(
         self, account: NodeId, needed_micro: int, field: str, kind: type[errors.UserError] = errors.TooFewCredits
@@ -119,19 +123,19 @@ class Purse:
         return kind(said, field=field, limit=limit, fix=more_credits(has.name or account.hex()))
 
     def verify(self, order: MoneyOrder) -> None:
-        self._node.postbox.directory.bring(order.bundle)
+        self._node.envelope_codec.directory.bring(order.bundle)
         self._node.stamps.bring((order.stamp,), self._node.node_id)
-        self._node.postbox.verify(order.transaction)
+        self._node.envelope_codec.verify(order.transaction)
 
-    async def ask(self, letter: Outgoing, key: bytes, kind: type[Said]) -> Said | None:
-        """Repeats a letter until the ledger is `heard` under `key`."""
+    async def ask(self, message: Outgoing, key: bytes, kind: type[Said]) -> Said | None:
+        """Repeats a message until the ledger is `heard` under `key`."""
         fix = "copy the folder with your identity.key to a member that you trust; there: quorate account --of ./FOLDER"
         self._node.members.require_own(fix)
         waiting: asyncio.Future[Value] = asyncio.get_running_loop().create_future()
         self._waiting[waiting] = key
         try:
             for _ in range(int(ANSWER_S / ASK_AGAIN_S)):
-                self._node.put(lambda turn: turn.now.append(letter))
+                self._node.put(lambda turn: turn.now.append(message))
                 await asyncio.wait([waiting], timeout=ASK_AGAIN_S)
                 if waiting.done():
                     said = waiting.result()
@@ -141,14 +145,14 @@ class Purse:
         finally:
             del self._waiting[waiting]
 
-    def _answered(self, letter: Letter, turn: Turn) -> None:
+    def _answered(self, message: Message, turn: Turn) -> None:
         if self._waiting:
-            answer = decode(letter.body, Answer)
-            self.heard(letter.sender, answer.account + answer.transaction, answer)
+            answer = decode(message.body, Answer)
+            self.heard(message.sender, answer.account + answer.transaction, answer)
 
-    def _told(self, letter: Letter, turn: Turn) -> None:
-        news = decode(letter.body, AccountNews)
-        self.heard(letter.sender, news.nonce, news)
+    def _told(self, message: Message, turn: Turn) -> None:
+        news = decode(message.body, AccountNews)
+        self.heard(message.sender, news.nonce, news)
 
     def heard(self, sender: NodeId, key: bytes, said: Value) -> None:
         for waiting, wanted in self._waiting.items():

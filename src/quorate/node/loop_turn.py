@@ -14,7 +14,7 @@ from quorate.model.effects import Post
 from quorate.model.evidence import Signed
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.node.fault_log import Complaints, ends_node
+from quorate.node.fault_log import FaultLog, ends_node
 from quorate.node.timers import TimerKey
 
 K = TypeVar("K")
@@ -40,11 +40,11 @@ class Wish(NamedTuple):
 
 
 class Turn:
-    """A turn has the blobs and rows to save, letters to send now and after the save, transactions to post, and work to
+    """A turn has the blobs and rows to save, messages to send now and after the save, transactions to post, and work to
     start after the save. `signed` has functions that get the signed evidence, by the `id()` of its value. `due` has
     functions that return when a changed machine needs its next tick; they are called at the end of the turn. So are
-    those in `ended`, which note in the calendar that a machine has ended. `removed` has blobs that go before the save.
-    With `saves_side_rows`, the turn saves the node's `SideRows` even if it has no rows of its own.
+    those in `ended`, which note in the expiry index that a machine has ended. `removed` has blobs that go before the
+    save. With `saves_side_rows`, the turn saves the node's `SideRows` even if it has no rows of its own.
 
     Each item of the inbox gets its own turn. If the item succeeds, `take` merges this turn into the turn of the loop.
     If it fails, `undo` restores the node's memory, and nothing of the item remains."""
@@ -52,8 +52,8 @@ class Turn:
     def __init__(self) -> None:
         self.rows: dict[tuple[str, bytes], bytes | None] = {}
         self.now: list[Outgoing] = []
-        self.parcels_now: dict[NodeId, list[bytes]] = {}
-        self.parcels_later: dict[NodeId, list[bytes]] = {}
+        self.inline_blobs_now: dict[NodeId, list[bytes]] = {}
+        self.inline_blobs_later: dict[NodeId, list[bytes]] = {}
         self.later: list[Outgoing] = []
         self.posts: list[Wish] = []
         self.signed: list[Callable[[dict[int, Signed]], None]] = []
@@ -73,8 +73,8 @@ class Turn:
         (self.later if after_save else self.now).append(Outgoing(peer, value))
 
     def send_along(self, peer: NodeId, data: bytes, *, after_save: bool) -> None:
-        """Sends a small blob to `peer`, before the letters with the same `after_save`."""
-        (self.parcels_later if after_save else self.parcels_now).setdefault(peer, []).append(data)
+        """Sends a small blob to `peer`, before the messages with the same `after_save`."""
+        (self.inline_blobs_later if after_save else self.inline_blobs_now).setdefault(peer, []).append(data)
 
     def put(self, table: MutableMapping[K, V], key: K, value: V) -> None:
         """Sets a row of a table in the node's memory, so that `undo` can restore it."""
@@ -117,7 +117,10 @@ class Turn:
         self.after += part.after
         self.blobs += part.blobs
         self.failed += part.failed
-        for own, others in ((self.parcels_now, part.parcels_now), (self.parcels_later, part.parcels_later)):
+        for own, others in (
+            (self.inline_blobs_now, part.inline_blobs_now),
+            (self.inline_blobs_later, part.inline_blobs_later),
+        ):
             for peer, parcels in others.items():
                 own.setdefault(peer, []).extend(parcels)
 
@@ -125,7 +128,7 @@ class Turn:
 Work: TypeAlias = Callable[[Turn], Iterator[None] | None]
 
 
-def attempted(complaints: Complaints, source: bytes, work: Work, turn: Turn) -> Iterator[bool]:
+def attempted(fault_log: FaultLog, source: bytes, work: Work, turn: Turn) -> Iterator[bool]:
     """Does `work` for `turn`, and yields True after each of its steps. If it fails, undoes all of its changes and
     yields False at last. `source` is the peer or job that it belongs to."""
     part = Turn()
@@ -136,7 +139,7 @@ def attempted(complaints: Complaints, source: bytes, work: Work, turn: Turn) -> 
         part.undo()
         if ends_node(fault):
             raise
-        complaints.note(source, fault)
+        fault_log.note(source, fault)
         yield False
     else:
         turn.take(part)

@@ -11,11 +11,11 @@ import logging
 from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
-from quorate.crypto.checkpoints import Lineage
+from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.signing import node_id
 from quorate.errors import NotAMember
-from quorate.messaging.envelopes import Letter, Postbox
-from quorate.model.codec import decode, noun, noun_in
+from quorate.messaging.envelopes import EnvelopeCodec, Message
+from quorate.model.codec import decode, type_tag, type_tag_in
 from quorate.model.members import AskMembers, Joined, MemberNews, Removed
 from quorate.model.network import Genesis
 from quorate.model.protocols import require_spoken
@@ -30,7 +30,7 @@ log = logging.getLogger("quorate.node")
 
 CHANGE = "member_change"
 MemberChange = Joined | Removed | KeysReplaced | Upgraded
-_KINDS: dict[str, type[MemberChange]] = {noun(kind): kind for kind in (Joined, KeysReplaced, Upgraded)}
+_KINDS: dict[str, type[MemberChange]] = {type_tag(kind): kind for kind in (Joined, KeysReplaced, Upgraded)}
 
 
 class KnownMember(NamedTuple):
@@ -56,11 +56,13 @@ class Membership:
     stay, because receipts quote them. `replaced` has the replacements of keys of each account, the oldest first.
     `upgrades` has the height at which each protocol came into force. Raises OtherVersion if this release is too old."""
 
-    def __init__(self, genesis: Genesis, store: Store, postbox: Postbox, lineage: Lineage) -> None:
+    def __init__(
+        self, genesis: Genesis, store: Store, envelope_codec: EnvelopeCodec, lineage: ValidatorHistory
+    ) -> None:
         self._lineage = lineage
         self._validators: frozenset[NodeId] = frozenset()
-        self._postbox = postbox
-        self._own = postbox.identity.node_id
+        self._envelope_codec = envelope_codec
+        self._own = envelope_codec.identity.node_id
         self._members = {member.account: member for member in _founders(genesis)}
         self._parting: frozenset[NodeId] = frozenset()
         self.known = 0
@@ -98,13 +100,13 @@ class Membership:
         if self.is_removed:
             raise NotAMember("this node is no member any more", field="node", fix=fix)
 
-    def heard(self, letter: Letter, turn: Turn) -> None:
+    def heard(self, message: Message, turn: Turn) -> None:
         """Takes the changes that come next, and tells the sender how many are saved. Anybody may bring them."""
-        for proven in decode(letter.body, MemberNews).changes:
+        for proven in decode(message.body, MemberNews).changes:
             if _change_in(proven.event).number == self.known + 1:
-                self._postbox.check_proven(proven, self._lineage)
+                self._envelope_codec.check_proven(proven, self._lineage)
                 self.follow(proven.event, turn)
-        self._acknowledge(letter.sender, turn)
+        self._acknowledge(message.sender, turn)
 
     def believe(self, events: Iterable[bytes], sender: NodeId, turn: Turn) -> None:
         """Like `heard`, for changes that enough validators have told."""
@@ -114,7 +116,7 @@ class Membership:
         self._acknowledge(sender, turn)
 
     def _acknowledge(self, sender: NodeId, turn: Turn) -> None:
-        turn.send(sender, AskMembers(network=self._postbox.network, known=self.known), after_save=True)
+        turn.send(sender, AskMembers(network=self._envelope_codec.network, known=self.known), after_save=True)
 
     def follow(self, event: bytes, turn: Turn) -> MemberChange:
         """Takes the next change. The caller knows that it is the ledger's."""
@@ -129,7 +131,7 @@ class Membership:
                 listener(turn)
         else:
             member = self._members.get(change.account)
-            log.info("%s %s (%s)", noun(change), member.name if member else "a person", change.account.hex()[:8])
+            log.info("%s %s (%s)", type_tag(change), member.name if member else "a person", change.account.hex()[:8])
         return change
 
     def keep_hearing(self, parting: frozenset[NodeId]) -> None:
@@ -144,7 +146,7 @@ class Membership:
 
     def _take(self, change: MemberChange, turn: Turn) -> None:
         if isinstance(change, KeysReplaced):
-            self._postbox.directory.replace(change.account, change.former, change.bundle)
+            self._envelope_codec.directory.replace(change.account, change.former, change.bundle)
             turn.put(self.replaced, change.account, (*self.replacements(change.account), change))
             for listener in self.on_replaced:
                 listener(change)
@@ -160,8 +162,8 @@ class Membership:
             member = self._members[key]._replace(removed_ms=change.time_ms)
         else:
             for bundle in filter(None, (change.bundle, change.user)):
-                self._postbox.directory.hold(node_id(bundle), bundle)
-                self._postbox.directory.known_to_all.add(node_id(bundle))
+                self._envelope_codec.directory.hold(node_id(bundle), bundle)
+                self._envelope_codec.directory.known_to_all.add(node_id(bundle))
             words = change.role, change.name, change.operator, change.neighbourhood
             member = KnownMember(key, *words, change.time_ms, user=node_id(change.user) if change.user else None)
         turn.put(self._members, key, member)
@@ -183,4 +185,4 @@ def _founders(genesis: Genesis) -> Iterator[KnownMember]:
 
 
 def _change_in(event: bytes) -> MemberChange:
-    return decode(event, _KINDS.get(noun_in(event), Removed))
+    return decode(event, _KINDS.get(type_tag_in(event), Removed))

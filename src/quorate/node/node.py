@@ -7,7 +7,7 @@ its old state may be sent at once.
 
 What a node does is up to its roles (`node/role.py`). They share the loop, the keys and the disk.
 
-Nothing that a peer or a user sends can end the node. If a letter, a tick or a call of the door fails for any reason,
+Nothing that a peer or a user sends can end the node. If a message, a tick or a call of the API fails for any reason,
 its changes are undone and only a line in the log remains. Only two things end the node: an error of its own disk (a
 WorldError), and a bug in this loop.
 
@@ -22,12 +22,12 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator
 from functools import partial
 from typing import TypeVar, cast
 
-from quorate.crypto.checkpoints import Lineage
+from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import OtherVersion, QuorateError
-from quorate.messaging.envelopes import Letter, Outgoing, Postbox
-from quorate.model.codec import Value, decode, noun
+from quorate.messaging.envelopes import EnvelopeCodec, Message, Outgoing
+from quorate.model.codec import Value, decode, type_tag
 from quorate.model.departure import Goodbye, Obligations
 from quorate.model.evidence import Hello, Proven
 from quorate.model.members import MemberNews
@@ -36,13 +36,13 @@ from quorate.model.transaction import Answer
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, Millis, NodeId
 from quorate.node.blob_fetcher import Fetcher
 from quorate.node.contacts import Contacts
-from quorate.node.data_store import DataShelf
-from quorate.node.discovery import Board
+from quorate.node.data_store import DataStore
+from quorate.node.discovery import Discovery
 from quorate.node.disk_space import Disk
 from quorate.node.drain_state import Service
-from quorate.node.evidence_store import KeptEvidence
-from quorate.node.fault_log import Complaints, ends_node
-from quorate.node.inbox import Inbox, Message
+from quorate.node.evidence_store import EvidenceStore
+from quorate.node.fault_log import FaultLog, ends_node
+from quorate.node.inbox import Inbox, RawEnvelope
 from quorate.node.loop_turn import Turn, Work, attempted
 from quorate.node.membership import Membership
 from quorate.node.outbox import Outbox
@@ -51,11 +51,11 @@ from quorate.node.peer_clocks import PeerClocks
 from quorate.node.policies import NodePolicies
 from quorate.node.ports import Ports
 from quorate.node.presence import Presence
-from quorate.node.quorum_reads import Voices
+from quorate.node.quorum_reads import QuorumReads
 from quorate.node.retention.blobs import DatedBlobs
-from quorate.node.retention.expiry_index import Calendar, blob_things
+from quorate.node.retention.expiry_index import ExpiryIndex, blob_things
 from quorate.node.retention.sweeper import SWEEP_EVERY_MS, Sweeper
-from quorate.node.role import LetterReader, Role
+from quorate.node.role import MessageHandler, Role
 from quorate.node.rows import SideRows
 from quorate.node.telemetry.spans import Telemetry
 from quorate.node.timers import Alarm, SteadyClock, TimerKey, Timers
@@ -79,7 +79,7 @@ STALL_MS = 1_000
 """If the clock loop wakes later than this, this process itself stalled: peers are not counted as silent."""
 
 
-class Shell:
+class Node:
     """One node. Everything runs on one event loop, one turn at a time. Give it its roles before the start. It
     keeps everything for at least `keep_days`."""
 
@@ -89,14 +89,16 @@ class Shell:
         self.identity = identity
         self.node_id = identity.node_id
         self._wake, self._restored = asyncio.Event(), asyncio.Event()
-        self.calendar = Calendar(SideRows(ports.store), ports.clock, genesis.created_ms)
-        self.sweeper = Sweeper(self.calendar, keep_days, self._wake.set)
-        self.ports = ports._replace(blobs=DatedBlobs(ports.blobs, self.calendar, self.sweeper, self._save_dates_soon))
+        self.expiry_index = ExpiryIndex(SideRows(ports.store), ports.clock, genesis.created_ms)
+        self.sweeper = Sweeper(self.expiry_index, keep_days, self._wake.set)
+        self.ports = ports._replace(
+            blobs=DatedBlobs(ports.blobs, self.expiry_index, self.sweeper, self._save_dates_soon)
+        )
         self.roles: list[Role] = []
         self._parts: dict[object, object] = {}
         self.steady = SteadyClock(ports.clock)
         self.disk = Disk(ports.store, ports.blobs, ports.lacking, lambda: self.put(self._room_changed))
-        self.data = DataShelf(ports.chunks, ports.store, ports.clock, keep_days)
+        self.data = DataStore(ports.chunks, ports.store, ports.clock, keep_days)
         self.timers = Timers()
         self.policies = NodePolicies(ports.store)
         self.fetcher = Fetcher(self.ports.blobs, ports.transport, genesis.caps.blob_bytes)
@@ -105,38 +107,43 @@ class Shell:
         self.skewed: dict[NodeId, int] = {}
         self.clocks = PeerClocks(ports.clock)
         pinned = [*genesis.ledger, *(account.bundle for account in genesis.accounts), identity.bundle]
-        self.kept = KeptEvidence(self.calendar, pinned)
+        self.kept = EvidenceStore(self.expiry_index, pinned)
         self.stamps = self.kept.stamps
-        self.postbox = Postbox(identity, network, self.kept.directory, self.stamps, ports.entropy.draw)
-        self.lineage = Lineage(genesis)
-        self.members = Membership(genesis, ports.store, self.postbox, self.lineage)
+        self.envelope_codec = EnvelopeCodec(identity, network, self.kept.directory, self.stamps, ports.entropy.draw)
+        self.lineage = ValidatorHistory(genesis)
+        self.members = Membership(genesis, ports.store, self.envelope_codec, self.lineage)
         self._members_told = self.members.ids
         self.contacts = Contacts(self.node_id, ports.transport, self.members, self.lineage, genesis.joining.authority)
-        self.board = Board(self.node_id, ports.transport, self.members, self.now)
-        self.complaints = Complaints(self.now)
+        self.board = Discovery(self.node_id, ports.transport, self.members, self.now)
+        self.fault_log = FaultLog(self.now)
         self._ticks: dict[str, Callable[[bytes, Turn], None]] = {}
         self.service = Service(self, ports.store, self.ports.chain, ports.entropy)
         self._restores: list[Work] = [self.service.begin]
-        self.voices = Voices(self, ports.chain, ports.store)
+        self.quorum_reads = QuorumReads(self, ports.chain, ports.store)
         self.transactions = Transactions(
-            self.lineage, ports.chain, self.postbox, self.kept, self.now, self.alarm("transactions", self._resend)
+            self.lineage,
+            ports.chain,
+            self.envelope_codec,
+            self.kept,
+            self.now,
+            self.alarm("transactions", self._resend),
         )
         self.sweeper.needs.append(self.transactions.needs)
         self._next_sweep = self.alarm("sweep", self._begin_sweep)
         self._dates = self.alarm("dates", self._save_dates)
-        self._readers: dict[str, list[LetterReader]] = {
-            noun(Hello): [self._greeted],
-            noun(Goodbye): [self._parted],
-            noun(Obligations): [self.service.answered],
-            noun(Answer): [self.transactions.answered],
-            noun(MemberNews): [self.members.heard],
-            noun(Proven): [self._proven],
+        self._readers: dict[str, list[MessageHandler]] = {
+            type_tag(Hello): [self._greeted],
+            type_tag(Goodbye): [self._parted],
+            type_tag(Obligations): [self.service.answered],
+            type_tag(Answer): [self.transactions.answered],
+            type_tag(MemberNews): [self.members.heard],
+            type_tag(Proven): [self._proven],
         }
         self._inbox = Inbox()
         self.telemetry = Telemetry({"quorate_inbox_items": lambda: len(self._inbox)})
         self.pacing = Pacing(self.now)
         self._outbox = Outbox(
-            self.postbox, ports.transport, ports.chain, self.lineage, self.complaints, self._arrived, self.pacing
+            self.envelope_codec, ports.transport, ports.chain, self.lineage, self.fault_log, self._arrived, self.pacing
         )
         self._idle_saves = asyncio.Semaphore(SAVES_IN_FLIGHT_MAX)
         self._signing = asyncio.Lock()
@@ -152,18 +159,18 @@ class Shell:
         """Gives the node one more role."""
         self.roles.append(role)
         self.pacing.gives_way &= role.gives_way
-        for kind, reader in role.letters().items():
+        for kind, reader in role.message_handlers().items():
             self.read(kind, reader)
         return role
 
-    def part(self, kind: Callable[[Shell], SharedPart]) -> SharedPart:
-        """The one object of this kind that roles and desks share. It is made at its first use."""
+    def part(self, kind: Callable[[Node], SharedPart]) -> SharedPart:
+        """The one object of this kind that roles and handlers share. It is made at its first use."""
         if kind not in self._parts:
             self._parts[kind] = kind(self)
         return cast(SharedPart, self._parts[kind])
 
-    def read(self, kind: type[Value], reader: LetterReader) -> None:
-        self._readers.setdefault(noun(kind), []).append(reader)
+    def read(self, kind: type[Value], reader: MessageHandler) -> None:
+        self._readers.setdefault(type_tag(kind), []).append(reader)
 
     def keep(self, name: str, tick: Callable[[bytes, Turn], None], restore: Work) -> None:
         """Hosts machines: calls `restore` in the first turn, and `tick` for each timer with this name."""
@@ -182,7 +189,7 @@ class Shell:
         self.service.require_serving()
         self.disk.require_room()
         if ledger:
-            self.voices.require_quorum()
+            self.quorum_reads.require_quorum()
             self.transactions.require_room()
 
     def _restore(self, turn: Turn) -> None:
@@ -199,7 +206,7 @@ class Shell:
 
     def _members_changed(self, turn: Turn) -> None:
         self._members_told = self.members.ids
-        # After the letters of this turn, because the transport may have to open its connections anew.
+        # After the messages of this turn, because the transport may have to open its connections anew.
         turn.after.append(lambda: self.ports.transport.set_members(self.members.ids))
         for role in self.roles:
             self.attempt(self.node_id, role.members_changed, turn)
@@ -224,11 +231,11 @@ class Shell:
     def _retain(self, turn: Turn) -> None:
         """Notes how long the things of this turn stay, removes old ones, and adds the side rows if the turn saves."""
         if turn.blobs:
-            self.calendar.use(blob_things(map(blob_digest, turn.blobs)), self.calendar.usual_days)
+            self.expiry_index.use(blob_things(map(blob_digest, turn.blobs)), self.expiry_index.usual_days)
         self.sweeper.sweep(turn)
         if turn.rows or turn.blobs or turn.saves_side_rows:
-            self.calendar.write_pages()
-            turn.rows = self.calendar.rows.take() | turn.rows
+            self.expiry_index.write_pages()
+            turn.rows = self.expiry_index.rows.take() | turn.rows
             turn.saves_side_rows = True
             self._dates.set(None)
 
@@ -248,15 +255,15 @@ class Shell:
             task.cancel()
         await asyncio.gather(*self._background, return_exceptions=True)
         goodbye = Goodbye(now_ms=self.ports.clock.now_ms())
-        letters = [Outgoing(peer, goodbye) for peer in self.to_tell(self.peers())]
-        await self._outbox.deliver(self.postbox.seal(letters, {}))
+        messages = [Outgoing(peer, goodbye) for peer in self.to_tell(self.peers())]
+        await self._outbox.deliver(self.envelope_codec.seal(messages, {}))
         for role in self.roles:
             await role.close()
         self.pacing.close()
         await self.ports.transport.close()
         await self.ports.store.close()
 
-    def errand(self, source: bytes, work: Awaitable[None]) -> None:
+    def spawn_contained(self, source: bytes, work: Awaitable[None]) -> None:
         """Runs `work` beside the loop, for one job or one peer. Only an error of the node's own disk ends the node."""
         self.spawn(self._contained(source, work))
 
@@ -266,7 +273,7 @@ class Shell:
         except Exception as fault:
             if ends_node(fault):
                 raise
-            self.complaints.note(source, fault)
+            self.fault_log.note(source, fault)
 
     def spawn(self, work: Awaitable[None]) -> None:
         """Runs `work` beside the loop, for the whole node. Any error in it ends the node, because a half-working node
@@ -298,7 +305,7 @@ class Shell:
     def attempt(self, source: bytes, work: Work, turn: Turn) -> bool:
         """Does `work` for `turn`. If it fails, undoes all of its changes and returns False. `source` is the peer or job
         that it belongs to."""
-        return all(attempted(self.complaints, source, work, turn))
+        return all(attempted(self.fault_log, source, work, turn))
 
     async def _turns(self) -> None:
         await self._turn(self._restore)
@@ -312,10 +319,10 @@ class Shell:
         """Handles only a part of a long queue at a time, so that signs of life and clocks are not delayed."""
         until = self.now() + TURN_MS
         for done, item in enumerate(self._inbox.take(TURN_ITEMS_MAX), 1):
-            if isinstance(item, Message):
+            if isinstance(item, RawEnvelope):
                 yield from self._open(item.sender, item.data, turn)
             else:
-                yield from attempted(self.complaints, self.node_id, item, turn)
+                yield from attempted(self.fault_log, self.node_id, item, turn)
             if done >= TURN_ITEMS_MIN and self.now() >= until:
                 break
         if self._inbox:
@@ -332,7 +339,7 @@ class Shell:
             self._members_changed(turn)
         for key, due in turn.due.items():
             self.timers.set(key, due())
-        await self._post_now(turn.now, turn.parcels_now)
+        await self._post_now(turn.now, turn.inline_blobs_now)
         self.stamps.drop_brought()
         await self.pacing.each(note_end() for note_end in turn.ended.values())
         self._retain(turn)
@@ -342,17 +349,17 @@ class Shell:
             self._idle_saves.release()
         await asyncio.sleep(self.pacing.linger_ms(len(turn.due), len(self._inbox)) / 1000)
 
-    async def _post_now(self, letters: list[Outgoing], parcels: dict[NodeId, list[bytes]]) -> None:
-        if letters:
-            signed = await self._outbox.sign_evidence(letter.value for letter in letters)
-            self.spawn(self._outbox.deliver(self._outbox.sealed(letters, signed, parcels)))
+    async def _post_now(self, messages: list[Outgoing], parcels: dict[NodeId, list[bytes]]) -> None:
+        if messages:
+            signed = await self._outbox.sign_evidence(message.value for message in messages)
+            self.spawn(self._outbox.deliver(self._outbox.sealed(messages, signed, parcels)))
 
     async def _finish(self, turn: Turn) -> None:
         try:
             # Wait for earlier turns too, because a turn may repeat a statement whose state is still being saved.
             await self.disk.save(turn.rows, turn.blobs, turn.removed)
             if turn.saves_side_rows:
-                self.calendar.rows.saved()
+                self.expiry_index.rows.saved()
         except QuorateError as fault:
             # Tell everybody who waits for this turn. Then stop the node, because its memory no longer matches its disk.
             for told in turn.failed:
@@ -363,16 +370,16 @@ class Shell:
         if turn.later or turn.posts:
             async with self._signing:  # or the letters of a later turn would overtake these
                 own = (value for wish in turn.posts for value in signed_first(wish.post))
-                signed = await self._outbox.sign_evidence((*(letter.value for letter in turn.later), *own))
+                signed = await self._outbox.sign_evidence((*(message.value for message in turn.later), *own))
                 for listener in turn.signed:
                     listener(signed)
-                letters = (*turn.later, *await self.transactions.letters(turn.posts, signed, self._outbox))
-            await self._outbox.deliver(self._outbox.sealed(letters, signed, turn.parcels_later))
+                messages = (*turn.later, *await self.transactions.messages(turn.posts, signed, self._outbox))
+            await self._outbox.deliver(self._outbox.sealed(messages, signed, turn.inline_blobs_later))
         await self.pacing.work_through(map(self._go_on, turn.after))
 
     def _go_on(self, work: Callable[[], Awaitable[None] | None]) -> None:
         if (pending := work()) is not None:
-            self.errand(self.node_id, pending)
+            self.spawn_contained(self.node_id, pending)
 
     async def _clockwork(self) -> None:
         """Sends due ticks to machines, and notices peers that come and go."""
@@ -401,19 +408,19 @@ class Shell:
         come from the event loop, so a node whose loop hangs is."""
         if awaiting := {peer for role in self.roles for peer in role.awaiting()}:
             hello = self.hello()
-            letters = [Outgoing(peer, hello) for peer in sorted(awaiting)]
-            self.spawn(self._outbox.deliver(self.postbox.seal(letters, {})))
+            messages = [Outgoing(peer, hello) for peer in sorted(awaiting)]
+            self.spawn(self._outbox.deliver(self.envelope_codec.seal(messages, {})))
 
     def _tell_of_room(self, now: Millis) -> None:
-        """A save that does not fit holds up all turns, so these letters need neither a turn nor the disk."""
+        """A save that does not fit holds up all turns, so these messages need neither a turn nor the disk."""
         if self.disk.lack:
             self._lacked_ms = now
         if self._lack_told_ms + LACK_AGAIN_MS <= now <= self._lacked_ms + LACK_AFTER_MS:
             self._lack_told_ms, hello = now, self.hello()
-            letters = [Outgoing(peer, hello) for peer in self.to_tell(self.peers())]
+            messages = [Outgoing(peer, hello) for peer in self.to_tell(self.peers())]
             for role in self.roles if self.disk.is_stuck else ():
-                letters += [Outgoing(self.ports.chain.address, value) for value in role.retractions()]
-            self.spawn(self._post_now(letters, {}))
+                messages += [Outgoing(self.ports.chain.address, value) for value in role.retractions()]
+            self.spawn(self._post_now(messages, {}))
 
     def _tick_all(self, keys: Iterable[TimerKey], turn: Turn) -> None:
         for name, key in keys:
@@ -461,73 +468,73 @@ class Shell:
             return
         # Note the time here and not when the message is read: a long inbox must not make a peer look silent.
         self.heard[sender] = self.now()
-        if self._inbox.post(Message(sender, message)):
+        if self._inbox.post(RawEnvelope(sender, message)):
             self._wake.set()
 
     def _open(self, sender: NodeId, message: bytes, turn: Turn) -> Iterator[None]:
         try:
-            mail = self.postbox.open(sender, message)
+            mail = self.envelope_codec.open(sender, message)
         except Exception as fault:
             if ends_node(fault):
                 raise
-            self.complaints.note(sender, fault)
+            self.fault_log.note(sender, fault)
             return
-        for parcel in mail.parcels:
+        for inline_blob in mail.parcels:
             for role in self.roles:
-                role.parcel(parcel)
-        for letter in mail.letters:
+                role.inline_blob(inline_blob)
+        for received in mail.letters:
             yield
-            if counter := self.voices.readers.get(letter.noun):
-                self.attempt(sender, partial(counter, letter), turn)
+            if counter := self.quorum_reads.readers.get(received.noun):
+                self.attempt(sender, partial(counter, received), turn)
             else:
-                self.hand_on(letter, turn)
+                self.dispatch(received, turn)
 
-    def hand_on(self, letter: Letter, turn: Turn) -> None:
-        for reader in self._readers.get(letter.noun, ()):
-            self.attempt(letter.sender, partial(reader, letter), turn)
+    def dispatch(self, message: Message, turn: Turn) -> None:
+        for reader in self._readers.get(message.noun, ()):
+            self.attempt(message.sender, partial(reader, message), turn)
 
-    def _greeted(self, letter: Letter, turn: Turn) -> None:
+    def _greeted(self, message: Message, turn: Turn) -> None:
         """Checks the clock of a peer. Offers and jobs have dates, so the clocks of nodes must roughly agree."""
-        said = decode(letter.body, Hello)
-        self.presence.hello(letter.sender, self._dated(said.now_ms), said.service)
+        said = decode(message.body, Hello)
+        self.presence.hello(message.sender, self._dated(said.now_ms), said.service)
         skew = said.now_ms - self.ports.clock.now_ms()
-        is_news = abs(skew) > CLOCK_SKEW_MS_MAX and letter.sender not in self.skewed
+        is_news = abs(skew) > CLOCK_SKEW_MS_MAX and message.sender not in self.skewed
         if is_news:
-            log.warning("the clock of %s differs by %d ms: set the clocks", letter.sender.hex()[:8], skew)
-        if self.clocks.heard(letter.sender, said.now_ms) or is_news:
+            log.warning("the clock of %s differs by %d ms: set the clocks", message.sender.hex()[:8], skew)
+        if self.clocks.heard(message.sender, said.now_ms) or is_news:
             # A peer that has started again between two looks got no greeting, and would never know.
-            turn.send(letter.sender, self.hello(), after_save=False)
+            turn.send(message.sender, self.hello(), after_save=False)
         if abs(skew) > CLOCK_SKEW_MS_MAX:
-            self.skewed[letter.sender] = skew
+            self.skewed[message.sender] = skew
         else:
-            self.skewed.pop(letter.sender, None)
+            self.skewed.pop(message.sender, None)
 
     def _dated(self, said_ms: int) -> int:
         """A peer's date far ahead would make all that it says later, with a right clock, look older."""
         now_ms = self.ports.clock.now_ms()
         return now_ms if said_ms > now_ms + CLOCK_SKEW_MS_MAX else said_ms
 
-    def _parted(self, letter: Letter, turn: Turn) -> None:
-        if self.presence.goodbye(letter.sender, self._dated(decode(letter.body, Goodbye).now_ms), self.now()):
+    def _parted(self, message: Message, turn: Turn) -> None:
+        if self.presence.goodbye(message.sender, self._dated(decode(message.body, Goodbye).now_ms), self.now()):
             for role in self.roles:
-                role.parted(letter.sender, turn)
+                role.parted(message.sender, turn)
 
-    def _proven(self, letter: Letter, turn: Turn) -> None:
-        proven = self.transactions.proven(letter)
+    def _proven(self, message: Message, turn: Turn) -> None:
+        proven = self.transactions.proven(message)
         if proven is not None:
             for role in self.roles:
-                self.attempt(letter.sender, partial(role.happened, proven.event, proven), turn)
+                self.attempt(message.sender, partial(role.happened, proven.event, proven), turn)
 
     # Blobs
 
     async def _blob_range(self, peer: NodeId, digest: Digest, offset: int, size: int) -> bytes | None:
-        def lends(name: Digest) -> bool:
-            return any(role.lends(peer, name) for role in self.roles)
+        def may_download(name: Digest) -> bool:
+            return any(role.may_download(peer, name) for role in self.roles)
 
         await self._restored.wait()  # a peer that hears no does not ask again
-        found = await self.ports.blobs.read_range(digest, offset, size) if lends(digest) else None
+        found = await self.ports.blobs.read_range(digest, offset, size) if may_download(digest) else None
         if found is None:
-            found = self.data.read_range(digest, offset, size, lends)
+            found = self.data.read_range(digest, offset, size, may_download)
         for source in self.package_sources:
             if found is None:
                 found = await source(peer, digest, offset, size)

@@ -1,4 +1,4 @@
-"""Packs the letters of a turn, and takes the envelopes to peers, to the ledger, or back to the node itself."""
+"""Packs the messages of a turn, and takes the envelopes to peers, to the ledger, or back to the node itself."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ import logging
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from quorate.crypto.checkpoints import Lineage
+from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.errors import QuorateError
-from quorate.messaging.envelopes import Outgoing, Postbox, body_of, evidence_among
+from quorate.messaging.envelopes import EnvelopeCodec, Outgoing, body_of, evidence_among
 from quorate.model.codec import Value
 from quorate.model.evidence import Signed
 from quorate.model.units import NodeId
-from quorate.node.fault_log import Complaints, ends_node
+from quorate.node.fault_log import FaultLog, ends_node
 from quorate.node.pacing import Pacing
 from quorate.ports import Chain, Handler, Transport
 
@@ -22,37 +22,41 @@ log = logging.getLogger("quorate.node")
 class Outbox(NamedTuple):
     """`arrived` takes the envelopes for this node."""
 
-    postbox: Postbox
+    envelope_codec: EnvelopeCodec
     transport: Transport
     chain: Chain
-    lineage: Lineage
-    complaints: Complaints
+    lineage: ValidatorHistory
+    fault_log: FaultLog
     arrived: Handler
     pacing: Pacing
 
     async def sign(self, values: Iterable[Value]) -> list[Signed]:
-        """Like `Postbox.sign`, while the door stays open."""
+        """Like `EnvelopeCodec.sign`, while the API stays open."""
         bodies = await self.pacing.each(map(body_of, values))
-        return self.postbox.keep_stamps(await self.pacing.aside(self.postbox.signing(bodies))) if bodies else []
+        return (
+            self.envelope_codec.keep_stamps(await self.pacing.aside(self.envelope_codec.signing(bodies)))
+            if bodies
+            else []
+        )
 
     async def sign_evidence(self, values: Iterable[Value]) -> dict[int, Signed]:
         distinct = evidence_among(values)
         return dict(zip(distinct, await self.sign(distinct.values()), strict=True))
 
     def sealed(
-        self, letters: Sequence[Outgoing], signed: dict[int, Signed], parcels: dict[NodeId, list[bytes]]
+        self, messages: Sequence[Outgoing], signed: dict[int, Signed], parcels: dict[NodeId, list[bytes]]
     ) -> list[tuple[NodeId, bytes]]:
-        """The envelopes of a turn. If one letter cannot be packed, the others are still sent."""
+        """The envelopes of a turn. If one message cannot be packed, the others are still sent."""
         try:
-            return self.postbox.seal(letters, signed, parcels)
+            return self.envelope_codec.seal(messages, signed, parcels)
         except Exception as fault:
             if ends_node(fault):
                 raise
-            if len(letters) == 1:
-                self.complaints.note(letters[0].to, fault)
+            if len(messages) == 1:
+                self.fault_log.note(messages[0].to, fault)
                 return []
-        alone = [envelope for letter in letters for envelope in self.sealed([letter], signed, {})]
-        return [*self.postbox.seal((), {}, parcels), *alone]
+        alone = [envelope for message in messages for envelope in self.sealed([message], signed, {})]
+        return [*self.envelope_codec.seal((), {}, parcels), *alone]
 
     async def deliver(self, envelopes: Iterable[tuple[NodeId, bytes]]) -> None:
         for peer, envelope in envelopes:
@@ -62,7 +66,7 @@ class Outbox(NamedTuple):
                 log.warning("to %s: %s", peer.hex()[:8], fault)
 
     async def _send(self, peer: NodeId, envelope: bytes) -> None:
-        own = self.postbox.identity.node_id
+        own = self.envelope_codec.identity.node_id
         if peer == own:
             await self.arrived(own, envelope)  # between two roles of this node
         elif peer == self.chain.address:

@@ -1,7 +1,7 @@
 """Decides how long a node works without a break, and how long it rests between its turns.
 
-The door shares the node's loop. So long work comes in steps, and gives way between them. No other turn begins
-meanwhile, and the door sees each machine only between two of its events. Giving way slows a batch down on a busy
+The API shares the node's loop. So long work comes in steps, and gives way between them. No other turn begins
+meanwhile, and the API sees each machine only between two of its events. Giving way slows a batch down on a busy
 machine, so a node does it only while somebody is watching.
 """
 
@@ -36,7 +36,7 @@ class Pacing:
         self.gives_way = True
 
     def watched(self) -> None:
-        """Somebody has asked the door a question that should not wait for a whole turn. More will follow."""
+        """Somebody has asked the API a question that should not wait for a whole turn. More will follow."""
         self._watched_until = self._now() + WATCHED_MS
 
     @property

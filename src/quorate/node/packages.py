@@ -19,7 +19,7 @@ from quorate.execute.packages.files import PackageFiles, PinnedPackage
 from quorate.execute.runtimes.published import published
 from quorate.model.units import Digest, NodeId
 from quorate.node.blob_fetcher import Fetcher
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.range_requests import PAUSE_S
 
 BEGIN_S = 60
@@ -78,7 +78,7 @@ async def lend_runtime_package(
     return await file_range(files, sha256, offset, size) if sha256 in _runtime_sizes() else None
 
 
-async def runtime_package_from_peers(node: Shell, sha256: bytes) -> bytes:
+async def runtime_package_from_peers(node: Node, sha256: bytes) -> bytes:
     """Raises UnknownBlob. The largest one is smaller than the largest blob, so it may lie in memory."""
     size_bytes, file = _runtime_sizes().get(sha256), io.BytesIO()
     peers = sorted(node.peers() - {node.node_id})

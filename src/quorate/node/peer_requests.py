@@ -1,4 +1,4 @@
-"""Asks one other node, and waits for its one answer. Letters can be lost, so the question is repeated."""
+"""Asks one other node, and waits for its one answer. Messages can be lost, so the question is repeated."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from typing import Generic
 
 from quorate.model.codec import V, Value
 from quorate.model.units import NodeId
-from quorate.node.node import Shell
+from quorate.node.node import Node
 
 
-class OpenQuestions(Generic[V]):
+class PeerRequests(Generic[V]):
     """The questions under way whose answers are of one kind. A `key` is what question and answer have in common."""
 
-    def __init__(self, node: Shell, again_s: float) -> None:
+    def __init__(self, node: Node, again_s: float) -> None:
         self._node, self._again_s = node, again_s
         self._waiting: dict[asyncio.Future[V], Hashable] = {}
 

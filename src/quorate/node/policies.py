@@ -26,13 +26,13 @@ def reader_facts(caller: Caller, book: Rulebook, of_person: OfPerson, now_ms: in
 
 
 class NodePolicies:
-    """`write` takes a line for the access log: caller, verb, object and outcome."""
+    """`write` takes a line for the access log: caller, endpoint, object and outcome."""
 
     def __init__(self, store: Store) -> None:
         self.book = Rulebook.from_bytes(store.load(*ROW) or b"")
         self.resolver: Callable[[int], Resolver] = lambda at_ms: no_resolver
         self.of_person: OfPerson = lambda person, issuers, at_ms: {}
-        self.write: Callable[[Caller, str, str, str], None] = lambda caller, verb, about, outcome: None
+        self.write: Callable[[Caller, str, str, str], None] = lambda caller, endpoint, about, outcome: None
 
     def asked(self, question: Question, job: bytes, caller: Caller = OWNER) -> Decision:
         """Decides, and records that decision and those of the shadow policies."""

@@ -1,4 +1,4 @@
-"""Lets policies stand at a node, and asks them at its doors: who may read which result."""
+"""Lets policies stand at a node, and asks them at its APIs: who may read which result."""
 
 from __future__ import annotations
 
@@ -14,20 +14,20 @@ from quorate.model.submission import Await
 from quorate.model.units import JobId
 from quorate.node.access.log import AccessLog
 from quorate.node.loop_turn import in_turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.policies import ROW, reader_facts
-from quorate.node.roles.requester.job_handler import JobDesk
+from quorate.node.roles.requester.job_handler import JobHandler
 from quorate.policy.facts import Question, job_facts
 from quorate.policy.rulebook import Rulebook, view_of
 from quorate.texts.signed import read_signed
 
 
-class PolicyDesk:
-    """`jobs` is the desk of the requester's role, if the node has that role."""
+class PolicyHandler:
+    """`jobs` is the handler of the requester's role, if the node has that role."""
 
-    def __init__(self, node: Shell, log: AccessLog, jobs: object) -> None:
+    def __init__(self, node: Node, log: AccessLog, jobs: object) -> None:
         self._node = node
-        self._jobs = jobs if isinstance(jobs, JobDesk) else None
+        self._jobs = jobs if isinstance(jobs, JobHandler) else None
         self._one_at_a_time = asyncio.Lock()
         node.policies.write = log.write
 
@@ -51,7 +51,7 @@ class PolicyDesk:
             return view_of(self.book, text.digest)
 
     async def reading(self, scope: Scope, caller: Caller, run: Callable[[Any], Awaitable[Any]], ask: Any) -> Any:
-        """Runs a verb, if the policy lets the caller read the results that it names."""
+        """Runs an endpoint, if the policy lets the caller read the results that it names."""
         if self._jobs is not None and (named := _results_named(self._jobs, scope, ask)):
             reader = reader_facts(caller, self.book, self._node.policies.of_person, self._node.ports.clock.now_ms())
             for job in named:
@@ -61,7 +61,7 @@ class PolicyDesk:
         return await run(ask)
 
 
-def _results_named(jobs: JobDesk, scope: Scope, ask: Any) -> list[JobId]:
+def _results_named(jobs: JobHandler, scope: Scope, ask: Any) -> list[JobId]:
     if isinstance(ask, Await):
         return [JobId(job) for job in ask.jobs] if ask.results else []
     if scope is not Scope.RESULTS_READ or not (name := getattr(ask, "job", "")):

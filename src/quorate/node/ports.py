@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
-from quorate.node.blob_fetcher import Shelf
+from quorate.node.blob_fetcher import BlobStore
 from quorate.ports import Chain, Chunks, Clock, Copies, Entropy, Store, Transport
 
 
@@ -17,7 +17,7 @@ class Ports(NamedTuple):
     transport: Transport
     chain: Chain
     store: Store
-    blobs: Shelf
+    blobs: BlobStore
     chunks: Chunks
     lacking: Callable[[], str] = lambda: ""
     copies: Copies | None = None

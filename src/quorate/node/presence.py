@@ -47,7 +47,7 @@ class Presence:
         return fresh
 
     def hello(self, peer: NodeId, said_ms: int, service: ServiceState = "serving") -> None:
-        """Letters may overtake each other, so only a later Hello takes a goodbye back."""
+        """Messages may overtake each other, so only a later Hello takes a goodbye back."""
         if said_ms >= self._said_ms.get(peer, 0) and service != self.service_of(peer):
             self._services[peer] = service, self._looked_ms
         if said_ms > self._said_ms.get(peer, 0):

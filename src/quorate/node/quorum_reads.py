@@ -1,8 +1,8 @@
-"""Makes one voice of the letters of validators (docs/adr/0074).
+"""Makes one voice of the messages of validators (docs/adr/0074).
 
-Each validator answers for itself. A letter reaches its readers when validators with more than a third of the power have
-sent the same, and its sender is then the address of the chain. Their checkpoints together make the proof of an event.
-Only the newest validators count. The node learns of them by handovers, which anybody may bring.
+Each validator answers for itself. A message reaches its readers when validators with more than a third of the power
+have sent the same, and its sender is then the address of the chain. Their checkpoints together make the proof of an
+event. Only the newest validators count. The node learns of them by handovers, which anybody may bring.
 """
 
 from __future__ import annotations
@@ -13,13 +13,13 @@ from typing import Protocol
 
 import msgspec
 
-from quorate.crypto.checkpoints import Lineage
+from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.digests import digest
 from quorate.errors import BadSignature, LedgerHalted
-from quorate.messaging.envelopes import Letter, Postbox
-from quorate.messaging.fair_share_cache import Shares
+from quorate.messaging.envelopes import EnvelopeCodec, Message
+from quorate.messaging.fair_share_cache import FairShareCache
 from quorate.messaging.registry import LEDGER_ANSWERS
-from quorate.model.codec import decode, encode, noun
+from quorate.model.codec import decode, encode, type_tag
 from quorate.model.evidence import Hello, Proven, Signed
 from quorate.model.members import MemberNews
 from quorate.model.network import Checkpoint, Genesis
@@ -27,7 +27,7 @@ from quorate.model.units import Digest, Millis, NodeId
 from quorate.model.validators import AskHandovers, Handover, ValidatorPulse
 from quorate.node.loop_turn import Turn
 from quorate.node.membership import Membership
-from quorate.node.role import LetterReader, Role
+from quorate.node.role import MessageHandler, Role
 from quorate.node.rows import own_row
 from quorate.node.timers import Alarm
 from quorate.ports import Chain, Store
@@ -44,8 +44,8 @@ class HearingNode(Protocol):
 
     genesis: Genesis
     node_id: NodeId
-    lineage: Lineage
-    postbox: Postbox
+    lineage: ValidatorHistory
+    envelope_codec: EnvelopeCodec
     members: Membership
     roles: list[Role]
     heard: dict[NodeId, Millis]
@@ -57,27 +57,27 @@ class HearingNode(Protocol):
 
     def alarm(self, name: str, tick: Callable[[bytes, Turn], None]) -> Alarm: ...
 
-    def hand_on(self, letter: Letter, turn: Turn) -> None: ...
+    def dispatch(self, message: Message, turn: Turn) -> None: ...
 
 
 @dataclass
 class _Poll:
-    """Who has sent one letter, with their checkpoints if it is an event."""
+    """Who has sent one message, with their checkpoints if it is an event."""
 
     senders: set[NodeId] = field(default_factory=set)
     checkpoints: dict[NodeId, Signed] = field(default_factory=dict)
     is_passed: bool = False
 
 
-class Voices:
-    """`readers` get their letters in place of the node's other readers. Under a sequencer there are none."""
+class QuorumReads:
+    """`readers` get their messages in place of the node's other readers. Under a sequencer there are none."""
 
     def __init__(self, node: HearingNode, chain: Chain, store: Store) -> None:
-        self.readers: dict[str, LetterReader] = {}
+        self.readers: dict[str, MessageHandler] = {}
         self._node = node
         self._chain = chain
         self._lineage = node.lineage
-        self._polls: Shares[NodeId, Digest, _Poll] = Shares(POLLS_MAX)
+        self._polls: FairShareCache[NodeId, Digest, _Poll] = FairShareCache(POLLS_MAX)
         self._stalled: set[NodeId] = set()
         self._began_ms = node.now()
         self._next_look = node.alarm("voices", self._look)
@@ -90,18 +90,18 @@ class Voices:
         self._follow()
         self._next_look.set(Millis(self._began_ms + LOOK_MS))
         self.readers = dict.fromkeys(LEDGER_ANSWERS, self._answered) | {
-            noun(Proven): self._proved,
-            noun(MemberNews): self._told_members,
-            noun(Handover): lambda letter, turn: self.hand_over(decode(letter.body, Handover), turn),
-            noun(AskHandovers): self._asked,
-            noun(ValidatorPulse): self._pulse,
-            noun(Hello): self._greeted,
+            type_tag(Proven): self._proved,
+            type_tag(MemberNews): self._told_members,
+            type_tag(Handover): lambda message, turn: self.hand_over(decode(message.body, Handover), turn),
+            type_tag(AskHandovers): self._asked,
+            type_tag(ValidatorPulse): self._pulse,
+            type_tag(Hello): self._greeted,
         }
 
     # Counting
 
     def _count(self, sender: NodeId, *parts: bytes) -> _Poll:
-        """Whoever repeats a letter that has passed begins a new poll, because the node has asked again."""
+        """Whoever repeats a message that has passed begins a new poll, because the node has asked again."""
         if sender not in self._lineage.newest.accounts:
             return _Poll()
         key = digest("validator letter", *parts)
@@ -113,36 +113,36 @@ class Voices:
         poll.senders.add(sender)
         return poll
 
-    def _answered(self, letter: Letter, turn: Turn) -> None:
-        poll = self._count(letter.sender, letter.noun.encode(), letter.body)
+    def _answered(self, message: Message, turn: Turn) -> None:
+        poll = self._count(message.sender, message.noun.encode(), message.body)
         if not poll.is_passed and self._lineage.newest.vouched_by(poll.senders):
             poll.is_passed = True
-            self._node.hand_on(letter._replace(sender=self._chain.address), turn)
+            self._node.dispatch(message._replace(sender=self._chain.address), turn)
 
-    def _proved(self, letter: Letter, turn: Turn) -> None:
-        proven = decode(letter.body, Proven)
+    def _proved(self, message: Message, turn: Turn) -> None:
+        proven = decode(message.body, Proven)
         signed = proven.checkpoints[0]
-        if (signed.signer, signed.noun) != (letter.sender, noun(Checkpoint)):
+        if (signed.signer, signed.noun) != (message.sender, type_tag(Checkpoint)):
             raise BadSignature("not the checkpoint of its sender", field="checkpoint")
-        poll = self._count(letter.sender, signed.body, proven.event, b"%d" % proven.index, *proven.path)
+        poll = self._count(message.sender, signed.body, proven.event, b"%d" % proven.index, *proven.path)
         if poll.is_passed or not poll.senders:
             return
         era = self._lineage.of(decode(signed.body, Checkpoint).era)
-        if letter.sender in era.accounts:
-            self._node.postbox.verify(signed)
-            poll.checkpoints[letter.sender] = signed
+        if message.sender in era.accounts:
+            self._node.envelope_codec.verify(signed)
+            poll.checkpoints[message.sender] = signed
         if era.vouched_by(poll.checkpoints) and self._lineage.newest.vouched_by(poll.senders):
             checkpoints = tuple(poll.checkpoints.pop(signer) for signer in sorted(poll.checkpoints))
             poll.is_passed = True
             body = encode(msgspec.structs.replace(proven, checkpoints=checkpoints))
-            self._node.hand_on(Letter(self._chain.address, letter.noun, body), turn)
+            self._node.dispatch(Message(self._chain.address, message.noun, body), turn)
 
-    def _told_members(self, letter: Letter, turn: Turn) -> None:
+    def _told_members(self, message: Message, turn: Turn) -> None:
         """Validators tell of a change at different heights, so only the events are compared."""
-        events = (proven.event for proven in decode(letter.body, MemberNews).changes)
+        events = (proven.event for proven in decode(message.body, MemberNews).changes)
         newest = self._lineage.newest
-        agreed = [event for event in events if newest.vouched_by(self._count(letter.sender, event).senders)]
-        self._node.members.believe(agreed, letter.sender, turn)
+        agreed = [event for event in events if newest.vouched_by(self._count(message.sender, event).senders)]
+        self._node.members.believe(agreed, message.sender, turn)
 
     # Eras
 
@@ -157,7 +157,7 @@ class Voices:
     def _follow(self) -> None:
         node, validators = self._node, self._lineage.newest.accounts
         for account, bundle in self._lineage.keys.items():
-            node.postbox.directory.hold(account, bundle)
+            node.envelope_codec.directory.hold(account, bundle)
         node.members.hear_validators(frozenset(validators))
         self._chain.set_validators([account for account in validators if account != node.node_id])
         self._began_ms = node.now()
@@ -165,30 +165,30 @@ class Voices:
     def _ask(self, peer: NodeId, turn: Turn) -> None:
         turn.send(peer, AskHandovers(era=self._lineage.newest.era), after_save=False)
 
-    def _asked(self, letter: Letter, turn: Turn) -> None:
-        era = decode(letter.body, AskHandovers).era
+    def _asked(self, message: Message, turn: Turn) -> None:
+        era = decode(message.body, AskHandovers).era
         for handover in self._lineage.handovers[era : era + HANDOVERS_AT_ONCE]:
-            turn.send(letter.sender, handover, after_save=False)
+            turn.send(message.sender, handover, after_save=False)
 
-    def _greeted(self, letter: Letter, turn: Turn) -> None:
+    def _greeted(self, message: Message, turn: Turn) -> None:
         node, address = self._node, self._chain.address
-        node.hand_on(letter, turn)
-        if letter.sender not in self._lineage.newest.accounts:
+        node.dispatch(message, turn)
+        if message.sender not in self._lineage.newest.accounts:
             return
         if not self._lineage.newest.vouched_by(node.skewed):
             node.skewed.pop(address, None)
-        elif letter.sender in node.skewed:
-            node.skewed[address] = node.skewed[letter.sender]
+        elif message.sender in node.skewed:
+            node.skewed[address] = node.skewed[message.sender]
         for role in node.roles:
             role.met(address, turn)
 
     # Whether the ledger goes on
 
-    def _pulse(self, letter: Letter, turn: Turn) -> None:
-        pulse = decode(letter.body, ValidatorPulse)
-        (self._stalled.add if pulse.stalled else self._stalled.discard)(letter.sender)
+    def _pulse(self, message: Message, turn: Turn) -> None:
+        pulse = decode(message.body, ValidatorPulse)
+        (self._stalled.add if pulse.stalled else self._stalled.discard)(message.sender)
         if pulse.era > self._lineage.newest.era:
-            self._ask(letter.sender, turn)
+            self._ask(message.sender, turn)
 
     def _look(self, key: bytes, turn: Turn) -> None:
         """If validators are missing, others may have taken over. A founder that has lost its store knows only itself.

@@ -1,4 +1,4 @@
-"""Bounds how often one member is answered, for letters that cost it nothing and this node something."""
+"""Bounds how often one member is answered, for messages that cost it nothing and this node something."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from quorate.errors import TooFast
 from quorate.model.units import NodeId
 
 
-class Allowances:
+class RateLimits:
     """Each sender has `per_s` answers a second, and those of five seconds at once. Only members are heard, so the table
     is no larger than the network."""
 

@@ -10,7 +10,7 @@ from quorate import __version__
 from quorate.crypto.digests import value_digest
 from quorate.errors import InvalidField, NoNetwork, OtherVersion, PolicyRefused
 from quorate.ledger.status import Status
-from quorate.messaging.envelopes import Letter, Outgoing
+from quorate.messaging.envelopes import Message, Outgoing
 from quorate.model.codec import decode
 from quorate.model.evidence import Signed
 from quorate.model.protocols import NEWEST, require_spoken
@@ -18,11 +18,11 @@ from quorate.model.transaction import Answer
 from quorate.model.units import NodeId
 from quorate.model.upgrade import AskRelease, ReleaseReport, Upgrade
 from quorate.model.upgrade_views import MemberRelease, ReleasesView, UpgradeOrder, UpgradeView
-from quorate.node.ledger_client import ANSWER_S, Purse
+from quorate.node.ledger_client import ANSWER_S, LedgerClient
 from quorate.node.loop_turn import Turn
 from quorate.node.membership import KnownMember
-from quorate.node.node import Shell
-from quorate.node.peer_requests import OpenQuestions
+from quorate.node.node import Node
+from quorate.node.peer_requests import PeerRequests
 
 ASK_AGAIN_S = 1.0
 REPORT_S = 4.0
@@ -54,23 +54,23 @@ class _Polled(NamedTuple):
 class Releases:
     """Belongs to one node."""
 
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: Node) -> None:
         self._node = node
-        self._questions = OpenQuestions[Signed](node, ASK_AGAIN_S)
+        self._questions = PeerRequests[Signed](node, ASK_AGAIN_S)
         self._upgraded = asyncio.Event()
         node.read(AskRelease, self._asked)
         node.read(ReleaseReport, self._reported)
         node.members.on_upgraded.append(lambda turn: turn.after.append(self._saved_upgrade))
 
-    def _asked(self, letter: Letter, turn: Turn) -> None:
+    def _asked(self, message: Message, turn: Turn) -> None:
         node = self._node
         report = ReleaseReport(node.network, __version__, NEWEST, node.ports.clock.now_ms())
-        turn.send(letter.sender, report, after_save=False)
+        turn.send(message.sender, report, after_save=False)
 
-    def _reported(self, letter: Letter, turn: Turn) -> None:
-        release = decode(letter.body, ReleaseReport).release
+    def _reported(self, message: Message, turn: Turn) -> None:
+        release = decode(message.body, ReleaseReport).release
         if release.isascii() and release.isprintable():  # it is shown at terminals
-            self._questions.answered(letter.sender, letter.evidence)
+            self._questions.answered(message.sender, message.evidence)
 
     def _saved_upgrade(self) -> None:
         self._upgraded.set()
@@ -120,8 +120,8 @@ class Releases:
             node.network, protocol, reports, tuple(one.member.account for one in polled if not one.signed)
         )
         self._upgraded.clear()
-        letter = Outgoing(node.ports.chain.address, transaction)
-        answer = await node.part(Purse).ask(letter, node.node_id + value_digest(transaction), Answer)
+        message = Outgoing(node.ports.chain.address, transaction)
+        answer = await node.part(LedgerClient).ask(message, node.node_id + value_digest(transaction), Answer)
         if answer is not None and answer.status != Status.OK:
             why = f"the ledger does not find its {answer.detail} ready" if answer.status == Status.NOT_READY else ""
             fix = "see quorate ledger status, and compare the clocks; then try again"

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import ClassVar, NamedTuple, TypeAlias
 
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.codec import Value
 from quorate.model.departure import Obligations
 from quorate.model.evidence import Proven, Signed
@@ -18,7 +18,7 @@ from quorate.model.transaction import Answer
 from quorate.model.units import Digest, NodeId
 from quorate.node.loop_turn import Turn
 
-LetterReader: TypeAlias = Callable[[Letter, Turn], None]
+MessageHandler: TypeAlias = Callable[[Message, Turn], None]
 
 
 class RoleCondition(NamedTuple):
@@ -37,16 +37,16 @@ class Role:
 
     name: ClassVar[str] = ""
     gives_way: ClassVar[bool] = False
-    """Whether other tasks may run between two letters of a turn (`node/pacing.py`)."""
+    """Whether other tasks may run between two messages of a turn (`node/pacing.py`)."""
 
-    def letters(self) -> Mapping[type[Value], LetterReader]:
-        """The letters that this role reads, and what reads them. Several roles may read the same kind of letter."""
+    def message_handlers(self) -> Mapping[type[Value], MessageHandler]:
+        """The messages that this role reads, and what reads them. Several roles may read the same kind of message."""
         return {}
 
-    def parcel(self, data: bytes) -> None:
-        """Called for each small blob that arrived with letters."""
+    def inline_blob(self, data: bytes) -> None:
+        """Called for each small blob that arrived with messages."""
 
-    def lends(self, peer: NodeId, digest: Digest) -> bool:
+    def may_download(self, peer: NodeId, digest: Digest) -> bool:
         """Whether `peer` may download this blob or data set. It may if one role of the node says so."""
         return False
 

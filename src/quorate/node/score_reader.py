@@ -6,16 +6,16 @@ from collections.abc import Iterator
 
 from quorate.errors import NoNetwork
 from quorate.ledger.reputation import SCORING, scorer
-from quorate.messaging.envelopes import Letter, Outgoing
-from quorate.model.codec import decode, noun_in
+from quorate.messaging.envelopes import Message, Outgoing
+from quorate.model.codec import decode, type_tag_in
 from quorate.model.dispute import Refuted
 from quorate.model.evidence import Proven
 from quorate.model.scores import PAGE_EVENTS, AskScores, ScoreChange, ScoreFeed, ScoreNews
 from quorate.model.settlement import Settlement
 from quorate.model.units import DIGEST_BYTES, NodeId
-from quorate.node.ledger_client import Purse
+from quorate.node.ledger_client import LedgerClient
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 
 TRIES = 3
 HELD_MAX = 16 * PAGE_EVENTS
@@ -24,9 +24,9 @@ HELD_MAX = 16 * PAGE_EVENTS
 class ScoreReader:
     """Belongs to one node. It asks through the node's `purse`."""
 
-    def __init__(self, node: Shell, purse: Purse) -> None:
+    def __init__(self, node: Node, ledger: LedgerClient) -> None:
         self._node = node
-        self._purse = purse
+        self._ledger_client = ledger
         self._pages: dict[bytes, dict[int, bytes]] = {}
         """For each open question, the events that have come meanwhile, by their places."""
         node.read(Proven, self._proven)
@@ -39,7 +39,7 @@ class ScoreReader:
         events = self._pages[ask.nonce] = {}
         try:
             for _ in range(TRIES):
-                news = await self._purse.ask(Outgoing(node.ports.chain.address, ask), ask.nonce, ScoreNews)
+                news = await self._ledger_client.ask(Outgoing(node.ports.chain.address, ask), ask.nonce, ScoreNews)
                 if news is None:
                     break
                 if events.keys() >= set(news.places):
@@ -51,7 +51,7 @@ class ScoreReader:
         raise NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status")
 
     def _changes(self, place: int, data: bytes) -> Iterator[ScoreChange]:
-        event = decode(data, SCORING[noun_in(data)])
+        event = decode(data, SCORING[type_tag_in(data)])
         job = event.job.hex() if isinstance(event, Settlement | Refuted) else ""
         if isinstance(event, Refuted):
             for back in event.restored:
@@ -64,14 +64,14 @@ class ScoreReader:
         member = self._node.members.get(account)
         return scorer(account, member.operator if member else "")
 
-    def _proven(self, letter: Letter, turn: Turn) -> None:
-        proven = self._node.transactions.proven(letter) if self._pages else None
-        if proven is not None and noun_in(proven.event) in SCORING:
+    def _proven(self, message: Message, turn: Turn) -> None:
+        proven = self._node.transactions.proven(message) if self._pages else None
+        if proven is not None and type_tag_in(proven.event) in SCORING:
             for events in self._pages.values():
                 events[proven.index] = proven.event
                 if len(events) > HELD_MAX:
                     del events[next(iter(events))]
 
-    def _told(self, letter: Letter, turn: Turn) -> None:
-        news = decode(letter.body, ScoreNews)
-        self._purse.heard(letter.sender, news.nonce, news)
+    def _told(self, message: Message, turn: Turn) -> None:
+        news = decode(message.body, ScoreNews)
+        self._ledger_client.heard(message.sender, news.nonce, news)

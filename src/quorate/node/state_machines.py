@@ -3,7 +3,7 @@
 A machine is a set of pure functions and a frozen state (see ARCHITECTURE.md). `MachineKind` names the functions of one
 kind. `Machines` has all states of this kind at one node. Live ones are in memory. Ended ones are read from the store
 when somebody asks for them again, so a node starts as fast after a million jobs as after one. After some days only
-their remains are left, and after a year nothing (`Ageing`).
+their remains are left, and after a year nothing (`RetentionRule`).
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ import msgspec
 from quorate.model.evidence import Signed
 from quorate.model.units import Digest, Millis
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.retention.archive import Volumes
 from quorate.node.retention.expiry_index import YEAR_DAYS, Thing, blob_things
 from quorate.node.rows import keys_after, pack, unpack
@@ -45,7 +45,7 @@ class Needs(NamedTuple):
     rows: Sequence[Thing] = ()
 
 
-class Ageing(NamedTuple, Generic[State]):
+class RetentionRule(NamedTuple, Generic[State]):
     """What stays of a machine. Its state and what it `needs` stay while it lives, and for `days` after its end. Its
     `remains`, and what the `remains_need`, stay for a year after its end. Unless it `has_blobs`, its days do not
     shorten those of an upload that no machine names yet."""
@@ -71,7 +71,7 @@ class MachineKind(NamedTuple, Generic[State, Event, Effect]):
     is_over: Callable[[State], bool]
     tick: Callable[[], Event]
     restarted: Event
-    ageing: Ageing[State]
+    retention_rule: RetentionRule[State]
     listings: Callable[[State], Sequence[Thing]] = lambda state: ()
     abandoned: Event | None = None
 
@@ -81,31 +81,33 @@ class Machines(Generic[State, Event, Effect]):
 
     def __init__(
         self,
-        node: Shell,
+        node: Node,
         machine: MachineKind[State, Event, Effect],
         carry_out: Callable[[bytes, tuple[Effect, ...], Turn], None],
         changed: Callable[[bytes, State, Turn], None] = lambda key, state, turn: None,
     ) -> None:
         self.machine = machine
         self.live: dict[bytes, State] = {}
-        self.old = Volumes(node.calendar, machine.noun)
+        self.old = Volumes(node.expiry_index, machine.noun)
         self._node = node
         self._carry_out = carry_out
         self._changed = changed
         self._ended: OrderedDict[bytes, State] = OrderedDict()
-        self._ended_noun = f"ended_{machine.noun}"
-        self._rows = node.calendar.rows
+        self._ended_tag = f"ended_{machine.noun}"
+        self._rows = node.expiry_index.rows
         node.keep(machine.noun, self.tick, self.restore)
-        if machine.ageing.has_blobs:
-            node.calendar.usual_days = min(node.calendar.usual_days, max(machine.ageing.days, UNNAMED_DAYS_MIN))
+        if machine.retention_rule.has_blobs:
+            node.expiry_index.usual_days = min(
+                node.expiry_index.usual_days, max(machine.retention_rule.days, UNNAMED_DAYS_MIN)
+            )
         node.sweeper.needs.append(self._live_needs)
-        node.sweeper.shrinks[self._ended_noun] = self._shrink
+        node.sweeper.shrinks[self._ended_tag] = self._shrink
 
     def get(self, key: bytes) -> State | None:
         """The state of a machine, also of one that has ended. None once only its remains are left, in `old`."""
         state = self.live.get(key) or self._ended.get(key)
         if state is None:
-            row = self._rows.load(self._ended_noun, key)
+            row = self._rows.load(self._ended_tag, key)
             state = unpack(row, self.machine.form) if row else None
         return state
 
@@ -121,7 +123,7 @@ class Machines(Generic[State, Event, Effect]):
     def saved_keys_beginning(self, text: str) -> list[bytes]:
         """The same for machines that have been saved. It reads a few rows, however many machines there are."""
         found, lowest = set[bytes](), bytes.fromhex(text + "0" * (len(text) % 2))
-        for kind in (self.machine.noun, self._ended_noun, self.old.kind):  # in the order in which a machine moves
+        for kind in (self.machine.noun, self._ended_tag, self.old.kind):  # in the order in which a machine moves
             following = keys_after(self._rows.store, kind, lowest)
             found.update(takewhile(lambda key: key.hex().startswith(text), following))
         return sorted((found | {lowest}) if self.knows(lowest) else found)
@@ -145,7 +147,7 @@ class Machines(Generic[State, Event, Effect]):
 
     def forget(self, key: bytes, turn: Turn) -> None:
         """Leaves nothing of a machine that began and ended in this turn, so that its key is free again."""
-        for row in ((self.machine.noun, key), (self._ended_noun, key), *self.machine.listings(self._ended[key])):
+        for row in ((self.machine.noun, key), (self._ended_tag, key), *self.machine.listings(self._ended[key])):
             turn.rows.pop(row, None)
         turn.ended.pop((self.machine.noun, key), None)
         turn.drop(self._ended, key)
@@ -156,7 +158,7 @@ class Machines(Generic[State, Event, Effect]):
             turn.save(self.machine.noun, key, None)
             is_saved = True
         if is_saved:
-            turn.save(self._ended_noun if is_over else self.machine.noun, key, pack(state))
+            turn.save(self._ended_tag if is_over else self.machine.noun, key, pack(state))
         if is_saved and is_over:
             turn.ended[self.machine.noun, key] = partial(self._note_end, key, *self._needs(state))
         if is_over:
@@ -190,8 +192,8 @@ class Machines(Generic[State, Event, Effect]):
 
     def _needs(self, state: State) -> tuple[list[Thing], list[Thing]]:
         """What a state needs, and what its remains need."""
-        ageing = self.machine.ageing
-        return self._things(ageing.needs(state)), self._things(ageing.remains_need(state))
+        retention_rule = self.machine.retention_rule
+        return self._things(retention_rule.needs(state)), self._things(retention_rule.remains_need(state))
 
     def _things(self, needs: Needs) -> list[Thing]:
         return [*blob_things(needs.blobs), *self._node.kept.things(needs.statements), *needs.rows]
@@ -200,16 +202,16 @@ class Machines(Generic[State, Event, Effect]):
         return (thing for state in self.live.values() for things in self._needs(state) for thing in things)
 
     def _note_end(self, key: bytes, for_days: list[Thing], for_a_year: list[Thing]) -> None:
-        calendar, days = self._node.calendar, self.machine.ageing.days
-        calendar.plan([(self._ended_noun, key)], days, calendar.hour())
-        calendar.use(for_a_year, YEAR_DAYS)
-        calendar.use(for_days, days)
+        expiry_index, days = self._node.expiry_index, self.machine.retention_rule.days
+        expiry_index.plan([(self._ended_tag, key)], days, expiry_index.hour())
+        expiry_index.use(for_a_year, YEAR_DAYS)
+        expiry_index.use(for_days, days)
 
     def _shrink(self, keys: Sequence[bytes], ended_hour: int) -> None:
         """Saves the remains of machines whose states go now."""
         states = {key: state for key in keys if (state := self.get(key)) is not None}
-        remains = {key: self.machine.ageing.remains(state) for key, state in states.items()}
+        remains = {key: self.machine.retention_rule.remains(state) for key, state in states.items()}
         self.old.add(remains, ended_hour, self._node.ports.clock.now_ms())
         for key, state in states.items():
-            self._node.calendar.plan(self.machine.listings(state), YEAR_DAYS, ended_hour)
+            self._node.expiry_index.plan(self.machine.listings(state), YEAR_DAYS, ended_hour)
             self._ended.pop(key, None)

@@ -8,17 +8,17 @@ from typing import NamedTuple
 
 import msgspec
 
-from quorate.crypto.checkpoints import Lineage
+from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.digests import body_digest
 from quorate.errors import QuorateError
 from quorate.jobs.ledger_refusals import not_now
-from quorate.messaging.envelopes import Letter, Outgoing, Postbox
+from quorate.messaging.envelopes import EnvelopeCodec, Message, Outgoing
 from quorate.model.codec import Value, decode, encode
 from quorate.model.effects import Post
 from quorate.model.evidence import Proven, Signed, quoted
 from quorate.model.transaction import NOT_NOW, Answer, Cancel, Equivocation, Settle
 from quorate.model.units import Digest, Millis
-from quorate.node.evidence_store import KeptEvidence
+from quorate.node.evidence_store import EvidenceStore
 from quorate.node.loop_turn import Asker, Turn, Wish
 from quorate.node.outbox import Outbox
 from quorate.node.retention.expiry_index import Thing
@@ -47,17 +47,17 @@ class Transactions:
 
     def __init__(
         self,
-        lineage: Lineage,
+        lineage: ValidatorHistory,
         chain: Chain,
-        postbox: Postbox,
-        kept: KeptEvidence,
+        envelope_codec: EnvelopeCodec,
+        kept: EvidenceStore,
         now: Callable[[], Millis],
         again: Alarm,
     ) -> None:
         self.pending: dict[Digest, Pending] = {}
         self._lineage = lineage
         self._chain = chain
-        self._postbox = postbox
+        self._envelope_codec = envelope_codec
         self._kept = kept
         self._now = now
         self._again = again
@@ -77,15 +77,15 @@ class Transactions:
         """Posts a transaction. It is signed with everything else of this turn, sent after the save, and repeated until
         the ledger answers. No saved state quotes both statements of a contradiction, so their stamps are kept here.
 
-        Raises MalformedBytes if the transaction is too large. Then only the letter fails that led to it: after the turn
-        nobody could tell whose fault it is, and the node would end."""
+        Raises MalformedBytes if the transaction is too large. Then only the message fails that led to it: after the
+        turn nobody could tell whose fault it is, and the node would end."""
         encode(post.transaction)
         if isinstance(post.transaction, Equivocation):
             self._kept.keep((post.transaction.first, post.transaction.second))
         turn.posts.append(Wish(asker, key, post))
 
-    async def letters(self, wishes: Iterable[Wish], signed: dict[int, Signed], outbox: Outbox) -> list[Outgoing]:
-        """The letters with the transactions of a turn. This node's own signed statements are filled in."""
+    async def messages(self, wishes: Iterable[Wish], signed: dict[int, Signed], outbox: Outbox) -> list[Outgoing]:
+        """The messages with the transactions of a turn. This node's own signed statements are filled in."""
         ready: list[tuple[Wish, Value, Signed]] = []
         quoting: list[tuple[Wish, Value]] = []
         for wish in wishes:
@@ -134,27 +134,27 @@ class Transactions:
             turn.now.append(Outgoing(self._chain.address, waiting.transaction, waiting.body))
         self._again.set(self._due())
 
-    def answered(self, letter: Letter, turn: Turn) -> None:
+    def answered(self, message: Message, turn: Turn) -> None:
         """Handles an answer. Ignores it unless the ledger itself sent it."""
-        if not self._chain.speaks(letter.sender):
+        if not self._chain.speaks(message.sender):
             return
-        answer = decode(letter.body, Answer)
+        answer = decode(message.body, Answer)
         if answer.status == NOT_NOW:
             # Treat the transaction as unanswered, so that it is sent again.
             self._lack, self._lack_ms = answer.detail, self._now()
             return
-        if answer.account != self._postbox.identity.node_id:
+        if answer.account != self._envelope_codec.identity.node_id:
             return  # a validator can sign the same bytes itself, and have their refusal sent here
         waiting = turn.drop(self.pending, answer.transaction)
         if waiting is not None:
             waiting.asker.answered(waiting.key, waiting.transaction, answer, turn)
         self._again.set(self._due())
 
-    def proven(self, letter: Letter) -> Proven | None:
-        """The event in a letter. None unless its proof is valid; anybody may send it."""
-        event = decode(letter.body, Proven)
+    def proven(self, message: Message) -> Proven | None:
+        """The event in a message. None unless its proof is valid; anybody may send it."""
+        event = decode(message.body, Proven)
         try:
-            self._postbox.check_proven(event, self._lineage)
+            self._envelope_codec.check_proven(event, self._lineage)
         except QuorateError as fault:
             log.warning("an event without a valid proof: %s", fault)
             return None

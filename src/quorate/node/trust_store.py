@@ -52,7 +52,7 @@ def _name(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:32]
 
 
-class TrustFolder:
+class TrustStore:
     """Reads a file again only if it has changed."""
 
     def __init__(self, home: Path) -> None:

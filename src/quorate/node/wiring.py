@@ -41,10 +41,10 @@ from quorate.execute.parties.task import RUNS_PLANS
 from quorate.execute.parties.workers import JailedParties
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
-from quorate.execute.runtimes.store import RuntimeShelf
+from quorate.execute.runtimes.store import RuntimeStore
 from quorate.execute.sandbox.engine import WithSandbox
 from quorate.execute.selftest_cache import pass_note
-from quorate.execute.warm_workers.engine import WithResidents
+from quorate.execute.warm_workers.engine import WithWarmWorkers
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.files.keys import read_secret
 from quorate.files.private import lack_of_room, replace_file
@@ -54,27 +54,27 @@ from quorate.model.device_profiles import no_profile_on_ray, profile_named
 from quorate.model.network import Genesis
 from quorate.model.offer import RAY_WEAKENS, SIM_ENCLAVE, Offer, enclave_classes, prices_of, tiers_of
 from quorate.node.addresses import host_towards
-from quorate.node.admission.certificate_renewal import Papers
+from quorate.node.admission.certificate_renewal import Certificates
 from quorate.node.bandwidth import bandwidth_of
 from quorate.node.config import BUCKET_KEY, NodeConfig, load_genesis
 from quorate.node.home import is_local
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.packages import lend_runtime_package
 from quorate.node.ports import Ports
 from quorate.node.releases import Releases
 from quorate.node.role import Role
 from quorate.node.roles.authority.role import AuthorityRole, Office
 from quorate.node.roles.ledger.history_settings import USUAL_PACE
-from quorate.node.roles.provider.functions import FunctionShelf, SoldFunctions
+from quorate.node.roles.provider.functions import FunctionStore, SoldFunctions
 from quorate.node.roles.provider.memory import within_caps
 from quorate.node.roles.provider.prover_processes import ProverProcesses
-from quorate.node.roles.provider.resources import Duty
+from quorate.node.roles.provider.resources import ProviderResources
 from quorate.node.roles.provider.role import Provider
 from quorate.node.roles.provider.selftest import measured_offer
 from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.requester.wheels import WheelRelay
 from quorate.node.roles.sequencer import Sequencer
-from quorate.node.trust_store import TrustFolder
+from quorate.node.trust_store import TrustStore
 from quorate.ports import Store
 from quorate.privacy.tiers import tier_prices
 from quorate.products.services.runtime.workers import app_runners
@@ -83,7 +83,7 @@ if TYPE_CHECKING:
     from quorate.enclave.launcher import Launcher
 
 
-def build(config: NodeConfig) -> Shell:
+def build(config: NodeConfig) -> Node:
     """The node that `config` describes, not started yet."""
     if not config.roles or len(ROLES.keys() & config.roles) < len(config.roles):
         limit, fix = f"some of {', '.join(ROLES)}, each once", f"correct {config.folder / 'config.json'}"
@@ -94,8 +94,8 @@ def build(config: NodeConfig) -> Shell:
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s %(message)s")
     genesis = load_genesis(Path(config.home))
     identity = Identity.from_bytes(read_secret(config.folder / "identity.key"))
-    node = Shell(genesis, value_digest(genesis), identity, _ports(config, genesis, identity), config.keep_days)
-    trusted = TrustFolder(Path(config.home))
+    node = Node(genesis, value_digest(genesis), identity, _ports(config, genesis, identity), config.keep_days)
+    trusted = TrustStore(Path(config.home))
     node.policies.resolver = lambda at_ms: trusted.trust().resolver(at_ms)
     node.policies.of_person = trusted.of_person
     node.part(Releases)
@@ -135,15 +135,15 @@ def _ports(config: NodeConfig, genesis: Genesis, identity: Identity) -> Ports:
     return Ports(SystemClock(), SystemEntropy(), transport, chain, store, blobs, chunks, lacking, copies)
 
 
-def _requester(config: NodeConfig, node: Shell) -> Requester:
+def _requester(config: NodeConfig, node: Node) -> Requester:
     role = Requester(node, config.device_class, Path(config.home), config.region)
     node.package_sources.append(WheelRelay(role, NativeStore().files).read_range)
     if config.runs_jobs and "provider" not in config.roles and tiers_of(config.device_class):
-        role.here.duty = _duty(msgspec.structs.replace(config, sim_enclave=False), node)
+        role.here.provider_resources = _provider_resources(msgspec.structs.replace(config, sim_enclave=False), node)
     return role
 
 
-def _duty(config: NodeConfig, node: Shell) -> Duty:
+def _provider_resources(config: NodeConfig, node: Node) -> ProviderResources:
     seal_key = SealKey.from_bytes(read_secret(config.folder / "seal.key"))
     artefacts = ArtefactStore(Path(config.home) / "artefacts", read_secret(Path(config.home) / "artefact.key"))
     config, profile = within_caps(config), profile_named(config.device_profile)
@@ -157,16 +157,16 @@ def _duty(config: NodeConfig, node: Shell) -> Duty:
         governor=governor,
     )
     if config.ray:
-        return _duty_on_ray(config, node, seal_key, settings._replace(memory_bytes_max=share))
-    runtimes = RuntimeShelf()
+        return _resources_on_ray(config, node, seal_key, settings._replace(memory_bytes_max=share))
+    runtimes = RuntimeStore()
     pool = WorkerPool(settings, artefacts, runtimes.files)
     enclave = _enclave(config, node, settings, runtimes) if config.sim_enclave else None
     cpu_per_mille = governor.per_mille if governor else WHOLE_CORE
     containers = Containers(config.folder / "containers", config.slots, cpu_per_mille)
     native = OfferedScripts(NativeStore(), config.slots, cpu_per_mille, is_local=is_local(config.home))
     jails = WithSandbox(WithSandbox(pool, containers) if config.containers else pool, native)
-    engine = WithResidents(jails, settings, ModelWorker, FunctionWorker)
-    sold = SoldFunctions(FunctionShelf(Path(config.home)), settings)
+    engine = WithWarmWorkers(jails, settings, ModelWorker, FunctionWorker)
+    sold = SoldFunctions(FunctionStore(Path(config.home)), settings)
 
     async def measure(started: Engine) -> Offer:
         now_ms = node.ports.clock.now_ms()
@@ -182,13 +182,15 @@ def _duty(config: NodeConfig, node: Shell) -> Duty:
             offer, capabilities=shown, tiers=tier_prices((*shown, RUNS_PLANS, SIM_ENCLAVE), config.tier_per_mille)
         )
 
-    papers = TrustFolder(Path(config.home))
+    papers = TrustStore(Path(config.home))
     parties, apps = JailedParties(settings), None if profile else app_runners(settings, runtimes, artefacts)
     prover, prices = _prover(config, node), config.hosting_micro
-    return Duty(engine, seal_key, measure, runtimes, parties, enclave, sold, papers, prover, apps, prices, native)
+    return ProviderResources(
+        engine, seal_key, measure, runtimes, parties, enclave, sold, papers, prover, apps, prices, native
+    )
 
 
-def _prover(config: NodeConfig, node: Shell) -> ProverProcesses | None:
+def _prover(config: NodeConfig, node: Node) -> ProverProcesses | None:
     """A proof needs the memory and the speed of a whole machine. Its self-test fails with another verifier."""
     if node.genesis.verifier is None or config.device_profile or "full" not in tiers_of(config.device_class):
         return None
@@ -196,7 +198,7 @@ def _prover(config: NodeConfig, node: Shell) -> ProverProcesses | None:
     return ProverProcesses(node.genesis.verifier, prices) if prices else None
 
 
-def _enclave(config: NodeConfig, node: Shell, settings: PoolSettings, runtimes: RuntimeShelf) -> Launcher | None:
+def _enclave(config: NodeConfig, node: Node, settings: PoolSettings, runtimes: RuntimeStore) -> Launcher | None:
     from quorate.enclave.launcher import launcher_of
     from quorate.enclave.messages import EnclaveSetup
 
@@ -211,7 +213,7 @@ def _enclave(config: NodeConfig, node: Shell, settings: PoolSettings, runtimes: 
     return launcher_of(setup, node.ports.clock.now_ms, note=pass_note("enclave") if is_local(config.home) else None)
 
 
-def _duty_on_ray(config: NodeConfig, node: Shell, seal_key: SealKey, settings: PoolSettings) -> Duty:
+def _resources_on_ray(config: NodeConfig, node: Node, seal_key: SealKey, settings: PoolSettings) -> ProviderResources:
     from quorate.execute.cluster.engine import RayEngine, require_cluster
 
     if config.device_profile:
@@ -228,10 +230,10 @@ def _duty_on_ray(config: NodeConfig, node: Shell, seal_key: SealKey, settings: P
         # An actor has one CPU, whatever this machine has.
         return msgspec.structs.replace(offer, capabilities=offer.capabilities + engine.capabilities, cpu_cores=1)
 
-    return Duty(engine, seal_key, measure, None, credentials=TrustFolder(Path(config.home)))
+    return ProviderResources(engine, seal_key, measure, None, credentials=TrustStore(Path(config.home)))
 
 
-def _authority(config: NodeConfig, node: Shell) -> AuthorityRole:
+def _authority(config: NodeConfig, node: Node) -> AuthorityRole:
     home, desk = Path(config.home), parse_endpoint(config.desk, "desk")
     certifier = Authority(TlsKey.from_pem(read_secret(home / "authority.key")), _read_pem(home / "authority.pem"))
     known = (parse_endpoint(text, "connect") for text in (*config.connect, config.listen) if text)
@@ -241,7 +243,7 @@ def _authority(config: NodeConfig, node: Shell) -> AuthorityRole:
     return AuthorityRole(node, Office(certifier, str(desk), connect, partial(check_room, hubs=node.genesis.hubs)))
 
 
-def _validator(config: NodeConfig, node: Shell) -> Role:
+def _validator(config: NodeConfig, node: Node) -> Role:
     # Other processes do not pay for these imports.
     from quorate.adapters.consensus.cometbft.engine import CometEngine
     from quorate.adapters.consensus.cometbft.settings import EngineSettings
@@ -288,10 +290,12 @@ def backup_tools() -> BackupTools:
     return BackupTools(SqliteStore, copy_store, write_archive, read_archive)
 
 
-def papers_of(config: NodeConfig) -> Papers:
+def papers_of(config: NodeConfig) -> Certificates:
     path, key = config.folder / "tls.pem", TlsKey.from_pem(read_secret(config.folder / "tls.key"))
     certificate_pem = _read_pem(path) if path.exists() else b""
-    return Papers(_read_pem(Path(config.home) / "authority.pem"), certificate_pem, key, partial(replace_file, path))
+    return Certificates(
+        _read_pem(Path(config.home) / "authority.pem"), certificate_pem, key, partial(replace_file, path)
+    )
 
 
 def _read_pem(path: Path) -> bytes:
@@ -301,15 +305,15 @@ def _read_pem(path: Path) -> bytes:
         raise UnreadableFile(f"{path}: {fault.strerror}", field="certificate", fix="put it back from a copy") from None
 
 
-def _sequencer(config: NodeConfig, node: Shell) -> Sequencer:
+def _sequencer(config: NodeConfig, node: Node) -> Sequencer:
     sequencer = Sequencer(node, USUAL_PACE.keeping(config.keep_days), kernel_time)
-    sequencer.leaps.is_alone = is_local(config.home)
+    sequencer.clock_guard.is_alone = is_local(config.home)
     return sequencer
 
 
-ROLES: Mapping[str, Callable[[NodeConfig, Shell], Role]] = {
+ROLES: Mapping[str, Callable[[NodeConfig, Node], Role]] = {
     "authority": _authority,
-    "provider": lambda config, node: Provider(node, _duty(config, node)),
+    "provider": lambda config, node: Provider(node, _provider_resources(config, node)),
     "requester": _requester,
     "sequencer": _sequencer,
     "validator": _validator,

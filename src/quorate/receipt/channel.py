@@ -8,40 +8,40 @@ from __future__ import annotations
 from quorate.market.channel_dues import check_channel, due_micro
 from quorate.model.channel import ChannelOpened
 from quorate.model.network import Checkpoint
-from quorate.receipt.parsed_receipt import Exam, require, short
+from quorate.receipt.parsed_receipt import ParsedReceipt, require, short
 
 FINAL = "final when the channel ends"
 CHOSE = f"the requester's node chose the provider; {FINAL}"
 UNPAID = "no voucher pays for this job in full"
 
 
-def check_opening(exam: Exam, opened: ChannelOpened, checkpoint: Checkpoint) -> str:
+def check_opening(parsed: ParsedReceipt, opened: ChannelOpened, checkpoint: Checkpoint) -> str:
     """Step 7. The requester opened the channel for the one provider of the roster, and named this node."""
-    check_channel(exam.job, exam.agreement, exam.receipt.roster, opened)
+    check_channel(parsed.job, parsed.agreement, parsed.receipt.roster, opened)
     held = f"{opened.amount_micro} micro-credits held in channel {short(opened.channel)}"
     return f"{held} at height {opened.height}, as of checkpoint {checkpoint.height}"
 
 
-def check_voucher(exam: Exam, opened: ChannelOpened) -> str:
+def check_voucher(parsed: ParsedReceipt, opened: ChannelOpened) -> str:
     """Step 12. The node's voucher names this agreement, and pays no more than the claim costs."""
-    require(exam.receipt.settlement is None, "a channel pays for the job, and the ledger has settled it too")
-    voucher, signed = exam.voucher, exam.receipt.voucher
+    require(parsed.receipt.settlement is None, "a channel pays for the job, and the ledger has settled it too")
+    voucher, signed = parsed.voucher, parsed.receipt.voucher
     if voucher is None or signed is None:
         return UNPAID
     require(signed.signer == opened.node, "the voucher is not signed by the node that the channel names")
     named = (voucher.network, voucher.channel, voucher.agreement)
-    require(named == (exam.network, opened.channel, exam.agreement_id), "the voucher is of another channel or job")
+    require(named == (parsed.network, opened.channel, parsed.agreement_id), "the voucher is of another channel or job")
     require(voucher.part_micro <= voucher.paid_micro <= opened.amount_micro, "the voucher is above its channel")
-    require(voucher.part_micro <= _due(exam), "the voucher pays more than was agreed")
-    return f"{voucher.part_micro} micro-credits paid by a voucher, {FINAL}" if is_paid(exam) else UNPAID
+    require(voucher.part_micro <= _due(parsed), "the voucher pays more than was agreed")
+    return f"{voucher.part_micro} micro-credits paid by a voucher, {FINAL}" if is_paid(parsed) else UNPAID
 
 
-def is_paid(exam: Exam) -> bool:
+def is_paid(parsed: ParsedReceipt) -> bool:
     """Only a delivered result has a price that the receipt can show."""
-    return exam.voucher is not None and (not exam.receipt.deliveries or exam.voucher.part_micro == _due(exam))
+    return parsed.voucher is not None and (not parsed.receipt.deliveries or parsed.voucher.part_micro == _due(parsed))
 
 
-def _due(exam: Exam) -> int:
-    (offer,) = exam.offers.values()
-    result = exam.receipt.rounds[-1].openings[0].body if exam.receipt.deliveries else None
-    return due_micro(exam.job, exam.agreement, offer, result)
+def _due(parsed: ParsedReceipt) -> int:
+    (offer,) = parsed.offers.values()
+    result = parsed.receipt.rounds[-1].openings[0].body if parsed.receipt.deliveries else None
+    return due_micro(parsed.job, parsed.agreement, offer, result)

@@ -16,21 +16,21 @@ from quorate.model.contract import ID_BYTES
 from quorate.model.contract_call import CallOutcome, ContractCall, ContractTransfer
 from quorate.model.settlement import CallSettled, Payment, Settlement
 from quorate.model.units import NodeId
-from quorate.receipt.parsed_receipt import Exam, require
+from quorate.receipt.parsed_receipt import ParsedReceipt, require
 from quorate.verify.methods import method_of
 
 NOT_OURS = ("conflict", "unpayable")
 """Ends that depend on other entries of the ledger."""
 
 
-def check_panel(exam: Exam, panel: PanelMembers) -> str:
+def check_panel(parsed: ParsedReceipt, panel: PanelMembers) -> str:
     """Checks that the ledger's beacon puts the members of the call in their places. It cannot check that nobody stood
     before them: that is the ledger's word."""
-    terms, call, dispute = exam.agreement, exam.job.core.call, exam.job.core.disputes
+    terms, call, dispute = parsed.agreement, parsed.job.core.call, parsed.job.core.disputes
     if dispute:
         require(terms.roster == dispute.agreement, "the agreement is not about the disputed job")
         require(len(dispute.members) < terms.proof.threshold, "the jury does not outnumber the disputed members")
-        require(exam.operators.keys().isdisjoint(dispute.members), "a member judges itself")
+        require(parsed.operators.keys().isdisjoint(dispute.members), "a member judges itself")
     else:
         require(call is not None and terms.roster == call.contract, "the agreement is not about the called contract")
     require((terms.rounds, terms.reserves) == (1, 0), "a call has one round and no reserve")
@@ -42,7 +42,7 @@ def check_panel(exam: Exam, panel: PanelMembers) -> str:
     require(members.isdisjoint(panel.passed_over), "a member was passed over")
     order = panel_order((*members, *panel.passed_over), panel.beacon)
     require(order[-1] in members, "the beacon does not put the members where they are")
-    require(panel.drawn_ms <= exam.opened.time_ms, "the panel was drawn after the call")
+    require(panel.drawn_ms <= parsed.opened.time_ms, "the panel was drawn after the call")
     passed = f", {len(panel.passed_over)} that did not stand passed over" if panel.passed_over else ""
     return f"{len(members)} members, drawn by the ledger from {panel.operators} operators{passed}"
 
@@ -56,9 +56,9 @@ class CallEffect(NamedTuple):
     refund_micro: int
 
 
-def effect_of(exam: Exam, settlement: Settlement) -> CallEffect:
+def effect_of(parsed: ParsedReceipt, settlement: Settlement) -> CallEffect:
     """The effect of the call, checked as far as the receipt allows. Raises Fault."""
-    call, settled = exam.job.core.effective_call, settlement.call
+    call, settled = parsed.job.core.effective_call, settlement.call
     if call is None:
         require(settled is None, "the settlement is of a call, and the job is none")
         return CallEffect(None, (), 0)
@@ -66,53 +66,55 @@ def effect_of(exam: Exam, settlement: Settlement) -> CallEffect:
         require(False, "the settlement says nothing of the call")
         return CallEffect(None, (), 0)
     require(settled.contract == call.contract, "the settlement is of a call of another contract")
-    allowed = _possible(exam, call, settlement)
+    allowed = _possible(parsed, call, settlement)
     require(settled.result in allowed, f"the call was settled as {settled.result}, not as {' or '.join(allowed)}")
     if settled.result == "conflict":
         head = (settled.state, settled.version)
         require(head != (call.state, call.version), "the head is the one of the call, and there is no conflict")
     if settled.result != "applied":
         return CallEffect(settled, (), call.deposit_micro)
-    outcome = _outcome(exam)
+    outcome = _outcome(parsed)
     assert outcome is not None
     after = (outcome.state, call.version + 1)
     require((settled.state, settled.version) == after, "the head is not the one that the outcome leads to")
-    return CallEffect(settled, _payments(exam, call, outcome, settlement), 0)
+    return CallEffect(settled, _payments(parsed, call, outcome, settlement), 0)
 
 
-def _possible(exam: Exam, call: ContractCall, settlement: Settlement) -> tuple[str, ...]:
+def _possible(parsed: ParsedReceipt, call: ContractCall, settlement: Settlement) -> tuple[str, ...]:
     if not settlement.accepted:
         return ("void",)
-    if settlement.cause != "settle" and not exam.receipt.outcome:
+    if settlement.cause != "settle" and not parsed.receipt.outcome:
         return ("unseen", "failed", "read", "conflict", "unpayable")
-    outcome = _outcome(exam)
+    outcome = _outcome(parsed)
     if outcome is None:
         return ("failed", "unseen") if settlement.cause != "settle" else ("failed",)
     found = ("read",) if changes_nothing(call, outcome) else ("applied", *NOT_OURS)
     return found if settlement.cause == "settle" else (*found, "unseen")
 
 
-def _outcome(exam: Exam) -> CallOutcome | None:
+def _outcome(parsed: ParsedReceipt) -> CallOutcome | None:
     """The agreed outcome, if the call succeeded. Raises Fault if the receipt has another one."""
-    check_outcome(exam)
-    return succeeded(exam.receipt.outcome) if exam.receipt.outcome else None
+    check_outcome(parsed)
+    return succeeded(parsed.receipt.outcome) if parsed.receipt.outcome else None
 
 
-def check_outcome(exam: Exam) -> None:
+def check_outcome(parsed: ParsedReceipt) -> None:
     """Checks that the members agreed on the outcome in the receipt."""
-    vote, outcome = exam.receipt.verdict.vote, exam.receipt.outcome
-    if exam.job.core.effective_call is None:
+    vote, outcome = parsed.receipt.verdict.vote, parsed.receipt.outcome
+    if parsed.job.core.effective_call is None:
         require(not outcome, "an outcome of a call, and the job is none")
     elif outcome:
         require(vote is not None and public_result_tag(outcome) == vote.tag, "the outcome is not the one agreed on")
 
 
-def _payments(exam: Exam, call: ContractCall, outcome: CallOutcome, settlement: Settlement) -> tuple[Payment, ...]:
+def _payments(
+    parsed: ParsedReceipt, call: ContractCall, outcome: CallOutcome, settlement: Settlement
+) -> tuple[Payment, ...]:
     """The deposit and the transfers in the settlement. Checks that each goes to an account with the id that the
     contract named."""
     account = NodeId(call.contract)
     paid_in = tuple(payment for payment in settlement.payments if payment.reason == "deposit")
-    expected = Payment(exam.job.core.requester, account, call.deposit_micro, "deposit")
+    expected = Payment(parsed.job.core.requester, account, call.deposit_micro, "deposit")
     require(paid_in == ((expected,) if call.deposit_micro else ()), "the deposit is not as the call says")
     out = tuple(payment for payment in settlement.payments if payment.reason == "transfer")
     wanted = tuple(transfer for transfer in outcome.transfers if transfer.amount_micro)

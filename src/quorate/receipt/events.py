@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 
 from quorate.crypto import merkle
 from quorate.crypto.batch import Verifier
-from quorate.crypto.checkpoints import Lineage, agreed_checkpoint
+from quorate.crypto.checkpoints import ValidatorHistory, agreed_checkpoint
 from quorate.crypto.digests import value_digest
 from quorate.errors import BadSignature
 from quorate.ledger.journal import event_leaf
@@ -18,7 +18,7 @@ from quorate.model.service_receipt import RecordProof
 from quorate.model.signature import Stamp
 
 
-def proving_checkpoint(proven: Proven, lineage: Lineage, check: Callable[[Signed], None]) -> Checkpoint:
+def proving_checkpoint(proven: Proven, lineage: ValidatorHistory, check: Callable[[Signed], None]) -> Checkpoint:
     """The checkpoint under which the event is in the log. Raises PeerError, or OtherVersion for a newer protocol."""
     checkpoint = agreed_checkpoint(proven.checkpoints, lineage, check)
     if checkpoint.protocol < lineage.first_protocol:
@@ -28,7 +28,7 @@ def proving_checkpoint(proven: Proven, lineage: Lineage, check: Callable[[Signed
     return checkpoint
 
 
-def event_in(proven: Proven, kind: type[V], lineage: Lineage, stamps: Iterable[Stamp]) -> V:
+def event_in(proven: Proven, kind: type[V], lineage: ValidatorHistory, stamps: Iterable[Stamp]) -> V:
     """Raises PeerError unless the event is in the log, under a checkpoint that this ledger has signed."""
     verifier, by_digest = Verifier(lineage.keys, lineage.network), {value_digest(stamp): stamp for stamp in stamps}
 
@@ -43,4 +43,4 @@ def event_in(proven: Proven, kind: type[V], lineage: Lineage, stamps: Iterable[S
 
 def recorded(genesis: Genesis, proof: RecordProof, kind: type[V]) -> V:
     """Raises PeerError unless the ledger of this genesis has recorded the event."""
-    return event_in(proof.proven, kind, Lineage(genesis, proof.handovers), proof.stamps)
+    return event_in(proof.proven, kind, ValidatorHistory(genesis, proof.handovers), proof.stamps)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from hashlib import sha256
 from importlib.resources import files
 
-from quorate.crypto.checkpoints import Lineage
+from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.secp256k1 import is_evm_signature
 from quorate.errors import BadCommitment, BadSignature
 from quorate.model.evm import EvmReceipt, EvmSignature, EvmStatement
@@ -46,7 +46,11 @@ def is_of_seat(signers: ValidatorSet, digest: bytes, signed: EvmSignature) -> bo
 
 
 def evm_receipt_of(
-    lineage: Lineage, job: JobId, statement: EvmStatement | None, stdout: bytes, signatures: Sequence[EvmSignature]
+    lineage: ValidatorHistory,
+    job: JobId,
+    statement: EvmStatement | None,
+    stdout: bytes,
+    signatures: Sequence[EvmSignature],
 ) -> EvmReceipt:
     """Raises PeerError unless a contract for the newest signers would accept these signatures and this output."""
     signers, digest = lineage.newest, evm_digest(lineage.network, job, statement)

@@ -10,12 +10,12 @@ import msgspec
 
 from quorate.market.juries import repayments, with_first_requester_harmed
 from quorate.model.settlement import ReputationEvent, Settlement
-from quorate.receipt.parsed_receipt import Exam, require, short
+from quorate.receipt.parsed_receipt import ParsedReceipt, require, short
 
 
-def without_refutation(exam: Exam, settlement: Settlement) -> Settlement:
+def without_refutation(parsed: ParsedReceipt, settlement: Settlement) -> Settlement:
     """Checks the lost bonds and scores. Returns the rest, which is the settlement of an ordinary job."""
-    dispute, vote = exam.job.core.disputes, exam.receipt.verdict.vote
+    dispute, vote = parsed.job.core.disputes, parsed.receipt.verdict.vote
     scores = tuple(event for event in settlement.reputation if event.kind in ("refuted", "cleared"))
     if not scores:
         return settlement
@@ -29,10 +29,10 @@ def without_refutation(exam: Exam, settlement: Settlement) -> Settlement:
     require(scores[len(accused) :] in ((), cleared), "the settlement refutes or clears others than the dispute names")
     taken = tuple(paid for paid in settlement.payments if paid.reason == "slash" and paid.source in dispute.members)
     lost = {member: sum(paid.amount_micro for paid in taken if paid.source == member) for member in dispute.members}
-    require(max(lost.values()) <= exam.agreement.bond_micro, "a member loses more than its bond")
+    require(max(lost.values()) <= parsed.agreement.bond_micro, "a member loses more than its bond")
     # Only the ledger knows whether this is an appeal.
     readings = (dispute,) if scores[len(accused) :] else (dispute, with_first_requester_harmed(dispute))
-    due = (repayments(one, exam.agreement.requester, settlement.paid_micro, lost) for one in readings)
+    due = (repayments(one, parsed.agreement.requester, settlement.paid_micro, lost) for one in readings)
     require(taken in due, "the bonds do not pay first the jury and then the harmed")
     return msgspec.structs.replace(
         settlement,
@@ -41,12 +41,12 @@ def without_refutation(exam: Exam, settlement: Settlement) -> Settlement:
     )
 
 
-def finding(exam: Exam) -> str:
+def finding(parsed: ParsedReceipt) -> str:
     """What the jury has found, as the end of a sentence. Empty for other jobs."""
-    dispute, settlement, vote = exam.job.core.disputes, exam.settlement, exam.receipt.verdict.vote
+    dispute, settlement, vote = parsed.job.core.disputes, parsed.settlement, parsed.receipt.verdict.vote
     if dispute is None:
         return ""
-    jury = f"; this jury of {exam.agreement.proof.replicas}"
+    jury = f"; this jury of {parsed.agreement.proof.replicas}"
     if settlement and any(event.kind == "refuted" for event in settlement.reputation):
         return f"{jury} refuted {', '.join(map(short, dispute.members))} in job {short(dispute.job)}"
     if vote is None:

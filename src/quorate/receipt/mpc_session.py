@@ -7,7 +7,7 @@ from quorate.model.agreement import Agreement, Roster
 from quorate.model.demands import Demands
 from quorate.model.wording import SHOWN, Wording
 from quorate.privacy.tiers import tier_of
-from quorate.receipt.parsed_receipt import Exam
+from quorate.receipt.parsed_receipt import ParsedReceipt
 from quorate.verify.odds import odds
 
 COLLUDERS_PER_MILLE = 100
@@ -27,18 +27,18 @@ def collusion(
     return found, wording.say("session_odds", colluders=colluders, pool=pool, percent=f"{found / 10**7:.1f}") + advice
 
 
-def session_lines(exam: Exam, wording: Wording) -> tuple[str, ...]:
+def session_lines(parsed: ParsedReceipt, wording: Wording) -> tuple[str, ...]:
     """Empty for a job whose members each ran alone."""
-    core, receipt = exam.job.core, exam.receipt
+    core, receipt = parsed.job.core, parsed.receipt
     tier = tier_of(core)
     session = tier.public.session(core, receipt.program)
     if session is None:
         return ()
-    *first, last = exam.operators.values()
-    claims = {exam.operators[one.member]: one.body for record in receipt.rounds for one in record.openings}
+    *first, last = parsed.operators.values()
+    claims = {parsed.operators[one.member]: one.body for record in receipt.rounds for one in record.openings}
     times = [body.cpu_bucket_ms for body in claims.values()]
-    sizes = [part.size_bytes for part in exam.job.parts]
-    wraps = [one.wrap for asked in exam.assignments for one in asked]
+    sizes = [part.size_bytes for part in parsed.job.parts]
+    wraps = [one.wrap for asked in parsed.assignments for one in asked]
     operators = wording.say("session_operators", first=", ".join(first), last=last)
     lines = (
         *tier.public.owners(core, receipt.program, wraps, wording),
@@ -52,7 +52,7 @@ def session_lines(exam: Exam, wording: Wording) -> tuple[str, ...]:
             for name, body in claims.items()
         ),
         wording.say("session_cpu", times=_times(times)) if any(times) else "",
-        collusion(receipt.roster, exam.agreement, core.demands, COLLUDERS_PER_MILLE, wording)[1],
+        collusion(receipt.roster, parsed.agreement, core.demands, COLLUDERS_PER_MILLE, wording)[1],
     )
     return tuple(filter(None, lines))
 

@@ -11,7 +11,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from quorate.crypto.batch import Verifier
-from quorate.crypto.checkpoints import Lineage
+from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import node_id
 from quorate.errors import BadSignature
@@ -22,7 +22,7 @@ from quorate.model.agreement import Agreement, EscrowOpened, PanelMembers
 from quorate.model.assignment import Assignment
 from quorate.model.channel import ChannelOpened, Funding, Voucher
 from quorate.model.claim import RoundClose
-from quorate.model.codec import V, decode, noun
+from quorate.model.codec import V, decode, type_tag
 from quorate.model.evidence import Proven, Signed
 from quorate.model.identity import KeyBundle
 from quorate.model.job import Job
@@ -53,12 +53,12 @@ def short(identity: bytes) -> str:
 
 def body_of(signed: Signed, kind: type[V]) -> V:
     """The signed value. Raises StepFailed if it is of another kind."""
-    if signed.noun != noun(kind):
-        raise StepFailed(f"noun {signed.noun[:32]} stands where {noun(kind)} belongs")
+    if signed.noun != type_tag(kind):
+        raise StepFailed(f"noun {signed.noun[:32]} stands where {type_tag(kind)} belongs")
     return decode(signed.body, kind)
 
 
-class Exam:
+class ParsedReceipt:
     """One receipt. Properties are computed at their first use."""
 
     def __init__(self, receipt: Receipt) -> None:
@@ -69,9 +69,9 @@ class Exam:
         return value_digest(self.receipt.genesis)
 
     @cached_property
-    def lineage(self) -> Lineage:
+    def lineage(self) -> ValidatorHistory:
         """Who may sign checkpoints. Raises PeerError for a wrong handover."""
-        return Lineage(self.receipt.genesis, self.receipt.handovers)
+        return ValidatorHistory(self.receipt.genesis, self.receipt.handovers)
 
     @cached_property
     def ledger(self) -> frozenset[NodeId]:

@@ -12,7 +12,7 @@ from quorate.errors import OtherVersion
 from quorate.model.claim import Opening
 from quorate.model.outcome import Receipt
 from quorate.model.units import Digest
-from quorate.receipt.parsed_receipt import Exam, require
+from quorate.receipt.parsed_receipt import ParsedReceipt, require
 from quorate.verify.claims import needs_proof
 
 if TYPE_CHECKING:
@@ -34,19 +34,19 @@ def proof_digest(receipt: Receipt) -> Digest | None:
     return Digest(opening.body.evidence) if opening and opening.body.evidence else None
 
 
-def check_proof(exam: Exam, file: bytes | None, verifier: bytes | None) -> str:
+def check_proof(parsed: ParsedReceipt, file: bytes | None, verifier: bytes | None) -> str:
     """Checks the same bytes with the same file as requester and ledger. The sentence begins with NOT_AT_HAND if the
     proof or its verifier is missing."""
     from quorate.verify.proved_claims import CHECK_FUEL, proof_in, require_tied  # other receipts do not pay for these
     from quorate.verify.stark.statements import line_of
 
-    receipt, statement, opening = exam.receipt, exam.receipt.proved, _accepted(exam.receipt)
-    if opening is None or not needs_proof(opening.body, exam.agreement):
-        return _without_proof(exam, opening, file)
+    receipt, statement, opening = parsed.receipt, parsed.receipt.proved, _accepted(parsed.receipt)
+    if opening is None or not needs_proof(opening.body, parsed.agreement):
+        return _without_proof(parsed, opening, file)
     require(statement is not None, "the accepted claim has a proof, but its statement is missing")
     assert statement is not None
     require(statement.verifier == receipt.genesis.verifier, "the statement names another verifier than the genesis")
-    require(blob_digest(receipt.program) == exam.job.core.program.digest, "it shows another program than the job's")
+    require(blob_digest(receipt.program) == parsed.job.core.program.digest, "it shows another program than the job's")
     require_tied(statement, receipt.job.body, opening.member, opening.body)
     if file is None:
         return f"{NOT_AT_HAND}: file {opening.body.evidence.hex()} would prove {line_of(statement)}"
@@ -60,17 +60,17 @@ def check_proof(exam: Exam, file: bytes | None, verifier: bytes | None) -> str:
     return f"proved: {line_of(statement)}"
 
 
-def _without_proof(exam: Exam, accepted: Opening | None, file: bytes | None) -> str:
+def _without_proof(parsed: ParsedReceipt, accepted: Opening | None, file: bytes | None) -> str:
     """Then no result may count: neither one inside the claim that the run is too long, nor one that only the ledger has
     seen."""
     from quorate.verify.proved_claims import require_no_result
 
-    is_bare = exam.receipt.proved is None and not exam.receipt.program
+    is_bare = parsed.receipt.proved is None and not parsed.receipt.program
     require(is_bare, "it shows a statement or a program, but no claim has a proof")
     require(file is None, "a proof is given, but no claim of this receipt has one")
     if accepted is not None:
         require_no_result(accepted.body)
-    elif exam.settlement is not None and exam.settlement.accepted:
+    elif parsed.settlement is not None and parsed.settlement.accepted:
         return f"{NOT_AT_HAND}: the ledger accepted a result that this receipt does not show"
     return "no result, so nothing is proved"
 

@@ -18,11 +18,11 @@ from functools import cached_property
 import msgspec
 
 from quorate.crypto.batch import Verifier
-from quorate.crypto.checkpoints import Lineage, last_era, tolerance
+from quorate.crypto.checkpoints import ValidatorHistory, last_era, tolerance
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import check_bundle, node_id
 from quorate.errors import BadSignature, MalformedBytes, QuorateError
-from quorate.model.codec import V, decode, encode, noun
+from quorate.model.codec import V, decode, encode, type_tag
 from quorate.model.network import Genesis
 from quorate.model.protocols import require_spoken
 from quorate.model.service import ServiceChanged, ServiceRecord
@@ -48,8 +48,8 @@ def said_in(word: MemberWord, kind: type[V], genesis: Genesis) -> V:
     signed, bundle = word.signed, word.bundle
     if node_id(bundle) != signed.signer or bundle.suite not in genesis.suites:
         raise BadSignature(f"not the keys of {short(signed.signer)}", field="bundle")
-    if signed.noun != noun(kind) or signed.stamp != value_digest(word.stamp):
-        raise BadSignature(f"no {noun(kind)} under this stamp", field="signed")
+    if signed.noun != type_tag(kind) or signed.stamp != value_digest(word.stamp):
+        raise BadSignature(f"no {type_tag(kind)} under this stamp", field="signed")
     check_bundle(bundle)
     Verifier({signed.signer: bundle}, value_digest(genesis)).check_signed(signed, word.stamp)
     return decode(signed.body, kind)
@@ -63,7 +63,7 @@ def service_trust(
     members = wording.say("service_members" if record.needed > 1 else "service_member", operators=operators)
     ledger = wording.say("service_sequencer", network=genesis.name[:32])
     if genesis.validators:
-        survived = tolerance(Lineage(genesis, proof.handovers).of(last_era([proof.proven])), wording)
+        survived = tolerance(ValidatorHistory(genesis, proof.handovers).of(last_era([proof.proven])), wording)
         ledger = wording.say("service_validators", network=genesis.name[:32], tolerance=survived)
     fixed = (wording[f"service_{name}"] for name in ("history", "program", "visitor", "keys"))
     return members, wording["operators"], ledger, *fixed
@@ -89,7 +89,7 @@ class AnswerCheck(msgspec.Struct, frozen=True, kw_only=True):
     trust: tuple[str, ...] = ()
 
 
-class _AnswerExam:
+class _ParsedAnswer:
     """One file. Each step returns what it has found, or raises."""
 
     def __init__(self, data: bytes, pinned: Digest | None) -> None:
@@ -145,18 +145,20 @@ class _AnswerExam:
 
 def check_service_receipt(data: bytes, network: Digest | None) -> AnswerCheck:
     """The report on a file. A bad one gives a report too. Raises OtherVersion if this program cannot judge it."""
-    exam, steps = _AnswerExam(data, network), list[StepResult]()
-    for number, step in enumerate((exam.form, exam.network, exam.seats, exam.members, exam.answer, exam.trust)):
+    parsed, steps = _ParsedAnswer(data, network), list[StepResult]()
+    for number, step in enumerate(
+        (parsed.form, parsed.network, parsed.seats, parsed.members, parsed.answer, parsed.trust)
+    ):
         steps.append(last := StepResult(number, step.__name__, *_tried(step)))
         if not last.holds:
             refuse_newer_file(data)
             line = f"INVALID: step {number}, {last.name}: {last.sentence}"
             return AnswerCheck(outcome="invalid", line=line, steps=tuple(steps))
-        require_spoken(exam.receipt.genesis.version)
-    receipt, record, answered = exam.receipt, exam.record, exam.answered
+        require_spoken(parsed.receipt.genesis.version)
+    receipt, record, answered = parsed.receipt, parsed.record, parsed.answered
     program = (answered.release or b"").hex()
     said = (
-        f"{len(exam.operators)} of {len(record.seats)} members gave this answer; "
+        f"{len(parsed.operators)} of {len(record.seats)} members gave this answer; "
         f"message {answered.number} of {record.name}, program {program[:12] or 'none'}"
     )
     doubt = ALONE if record.needed < 2 else "" if network else UNPINNED
@@ -170,7 +172,7 @@ def check_service_receipt(data: bytes, network: Digest | None) -> AnswerCheck:
         number=answered.number,
         time_ms=answered.time_ms,
         program=program,
-        operators=exam.operators,
+        operators=parsed.operators,
         request=f"{receipt.request.method} {receipt.request.target}",
         request_body=receipt.request.body.decode(errors="replace"),
         status=receipt.reply.status,

@@ -22,63 +22,63 @@ from quorate.model.units import NodeId
 from quorate.receipt.channel import check_voucher
 from quorate.receipt.contract_call import CallEffect, check_outcome, effect_of
 from quorate.receipt.jury import without_refutation
-from quorate.receipt.parsed_receipt import Exam, require, short
+from quorate.receipt.parsed_receipt import ParsedReceipt, require, short
 from quorate.receipt.terms import checkpoint_of
 from quorate.verify.verdicts import vote_of
 
 PENDING = "not settled yet: the ledger has not confirmed who was paid"
 
 
-def check_settlement(exam: Exam, pinned: Checkpoint | None) -> str:
-    check_outcome(exam)
-    if isinstance(exam.opened, ChannelOpened):
-        return check_voucher(exam, exam.opened)
-    require(exam.receipt.voucher is None, "a voucher, although an escrow pays")
-    settlement, proven = exam.settlement, exam.receipt.settlement
+def check_settlement(parsed: ParsedReceipt, pinned: Checkpoint | None) -> str:
+    check_outcome(parsed)
+    if isinstance(parsed.opened, ChannelOpened):
+        return check_voucher(parsed, parsed.opened)
+    require(parsed.receipt.voucher is None, "a voucher, although an escrow pays")
+    settlement, proven = parsed.settlement, parsed.receipt.settlement
     if settlement is None or proven is None:
         return PENDING
-    checkpoint = checkpoint_of(exam, proven, pinned)
-    _check_one_log(exam, checkpoint)
+    checkpoint = checkpoint_of(parsed, proven, pinned)
+    _check_one_log(parsed, checkpoint)
     named = (settlement.network, settlement.agreement, settlement.job)
-    require(named == (exam.network, exam.agreement_id, exam.job_id), "the settlement is of another agreement")
-    after = settlement.height >= exam.opened.height and settlement.time_ms >= exam.opened.time_ms
+    require(named == (parsed.network, parsed.agreement_id, parsed.job_id), "the settlement is of another agreement")
+    after = settlement.height >= parsed.opened.height and settlement.time_ms >= parsed.opened.time_ms
     require(after, "the settlement is dated before the escrow")
     within = settlement.height <= checkpoint.height and settlement.time_ms <= checkpoint.time_ms
     require(within, "the settlement is dated after its checkpoint")
-    effect = effect_of(exam, settlement)
-    how = _how(exam, without_refutation(exam, settlement), effect)
+    effect = effect_of(parsed, settlement)
+    how = _how(parsed, without_refutation(parsed, settlement), effect)
     called = f"; the call is {effect.settled.result}" if effect.settled else ""
     paid = f"{settlement.cause}: {settlement.paid_micro} micro-credits paid"
     return f"{paid}, {how}, as of checkpoint {checkpoint.height}{called}"
 
 
-def _check_one_log(exam: Exam, checkpoint: Checkpoint) -> None:
+def _check_one_log(parsed: ParsedReceipt, checkpoint: Checkpoint) -> None:
     """Checks that both checkpoints belong to one history, as far as their sizes and roots show it."""
-    first = checkpoint_of(exam, exam.receipt.escrow, None)
+    first = checkpoint_of(parsed, parsed.receipt.escrow, None)
     require(first.size != checkpoint.size or first.root == checkpoint.root, "the ledger has shown two logs of one size")
     ordered = (first.size <= checkpoint.size) == (first.height <= checkpoint.height)
     require(ordered or first.size == checkpoint.size, "the ledger's log shrank")
 
 
-def _how(exam: Exam, settlement: Settlement, effect: CallEffect) -> str:
-    if any(settlement == expected for expected in _rulings(exam, settlement, effect)):
+def _how(parsed: ParsedReceipt, settlement: Settlement, effect: CallEffect) -> str:
+    if any(settlement == expected for expected in _rulings(parsed, settlement, effect)):
         return "recomputed to the unit"
     open_to_others = settlement.cause == "force" or (
-        settlement.cause in ("cancel", "settle") and not settlement.accepted and not exam.receipt.verdict.accepted
+        settlement.cause in ("cancel", "settle") and not settlement.accepted and not parsed.receipt.verdict.accepted
     )
     require(open_to_others, "the settlement is not what the evidence says")
     of_call = [item for item in settlement.payments if item.reason in ("deposit", "transfer")]
     require(len(of_call) == len(effect.payments), "a deposit or a transfer that no call has made")
-    _check_bounds(exam, settlement)
-    _check_one_result(exam, settlement)
+    _check_bounds(parsed, settlement)
+    _check_one_result(parsed, settlement)
     return "within the agreement, on evidence that others posted"
 
 
-def _rulings(exam: Exam, settlement: Settlement, effect: CallEffect) -> Iterator[Settlement]:
+def _rulings(parsed: ParsedReceipt, settlement: Settlement, effect: CallEffect) -> Iterator[Settlement]:
     """The settlements that the ledger may have made from the evidence in this receipt. The requester loses its bond if
     its node signed two closings."""
-    block, terms = BlockContext(settlement.height, settlement.time_ms, b""), exam.terms
-    for ballots in _postings(exam, settlement):
+    block, terms = BlockContext(settlement.height, settlement.time_ms, b""), parsed.terms
+    for ballots in _postings(parsed, settlement):
         ruling = judged(terms, ballots, pay_commits=settlement.cause == "cancel")
         for bond in (terms.agreement.bond_micro, 0):
             back = bond + effect.refund_micro
@@ -87,18 +87,18 @@ def _rulings(exam: Exam, settlement: Settlement, effect: CallEffect) -> Iterator
             yield settlement_value(terms, ruling, all_paid, settlement.cause, block, effect.settled)
 
 
-def _postings(exam: Exam, settlement: Settlement) -> Iterator[Ballots]:
+def _postings(parsed: ParsedReceipt, settlement: Settlement) -> Iterator[Ballots]:
     if settlement.cause == "expire":
         yield NOTHING
     elif settlement.cause == "cancel":
-        yield _only(exam.ballots, frozenset())
+        yield _only(parsed.ballots, frozenset())
     else:
-        yield exam.ballots
-        for ballot in exam.ballots.rounds:
-            yield from _postings_of_member(exam, ballot, settlement)
+        yield parsed.ballots
+        for ballot in parsed.ballots.rounds:
+            yield from _postings_of_member(parsed, ballot, settlement)
 
 
-def _postings_of_member(exam: Exam, ballot: Ballot, settlement: Settlement) -> Iterator[Ballots]:
+def _postings_of_member(parsed: ParsedReceipt, ballot: Ballot, settlement: Settlement) -> Iterator[Ballots]:
     """The evidence that a member may have posted: only its own round, with the openings that it had received. These are
     the openings that the settlement names, and perhaps openings with a failure, which it does not name."""
     if ballot.close is None:
@@ -106,7 +106,7 @@ def _postings_of_member(exam: Exam, ballot: Ballot, settlement: Settlement) -> I
     spoken_of = frozenset(event.account for event in settlement.reputation)
     failed = frozenset(seat.member for seat in ballot.seats if seat.opening and vote_of(seat.opening) is None)
     for members in (spoken_of | failed, spoken_of - failed):
-        yield _only(msgspec.structs.replace(exam.ballots, rounds=(ballot,)), members)
+        yield _only(msgspec.structs.replace(parsed.ballots, rounds=(ballot,)), members)
 
 
 def _only(ballots: Ballots, members: frozenset[NodeId]) -> Ballots:
@@ -121,43 +121,43 @@ def _only(ballots: Ballots, members: frozenset[NodeId]) -> Ballots:
     return msgspec.structs.replace(ballots, rounds=rounds)
 
 
-def _check_bounds(exam: Exam, settlement: Settlement) -> None:
+def _check_bounds(parsed: ParsedReceipt, settlement: Settlement) -> None:
     """Checks the bounds of the payments: they use up exactly the escrow, go only to drawn members and the requester,
     pay nobody twice, and never exceed an offer."""
-    terms = exam.agreement
+    terms = parsed.agreement
     out = sum(item.amount_micro for item in settlement.payments if item.reason not in ("slash", "transfer"))
-    whole = spend_at_most(terms) + (call.deposit_micro if (call := exam.job.core.effective_call) else 0)
+    whole = spend_at_most(terms) + (call.deposit_micro if (call := parsed.job.core.effective_call) else 0)
     require(out in (whole, whole + terms.bond_micro), "the settlement does not empty the escrow")
     for item in settlement.payments:
-        _check_payment(exam, item)
+        _check_payment(parsed, item)
     paid = [item.account for item in settlement.payments if item.reason in ("price", "attempt")]
     require(len(set(paid)) == len(paid), "the settlement pays a member twice")
-    members = set(exam.terms.members)
+    members = set(parsed.terms.members)
     strangers = {event.account for event in settlement.reputation} - members
     require(not strangers, "the settlement moves the reputation of someone who was not drawn")
 
 
-def _check_one_result(exam: Exam, settlement: Settlement) -> None:
+def _check_one_result(parsed: ParsedReceipt, settlement: Settlement) -> None:
     """Checks that the ledger did not accept another result than the receipt shows. Each member commits to one result.
     So two accepted results are the same if one member agreed with both."""
-    verdict = exam.receipt.verdict
+    verdict = parsed.receipt.verdict
     if settlement.accepted and verdict.accepted:
         paid = {event.account for event in settlement.reputation if event.kind == "agreed"}
         require(not paid.isdisjoint(verdict.rounds[-1].agreed), "the ledger accepted the result of other members")
 
 
-def _check_payment(exam: Exam, item: Payment) -> None:
-    terms, requester = exam.agreement, exam.agreement.requester
+def _check_payment(parsed: ParsedReceipt, item: Payment) -> None:
+    terms, requester = parsed.agreement, parsed.agreement.requester
     if item.reason in ("deposit", "transfer"):
         return  # checked with the outcome of the call
     if item.reason == "refund":
         require((item.source, item.account) == (requester, requester), "a refund to somebody else")
         return
     if item.reason == "slash":
-        fair = item.source in exam.offers and item.account == requester and item.amount_micro <= terms.bond_micro
+        fair = item.source in parsed.offers and item.account == requester and item.amount_micro <= terms.bond_micro
         require(fair, "a bond is lost that is not at stake")
         return
-    prices = exam.terms.prices.get(item.account)
+    prices = parsed.terms.prices.get(item.account)
     require(prices is not None and item.source == requester, f"{short(item.account)} is paid and was not drawn")
     assert prices is not None
     attempt = item.reason == "attempt"

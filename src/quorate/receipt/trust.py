@@ -20,7 +20,7 @@ from quorate.model.wording import CARRIED, SHOWN, Wording
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.enclaves import root_lines
 from quorate.receipt.mpc_session import session_lines
-from quorate.receipt.parsed_receipt import Exam, short
+from quorate.receipt.parsed_receipt import ParsedReceipt, short
 from quorate.verify.methods import method_of
 
 OPERATORS, AUCTION, TLS, RESOURCES = (SHOWN[name] for name in ("operators", "auction", "tls", "resources"))
@@ -37,46 +37,48 @@ def data_sets(core: JobCore, wording: Wording = SHOWN) -> str:
     return wording.say("data_sets", sets=", ".join(named)) if core.data else ""
 
 
-def _ledger(exam: Exam, wording: Wording) -> str:
-    genesis, own = exam.receipt.genesis, wording["own_ledger"] * (OWN_SEQUENCER in exam.job.core.demands.allow)
+def _ledger(parsed: ParsedReceipt, wording: Wording) -> str:
+    genesis, own = parsed.receipt.genesis, wording["own_ledger"] * (OWN_SEQUENCER in parsed.job.core.demands.allow)
     if not genesis.validators:
         return wording.say("sequencer", signer=short(trust_of(genesis).signers[0]), network=genesis.name[:32]) + own
-    survived = tolerance(exam.lineage.of(last_era([exam.receipt.escrow])), wording)
+    survived = tolerance(parsed.lineage.of(last_era([parsed.receipt.escrow])), wording)
     return wording.say("validators", network=genesis.name[:32], tolerance=survived, founders=len(genesis.ledger)) + own
 
 
 def trust_list(receipt: Receipt) -> tuple[str, ...]:
     """The list that `receipt` must carry."""
-    return trust_lines(Exam(receipt), CARRIED)
+    return trust_lines(ParsedReceipt(receipt), CARRIED)
 
 
-def trust_lines(exam: Exam, wording: Wording) -> tuple[str, ...]:
+def trust_lines(parsed: ParsedReceipt, wording: Wording) -> tuple[str, ...]:
     """Every assumption that the receipt rests on, in a fixed order."""
-    core, terms = exam.job.core, exam.agreement
+    core, terms = parsed.job.core, parsed.agreement
     tier, kind, method = tier_of(core), kind_of(core.program), method_of(terms.proof)
     choice = ("chosen", "vouched") if terms.channel else ("auction" if core.buy and core.buy.is_auction else "weights",)
     other_engines = wording.get(f"kind.{kind.word}.other_engines", kind.other_engines)
     lines = [
-        _ledger(exam, wording),
-        *session_lines(exam, wording),
+        _ledger(parsed, wording),
+        *session_lines(parsed, wording),
         wording.get(f"tier.{tier.name}.who_sees", tier.words.who_sees),
         *split_lines(core.split, wording),
-        wording.get(f"tier.{tier.name}.asked", tier.words.asked).format(asked=len(exam.asked), drawn=len(exam.offers)),
-        method.trusted(exam.receipt.verdict, wording),
-        *root_lines(exam, wording),
+        wording.get(f"tier.{tier.name}.asked", tier.words.asked).format(
+            asked=len(parsed.asked), drawn=len(parsed.offers)
+        ),
+        method.trusted(parsed.receipt.verdict, wording),
+        *root_lines(parsed, wording),
         wording.get(f"proof.{terms.proof.method}.penalty", method.penalty)
         or wording.get(f"tier.{tier.name}.dispute", tier.words.dispute),
         wording["jury"] if core.disputes else "",
         wording["operators"],
         *(wording[name] for name in choice),
         wording.say("engine", engine=terms.engine) if terms.engine else other_engines,
-        _jail(exam, wording),
-        clusters(exam.offers.values(), wording),
+        _jail(parsed, wording),
+        clusters(parsed.offers.values(), wording),
         machine(core, wording),
         data_sets(core, wording),
         core.cause.worded(wording) if core.cause else "",
         wording["usage"],
-        _suites(exam, wording),
+        _suites(parsed, wording),
         wording["tls"],
         *wording.lines(f"tier.{tier.name}.caveats", tier.words.caveats),
         *wording.lines(f"kind.{kind.word}.caveats", kind.caveats),
@@ -88,17 +90,17 @@ def trust_lines(exam: Exam, wording: Wording) -> tuple[str, ...]:
 
 def simulated_list(receipt: Receipt) -> tuple[str, ...]:
     """The names of all simulated parts of the job's tier, and of the members that were asked."""
-    exam = Exam(receipt)
-    asked = set(exam.asked)
-    offered = {word for member, offer in exam.offers.items() if member in asked for word in offer.simulated}
-    return tuple(sorted({*offered, *tier_of(exam.job.core).simulated}))
+    parsed = ParsedReceipt(receipt)
+    asked = set(parsed.asked)
+    offered = {word for member, offer in parsed.offers.items() if member in asked for word in offer.simulated}
+    return tuple(sorted({*offered, *tier_of(parsed.job.core).simulated}))
 
 
-def _jail(exam: Exam, wording: Wording) -> str:
-    agreed = {member for ended in exam.receipt.verdict.rounds for member in ended.agreed}
+def _jail(parsed: ParsedReceipt, wording: Wording) -> str:
+    agreed = {member for ended in parsed.receipt.verdict.rounds for member in ended.agreed}
     claims = [
         set(opening.body.isolation)
-        for record in exam.receipt.rounds
+        for record in parsed.receipt.rounds
         for opening in record.openings
         if opening.member in agreed
     ]
@@ -114,7 +116,7 @@ def clusters(offers: Iterable[Offer], wording: Wording = SHOWN) -> str:
     return wording.say("ray", count=count) if count else ""
 
 
-def _suites(exam: Exam, wording: Wording) -> str:
-    suites = sorted({str(bundle.suite) for bundle in exam.receipt.bundles})
-    classical = any(not bundle.suite.post_quantum for bundle in exam.receipt.bundles)
+def _suites(parsed: ParsedReceipt, wording: Wording) -> str:
+    suites = sorted({str(bundle.suite) for bundle in parsed.receipt.bundles})
+    classical = any(not bundle.suite.post_quantum for bundle in parsed.receipt.bundles)
     return wording.say("suites", suites=", ".join(suites)) + wording["suites_classical"] * classical

@@ -48,7 +48,7 @@ from quorate.receipt.enclaves import advisories
 from quorate.receipt.jury import finding
 from quorate.receipt.mpc_session import session_lines
 from quorate.receipt.newer_releases import refuse_newer_file, refuse_newer_value
-from quorate.receipt.parsed_receipt import Exam, StepFailed, require
+from quorate.receipt.parsed_receipt import ParsedReceipt, StepFailed, require
 from quorate.receipt.proofs import NOT_AT_HAND, SEAL, check_proof, proof_digest
 from quorate.receipt.rounds import check_ballots, check_delivery, check_members, check_verdict
 from quorate.receipt.settlement import PENDING, check_settlement
@@ -128,7 +128,7 @@ class ProofAtHand(NamedTuple):
 
 
 NO_PROOF = ProofAtHand()
-ReceiptStep = Callable[[Exam, Pins], str]
+ReceiptStep = Callable[[ParsedReceipt, Pins], str]
 STEPS: tuple[tuple[str, ReceiptStep], ...] = (
     ("form", lambda exam, pins: check_form(exam)),
     ("network", lambda exam, pins: check_network(exam, pins.network)),
@@ -164,26 +164,26 @@ def check(
     require_spoken(receipt.genesis.version)
     if receipt.verdict.rule == (own := method_of(OWN)).rule:
         return ReceiptCheck(outcome="unauthenticated", step=-1, line=own.trusted(receipt.verdict), steps=(), network="")
-    exam, pins, steps = Exam(receipt), Pins(network, checkpoint), []
-    for number, (name, step) in enumerate(_steps(exam, proof)):
-        holds, sentence = _held(step, exam, pins)
+    parsed, pins, steps = ParsedReceipt(receipt), Pins(network, checkpoint), []
+    for number, (name, step) in enumerate(_steps(parsed, proof)):
+        holds, sentence = _held(step, parsed, pins)
         steps.append(StepResult(number, name, holds, sentence))
         if not holds:
             refuse_newer_value(receipt)
             return _invalid(number, f"step {number}, {name}: {sentence}", tuple(steps), receipt.simulated)
-    return _consistent(exam, pins, tuple(steps), now_ms)
+    return _consistent(parsed, pins, tuple(steps), now_ms)
 
 
-def _steps(exam: Exam, proof: ProofAtHand) -> Iterator[tuple[str, ReceiptStep]]:
+def _steps(parsed: ParsedReceipt, proof: ProofAtHand) -> Iterator[tuple[str, ReceiptStep]]:
     """The agreement is read only after its own step."""
     yield from STEPS
-    if method_of(exam.agreement.proof).is_proved or proof.file is not None:
-        yield "proof", lambda exam, pins: check_proof(exam, *proof)
+    if method_of(parsed.agreement.proof).is_proved or proof.file is not None:
+        yield "proof", lambda parsed, pins: check_proof(parsed, *proof)
 
 
-def _held(step: ReceiptStep, exam: Exam, pins: Pins) -> tuple[bool, str]:
+def _held(step: ReceiptStep, parsed: ParsedReceipt, pins: Pins) -> tuple[bool, str]:
     try:
-        return True, step(exam, pins)
+        return True, step(parsed, pins)
     except Refusal as refusal:
         return False, f"{refusal.status} {refusal.detail}".strip()
     except (StepFailed, QuorateError) as fault:
@@ -201,12 +201,14 @@ def _simulated_first(simulated: tuple[str, ...]) -> str:
     return f"SIMULATED PARTS: {', '.join(simulated)}. " if simulated else ""
 
 
-def _consistent(exam: Exam, pins: Pins, steps: tuple[StepResult, ...], now_ms: Millis | None) -> ReceiptCheck:
-    simulated, settlement = exam.receipt.simulated, exam.settlement
-    result = _as_ruled(exam, steps[10].sentence) + finding(exam)
-    through = bool(exam.agreement.channel)
-    settled = is_paid(exam) if through else settlement is not None
-    proof, lacks_proof = proof_digest(exam.receipt), steps[-1].sentence.startswith(NOT_AT_HAND)
+def _consistent(
+    parsed: ParsedReceipt, pins: Pins, steps: tuple[StepResult, ...], now_ms: Millis | None
+) -> ReceiptCheck:
+    simulated, settlement = parsed.receipt.simulated, parsed.settlement
+    result = _as_ruled(parsed, steps[10].sentence) + finding(parsed)
+    through = bool(parsed.agreement.channel)
+    settled = is_paid(parsed) if through else settlement is not None
+    proof, lacks_proof = proof_digest(parsed.receipt), steps[-1].sentence.startswith(NOT_AT_HAND)
     if proof and not lacks_proof:
         result = f"{steps[-1].sentence}; seal {SEAL}, beta"
     if lacks_proof:
@@ -219,57 +221,57 @@ def _consistent(exam: Exam, pins: Pins, steps: tuple[StepResult, ...], now_ms: M
     else:
         outcome = "valid_simulated" if simulated else "valid"
         line = f"valid: {result}" + f"; {CHOSE}" * through
-    proven = exam.receipt.settlement or exam.receipt.escrow
+    proven = parsed.receipt.settlement or parsed.receipt.escrow
     return ReceiptCheck(
         outcome=outcome,
         step=-1,
         line=_simulated_first(simulated) + line,
         steps=steps,
-        network=exam.network.hex(),
-        job=exam.job_id.hex(),
-        agreement=exam.agreement_id.hex(),
-        channel=exam.agreement.channel.hex(),
-        accepted=exam.receipt.verdict.accepted or (settlement is not None and settlement.accepted),
+        network=parsed.network.hex(),
+        job=parsed.job_id.hex(),
+        agreement=parsed.agreement_id.hex(),
+        channel=parsed.agreement.channel.hex(),
+        accepted=parsed.receipt.verdict.accepted or (settlement is not None and settlement.accepted),
         settled=settled,
         height=decode(proven.checkpoints[0].body, Checkpoint).height,
-        given=exam.job.core.program.given,
-        session=session_lines(exam, SHOWN),
+        given=parsed.job.core.program.given,
+        session=session_lines(parsed, SHOWN),
         simulated=simulated,
-        trust=trust_lines(exam, SHOWN),
+        trust=trust_lines(parsed, SHOWN),
         seal=SEAL if proof and not lacks_proof else "",
         proof=proof.hex() if proof else "",
-        builds=tuple(sorted({offer.build.hex() for member, offer in exam.offers.items() if member in exam.asked})),
-        notes=(*_notes(exam, now_ms), *advisories(exam)),
+        builds=tuple(sorted({offer.build.hex() for member, offer in parsed.offers.items() if member in parsed.asked})),
+        notes=(*_notes(parsed, now_ms), *advisories(parsed)),
     )
 
 
-def _as_ruled(exam: Exam, result: str) -> str:
+def _as_ruled(parsed: ParsedReceipt, result: str) -> str:
     """The result that the receipt shows, and whether the ledger ruled otherwise. The ledger may have seen evidence that
     the requester's node did not get, or that it hides."""
-    ruled = exam.settlement
-    if ruled is None or ruled.accepted == exam.receipt.verdict.accepted:
+    ruled = parsed.settlement
+    if ruled is None or ruled.accepted == parsed.receipt.verdict.accepted:
         return result
     if ruled.accepted:
         return "the ledger accepted a result that this receipt does not show"
     return f"{result}; the ledger accepted none ({ruled.cause})"
 
 
-def _notes(exam: Exam, now_ms: Millis | None) -> tuple[str, ...]:
-    last = (exam.settlement or exam.opened).time_ms
+def _notes(parsed: ParsedReceipt, now_ms: Millis | None) -> tuple[str, ...]:
+    last = (parsed.settlement or parsed.opened).time_ms
     if now_ms is None or last <= now_ms + CLOCK_SKEW_MS_MAX:
         return ()
     return (f"the ledger dates this {last - now_ms} ms after the clock of this machine: one of them is wrong",)
 
 
-def _check_trust(exam: Exam) -> str:
-    require(exam.receipt.trust == trust_lines(exam, CARRIED), "the trust list is not what the receipt rests on")
-    return f"{len(exam.receipt.trust)} assumptions, all named"
+def _check_trust(parsed: ParsedReceipt) -> str:
+    require(parsed.receipt.trust == trust_lines(parsed, CARRIED), "the trust list is not what the receipt rests on")
+    return f"{len(parsed.receipt.trust)} assumptions, all named"
 
 
-def _check_simulated(exam: Exam) -> str:
-    found = simulated_list(exam.receipt)
-    named, due = ", ".join(exam.receipt.simulated) or "nothing", ", ".join(found) or "nothing"
-    require(exam.receipt.simulated == found, f"it names {named} as simulated, its offers {due}")
+def _check_simulated(parsed: ParsedReceipt) -> str:
+    found = simulated_list(parsed.receipt)
+    named, due = ", ".join(parsed.receipt.simulated) or "nothing", ", ".join(found) or "nothing"
+    require(parsed.receipt.simulated == found, f"it names {named} as simulated, its offers {due}")
     return f"simulated: {', '.join(found)}" if found else "nothing simulated"
 
 
@@ -279,11 +281,11 @@ def check_result(receipt: Receipt, output: bytes, tag_key: bytes = b"") -> None:
     if not isinstance(receipt, Receipt):
         _first_release().check_result(receipt, output, tag_key)
         return
-    exam = Exam(receipt)
+    parsed = ParsedReceipt(receipt)
     vote = receipt.verdict.vote
     if vote is None:
         raise BadCommitment("the job has no accepted result", field="result")
-    tag = tier_of(exam.job.core).public.result_tag(exam.job, exam.agreement_id, output, tag_key)
+    tag = tier_of(parsed.job.core).public.result_tag(parsed.job, parsed.agreement_id, output, tag_key)
     if tag != vote.tag:
         raise BadCommitment("not the accepted result", field="result")
 
@@ -310,7 +312,7 @@ def to_json(receipt: Receipt) -> bytes:
 
 
 def _plain_json(receipt: Receipt) -> bytes:
-    return msgspec.json.encode(_File(FORMAT, receipt.simulated, Exam(receipt).network.hex(), receipt))
+    return msgspec.json.encode(_File(FORMAT, receipt.simulated, ParsedReceipt(receipt).network.hex(), receipt))
 
 
 def from_json(data: bytes) -> Receipt:

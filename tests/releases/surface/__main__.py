@@ -27,7 +27,7 @@ def steps() -> list[str]:
 
 
 def one_run(tree: Path) -> tuple[set[str], dict[str, Any]]:
-    """The lines of all steps, and what the running door says of itself."""
+    """The lines of all steps, and what the running API says of itself."""
     found, description = set(), {}
     with replay.session(tree) as session:
         for place, line in enumerate(steps(), 1):

@@ -1,4 +1,4 @@
-"""The HTTP door as lines, from its OpenAPI document and its GraphQL schema."""
+"""The HTTP API as lines, from its OpenAPI document and its GraphQL schema."""
 
 from __future__ import annotations
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from starlette.types import Message
-from tests.support.handlers import BoxedDesk
+from tests.support.handlers import BoxedHandler
 
 from quorate.adapters.blobs import FileBlobs
 from quorate.api import routes
@@ -26,7 +26,7 @@ DIGEST = blob_digest(DATA)
 class Sender:
     """One request whose body comes in parts, as its sender pleases."""
 
-    def __init__(self, door: routes.Door, method: str = "PUT", path: str = f"/v1/blobs/{DIGEST.hex()}") -> None:
+    def __init__(self, door: routes.ApiApp, method: str = "PUT", path: str = f"/v1/blobs/{DIGEST.hex()}") -> None:
         self._parts: asyncio.Queue[Message] = asyncio.Queue()
         self._ready = asyncio.Event()
         self.status = 0
@@ -44,7 +44,7 @@ class Sender:
         self.status = message.get("status", self.status)
 
     async def send(self, part: bytes | None, *, last: bool = False) -> int:
-        """Returns when the door wants more, or has ended. None hangs up."""
+        """Returns when the API wants more, or has ended. None hangs up."""
         assert not self._asked.done()
         self._ready.clear()
         self._parts.put_nowait(
@@ -55,22 +55,22 @@ class Sender:
 
 
 @pytest.fixture
-async def partial(desk: BoxedDesk, tmp_path: Path) -> AsyncIterator[Path]:
+async def partial(desk: BoxedHandler, tmp_path: Path) -> AsyncIterator[Path]:
     desk.blobs = FileBlobs(tmp_path / "blobs")
     yield tmp_path / "blobs" / "partial"
     await desk.blobs.close()
 
 
-async def test_an_unfinished_upload_is_on_disk_and_goes_with_its_sender(desk: BoxedDesk, partial: Path) -> None:
-    upload = Sender(routes.Door(desk.desks))
+async def test_an_unfinished_upload_is_on_disk_and_goes_with_its_sender(desk: BoxedHandler, partial: Path) -> None:
+    upload = Sender(routes.ApiApp(desk.handlers))
     await upload.send(DATA[: 2 * MIB])
     assert [path.read_bytes() for path in partial.iterdir()] == [DATA[: 2 * MIB]]
     await upload.send(None)
     assert (list(partial.iterdir()), await desk.blobs.has(DIGEST)) == ([], False)
 
 
-async def test_a_liar_neither_spoils_nor_finishes_the_upload_of_another(desk: BoxedDesk, partial: Path) -> None:
-    door = routes.Door(desk.desks)
+async def test_a_liar_neither_spoils_nor_finishes_the_upload_of_another(desk: BoxedHandler, partial: Path) -> None:
+    door = routes.ApiApp(desk.handlers)
     honest, liar = Sender(door), Sender(door)
     await honest.send(DATA[:MIB])
     await liar.send(bytes(MIB))
@@ -79,9 +79,9 @@ async def test_a_liar_neither_spoils_nor_finishes_the_upload_of_another(desk: Bo
     assert (await desk.blobs.get(DIGEST), list(partial.iterdir())) == (DATA, [])
 
 
-async def test_unfinished_questions_share_one_bound(desk: BoxedDesk, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unfinished_questions_share_one_bound(desk: BoxedHandler, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(routes, "BODIES_BYTES_MAX", 3 * MIB)
-    door = routes.Door(desk.desks)
+    door = routes.ApiApp(desk.handlers)
     stuck = Sender(door, "POST", "/v1/jobs")
     assert await stuck.send(DATA[: 2 * MIB]) == 0
     assert await Sender(door, "POST", "/v1/jobs").send(DATA, last=True) == 429

@@ -1,4 +1,4 @@
-"""The table of verbs is light, no other file knows its paths, and the API document says what it says."""
+"""The table of endpoints is light, no other file knows its paths, and the API document says what it says."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ import sys
 from tests.support.repository import SOURCE
 
 from quorate.api import endpoints
-from quorate.api.endpoints import VERBS, JobName, NamedBlob, Newest
+from quorate.api.endpoints import ENDPOINTS, JobName, NamedBlob, Newest
 from quorate.api.openapi import document
 from quorate.client.api_client import request_of
 from quorate.model.submission import Submission
 
 
 def test_the_table_loads_nothing_of_a_node() -> None:
-    script = "import sys, quorate.api.endpoints as v; [verb.takes for verb in v.VERBS]; print(*sys.modules)"
+    script = "import sys, quorate.api.endpoints as v; [verb.takes for verb in v.ENDPOINTS]; print(*sys.modules)"
     loaded = set(subprocess.check_output([sys.executable, "-c", script], text=True).split())
     parts = {name.split(".")[1] for name in loaded if name.startswith("quorate.")}
     assert parts == {"errors", "model", "crypto", "access", "doors"}
@@ -30,7 +30,7 @@ def test_client_and_commands_name_no_path() -> None:
 
 
 def test_no_two_verbs_share_a_place() -> None:
-    assert len({(verb.method, verb.path) for verb in VERBS}) == len(VERBS)
+    assert len({(verb.method, verb.path) for verb in ENDPOINTS}) == len(ENDPOINTS)
 
 
 def test_parameters_become_path_query_and_body() -> None:

@@ -1,4 +1,4 @@
-"""The door over HTTP: statuses, problems, limits, the socket. The desk behind it is a boxed network
+"""The API over HTTP: statuses, problems, limits, the socket. The desk behind it is a boxed network
 (tests/support/handlers.py)."""
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from typing import Any
 import httpx2
 import msgspec
 import pytest
-from tests.support.handlers import BoxedDesk
+from tests.support.handlers import BoxedHandler
 
-from quorate.api.endpoints import VERBS
+from quorate.api.endpoints import ENDPOINTS
 from quorate.api.rest import serve
-from quorate.api.routes import SMALL_BODY_MAX, Door
+from quorate.api.routes import SMALL_BODY_MAX, ApiApp
 from quorate.client.client import Client
 from quorate.client.draft import Draft
 from quorate.crypto.digests import blob_digest
@@ -38,8 +38,8 @@ UNKNOWN = "00" * 32
 
 
 @pytest.fixture
-async def http(desk: BoxedDesk) -> AsyncIterator[httpx2.AsyncClient]:
-    transport = httpx2.ASGITransport(app=Door(desk.desks).at_socket, raise_app_exceptions=False)
+async def http(desk: BoxedHandler) -> AsyncIterator[httpx2.AsyncClient]:
+    transport = httpx2.ASGITransport(app=ApiApp(desk.handlers).at_socket, raise_app_exceptions=False)
     async with httpx2.AsyncClient(transport=transport, base_url="http://door") as client:
         yield client
 
@@ -111,7 +111,7 @@ async def test_blobs_come_and_go_by_their_digest(http: httpx2.AsyncClient) -> No
     assert (await http.post("/v1/blobs/missing", json=asked)).json() == {"digests": [UNKNOWN]}
 
 
-async def test_a_blob_under_another_digest_is_not_stored(http: httpx2.AsyncClient, desk: BoxedDesk) -> None:
+async def test_a_blob_under_another_digest_is_not_stored(http: httpx2.AsyncClient, desk: BoxedHandler) -> None:
     refused(await http.put(f"/v1/blobs/{UNKNOWN}", content=b"something"), 422, "InvalidField")
     assert not await desk.blobs.has(blob_digest(b"something"))
 
@@ -143,14 +143,14 @@ async def test_a_body_over_the_limit_of_its_path(http: httpx2.AsyncClient, metho
     refused(await http.request(method, path, content=_dripped(limit + 1)), 413, "TooLarge")
 
 
-async def test_genesis_and_network_name_the_same_network(http: httpx2.AsyncClient, desk: BoxedDesk) -> None:
+async def test_genesis_and_network_name_the_same_network(http: httpx2.AsyncClient, desk: BoxedHandler) -> None:
     assert decode((await http.get("/v1/genesis")).content, Genesis) == desk.genesis
     overview = (await http.get("/v1/network")).json()
     assert (overview["network"], overview["node"]) == (desk.network.hex(), desk.node_id.hex())
 
 
 async def test_jobs_are_listed_newest_first_and_found_by_the_beginning_of_their_id(
-    client: Client, http: httpx2.AsyncClient, desk: BoxedDesk, public_draft: Draft
+    client: Client, http: httpx2.AsyncClient, desk: BoxedHandler, public_draft: Draft
 ) -> None:
     jobs = await client.submit_many([public_draft] * 5)
     listed = (await http.get("/v1/jobs?limit=3")).json()["jobs"]
@@ -177,7 +177,7 @@ async def test_a_reader_of_events_goes_on_where_it_left_off(
 
 
 async def test_a_submission_in_json_is_the_same_submission(
-    client: Client, http: httpx2.AsyncClient, desk: BoxedDesk, public_draft: Draft
+    client: Client, http: httpx2.AsyncClient, desk: BoxedHandler, public_draft: Draft
 ) -> None:
     seen, submit = [], desk.submit
     desk.submit = lambda ask: seen.append(ask) or submit(ask)  # type: ignore[method-assign]
@@ -186,7 +186,7 @@ async def test_a_submission_in_json_is_the_same_submission(
     assert (answer.status_code, answer.json()["jobs"], seen[1]) == (202, [job], seen[0])
 
 
-async def test_graphql_needs_its_extra(http: httpx2.AsyncClient, desk: BoxedDesk) -> None:
+async def test_graphql_needs_its_extra(http: httpx2.AsyncClient, desk: BoxedHandler) -> None:
     ask = {"query": "{ network { node } }"}
     with pytest.MonkeyPatch.context() as without:
         without.setitem(sys.modules, "graphql", None)
@@ -195,7 +195,9 @@ async def test_graphql_needs_its_extra(http: httpx2.AsyncClient, desk: BoxedDesk
     assert (await http.post("/graphql", json=ask)).json() == {"data": {"network": {"node": desk.node_id.hex()}}}
 
 
-async def test_what_fails_inside_is_named_by_nothing_but_its_status(http: httpx2.AsyncClient, desk: BoxedDesk) -> None:
+async def test_what_fails_inside_is_named_by_nothing_but_its_status(
+    http: httpx2.AsyncClient, desk: BoxedHandler
+) -> None:
     def fail() -> dict[str, object]:
         raise ValueError("secret")
 
@@ -206,21 +208,21 @@ async def test_what_fails_inside_is_named_by_nothing_but_its_status(http: httpx2
 
 async def test_the_description_names_every_route(http: httpx2.AsyncClient) -> None:
     described = (await http.get("/openapi.json")).json()["paths"]
-    assert {(route.method.lower(), route.path) for route in VERBS} == {
+    assert {(route.method.lower(), route.path) for route in ENDPOINTS} == {
         (method, path) for path, methods in described.items() for method in methods
     }
     view = described["/v1/jobs/{job}"]["get"]["responses"]["200"]["content"]["application/json"]["schema"]
     assert view == {"$ref": "#/components/schemas/JobView"}
 
 
-async def test_the_socket_is_its_owners_alone_and_goes_away(desk: BoxedDesk, tmp_path: Path) -> None:
+async def test_the_socket_is_its_owners_alone_and_goes_away(desk: BoxedHandler, tmp_path: Path) -> None:
     path = tmp_path / "door.sock"
-    serving = asyncio.create_task(serve(desk.desks, path))
+    serving = asyncio.create_task(serve(desk.handlers, path))
     while not path.exists():
         await asyncio.sleep(0.01)
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
     with pytest.raises(NetworkRunning):
-        await serve(desk.desks, path)
+        await serve(desk.handlers, path)
     assert path.exists()
     serving.cancel()
     with pytest.raises(asyncio.CancelledError):
@@ -228,9 +230,9 @@ async def test_the_socket_is_its_owners_alone_and_goes_away(desk: BoxedDesk, tmp
     assert not path.exists()
 
 
-async def test_closing_does_not_wait_for_a_reader_that_waits(desk: BoxedDesk, tmp_path: Path) -> None:
+async def test_closing_does_not_wait_for_a_reader_that_waits(desk: BoxedHandler, tmp_path: Path) -> None:
     path = tmp_path / "door.sock"
-    serving = asyncio.create_task(serve(desk.desks, path))
+    serving = asyncio.create_task(serve(desk.handlers, path))
     while not path.exists():
         await asyncio.sleep(0.01)
     transport = httpx2.AsyncHTTPTransport(uds=str(path))
@@ -246,23 +248,23 @@ async def test_closing_does_not_wait_for_a_reader_that_waits(desk: BoxedDesk, tm
             await waiting
 
 
-async def test_a_socket_left_by_a_dead_process_is_replaced(desk: BoxedDesk, tmp_path: Path) -> None:
+async def test_a_socket_left_by_a_dead_process_is_replaced(desk: BoxedHandler, tmp_path: Path) -> None:
     path = tmp_path / "door.sock"
     with socket.socket(socket.AF_UNIX) as left:
         left.bind(str(path))
-    serving = asyncio.create_task(serve(desk.desks, path))
+    serving = asyncio.create_task(serve(desk.handlers, path))
     await asyncio.sleep(0.3)
     assert not serving.done()
     serving.cancel()
     await asyncio.wait([serving])
 
 
-async def test_places_where_no_socket_can_be(desk: BoxedDesk, tmp_path: Path) -> None:
+async def test_places_where_no_socket_can_be(desk: BoxedHandler, tmp_path: Path) -> None:
     long = tmp_path / ("x" * SOCKET_PATH_BYTES_MAX)
     with pytest.raises(PathTooLong, match="QUORATE_HOME"):
-        await serve(desk.desks, long)
+        await serve(desk.handlers, long)
     with pytest.raises(WorldError):
-        await serve(desk.desks, tmp_path / "absent" / "door.sock")
+        await serve(desk.handlers, tmp_path / "absent" / "door.sock")
     (tmp_path / "file").touch()
     with pytest.raises(WorldError):
-        await serve(desk.desks, tmp_path / "file")
+        await serve(desk.handlers, tmp_path / "file")

@@ -1,4 +1,4 @@
-"""What the doors say of a job at each stage."""
+"""What the APIs say of a job at each stage."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 import pytest
-from tests.support.handlers import NOW, BoxedDesk
+from tests.support.handlers import NOW, BoxedHandler
 
 from quorate.api.openapi import document
 from quorate.client.draft import Draft
@@ -24,7 +24,7 @@ from quorate.node.roles.requester.views import view_of
 
 
 @pytest.fixture
-def state(desk: BoxedDesk, private_draft: Draft) -> JobState:
+def state(desk: BoxedHandler, private_draft: Draft) -> JobState:
     sealed = seal(private_draft, Parties(desk.network, desk.box.client.node_id, desk.node_id), NOW, os.urandom)
     assert sealed.keys is not None
     signed = desk.box.party(desk.box.client).sign(sealed.keys.job)
@@ -53,7 +53,7 @@ def test_words_for_the_stages(state: JobState) -> None:
     assert at(state, **in_round(slot(1))).line == "distributing (0/3 validators replied)"
 
 
-def test_a_round_counts_who_replied_and_still_holds_its_place(state: JobState, desk: BoxedDesk) -> None:
+def test_a_round_counts_who_replied_and_still_holds_its_place(state: JobState, desk: BoxedHandler) -> None:
     commit = state.job
     slots = (slot(1, started_ms=NOW, commit=commit), slot(2, started_ms=NOW), slot(3, commit=commit, gone="silent"))
     view = at(state, **in_round(*slots))
@@ -86,7 +86,7 @@ def test_versions_change_with_the_state_and_not_with_time(state: JobState) -> No
     assert version_of(at(state, stage="escrow")) != version_of(early)
 
 
-def test_money(state: JobState, desk: BoxedDesk) -> None:
+def test_money(state: JobState, desk: BoxedHandler) -> None:
     accounts = desk.box.ledger.node_id, desk.node_id
     payments = tuple(
         Payment(source=accounts[0], account=accounts[1], amount_micro=MicroCredits(amount), reason=reason)

@@ -1,4 +1,4 @@
-"""`quorate compute` against a boxed network behind a real door: what each verb prints, and how it refuses."""
+"""`quorate compute` against a boxed network behind a real API: what each command prints, and how it refuses."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from tests.support.handlers import ECHO, NOW, BoxedDesk, open_door
+from tests.support.handlers import ECHO, NOW, BoxedHandler, open_api
 from tests.support.meshes import until
 from tests.support.terminal import Done, beside, cli_for
 
@@ -29,12 +29,12 @@ Asked = Callable[..., Awaitable[Done]]
 async def ask(
     capfd: pytest.CaptureFixture[str],
     monkeypatch: pytest.MonkeyPatch,
-    desk: BoxedDesk,
+    desk: BoxedHandler,
     home: Path,
 ) -> AsyncIterator[Asked]:
     """Runs `quorate compute ARGUMENTS...` with the door of `desk` open."""
     run = cli_for(capfd, monkeypatch, home)
-    async with open_door(desk, home):
+    async with open_api(desk, home):
         yield lambda *arguments: beside(run, "compute", *arguments)
 
 
@@ -58,12 +58,14 @@ def private(module: str, data: str) -> tuple[str, ...]:
     return ("--wasm", module, "--input", data, "--private", "--replication", "3")
 
 
-def only_job(desk: BoxedDesk) -> str:
+def only_job(desk: BoxedHandler) -> str:
     (job,) = desk.jobs
     return job.hex()
 
 
-async def test_submit_prints_the_job_id_as_its_last_word(ask: Asked, desk: BoxedDesk, private: tuple[str, ...]) -> None:
+async def test_submit_prints_the_job_id_as_its_last_word(
+    ask: Asked, desk: BoxedHandler, private: tuple[str, ...]
+) -> None:
     done = await ask("submit", *private)
     assert (done.code, done.out.split()[-1]) == (0, only_job(desk))
     assert "the 3 providers that run it can read them" in done.err
@@ -76,7 +78,7 @@ async def test_submit_says_that_a_public_job_is_public(ask: Asked, module: str) 
     assert done.err.startswith("public   input and result; everyone on the network may read them\n")
 
 
-async def test_submit_as_json(ask: Asked, desk: BoxedDesk, private: tuple[str, ...]) -> None:
+async def test_submit_as_json(ask: Asked, desk: BoxedHandler, private: tuple[str, ...]) -> None:
     done = await ask("submit", *private, "--json")
     told = json.loads(done.out)
     assert (told["job"], told["private"], told["replicas"]) == (only_job(desk), True, 3)
@@ -84,7 +86,7 @@ async def test_submit_as_json(ask: Asked, desk: BoxedDesk, private: tuple[str, .
     assert done.err == ""
 
 
-async def test_the_same_key_is_the_same_job(ask: Asked, desk: BoxedDesk, private: tuple[str, ...]) -> None:
+async def test_the_same_key_is_the_same_job(ask: Asked, desk: BoxedHandler, private: tuple[str, ...]) -> None:
     first = await ask("submit", *private, "--key", "monday")
     again = await ask("submit", *private, "--key", "monday")
     assert first.out == again.out
@@ -94,7 +96,9 @@ async def test_the_same_key_is_the_same_job(ask: Asked, desk: BoxedDesk, private
     assert "quorate: error: --key: " in other.err
 
 
-async def test_status_counts_the_replies_of_a_held_job(ask: Asked, desk: BoxedDesk, private: tuple[str, ...]) -> None:
+async def test_status_counts_the_replies_of_a_held_job(
+    ask: Asked, desk: BoxedHandler, private: tuple[str, ...]
+) -> None:
     desk.hold = True
     await ask("submit", *private)
     desk.commit(JobId(bytes.fromhex(only_job(desk))), 2)
@@ -106,7 +110,7 @@ async def test_status_counts_the_replies_of_a_held_job(ask: Asked, desk: BoxedDe
     assert (told["replied"], told["replicas"], told["doing"], told["state"]) == (2, 3, "executing", "running")
 
 
-async def test_watch_tells_each_change_until_the_end(ask: Asked, desk: BoxedDesk, private: tuple[str, ...]) -> None:
+async def test_watch_tells_each_change_until_the_end(ask: Asked, desk: BoxedHandler, private: tuple[str, ...]) -> None:
     desk.hold = True
     await ask("submit", *private)
     job = JobId(bytes.fromhex(only_job(desk)))
@@ -126,7 +130,7 @@ async def test_watch_tells_each_change_until_the_end(ask: Asked, desk: BoxedDesk
     assert (done.code, done.err) == (56, f"quorate: error: no member finished in 30 s; fix: {fix}\n")
 
 
-async def test_watch_as_json_is_one_document_a_line(ask: Asked, private: tuple[str, ...], desk: BoxedDesk) -> None:
+async def test_watch_as_json_is_one_document_a_line(ask: Asked, private: tuple[str, ...], desk: BoxedHandler) -> None:
     await ask("submit", *private)
     done = await ask("status", only_job(desk), "--watch", "--json")
     views = [json.loads(line) for line in done.out.splitlines()]
@@ -134,14 +138,14 @@ async def test_watch_as_json_is_one_document_a_line(ask: Asked, private: tuple[s
     assert (done.code, done.err) == (0, "")
 
 
-async def test_result_is_the_bytes_and_nothing_else(ask: Asked, desk: BoxedDesk, private: tuple[str, ...]) -> None:
+async def test_result_is_the_bytes_and_nothing_else(ask: Asked, desk: BoxedHandler, private: tuple[str, ...]) -> None:
     await ask("submit", *private)
     done = await ask("result", only_job(desk), "--decrypt")
     assert done == (0, "PRIVATE WORDS", "")
 
 
 async def test_result_into_a_file_is_whole_and_not_for_others(
-    ask: Asked, desk: BoxedDesk, private: tuple[str, ...], tmp_path: Path
+    ask: Asked, desk: BoxedHandler, private: tuple[str, ...], tmp_path: Path
 ) -> None:
     await ask("submit", *private)
     path = tmp_path / "result.bin"
@@ -152,7 +156,7 @@ async def test_result_into_a_file_is_whole_and_not_for_others(
     assert list(tmp_path.glob(".result*")) == []
 
 
-async def test_result_as_json_holds_text_and_bytes(ask: Asked, desk: BoxedDesk, private: tuple[str, ...]) -> None:
+async def test_result_as_json_holds_text_and_bytes(ask: Asked, desk: BoxedHandler, private: tuple[str, ...]) -> None:
     desk.run = lambda data: b"\xff\x00"
     await ask("submit", *private)
     told = json.loads((await ask("result", only_job(desk), "--decrypt", "--json")).out)
@@ -172,7 +176,7 @@ async def test_with_out_the_json_names_the_file_and_does_not_repeat_the_plaintex
     assert not {"output", "output_base64"} & set(told)
 
 
-async def test_a_payment_that_is_not_settled_is_null(ask: Asked, desk: BoxedDesk, private: tuple[str, ...]) -> None:
+async def test_a_payment_that_is_not_settled_is_null(ask: Asked, desk: BoxedHandler, private: tuple[str, ...]) -> None:
     await ask("submit", *private)
     ((job, state),) = desk.jobs.items()
     assert json.loads((await ask("result", job.hex(), "--decrypt", "--json")).out)["paid_micro"] == 30
@@ -180,7 +184,9 @@ async def test_a_payment_that_is_not_settled_is_null(ask: Asked, desk: BoxedDesk
     assert json.loads((await ask("result", job.hex(), "--decrypt", "--json")).out)["paid_micro"] is None
 
 
-async def test_with_sealed_nothing_is_opened(ask: Asked, desk: BoxedDesk, private: tuple[str, ...], home: Path) -> None:
+async def test_with_sealed_nothing_is_opened(
+    ask: Asked, desk: BoxedHandler, private: tuple[str, ...], home: Path
+) -> None:
     await ask("submit", *private)
     (home / "client" / "vault.key").unlink()
     done = await ask("result", only_job(desk), "--sealed")
@@ -193,7 +199,7 @@ async def test_with_sealed_nothing_is_opened(ask: Asked, desk: BoxedDesk, privat
 
 
 async def test_without_the_key_the_error_is_clear(
-    ask: Asked, desk: BoxedDesk, private: tuple[str, ...], home: Path
+    ask: Asked, desk: BoxedHandler, private: tuple[str, ...], home: Path
 ) -> None:
     await ask("submit", *private)
     (home / "client" / "vault.key").unlink()
@@ -203,7 +209,7 @@ async def test_without_the_key_the_error_is_clear(
     assert done.err.count("\n") == 1
 
 
-async def test_a_wrong_key_opens_nothing(ask: Asked, desk: BoxedDesk, private: tuple[str, ...], home: Path) -> None:
+async def test_a_wrong_key_opens_nothing(ask: Asked, desk: BoxedHandler, private: tuple[str, ...], home: Path) -> None:
     await ask("submit", *private)
     first = only_job(desk)
     (home / "client" / "vault.key").write_bytes(os.urandom(64))
@@ -212,14 +218,16 @@ async def test_a_wrong_key_opens_nothing(ask: Asked, desk: BoxedDesk, private: t
     assert "vault.key is damaged" in done.err
 
 
-async def test_a_result_that_is_not_there_yet_is_refused(ask: Asked, desk: BoxedDesk, private: tuple[str, ...]) -> None:
+async def test_a_result_that_is_not_there_yet_is_refused(
+    ask: Asked, desk: BoxedHandler, private: tuple[str, ...]
+) -> None:
     desk.hold = True
     await ask("submit", *private)
     done = await ask("result", only_job(desk), "--decrypt")
     assert (done.code, done.out) == (33, "")
 
 
-async def test_a_full_disk_is_named(ask: Asked, desk: BoxedDesk, private: tuple[str, ...]) -> None:
+async def test_a_full_disk_is_named(ask: Asked, desk: BoxedHandler, private: tuple[str, ...]) -> None:
     if not Path("/dev/full").exists():
         pytest.skip("there is no /dev/full here")
     await ask("submit", *private)
@@ -229,7 +237,7 @@ async def test_a_full_disk_is_named(ask: Asked, desk: BoxedDesk, private: tuple[
 
 
 async def test_a_file_that_cannot_be_written_is_named(
-    ask: Asked, desk: BoxedDesk, private: tuple[str, ...], tmp_path: Path
+    ask: Asked, desk: BoxedHandler, private: tuple[str, ...], tmp_path: Path
 ) -> None:
     await ask("submit", *private)
     done = await ask("result", only_job(desk), "--decrypt", "--out", str(tmp_path / "none" / "file"))
@@ -243,7 +251,7 @@ async def test_run_submits_watches_and_prints(ask: Asked, private: tuple[str, ..
     assert done.err.splitlines()[-1].startswith("done     in ")
 
 
-async def test_run_ends_with_the_error_of_its_job(ask: Asked, desk: BoxedDesk, private: tuple[str, ...]) -> None:
+async def test_run_ends_with_the_error_of_its_job(ask: Asked, desk: BoxedHandler, private: tuple[str, ...]) -> None:
     desk.hold = True
     running = asyncio.create_task(ask("run", *private))
     while not any(state.rounds for state in desk.jobs.values()):
@@ -256,13 +264,15 @@ async def test_run_ends_with_the_error_of_its_job(ask: Asked, desk: BoxedDesk, p
     )
 
 
-async def test_logs_are_opened_with_the_same_key(ask: Asked, desk: BoxedDesk, private: tuple[str, ...]) -> None:
+async def test_logs_are_opened_with_the_same_key(ask: Asked, desk: BoxedHandler, private: tuple[str, ...]) -> None:
     await ask("submit", *private)
     assert await ask("logs", only_job(desk)) == (0, "log of private ", "")
     assert json.loads((await ask("logs", only_job(desk), "--json")).out)["log"] == "log of private "
 
 
-async def test_list_is_a_table_newest_first(ask: Asked, desk: BoxedDesk, private: tuple[str, ...], module: str) -> None:
+async def test_list_is_a_table_newest_first(
+    ask: Asked, desk: BoxedHandler, private: tuple[str, ...], module: str
+) -> None:
     empty = await ask("list")
     assert (empty.code, empty.out) == (0, "")
     await ask("submit", *private)
@@ -276,7 +286,7 @@ async def test_list_is_a_table_newest_first(ask: Asked, desk: BoxedDesk, private
     assert (await ask("list", "--limit", "0")).code == 29
 
 
-async def test_cancel_answers_what_became_of_it(ask: Asked, desk: BoxedDesk, private: tuple[str, ...]) -> None:
+async def test_cancel_answers_what_became_of_it(ask: Asked, desk: BoxedHandler, private: tuple[str, ...]) -> None:
     desk.hold = True
     await ask("submit", *private)
     done = await ask("cancel", only_job(desk)[:6])
@@ -284,7 +294,7 @@ async def test_cancel_answers_what_became_of_it(ask: Asked, desk: BoxedDesk, pri
     assert [job.hex() for job in desk.cancelled] == [only_job(desk)]
 
 
-async def test_explain_names_clock_and_decisions(ask: Asked, desk: BoxedDesk, private: tuple[str, ...]) -> None:
+async def test_explain_names_clock_and_decisions(ask: Asked, desk: BoxedHandler, private: tuple[str, ...]) -> None:
     desk.hold = True
     await ask("submit", *private)
     done = await ask("explain", only_job(desk))
@@ -294,7 +304,7 @@ async def test_explain_names_clock_and_decisions(ask: Asked, desk: BoxedDesk, pr
     assert json.loads((await ask("explain", only_job(desk), "--json")).out)["clock"] == "run"
 
 
-async def test_quote_sends_the_share_of_colluders(ask: Asked, private: tuple[str, ...], desk: BoxedDesk) -> None:
+async def test_quote_sends_the_share_of_colluders(ask: Asked, private: tuple[str, ...], desk: BoxedHandler) -> None:
     done = await ask("quote", *private, "--colluders", "34%", "--json")
     assert json.loads(done.out)["risk"]["colluders_per_mille"] == 340
     assert desk.jobs == {}
@@ -331,14 +341,14 @@ async def test_a_network_that_is_down_is_no_network(
 async def test_a_node_that_stays_away_is_an_error_that_says_where_the_job_is(
     capfd: pytest.CaptureFixture[str],
     monkeypatch: pytest.MonkeyPatch,
-    desk: BoxedDesk,
+    desk: BoxedHandler,
     home: Path,
     private: tuple[str, ...],
 ) -> None:
     monkeypatch.setattr(api_client, "RETURN_S", 0.3)
     run = cli_for(capfd, monkeypatch, home)
     desk.hold = True
-    async with open_door(desk, home):
+    async with open_api(desk, home):
         running = asyncio.create_task(beside(run, "compute", "run", *private))
         while not any(state.rounds for state in desk.jobs.values()):
             await asyncio.sleep(0.02)
@@ -349,7 +359,9 @@ async def test_a_node_that_stays_away_is_an_error_that_says_where_the_job_is(
     assert done.err.splitlines()[-1].endswith(f"fix: quorate node start; {goes_on}")
 
 
-async def test_an_interruption_says_that_the_job_goes_on(ask: Asked, desk: BoxedDesk, private: tuple[str, ...]) -> None:
+async def test_an_interruption_says_that_the_job_goes_on(
+    ask: Asked, desk: BoxedHandler, private: tuple[str, ...]
+) -> None:
     await ask("submit", *private)
     assert foreground.farewell() == (
         f"interrupted; the job goes on: quorate status {only_job(desk)[:12]} "
@@ -358,7 +370,7 @@ async def test_an_interruption_says_that_the_job_goes_on(ask: Asked, desk: Boxed
 
 
 async def test_a_result_of_another_kind_than_was_said_is_an_error_behind_its_bytes(
-    ask: Asked, desk: BoxedDesk, private: tuple[str, ...]
+    ask: Asked, desk: BoxedHandler, private: tuple[str, ...]
 ) -> None:
     await ask("submit", *private, "--output-type", "text/plain")
     told = json.loads((await ask("result", only_job(desk), "--decrypt", "--json")).out)
@@ -369,7 +381,7 @@ async def test_a_result_of_another_kind_than_was_said_is_an_error_behind_its_byt
 
 
 async def test_a_program_that_needs_more_fuel_is_told_how_much_time_that_takes(
-    ask: Asked, desk: BoxedDesk, private: tuple[str, ...]
+    ask: Asked, desk: BoxedHandler, private: tuple[str, ...]
 ) -> None:
     await ask("submit", *private)
     (state,) = desk.jobs.values()
@@ -387,7 +399,7 @@ async def test_sealed_copies_are_not_written_anywhere(ask: Asked, tmp_path: Path
     assert done.err.startswith("quorate: error: sealed: given with --out")
 
 
-async def test_without_a_job_there_is_no_newest_one(ask: Asked, private: tuple[str, ...], desk: BoxedDesk) -> None:
+async def test_without_a_job_there_is_no_newest_one(ask: Asked, private: tuple[str, ...], desk: BoxedHandler) -> None:
     assert "you have no jobs yet" in (await ask("status")).err
     desk.hold = True
     await ask("submit", *private)
@@ -399,7 +411,7 @@ async def test_a_short_quote_ends_each_sentence(ask: Asked, module: str) -> None
     assert "may read it. Program" in " ".join((await ask("quote", "--wasm", module, "--public")).out.split())
 
 
-async def test_more_memory_than_is_offered_names_what_is_offered(ask: Asked, desk: BoxedDesk, module: str) -> None:
+async def test_more_memory_than_is_offered_names_what_is_offered(ask: Asked, desk: BoxedHandler, module: str) -> None:
     desk.offers = [(party, msgspec.structs.replace(offer, memory_bytes_max=8 << 20)) for party, offer in desk.offers]
     done = await ask("quote", module, "--memory-mib", "16")
     assert done.err.startswith("quorate: error: --memory-mib: ")

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from tests.support.terminal import cli_for
 
-from quorate.client.address import ADDRESS_FILE, courier_for
+from quorate.client.address import ADDRESS_FILE, api_client_for
 from quorate.client.keyring import USER, pseudonym_folder
 from quorate.errors import NoNetwork
 
@@ -30,4 +30,4 @@ def test_commands_for_a_node_say_that_there_is_none(
 
 def test_a_pseudonym_is_told_to_join(home: Path) -> None:
     with pytest.raises(NoNetwork, match="tenant join INVITATION --as clinic"):
-        courier_for(home, pseudonym_folder("clinic"))
+        api_client_for(home, pseudonym_folder("clinic"))

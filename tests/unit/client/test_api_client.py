@@ -1,4 +1,4 @@
-"""The client's side of the door's socket, against doors that answer oddly, late or not at all."""
+"""The client's side of the API's socket, against APIs that answer oddly, late or not at all."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from quorate.client import api_client as couriers
-from quorate.client.api_client import Courier
+from quorate.client import api_client as submitters
+from quorate.client.api_client import ApiClient
 from quorate.errors import NoNetwork, QuorateError, WorldError
 
 Heard = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 
-class Door:
+class ApiApp:
     """A socket whose every connection is served by `heard`; `connections` counts them."""
 
     def __init__(self, path: Path) -> None:
@@ -41,15 +41,15 @@ class Door:
 
 
 @pytest.fixture
-async def door(tmp_path: Path) -> AsyncIterator[Door]:
-    door = Door(tmp_path / "door.sock")
+async def door(tmp_path: Path) -> AsyncIterator[ApiApp]:
+    door = ApiApp(tmp_path / "door.sock")
     yield door
     door.close()
 
 
 @pytest.fixture
-async def courier(door: Door) -> AsyncIterator[Courier]:
-    courier = Courier(door.path)
+async def courier(door: ApiApp) -> AsyncIterator[ApiClient]:
+    courier = ApiClient(door.path)
     yield courier
     await courier.close()
 
@@ -69,12 +69,12 @@ def says(answer: bytes, *, times: int = 1000) -> Heard:
 GOOD = b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ngood"
 
 
-async def test_one_connection_serves_question_after_question(door: Door, courier: Courier) -> None:
+async def test_one_connection_serves_question_after_question(door: ApiApp, courier: ApiClient) -> None:
     await door.open(says(GOOD))
     assert [await courier.send("GET", "/x") for _ in range(20)] == [b"good"] * 20
     assert door.connections == 1
     assert await asyncio.gather(*(courier.send("GET", "/x") for _ in range(40))) == [b"good"] * 40
-    assert door.connections <= couriers.CONNECTIONS_MAX
+    assert door.connections <= submitters.CONNECTIONS_MAX
 
 
 @pytest.mark.parametrize(
@@ -84,12 +84,12 @@ async def test_one_connection_serves_question_after_question(door: Door, courier
         b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\nconnection: close\r\n\r\ngood",
     ],
 )
-async def test_answers_in_chunks_and_answers_that_are_the_last(door: Door, courier: Courier, answer: bytes) -> None:
+async def test_answers_in_chunks_and_answers_that_are_the_last(door: ApiApp, courier: ApiClient, answer: bytes) -> None:
     await door.open(says(answer))
     assert [await courier.send("GET", "/x") for _ in range(3)] == [b"good"] * 3
 
 
-async def test_a_connection_that_was_closed_meanwhile_is_opened_anew(door: Door, courier: Courier) -> None:
+async def test_a_connection_that_was_closed_meanwhile_is_opened_anew(door: ApiApp, courier: ApiClient) -> None:
     await door.open(says(GOOD, times=1))
     for _ in range(5):
         assert await courier.send("POST", "/x", b"") == b"good"
@@ -102,7 +102,7 @@ async def test_a_connection_that_was_closed_meanwhile_is_opened_anew(door: Door,
     [b"", b"no HTTP at all\r\n\r\n", b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nshort", b"HTTP/1.1 200 OK\r\nbad"],
 )
 async def test_what_is_no_answer_is_asked_for_once_more_and_no_more(
-    door: Door, courier: Courier, answer: bytes
+    door: ApiApp, courier: ApiClient, answer: bytes
 ) -> None:
     await door.open(says(answer, times=1))
     with pytest.raises(NoNetwork):
@@ -111,9 +111,9 @@ async def test_what_is_no_answer_is_asked_for_once_more_and_no_more(
 
 
 async def test_a_door_that_does_not_answer_in_time(
-    door: Door, courier: Courier, monkeypatch: pytest.MonkeyPatch
+    door: ApiApp, courier: ApiClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(couriers, "ANSWER_S", 0.1)
+    monkeypatch.setattr(submitters, "ANSWER_S", 0.1)
     await door.open(says(b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ngo"))
     with pytest.raises(WorldError, match="in time"):
         await courier.send("GET", "/x")
@@ -123,7 +123,7 @@ async def test_a_door_that_does_not_answer_in_time(
 
 
 async def test_events_come_as_they_are_said_and_problems_instead_of_them_are_raised(
-    door: Door, courier: Courier
+    door: ApiApp, courier: ApiClient
 ) -> None:
     head = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n"
     await door.open(says(head + b"8\r\ndata: o\n\r\n8\r\n\ndata: t\r\n4\r\nwo\n\n\r\n0\r\n\r\n"))
@@ -138,7 +138,7 @@ async def test_events_come_as_they_are_said_and_problems_instead_of_them_are_rai
         await courier.send("GET", "/x")
 
 
-async def test_an_answer_to_a_question_that_was_given_up_is_nobodys(door: Door, courier: Courier) -> None:
+async def test_an_answer_to_a_question_that_was_given_up_is_nobodys(door: ApiApp, courier: ApiClient) -> None:
     """The next question goes out on another connection, so that it is never given the answer to this one."""
     release = asyncio.Event()
 

@@ -1,4 +1,4 @@
-"""Arrays at the doors: what the builder and the command line take and refuse, what they give back for each element."""
+"""Arrays at the APIs: what the builder and the command line take and refuse, what they give back for each element."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 import pytest
-from tests.support.handlers import ECHO, BoxedDesk, open_door
+from tests.support.handlers import ECHO, BoxedHandler, open_api
 from tests.support.terminal import Done, beside, cli_for
 from tests.support.values import made
 
@@ -186,7 +186,7 @@ def test_what_a_quote_is_asked_for_says_how_many(client_parties: Any) -> None:
 
 
 @pytest.fixture
-def client_parties(desk: BoxedDesk) -> Any:
+def client_parties(desk: BoxedHandler) -> Any:
     from quorate.client.sealing import Parties
 
     return Parties(desk.network, bytes(32), bytes(32))  # type: ignore[arg-type]
@@ -214,9 +214,9 @@ Asked = Callable[..., Awaitable[Done]]
 
 
 @pytest.fixture
-async def ask(capfd: Any, monkeypatch: Any, desk: BoxedDesk, home: Path) -> Any:
+async def ask(capfd: Any, monkeypatch: Any, desk: BoxedHandler, home: Path) -> Any:
     run = cli_for(capfd, monkeypatch, home)
-    async with open_door(desk, home):
+    async with open_api(desk, home):
         yield lambda *arguments: beside(run, "compute", *arguments)
 
 

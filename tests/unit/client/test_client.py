@@ -7,11 +7,11 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from tests.support.handlers import ECHO, BoxedDesk, Draw, open_door
+from tests.support.handlers import ECHO, BoxedHandler, Draw, open_api
 from tests.support.linked_guests import SUM_OF_SQUARES
 
 from quorate import Job
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.client.blocking import connect
 from quorate.client.client import Client, aconnect
 from quorate.client.draft import Draft
@@ -36,7 +36,7 @@ from quorate.model.claim import INLINE_BYTES_MAX
 from quorate.model.units import JobId
 
 
-async def test_a_private_job_goes_end_to_end(client: Client, desk: BoxedDesk, private_draft: Draft) -> None:
+async def test_a_private_job_goes_end_to_end(client: Client, desk: BoxedHandler, private_draft: Draft) -> None:
     job = await client.submit(private_draft)
     result = await client.wait(job)
     assert (result.decrypt(), result.exit_code, result.status, result.ok) == (b"PRIVATE WORDS", 0, "success", True)
@@ -45,7 +45,7 @@ async def test_a_private_job_goes_end_to_end(client: Client, desk: BoxedDesk, pr
 
 
 async def test_nothing_that_leaves_the_client_holds_the_input(
-    client: Client, desk: BoxedDesk, private_draft: Draft
+    client: Client, desk: BoxedHandler, private_draft: Draft
 ) -> None:
     await client.submit(private_draft)
     sent = b"".join(msgspec.msgpack.encode(item) for item in (*desk.submissions, *desk.wrapped))
@@ -60,7 +60,7 @@ async def test_a_public_job_needs_no_keys(client: Client, home: Path, public_dra
 
 
 async def test_keys_are_private_files_and_wrapped_for_the_members_drawn_alone(
-    client: Client, home: Path, desk: BoxedDesk, private_draft: Draft
+    client: Client, home: Path, desk: BoxedHandler, private_draft: Draft
 ) -> None:
     job = await client.submit(private_draft)
     assert [path.stat().st_mode & 0o777 for path in (home / "client").rglob("*.key")] == [0o600] * 2
@@ -69,7 +69,9 @@ async def test_keys_are_private_files_and_wrapped_for_the_members_drawn_alone(
     assert len({wrap.sealed for wrap in desk.wrapped[0].jobs[0].wraps}) == 4
 
 
-async def test_many_jobs_in_batches(client: Client, desk: BoxedDesk, private_draft: Draft, public_draft: Draft) -> None:
+async def test_many_jobs_in_batches(
+    client: Client, desk: BoxedHandler, private_draft: Draft, public_draft: Draft
+) -> None:
     jobs = await client.submit_many([private_draft, public_draft] * 70)
     views = await client.wait_all(jobs)
     assert [view.job for view in views] == list(jobs)
@@ -81,15 +83,15 @@ async def test_many_jobs_in_batches(client: Client, desk: BoxedDesk, private_dra
 
 @pytest.fixture
 def asked(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """What the client asks the door, in order."""
+    """What the client asks the API, in order."""
     seen: list[str] = []
-    send = Courier.send
+    send = ApiClient.send
 
-    async def counted(courier: Courier, method: str, path: str, *more: object) -> bytes:
+    async def counted(courier: ApiClient, method: str, path: str, *more: object) -> bytes:
         seen.append(f"{method} {path}")
         return await send(courier, method, path, *more)  # type: ignore[arg-type]
 
-    monkeypatch.setattr(Courier, "send", counted)
+    monkeypatch.setattr(ApiClient, "send", counted)
     return seen
 
 
@@ -105,7 +107,9 @@ async def test_a_job_takes_three_questions_and_a_public_one_two(
     assert asked == ["POST /v1/jobs", "POST /v1/wait"]
 
 
-async def test_dependencies_are_put_by_themselves_and_once(client: Client, asked: list[str], desk: BoxedDesk) -> None:
+async def test_dependencies_are_put_by_themselves_and_once(
+    client: Client, asked: list[str], desk: BoxedHandler
+) -> None:
     builder = Job.builder().wasm(SUM_OF_SQUARES.module).public_input(b"x").proof("trust")
     for code in SUM_OF_SQUARES.libraries:
         builder.dependency(code)
@@ -138,7 +142,7 @@ async def test_a_copy_that_is_large_does_not_come_along(client: Client, asked: l
 
 
 async def test_a_fault_after_the_jobs_were_taken_costs_no_key(
-    client: Client, home: Path, desk: BoxedDesk, private_draft: Draft
+    client: Client, home: Path, desk: BoxedHandler, private_draft: Draft
 ) -> None:
     """The node took the job and then has no draw to show: the keys stay, for the job may go on."""
 
@@ -152,7 +156,9 @@ async def test_a_fault_after_the_jobs_were_taken_costs_no_key(
     assert await client._submitter.keys.can_wrap(job)
 
 
-async def test_one_key_is_one_job(client: Client, desk: BoxedDesk, private_draft: Draft, public_draft: Draft) -> None:
+async def test_one_key_is_one_job(
+    client: Client, desk: BoxedHandler, private_draft: Draft, public_draft: Draft
+) -> None:
     first = await client.submit(private_draft, key="mine")
     assert await client.submit(private_draft, key="mine") == first
     assert len(desk.jobs) == 1
@@ -161,7 +167,7 @@ async def test_one_key_is_one_job(client: Client, desk: BoxedDesk, private_draft
 
 
 async def test_a_key_whose_job_never_arrived_can_be_used_again(
-    client: Client, desk: BoxedDesk, private_draft: Draft
+    client: Client, desk: BoxedHandler, private_draft: Draft
 ) -> None:
     first = await client.submit(private_draft, key="mine")
     desk.jobs.clear()
@@ -170,7 +176,7 @@ async def test_a_key_whose_job_never_arrived_can_be_used_again(
 
 
 async def test_a_submitter_that_died_before_wrapping_is_replaced_by_whoever_waits(
-    client: Client, desk: BoxedDesk, private_draft: Draft
+    client: Client, desk: BoxedHandler, private_draft: Draft
 ) -> None:
     lies = desk.alter_draw
     desk.alter_draw = _raise
@@ -186,13 +192,13 @@ def _raise(draw: Draw) -> Draw:
     raise WorldError("the node stumbled")
 
 
-async def test_a_bad_first_copy_is_passed_over(client: Client, desk: BoxedDesk, private_draft: Draft) -> None:
+async def test_a_bad_first_copy_is_passed_over(client: Client, desk: BoxedHandler, private_draft: Draft) -> None:
     desk.alter_copy = lambda place, blob: blob[:-1] + bytes([blob[-1] ^ 1]) if place == 0 else blob
     assert (await client.wait(await client.submit(private_draft))).decrypt() == b"PRIVATE WORDS"
 
 
 async def test_copies_of_another_output_than_agreed_are_refused(
-    client: Client, desk: BoxedDesk, private_draft: Draft
+    client: Client, desk: BoxedHandler, private_draft: Draft
 ) -> None:
     job = await client.submit(private_draft)
     view = desk.results[JobId(bytes.fromhex(job))]
@@ -203,7 +209,7 @@ async def test_copies_of_another_output_than_agreed_are_refused(
         (await client.wait(job)).decrypt()
 
 
-async def test_a_public_copy_is_checked_too(client: Client, desk: BoxedDesk, public_draft: Draft) -> None:
+async def test_a_public_copy_is_checked_too(client: Client, desk: BoxedHandler, public_draft: Draft) -> None:
     desk.alter_copy = lambda place, blob: blob + b"!"
     with pytest.raises(BadCommitment):
         (await client.wait(await client.submit(public_draft))).decrypt()
@@ -224,7 +230,7 @@ async def test_no_key_and_the_wrong_key(client: Client, home: Path, private_draf
 
 
 async def test_a_refused_submission_leaves_no_key_behind(
-    client: Client, home: Path, desk: BoxedDesk, private_draft: Draft
+    client: Client, home: Path, desk: BoxedHandler, private_draft: Draft
 ) -> None:
     async def refuse(submission: object) -> None:
         raise InvalidField("too large", field="fuel", limit="10", fix="ask for less")
@@ -237,7 +243,7 @@ async def test_a_refused_submission_leaves_no_key_behind(
 
 
 async def test_jobs_that_end_without_a_result_raise_what_they_ended_with(
-    client: Client, desk: BoxedDesk, private_draft: Draft
+    client: Client, desk: BoxedHandler, private_draft: Draft
 ) -> None:
     desk.hold = True
     job = await client.submit(private_draft)
@@ -253,7 +259,7 @@ async def test_jobs_that_end_without_a_result_raise_what_they_ended_with(
         await client.wait((await client.list())[0].job)
 
 
-async def test_status_counts_the_members_that_replied(client: Client, desk: BoxedDesk, private_draft: Draft) -> None:
+async def test_status_counts_the_members_that_replied(client: Client, desk: BoxedHandler, private_draft: Draft) -> None:
     desk.hold = True
     job = await client.submit(private_draft)
     for replied in (0, 2, 3):
@@ -263,7 +269,7 @@ async def test_status_counts_the_members_that_replied(client: Client, desk: Boxe
         assert view.line == f"executing ({replied}/3 validators replied)"
 
 
-async def test_watching_ends_when_the_job_is_settled(client: Client, desk: BoxedDesk, private_draft: Draft) -> None:
+async def test_watching_ends_when_the_job_is_settled(client: Client, desk: BoxedHandler, private_draft: Draft) -> None:
     desk.hold = True
     job = await client.submit(private_draft)
     asyncio.get_running_loop().call_later(0.2, desk.end, JobId(bytes.fromhex(job)), "failed", "JobFailed", "no")
@@ -288,7 +294,7 @@ async def test_the_smaller_verbs(client: Client, private_draft: Draft, public_dr
 
 
 async def test_a_large_input_is_put_before_the_submission(
-    client: Client, desk: BoxedDesk, private_draft: Draft
+    client: Client, desk: BoxedHandler, private_draft: Draft
 ) -> None:
     large = bytes(1 << 20)
     draft = Job.builder().wasm(ECHO).private_input(large).with_ownership_proof().proof("trust").build()
@@ -296,24 +302,24 @@ async def test_a_large_input_is_put_before_the_submission(
     assert max(len(blob) for blob in desk.submissions[0].blobs) < 1000
 
 
-async def test_a_door_that_came_back_is_asked_again(desk: BoxedDesk, home: Path, public_draft: Draft) -> None:
-    async with open_door(desk, home):
+async def test_a_door_that_came_back_is_asked_again(desk: BoxedHandler, home: Path, public_draft: Draft) -> None:
+    async with open_api(desk, home):
         client = await aconnect(home)
         job = await client.submit(public_draft)
     with pytest.raises(NoNetwork):
         await client.status(job)
-    async with open_door(desk, home):
+    async with open_api(desk, home):
         assert (await client.status(job)).state == "completed"
-    async with open_door(desk, home):
+    async with open_api(desk, home):
         assert (await client.status(job)).state == "completed"
     await client.close()
 
 
 async def test_whoever_follows_a_job_waits_for_a_node_that_restarts(
-    desk: BoxedDesk, home: Path, public_draft: Draft
+    desk: BoxedHandler, home: Path, public_draft: Draft
 ) -> None:
     desk.hold = True
-    async with open_door(desk, home):
+    async with open_api(desk, home):
         client = await aconnect(home)
         job = await client.submit(public_draft)
         views = client.watch(job)
@@ -321,7 +327,7 @@ async def test_whoever_follows_a_job_waits_for_a_node_that_restarts(
     waiting = asyncio.create_task(client.wait_settled(job))
     await asyncio.sleep(0.5)
     desk.end(JobId(bytes.fromhex(job)), "failed", "JobFailed", "no")
-    async with open_door(desk, home):
+    async with open_api(desk, home):
         assert [view.state async for view in views] == ["failed"]
         assert (await waiting).state == "failed"
     await client.close()
@@ -342,7 +348,7 @@ async def test_no_network(tmp_path: Path, home: Path) -> None:
         await aconnect(deep)
 
 
-async def test_a_door_of_another_network_is_refused(door: Path, home: Path, desk: BoxedDesk) -> None:
+async def test_a_door_of_another_network_is_refused(door: Path, home: Path, desk: BoxedHandler) -> None:
     desk.network = bytes(32)  # type: ignore[assignment]
     with pytest.raises(PolicyRefused):
         await aconnect(home)

@@ -10,12 +10,12 @@ from typing import Any
 
 import msgspec
 import pytest
-from tests.support.handlers import BoxedDesk, Draw, Party, make_box, together
+from tests.support.handlers import BoxedHandler, Draw, Party, make_box, together
 from tests.support.seal_keys import SOME_SEAL_KEY
 
 from quorate.client.client import Client
 from quorate.client.draft import Draft
-from quorate.client.draw_verifier import Notary
+from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.sealing import Parties, seal, wraps_of
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import Identity
@@ -37,7 +37,7 @@ NOW = Millis(1_800_000_000_000)
 class Scene:
     """One sealed job and its honest draw, and the means to make dishonest ones."""
 
-    def __init__(self, desk: BoxedDesk, draft: Draft) -> None:
+    def __init__(self, desk: BoxedHandler, draft: Draft) -> None:
         self.desk, self.box = desk, desk.box
         parties = Parties(desk.network, self.box.client.node_id, desk.node_id)
         self.sealed: SealedJob = seal(draft, parties, NOW, os.urandom)
@@ -48,9 +48,9 @@ class Scene:
         self.draw = desk.make_draw(self.state)
 
     def check(self, draw: Draw) -> tuple[bytes, ...]:
-        notary = Notary(self.box.client, self.box.genesis, os.urandom)
-        evidence = notary.evidence(together([draw]))
-        drawn = notary.check(draw.alone, evidence, self.job, self.sealed.job_id)
+        draw_verifier = DrawVerifier(self.box.client, self.box.genesis, os.urandom)
+        evidence = draw_verifier.evidence(together([draw]))
+        drawn = draw_verifier.check(draw.alone, evidence, self.job, self.sealed.job_id)
         return tuple(offer.provider for offer in drawn.offers)
 
     def agreed(self, signer: Party | None = None, **changes: Any) -> Draw:
@@ -72,7 +72,7 @@ class Scene:
 
 
 @pytest.fixture
-def scene(desk: BoxedDesk, private_draft: Draft) -> Scene:
+def scene(desk: BoxedHandler, private_draft: Draft) -> Scene:
     return Scene(desk, private_draft)
 
 
@@ -85,7 +85,7 @@ def test_an_honest_draw_names_the_members_in_its_order(scene: Scene) -> None:
     assert len(scene.check(scene.draw)) == 4
 
 
-def test_another_beacon_is_another_order(desk: BoxedDesk, private_draft: Draft) -> None:
+def test_another_beacon_is_another_order(desk: BoxedHandler, private_draft: Draft) -> None:
     scene = Scene(desk, private_draft)
     orders = {
         scene.check(scene.with_stamps(escrow=scene.desk.prove(_id(scene.draw), scene.sealed.job_id))) for _ in range(20)
@@ -113,7 +113,7 @@ def test_a_sequencer_that_the_genesis_does_not_know(scene: Scene) -> None:
         scene.check(scene.with_stamps(escrow=scene.desk.prove(_id(scene.draw), scene.sealed.job_id, stranger)))
 
 
-def test_a_ledger_that_is_the_requesters_own_node(desk: BoxedDesk, private_draft: Draft) -> None:
+def test_a_ledger_that_is_the_requesters_own_node(desk: BoxedHandler, private_draft: Draft) -> None:
     box = make_box()
     box.node = box.ledger
     allowing = Demands(
@@ -126,9 +126,9 @@ def test_a_ledger_that_is_the_requesters_own_node(desk: BoxedDesk, private_draft
         no_ray=False,
         enclave_code=b"",
     )
-    scene = Scene(BoxedDesk(box), dataclasses.replace(private_draft, demands=allowing))
+    scene = Scene(BoxedHandler(box), dataclasses.replace(private_draft, demands=allowing))
     assert scene.check(scene.draw)
-    scene = Scene(BoxedDesk(box), private_draft)
+    scene = Scene(BoxedHandler(box), private_draft)
     with pytest.raises(PolicyRefused, match="orders the ledger itself"):
         scene.check(scene.draw)
 
@@ -178,8 +178,8 @@ def test_a_member_that_nobody_can_seal_to_gets_no_wrap_and_the_others_do(scene: 
     (party, offer), *others = scene.desk.offers
     scene.desk.offers = [(party, msgspec.structs.replace(offer, seal_key=spoilt)), *others]
     draw = scene.desk.make_draw(scene.state)
-    notary = Notary(scene.box.client, scene.box.genesis, os.urandom)
-    drawn = notary.check(draw.alone, notary.evidence(together([draw])), scene.job, scene.sealed.job_id)
+    draw_verifier = DrawVerifier(scene.box.client, scene.box.genesis, os.urandom)
+    drawn = draw_verifier.check(draw.alone, draw_verifier.evidence(together([draw])), scene.job, scene.sealed.job_id)
     assert scene.sealed.keys is not None
     wraps = {wrap.member: wrap.sealed for wrap in wraps_of(scene.job, scene.sealed.keys, drawn).wraps}
     assert wraps.pop(party.node_id) == b""
@@ -248,7 +248,7 @@ def _foreign_bundle(scene: Scene) -> Draw:
     return msgspec.structs.replace(scene.draw, bundles=(stranger.bundle,) * len(scene.draw.bundles))
 
 
-def test_a_policy_for_jail_layers_and_suites(desk: BoxedDesk, private_draft: Draft) -> None:
+def test_a_policy_for_jail_layers_and_suites(desk: BoxedHandler, private_draft: Draft) -> None:
     strict = Demands(
         require_post_quantum=False,
         jail_layers_min=("landlock",),
@@ -277,7 +277,7 @@ def test_a_policy_for_jail_layers_and_suites(desk: BoxedDesk, private_draft: Dra
         scene.check(scene.draw)
 
 
-def test_members_elsewhere_or_with_too_little_get_no_key(desk: BoxedDesk, private_draft: Draft) -> None:
+def test_members_elsewhere_or_with_too_little_get_no_key(desk: BoxedHandler, private_draft: Draft) -> None:
     """The node matches by region and resources; the client looks again before it wraps the input key."""
     scene = Scene(desk, dataclasses.replace(private_draft, regions=("elsewhere",)))
     with pytest.raises(PolicyRefused, match="is in local") as caught:
@@ -292,7 +292,7 @@ def test_members_elsewhere_or_with_too_little_get_no_key(desk: BoxedDesk, privat
     assert len(scene.check(scene.draw)) == 4
 
 
-def test_a_simulated_part_that_is_allowed_by_name(desk: BoxedDesk, private_draft: Draft) -> None:
+def test_a_simulated_part_that_is_allowed_by_name(desk: BoxedHandler, private_draft: Draft) -> None:
     allowing = Demands(
         require_post_quantum=False,
         jail_layers_min=(),
@@ -308,7 +308,7 @@ def test_a_simulated_part_that_is_allowed_by_name(desk: BoxedDesk, private_draft
 
 
 def test_hybrid_identities_draw_too(private_draft: Draft) -> None:
-    scene = Scene(BoxedDesk(make_box(3, Suite.ED25519_ML_DSA_65)), private_draft)
+    scene = Scene(BoxedHandler(make_box(3, Suite.ED25519_ML_DSA_65)), private_draft)
     assert len(scene.check(scene.draw)) == 3
 
 
@@ -319,7 +319,7 @@ def test_a_rerun_has_two_places() -> None:
 
 
 async def test_after_a_refused_draw_nothing_is_wrapped_and_the_job_is_cancelled(
-    client: Client, desk: BoxedDesk, private_draft: Draft
+    client: Client, desk: BoxedHandler, private_draft: Draft
 ) -> None:
     desk.alter_draw = lambda draw: msgspec.structs.replace(draw, offers=draw.offers[1:])
     with pytest.raises(BadSignature):

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 import pytest
-from tests.support.handlers import BoxedDesk
+from tests.support.handlers import BoxedHandler
 from tests.support.values import made
 
 from quorate.client.draft import Draft
@@ -67,7 +67,7 @@ class Published:
 
 
 @pytest.fixture
-def parties(desk: BoxedDesk) -> Parties:
+def parties(desk: BoxedHandler) -> Parties:
     return Parties(desk.network, desk.box.client.node_id, desk.node_id)
 
 
@@ -79,11 +79,11 @@ class SealedCopies(NamedTuple):
 
 
 @pytest.fixture
-def sealed(desk: BoxedDesk, private_draft: Draft, parties: Parties) -> SealedCopies:
+def sealed(desk: BoxedHandler, private_draft: Draft, parties: Parties) -> SealedCopies:
     return published_copies(desk, private_draft, parties, RAN)
 
 
-def published_copies(desk: BoxedDesk, private_draft: Draft, parties: Parties, ran: Execution) -> SealedCopies:
+def published_copies(desk: BoxedHandler, private_draft: Draft, parties: Parties, ran: Execution) -> SealedCopies:
     made = seal(private_draft, parties, NOW, os.urandom)
     assert made.keys is not None
     job, offers = decode(made.body, Job), tuple(offer for _, offer in desk.offers[:2])
@@ -184,7 +184,7 @@ def claim_empty(published: Published) -> None:
 
 
 async def test_an_empty_log_is_not_sealed_not_fetched_and_still_voted_on(
-    desk: BoxedDesk, private_draft: Draft, parties: Parties
+    desk: BoxedHandler, private_draft: Draft, parties: Parties
 ) -> None:
     published, job = published_copies(desk, private_draft, parties, SILENT)
     assert [published.blobs[copy.log_digest] for copy in published.view.delivered] == [b"", b""]
@@ -210,7 +210,7 @@ async def test_a_log_with_lines_that_is_claimed_to_be_empty_is_refused(sealed: S
 
 
 async def test_lines_in_the_place_of_an_empty_log_are_refused(
-    desk: BoxedDesk, private_draft: Draft, parties: Parties
+    desk: BoxedHandler, private_draft: Draft, parties: Parties
 ) -> None:
     published, job = published_copies(desk, private_draft, parties, SILENT)
     for place in range(2):

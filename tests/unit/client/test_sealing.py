@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 import pytest
-from tests.support.handlers import BoxedDesk
+from tests.support.handlers import BoxedHandler
 
 from quorate.client.draft import Draft
 from quorate.client.draw_verifier import Drawn
@@ -34,7 +34,7 @@ AGREEMENT = Digest(bytes(31) + b"a")
 
 
 @pytest.fixture
-def parties(desk: BoxedDesk) -> Parties:
+def parties(desk: BoxedHandler) -> Parties:
     return Parties(desk.network, desk.box.client.node_id, desk.node_id)
 
 
@@ -48,20 +48,20 @@ def keys_of(sealed: SealedJob) -> JobKeys:
     return sealed.keys
 
 
-def wrapped_for(sealed: SealedJob, desk: BoxedDesk) -> list[tuple[Any, bytes]]:
+def wrapped_for(sealed: SealedJob, desk: BoxedHandler) -> list[tuple[Any, bytes]]:
     offers = tuple(offer for _, offer in desk.offers[:2])
     wraps = wraps_of(sealed.job, keys_of(sealed), Drawn(AGREEMENT, offers)).wraps
     return [(party, wrap.sealed) for (party, _), wrap in zip(desk.offers, wraps, strict=False)]
 
 
-def test_a_member_opens_what_was_wrapped_for_it(sealed: SealedJob, desk: BoxedDesk) -> None:
+def test_a_member_opens_what_was_wrapped_for_it(sealed: SealedJob, desk: BoxedHandler) -> None:
     job = decode(sealed.body, Job)
     for party, wrap in wrapped_for(sealed, desk):
         opened = SealedMember().open(job, Place(party.node_id, AGREEMENT, party.seal_key), wrap, sealed.blobs[0])
         assert opened.plaintext == b"private words"
 
 
-def test_a_wrap_opens_for_one_member_and_one_agreement(sealed: SealedJob, desk: BoxedDesk) -> None:
+def test_a_wrap_opens_for_one_member_and_one_agreement(sealed: SealedJob, desk: BoxedHandler) -> None:
     job = decode(sealed.body, Job)
     (first, wrap), (second, _) = wrapped_for(sealed, desk)
     for place in (
@@ -75,7 +75,7 @@ def test_a_wrap_opens_for_one_member_and_one_agreement(sealed: SealedJob, desk: 
 
 @pytest.mark.parametrize("field", ["salted", "pedersen"])
 def test_an_input_other_than_the_requester_committed_to_is_refused(
-    sealed: SealedJob, private_draft: Draft, parties: Parties, desk: BoxedDesk, field: str
+    sealed: SealedJob, private_draft: Draft, parties: Parties, desk: BoxedHandler, field: str
 ) -> None:
     """The requester could say later that the members had another input."""
     other = seal(private_draft, parties, NOW, os.urandom).job
@@ -86,7 +86,7 @@ def test_an_input_other_than_the_requester_committed_to_is_refused(
         SealedMember().open(false, Place(party.node_id, AGREEMENT, party.seal_key), wrap.sealed, sealed.blobs[0])
 
 
-def test_an_altered_ciphertext_does_not_open(sealed: SealedJob, desk: BoxedDesk) -> None:
+def test_an_altered_ciphertext_does_not_open(sealed: SealedJob, desk: BoxedHandler) -> None:
     (party, wrap), _ = wrapped_for(sealed, desk)
     place = Place(party.node_id, AGREEMENT, party.seal_key)
     with pytest.raises(BadSeal):
@@ -155,7 +155,7 @@ def shelf() -> Shelf:
     return Shelf()
 
 
-def returned(sealed: SealedJob, desk: BoxedDesk, shelf: Shelf, output: bytes) -> Outcome:
+def returned(sealed: SealedJob, desk: BoxedHandler, shelf: Shelf, output: bytes) -> Outcome:
     """Two members' sealed copies of one output."""
     from quorate.execute.engine import Execution
     from quorate.model.trap import RunStatus
@@ -183,20 +183,20 @@ def returned(sealed: SealedJob, desk: BoxedDesk, shelf: Shelf, output: bytes) ->
     )
 
 
-async def test_the_requester_opens_the_result(sealed: SealedJob, desk: BoxedDesk, shelf: Shelf) -> None:
+async def test_the_requester_opens_the_result(sealed: SealedJob, desk: BoxedHandler, shelf: Shelf) -> None:
     view = returned(sealed, desk, shelf, b"result")
     assert (await read_output(view, keys_of(sealed), shelf.fetch)).stdout == b"result"
 
 
 async def test_equal_outputs_of_two_jobs_have_unequal_tags(
-    private_draft: Draft, parties: Parties, desk: BoxedDesk, shelf: Shelf
+    private_draft: Draft, parties: Parties, desk: BoxedHandler, shelf: Shelf
 ) -> None:
     views = [returned(seal(private_draft, parties, NOW, os.urandom), desk, shelf, b"yes") for _ in range(2)]
     assert views[0].accepted.tag != views[1].accepted.tag
 
 
 async def test_a_strangers_key_does_not_open_it(
-    sealed: SealedJob, private_draft: Draft, parties: Parties, desk: BoxedDesk, shelf: Shelf
+    sealed: SealedJob, private_draft: Draft, parties: Parties, desk: BoxedHandler, shelf: Shelf
 ) -> None:
     view = returned(sealed, desk, shelf, b"result")
     other = keys_of(seal(private_draft, parties, NOW, os.urandom))
@@ -208,14 +208,14 @@ async def test_a_strangers_key_does_not_open_it(
 
 
 @pytest.mark.parametrize("bad", [0, 1])
-async def test_one_good_copy_is_enough(sealed: SealedJob, desk: BoxedDesk, shelf: Shelf, bad: int) -> None:
+async def test_one_good_copy_is_enough(sealed: SealedJob, desk: BoxedHandler, shelf: Shelf, bad: int) -> None:
     view = returned(sealed, desk, shelf, b"result")
     shelf[view.delivered[bad].result_digest] = b"rubbish"
     assert (await read_output(view, keys_of(sealed), shelf.fetch)).stdout == b"result"
 
 
 async def test_copies_that_open_to_something_else_are_not_the_result(
-    sealed: SealedJob, desk: BoxedDesk, shelf: Shelf
+    sealed: SealedJob, desk: BoxedHandler, shelf: Shelf
 ) -> None:
     view = returned(sealed, desk, shelf, b"result")
     other = returned(sealed, desk, shelf, b"forged")

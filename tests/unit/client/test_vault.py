@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 from tests.support import sealed_job
-from tests.support.handlers import BoxedDesk
+from tests.support.handlers import BoxedHandler
 
 from quorate.client.client import Client, aconnect
 from quorate.client.draft import Draft
@@ -41,7 +41,7 @@ async def test_the_vault_alone_opens_a_result_and_a_deleted_one_never(
 
 
 async def test_a_node_cannot_swap_the_secrets_of_two_jobs(
-    client: Client, home: Path, desk: BoxedDesk, private_draft: Draft
+    client: Client, home: Path, desk: BoxedHandler, private_draft: Draft
 ) -> None:
     await client.submit_many([private_draft] * 2)
     first, second = desk.jobs.values()
@@ -52,7 +52,7 @@ async def test_a_node_cannot_swap_the_secrets_of_two_jobs(
 
 
 async def test_a_node_cannot_pass_off_a_public_result_as_a_private_one(
-    client: Client, home: Path, desk: BoxedDesk, private_draft: Draft, public_draft: Draft
+    client: Client, home: Path, desk: BoxedHandler, private_draft: Draft, public_draft: Draft
 ) -> None:
     private, public = map(bytes.fromhex, await client.submit_many([private_draft, public_draft]))
     desk.jobs[private] = replace(desk.jobs[public], job_id=private)

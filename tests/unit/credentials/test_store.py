@@ -13,7 +13,7 @@ from random import Random
 
 import pytest
 
-from quorate.client.credentials.store import Cabinet
+from quorate.client.credentials.store import CredentialStore
 from quorate.credentials import dids, issue
 from quorate.credentials.evidence_bundle import dossier_of, proved_by
 from quorate.credentials.openvc import IssuerKey
@@ -48,7 +48,7 @@ class Machines:
         self.now_ms = 1_700_000_000_000
         write_secret(folder / "ministry/client/identity.key", MINISTER.to_bytes())
         self.issuer, self.reader, self.thief = (
-            Cabinet(folder / name, now_ms=lambda: self.now_ms) for name in ("ministry", "reader", "thief")
+            CredentialStore(folder / name, now_ms=lambda: self.now_ms) for name in ("ministry", "reader", "thief")
         )
 
     def hand_over(self) -> None:
@@ -95,7 +95,7 @@ def test_a_presentation_shows_one_claim_and_hides_the_others(two: Machines, kind
 def test_the_library_alone_accepts_it_and_sees_its_revocation(tmp_path) -> None:
     from openvc.status.issue import verify_status_list_token
 
-    cabinet = Cabinet(tmp_path)
+    cabinet = CredentialStore(tmp_path)
     made = cabinet.issue("node", NODE, CLAIMS)
     shown, key = cabinet.present(made.id, ["region"]).text, dids.signing_key(made.issuer, "", {}).public_key_jwk
 
@@ -185,14 +185,14 @@ def test_a_damaged_list_is_an_error_and_not_the_list_before(two: Machines) -> No
     (path,) = (one for one in two.issuer.folder.path.glob("*.list") if one.read_text() == token)
     path.write_text(token[:-9])
     with pytest.raises(BadCredential, match="damaged"):
-        Cabinet(path.parents[1]).check(made.text, [made.issuer], two.now_ms)
+        CredentialStore(path.parents[1]).check(made.text, [made.issuer], two.now_ms)
 
 
 def test_commands_at_once_lose_no_revocation(tmp_path) -> None:
     with ThreadPoolExecutor(4) as pool:
-        made = list(pool.map(lambda _: Cabinet(tmp_path).issue("node", NODE, {}).id, range(8)))
-        list(pool.map(lambda name: Cabinet(tmp_path).revoke(name), made[:4]))
-    assert {one.id for one in Cabinet(tmp_path).issued() if one.fault} == set(made[:4])
+        made = list(pool.map(lambda _: CredentialStore(tmp_path).issue("node", NODE, {}).id, range(8)))
+        list(pool.map(lambda name: CredentialStore(tmp_path).revoke(name), made[:4]))
+    assert {one.id for one in CredentialStore(tmp_path).issued() if one.fault} == set(made[:4])
     for secret in (*tmp_path.glob("client/issuer/*.key"), *tmp_path.glob("credentials/*.held")):
         assert stat.S_IMODE(secret.stat().st_mode) == 0o600
 

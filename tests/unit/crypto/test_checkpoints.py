@@ -9,7 +9,7 @@ import pytest
 from tests.support.ledger_world import World
 from tests.support.values import made
 
-from quorate.crypto.checkpoints import Lineage, agreed_checkpoint, trust_of
+from quorate.crypto.checkpoints import ValidatorHistory, agreed_checkpoint, trust_of
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature
@@ -40,7 +40,7 @@ def signed(who: Sequence[Identity], checkpoint: Checkpoint = CHECKPOINT) -> tupl
 
 
 def agreed(checkpoints: tuple[Signed, ...], *, validators: bool = True) -> Checkpoint:
-    lineage = Lineage(VALIDATED if validators else WORLD.genesis)
+    lineage = ValidatorHistory(VALIDATED if validators else WORLD.genesis)
     return agreed_checkpoint(checkpoints, lineage, WORLD.signatures.verify)
 
 

@@ -25,11 +25,11 @@ from quorate.execute.functions.worker import FunctionWorker, probed
 from quorate.execute.kinds import kind_of
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
-from quorate.execute.warm_workers.engine import WithResidents
+from quorate.execute.warm_workers.engine import WithWarmWorkers
 from quorate.model.offer import build_engine, prices_of
 from quorate.model.output import ElementOutcome
 from quorate.model.workspace import RunFile, Workspace
-from quorate.node.roles.provider.functions import FunctionShelf, SoldFunctions
+from quorate.node.roles.provider.functions import FunctionStore, SoldFunctions
 from quorate_functions.classify import MODEL
 
 SETTINGS = PoolSettings(slots=2, warm=0)
@@ -75,8 +75,8 @@ def package(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @pytest.fixture
-async def engine() -> AsyncIterator[WithResidents]:
-    engine = WithResidents(WorkerPool(SETTINGS), SETTINGS, FunctionWorker)
+async def engine() -> AsyncIterator[WithWarmWorkers]:
+    engine = WithWarmWorkers(WorkerPool(SETTINGS), SETTINGS, FunctionWorker)
     yield engine
     await engine.close()
 
@@ -92,7 +92,7 @@ def said(ran: Execution) -> str:
     return (ran.output or ran.log).decode()
 
 
-async def test_search_finds_what_the_query_says(engine: WithResidents) -> None:
+async def test_search_finds_what_the_query_says(engine: WithWarmWorkers) -> None:
     files = {"a": b"Spring\nThe River rose.\nflood", "b": b"river", "c": b"floods of the river, river", "d": b"\xff\0"}
     found = await engine.run(task("search", "river AND flood*", files=files))
     assert said(found) == "c:1: floods of the river, river\na:2: The River rose.\n"
@@ -104,7 +104,7 @@ async def test_search_finds_what_the_query_says(engine: WithResidents) -> None:
 
 
 @needs_models
-async def test_matmul_multiplies_as_numpy_does(engine: WithResidents) -> None:
+async def test_matmul_multiplies_as_numpy_does(engine: WithWarmWorkers) -> None:
     import numpy
 
     matrix, written = numpy.random.default_rng(1).random((200, 200)), io.BytesIO()
@@ -117,7 +117,7 @@ async def test_matmul_multiplies_as_numpy_does(engine: WithResidents) -> None:
 
 
 @needs_models
-async def test_classify_knows_the_language_of_sentences_that_it_has_not_learned(engine: WithResidents) -> None:
+async def test_classify_knows_the_language_of_sentences_that_it_has_not_learned(engine: WithWarmWorkers) -> None:
     sentences = {
         "dutch": "Mijn zus heeft gisteren een nieuwe fiets gekocht",
         "english": "My sister bought a new bicycle yesterday",
@@ -146,14 +146,14 @@ async def test_classify_knows_the_language_of_sentences_that_it_has_not_learned(
     ],
 )
 async def test_a_hostile_call_ends_in_a_named_trap_and_takes_its_worker_along(
-    engine: WithResidents, deed: str, trap: str
+    engine: WithWarmWorkers, deed: str, trap: str
 ) -> None:
     limits = Limits(fuel=10**9 if trap == "out_of_fuel" else 10**12, run_ms=300_000)
     assert (await engine.run(task("gullible", "do", data=deed.encode(), limits=limits))).status == trap
     assert not engine.workers.idle
 
 
-async def test_the_node_goes_on_while_a_call_hangs_and_the_meter_follows_the_wall(engine: WithResidents) -> None:
+async def test_the_node_goes_on_while_a_call_hangs_and_the_meter_follows_the_wall(engine: WithWarmWorkers) -> None:
     running = asyncio.create_task(engine.run(task("gullible", "do", data=b"time.sleep(999)")))
     while not engine.is_running(b"t"):
         await asyncio.sleep(0.01)
@@ -165,7 +165,7 @@ async def test_the_node_goes_on_while_a_call_hangs_and_the_meter_follows_the_wal
     assert late.status == "wall_clock"
 
 
-async def test_the_next_buyer_finds_nothing_of_the_last_one(engine: WithResidents) -> None:
+async def test_the_next_buyer_finds_nothing_of_the_last_one(engine: WithWarmWorkers) -> None:
     await engine.run(task("gullible", data=b"secret"))
     assert said(await engine.run(task("gullible", data=b"again"))) == "secret again"
     (first,) = engine.workers.idle
@@ -186,12 +186,12 @@ async def test_the_next_buyer_finds_nothing_of_the_last_one(engine: WithResident
 )
 def test_a_function_that_cannot_run_is_not_sold(name: str, error: type[Exception], words: str, tmp_path: Path) -> None:
     with pytest.raises(error, match=words):
-        FunctionShelf(tmp_path).add(name, prices_of(1))
-    assert FunctionShelf(tmp_path).listed() == ()
+        FunctionStore(tmp_path).add(name, prices_of(1))
+    assert FunctionStore(tmp_path).listed() == ()
 
 
 async def test_a_running_provider_follows_its_shelf(tmp_path: Path) -> None:
-    shelf, offered = FunctionShelf(tmp_path), asyncio.Queue[tuple[object, ...]]()
+    shelf, offered = FunctionStore(tmp_path), asyncio.Queue[tuple[object, ...]]()
     watching = asyncio.create_task(SoldFunctions(shelf, SETTINGS).watch(offered.put_nowait))
     added = shelf.add("gullible", prices_of(minute=30))
     assert await offered.get() == (added,)
@@ -202,7 +202,7 @@ async def test_a_running_provider_follows_its_shelf(tmp_path: Path) -> None:
         shelf.add("gullible", prices_of(minute=-1))
 
 
-async def test_a_changed_package_does_not_vote_as_the_agreed_build(engine: WithResidents, package: Path) -> None:
+async def test_a_changed_package_does_not_vote_as_the_agreed_build(engine: WithWarmWorkers, package: Path) -> None:
     agreed = build_engine(probed("gullible", SETTINGS).build)
     assert said(await engine.run(task("gullible", data=b"a", engine=agreed))) == "a"
     package.write_text(PACKAGE + "# changed")

@@ -16,7 +16,7 @@ from quorate.execute.engine import COMMAND, Batch, Limits, Saves, Task
 from quorate.execute.frames import Saved
 from quorate.execute.runtimes.published import SCRIPT_ENTRY
 from quorate.execute.saves import SaveSender
-from quorate.execute.shared_buffer import Porthole, new_porthole
+from quorate.execute.shared_buffer import SharedBuffer, new_shared_buffer
 from quorate.execute.wasm.wasi.abi import Errno, Right
 from quorate.execute.wasm.wasi.paths import TRUNCATE
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
@@ -44,12 +44,12 @@ while True:
 """
 
 
-def stoppable(**fields: object) -> tuple[CallingGuest, Porthole, list[Saved]]:
+def stoppable(**fields: object) -> tuple[CallingGuest, SharedBuffer, list[Saved]]:
     guest, sent = CallingGuest(**fields), []
-    with new_porthole() as descriptor:
-        porthole = Porthole(descriptor)
-    guest.session.taker = SaveSender(7, porthole, sent.append, lambda: 0.0)
-    return guest, porthole, sent
+    with new_shared_buffer() as descriptor:
+        shared_buffer = SharedBuffer(descriptor)
+    guest.session.taker = SaveSender(7, shared_buffer, sent.append, lambda: 0.0)
+    return guest, shared_buffer, sent
 
 
 def test_a_save_has_the_output_and_the_files_of_its_moment() -> None:
@@ -68,13 +68,13 @@ def test_a_save_has_the_output_and_the_files_of_its_moment() -> None:
 
 
 def test_a_flood_of_saves_stays_in_the_worker_but_the_one_after_the_notice_leaves() -> None:
-    guest, porthole, sent = stoppable()
-    porthole.give_notice(6)  # an earlier run of this worker
+    guest, shared_buffer, sent = stoppable()
+    shared_buffer.give_notice(6)  # an earlier run of this worker
     for step in range(20):
         guest.save("resume", b"%d" % step)
     assert len(sent) == 1
     assert guest.try_open("dev/stopping") == Errno.NOENT
-    porthole.give_notice(7)
+    shared_buffer.give_notice(7)
     assert guest.read(guest.open("dev/stopping")) == b""
     guest.save("resume", b"last")
     guest.save("resume", b"too late")

@@ -1,4 +1,5 @@
-"""The porthole shows the newest bytes of the present guest, nothing of another one, and survives a lying worker."""
+"""The shared buffer shows the newest bytes of the present guest, nothing of another one, and survives a lying
+worker."""
 
 from __future__ import annotations
 
@@ -9,19 +10,19 @@ from random import Random
 import pytest
 
 from quorate.execute.engine import Glimpse, Tail
-from quorate.execute.shared_buffer import PORTHOLE_BYTES, Porthole, new_porthole
+from quorate.execute.shared_buffer import SHARED_BUFFER_BYTES, SharedBuffer, new_shared_buffer
 from quorate.model.live_log import TAIL_BYTES
 from quorate.model.units import AMOUNT_MAX
 
 
 @pytest.fixture
 def descriptor() -> Iterator[int]:
-    with new_porthole() as made:
+    with new_shared_buffer() as made:
         yield made
 
 
 def test_it_has_the_newest_bytes_of_any_writes(descriptor: int) -> None:
-    worker, pool, dice, written = Porthole(descriptor), Porthole(descriptor), Random(1), b""
+    worker, pool, dice, written = SharedBuffer(descriptor), SharedBuffer(descriptor), Random(1), b""
     worker.begin(7)
     for size in (0, 1, TAIL_BYTES - 1, 5, TAIL_BYTES - 2, TAIL_BYTES, 3 * TAIL_BYTES + 9, 0, 70_000, 70_000):
         data = dice.randbytes(size)
@@ -31,7 +32,7 @@ def test_it_has_the_newest_bytes_of_any_writes(descriptor: int) -> None:
 
 
 def test_it_shows_nothing_of_another_guest(descriptor: int) -> None:
-    worker, pool = Porthole(descriptor), Porthole(descriptor)
+    worker, pool = SharedBuffer(descriptor), SharedBuffer(descriptor)
     worker.begin(7)
     worker.wrote(1, b"secret")
     worker.progressed(5)
@@ -39,15 +40,15 @@ def test_it_shows_nothing_of_another_guest(descriptor: int) -> None:
     worker.end()
     worker.begin(8)
     assert pool.glimpse(8, 0) == Glimpse()
-    assert b"secret" not in os.pread(descriptor, PORTHOLE_BYTES, 0)
+    assert b"secret" not in os.pread(descriptor, SHARED_BUFFER_BYTES, 0)
 
 
 def test_a_worker_cannot_harm_the_pool_through_it(descriptor: int) -> None:
     with pytest.raises(PermissionError):
         os.ftruncate(descriptor, 0)
-    os.pwrite(descriptor, b"\xff" * PORTHOLE_BYTES, 0)
+    os.pwrite(descriptor, b"\xff" * SHARED_BUFFER_BYTES, 0)
     most = Tail(AMOUNT_MAX, b"\xff" * TAIL_BYTES)
-    assert Porthole(descriptor).glimpse(2**64 - 1, 0) == Glimpse(0, None, most, most)
+    assert SharedBuffer(descriptor).glimpse(2**64 - 1, 0) == Glimpse(0, None, most, most)
 
 
 @pytest.mark.parametrize(("start", "end", "found"), [(7, 9, b"bc"), (0, 8, b"ab"), (0, 5, b""), (7, 11, b"")])

@@ -22,7 +22,7 @@ from quorate.ledger.rule import read_transaction
 from quorate.ledger.snapshot import packed
 from quorate.ledger.state import State
 from quorate.messaging.envelopes import body_of
-from quorate.model.codec import Value, decode, encode, noun
+from quorate.model.codec import Value, decode, encode, type_tag
 from quorate.model.contract import GenesisContract
 from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
@@ -81,7 +81,7 @@ NETWORK, START = value_digest(GENESIS), genesis_state(GENESIS)
 
 
 def said(name: str, value: Value) -> Signed:
-    return made(Signed, noun=noun(value), body=encode(value), signer=WHO[name].node_id)
+    return made(Signed, noun=type_tag(value), body=encode(value), signer=WHO[name].node_id)
 
 
 def report(name: str, protocol: int = 10, age_ms: int = 0, network: bytes = NETWORK) -> Signed:

@@ -10,7 +10,7 @@ from tests.support.values import made
 from tests.world.genesis import FOUNDER, STAKE_MICRO, genesis_of, seat_keys
 
 from quorate.crypto.batch import sign_bodies
-from quorate.crypto.checkpoints import HANDOVER_DOMAIN, Lineage, faults_tolerated
+from quorate.crypto.checkpoints import HANDOVER_DOMAIN, ValidatorHistory, faults_tolerated
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, InvalidField
@@ -21,7 +21,7 @@ from quorate.ledger.rule import read_transaction
 from quorate.ledger.signers import Signers
 from quorate.ledger.state import with_account
 from quorate.ledger.validator_changes import reviewed, slash_offenders
-from quorate.model.codec import Value, encode, noun
+from quorate.model.codec import Value, encode, type_tag
 from quorate.model.consensus import Voter
 from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
@@ -40,7 +40,7 @@ class Ledger:
         self.state, self.now, self._journal = genesis_state(GENESIS), GENESIS.created_ms, Journal()
 
     def post(self, name: str, value: Value) -> str:
-        tx = read_transaction(made(Signed, noun=noun(value), body=encode(value), signer=WHO[name].node_id))
+        tx = read_transaction(made(Signed, noun=type_tag(value), body=encode(value), signer=WHO[name].node_id))
         context = next_context(self.state, self.now, bytes(32))
         produced = produce(self.state, self._journal, [tx], context, lambda signed: None)
         self.state = produced.state
@@ -81,7 +81,7 @@ def test_an_era_begins_when_more_than_a_third_have_signed_it_and_nobody_can_forg
     assert ledger.endorse("v1") == "ok"
     assert ledger.state.council.changes_since(0) == (Voter(seat_keys("v4").vote, 1_000),)
     (good,) = ledger.state.council.handovers
-    assert len(Lineage(GENESIS, [good]).newest.seats) == 5
+    assert len(ValidatorHistory(GENESIS, [good]).newest.seats) == 5
     for forged in (
         [good, good],
         [replace(good, endorsements=good.endorsements[:1])],
@@ -90,7 +90,7 @@ def test_an_era_begins_when_more_than_a_third_have_signed_it_and_nobody_can_forg
         [replace(good, validators=replace(good.validators, time_ms=1))],
     ):
         with pytest.raises(BadSignature):
-            Lineage(GENESIS, forged)
+            ValidatorHistory(GENESIS, forged)
 
 
 def test_power_follows_stake_once_a_day_and_ends_with_it_at_once() -> None:
@@ -167,6 +167,8 @@ def test_a_validator_does_not_collect_the_keys_of_strangers() -> None:
     for number in range(5):
         stranger = Identity.generate(Suite.ED25519, Random(number).randbytes)
         wish = made(Register, network=NETWORK, bundle=stranger.bundle)
-        signed, stamp = sign_bodies(stranger, NETWORK, [(noun(wish), value_digest(wish), encode(wish))], [bytes(16)])
+        signed, stamp = sign_bodies(
+            stranger, NETWORK, [(type_tag(wish), value_digest(wish), encode(wish))], [bytes(16)]
+        )
         signers.check(state, signed, [stamp])
     assert len(signers._keys) == 1

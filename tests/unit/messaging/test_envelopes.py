@@ -1,4 +1,4 @@
-"""Mail: evidence is signed, other letters are plain and said in the name that the channel vouches for."""
+"""Mail: evidence is signed, other messages are plain and said in the name that the channel vouches for."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from tests.support.values import made
 
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, MalformedBytes
-from quorate.messaging.batch_signatures import StampBook
-from quorate.messaging.envelopes import Directory, Outgoing, Postbox
+from quorate.messaging.batch_signatures import BatchSignatures
+from quorate.messaging.envelopes import Directory, EnvelopeCodec, Outgoing
 from quorate.messaging.registry import PLAIN, TRANSACTIONS
 from quorate.model.assignment import Ack, Started
 from quorate.model.codec import Value, decode, encode
@@ -28,13 +28,13 @@ ACK = Ack(**PLACE, round=1, member=ANN.node_id, assignment=Digest(b"b" * 32), re
 STARTED = Started(**PLACE, round=1, member=ANN.node_id)
 
 
-def postbox(owner: Identity, *known: Identity) -> Postbox:
+def envelope_codec(owner: Identity, *known: Identity) -> EnvelopeCodec:
     directory = Directory(identity.bundle for identity in (owner, *known))
-    return Postbox(owner, NETWORK, directory, StampBook(lambda key: None), os.urandom)
+    return EnvelopeCodec(owner, NETWORK, directory, BatchSignatures(lambda key: None), os.urandom)
 
 
 def envelope(sender: Identity, *values: Value) -> bytes:
-    box = postbox(sender)
+    box = envelope_codec(sender)
     letters = [Outgoing(BEN.node_id, value) for value in values]
     ((to, message),) = box.seal(letters, box.sign_evidence(values))
     assert to == BEN.node_id
@@ -46,10 +46,10 @@ def altered(message: bytes, **changes: Any) -> bytes:
 
 
 def test_evidence_comes_with_its_proof_and_the_rest_without() -> None:
-    plain, signed = postbox(BEN, ANN).open(ANN.node_id, envelope(ANN, ACK, STARTED)).letters
+    plain, signed = envelope_codec(BEN, ANN).open(ANN.node_id, envelope(ANN, ACK, STARTED)).letters
     assert (plain.noun, plain.body, plain.signed) == ("started", encode(STARTED), None)
     assert (signed.noun, signed.body, signed.sender) == ("ack", encode(ACK), ANN.node_id)
-    postbox_of_another = postbox(EVE, ANN)
+    postbox_of_another = envelope_codec(EVE, ANN)
     postbox_of_another.stamps.add(decode(envelope(ANN, ACK), Envelope).stamp)  # type: ignore[arg-type]
     with pytest.raises(BadSignature, match="stamp"):
         postbox_of_another.verify(signed.evidence)  # its own stamp did not come along
@@ -64,7 +64,7 @@ def test_without_evidence_nothing_is_signed() -> None:
 
 
 def test_the_same_statement_for_two_is_one_leaf_under_one_stamp() -> None:
-    box = postbox(ANN)
+    box = envelope_codec(ANN)
     sealed = box.seal([Outgoing(BEN.node_id, ACK), Outgoing(EVE.node_id, ACK)], box.sign_evidence([ACK, ACK]))
     stamps = [decode(message, Envelope).stamp for _, message in sealed]
     assert stamps[0] == stamps[1]
@@ -79,13 +79,13 @@ def test_evidence_that_is_only_said_is_refused(noun: str) -> None:
     assert noun not in PLAIN
     message = altered(envelope(ANN, STARTED), plain=(Plain(noun=noun, body=encode(ACK)),))
     with pytest.raises(BadSignature, match="not signed"):
-        postbox(BEN, ANN).open(ANN.node_id, message)
+        envelope_codec(BEN, ANN).open(ANN.node_id, message)
 
 
 def test_what_another_signed_is_refused_over_this_channel() -> None:
     """A stolen envelope, said again under the thief's own name."""
     with pytest.raises(BadSignature, match="another than its sender"):
-        postbox(BEN, ANN, EVE).open(EVE.node_id, envelope(ANN, ACK))
+        envelope_codec(BEN, ANN, EVE).open(EVE.node_id, envelope(ANN, ACK))
 
 
 CLOSING = CloseForced(**PLACE)
@@ -93,7 +93,7 @@ CLOSING = CloseForced(**PLACE)
 
 def passed_on(author: Identity, courier: Identity, *values: Value) -> bytes:
     """What `author` signed, in an envelope that `courier` made."""
-    home, box = postbox(author), postbox(courier)
+    home, box = envelope_codec(author), envelope_codec(courier)
     signed = home.sign(values)
     box.stamps.add(home.stamps.get(signed[0].stamp))
     letters = [Outgoing(BEN.node_id, value, signed=one) for value, one in zip(values, signed, strict=True)]
@@ -102,14 +102,14 @@ def passed_on(author: Identity, courier: Identity, *values: Value) -> bytes:
 
 
 def test_a_transaction_is_its_signers_whoever_brings_it() -> None:
-    (letter,) = postbox(BEN, ANN, EVE).open(EVE.node_id, passed_on(ANN, EVE, CLOSING)).letters
+    (letter,) = envelope_codec(BEN, ANN, EVE).open(EVE.node_id, passed_on(ANN, EVE, CLOSING)).letters
     assert (letter.sender, letter.evidence.signer) == (EVE.node_id, ANN.node_id)
     assert letter.body == encode(CLOSING)
 
 
 def test_only_transactions_may_be_passed_on() -> None:
     with pytest.raises(BadSignature, match="another than its sender"):
-        postbox(BEN, ANN, EVE).open(EVE.node_id, passed_on(ANN, EVE, CLOSING, ACK))
+        envelope_codec(BEN, ANN, EVE).open(EVE.node_id, passed_on(ANN, EVE, CLOSING, ACK))
 
 
 def test_a_courier_changes_nothing() -> None:
@@ -117,12 +117,12 @@ def test_a_courier_changes_nothing() -> None:
     (leaf,) = decode(message, Envelope).leaves
     other = msgspec.structs.replace(leaf, body=encode(msgspec.structs.replace(CLOSING, agreement=Digest(b"c" * 32))))
     with pytest.raises(BadSignature):
-        postbox(BEN, ANN, EVE).open(EVE.node_id, altered(message, leaves=(other,)))
+        envelope_codec(BEN, ANN, EVE).open(EVE.node_id, altered(message, leaves=(other,)))
 
 
 def test_a_registration_brings_the_keys_of_a_stranger_and_of_nobody_else() -> None:
     mine, another = (made(Register, network=NETWORK, bundle=who.bundle, role="node") for who in (ANN, BEN))
-    box = postbox(BEN, EVE)
+    box = envelope_codec(BEN, EVE)
     with pytest.raises(BadSignature, match="signer"):
         box.open(EVE.node_id, passed_on(ANN, EVE, another))
     assert len(box.open(EVE.node_id, passed_on(ANN, EVE, mine)).letters) == 1
@@ -132,13 +132,13 @@ def test_a_registration_brings_the_keys_of_a_stranger_and_of_nobody_else() -> No
 def test_leaves_need_their_stamp_and_their_own_bytes() -> None:
     message = envelope(ANN, ACK)
     with pytest.raises(BadSignature, match="without a stamp"):
-        postbox(BEN, ANN).open(ANN.node_id, altered(message, stamp=None))
+        envelope_codec(BEN, ANN).open(ANN.node_id, altered(message, stamp=None))
     (leaf,) = decode(message, Envelope).leaves
     forged = msgspec.structs.replace(leaf, body=encode(msgspec.structs.replace(ACK, refusal="no")))
     with pytest.raises(BadSignature):
-        postbox(BEN, ANN).open(ANN.node_id, altered(message, leaves=(forged,)))
+        envelope_codec(BEN, ANN).open(ANN.node_id, altered(message, leaves=(forged,)))
     with pytest.raises(MalformedBytes):
-        postbox(BEN, ANN).open(ANN.node_id, message + b"\0")
+        envelope_codec(BEN, ANN).open(ANN.node_id, message + b"\0")
 
 
 def hello(bundle: Any) -> Hello:
@@ -146,7 +146,7 @@ def hello(bundle: Any) -> Hello:
 
 
 def test_a_stranger_is_known_after_a_hello_with_its_own_keys() -> None:
-    box = postbox(BEN)
+    box = envelope_codec(BEN)
     with pytest.raises(BadSignature, match="signer"):
         box.open(ANN.node_id, envelope(ANN, ACK))
     box.open(ANN.node_id, envelope(ANN, hello(ANN.bundle)))
@@ -154,7 +154,7 @@ def test_a_stranger_is_known_after_a_hello_with_its_own_keys() -> None:
 
 
 def test_a_hello_with_the_keys_of_another_introduces_nobody() -> None:
-    box = postbox(BEN)
+    box = envelope_codec(BEN)
     with pytest.raises(BadSignature, match="not the sender's"):
         box.open(NodeId(EVE.node_id), envelope(EVE, hello(ANN.bundle)))
     assert EVE.node_id not in box.directory
@@ -163,7 +163,7 @@ def test_a_hello_with_the_keys_of_another_introduces_nobody() -> None:
 
 def test_the_keys_that_the_ledger_names_are_not_undone_by_a_hello() -> None:
     """Ann's keys were replaced. Who has her old ones can still say hello, and is not believed."""
-    box = postbox(BEN)
+    box = envelope_codec(BEN)
     new = Identity.generate(Suite.ED25519_ML_DSA_65, os.urandom)
     new.node_id = ANN.node_id  # other keys, the same account
     box.directory.hold(ANN.node_id, new.bundle)

@@ -22,7 +22,7 @@ from quorate.crypto.digests import value_digest
 from quorate.errors import InvalidField, MalformedBytes
 from quorate.model.agreement import EscrowOpened, Roster
 from quorate.model.cbor_layout import later_fields
-from quorate.model.codec import DEPTH_MAX, ITEMS_MAX, Value, decode, encode, noun, noun_in
+from quorate.model.codec import DEPTH_MAX, ITEMS_MAX, Value, decode, encode, type_tag, type_tag_in
 from quorate.model.identity import KeyBundle
 from quorate.model.job import JobCore, JobLimits
 from quorate.model.network import Genesis
@@ -51,19 +51,19 @@ def read_or_refused(data: bytes, kind: type[Value]) -> Value | None:
 # Types
 
 
-@pytest.mark.parametrize("kind", TYPES, ids=noun)
+@pytest.mark.parametrize("kind", TYPES, ids=type_tag)
 def test_only_a_field_of_a_later_protocol_has_a_default(kind: type[Value]) -> None:
     info = inspect.type_info(kind)
-    parts = [item for _, item in every_type(info, noun(kind)) if isinstance(item, inspect.StructType)]
+    parts = [item for _, item in every_type(info, type_tag(kind)) if isinstance(item, inspect.StructType)]
     for part in parts:
         later = later_fields(part.cls)
         assert [field.name for field in part.fields if not field.required] == list(later)
         assert all(OLDEST < since <= NEWEST for since in later.values())
 
 
-@pytest.mark.parametrize("kind", TYPES, ids=noun)
+@pytest.mark.parametrize("kind", TYPES, ids=type_tag)
 def test_every_integer_is_bounded_within_64_bits(kind: type[Value]) -> None:
-    for place, info in every_type(inspect.type_info(kind), noun(kind)):
+    for place, info in every_type(inspect.type_info(kind), type_tag(kind)):
         assert not isinstance(info, inspect.FloatType | inspect.AnyType), place
         if isinstance(info, inspect.IntType):
             lows, highs = (info.ge, info.gt), (info.le, info.lt)
@@ -82,9 +82,9 @@ def test_an_unbounded_integer_would_be_noticed() -> None:
         decode(canonical({"type": "planted", "v": 1, "amount": 1 << 64}), Planted)
 
 
-@pytest.mark.parametrize("kind", TYPES, ids=noun)
+@pytest.mark.parametrize("kind", TYPES, ids=type_tag)
 def test_every_part_refuses_unknown_fields(kind: type[Value]) -> None:
-    for place, info in every_type(inspect.type_info(kind), noun(kind)):
+    for place, info in every_type(inspect.type_info(kind), type_tag(kind)):
         if isinstance(info, inspect.StructType):
             assert info.forbid_unknown_fields, place
             assert info.cls.__struct_config__.frozen, place
@@ -96,7 +96,7 @@ def test_every_part_refuses_unknown_fields(kind: type[Value]) -> None:
 def test_every_tag_is_refused() -> None:
     for tag in range(1 << 16):
         with suppress(MalformedBytes):
-            noun_in(head(TAG, tag) + b"\x80")
+            type_tag_in(head(TAG, tag) + b"\x80")
             pytest.fail(f"tag {tag} was read")
 
 
@@ -256,10 +256,10 @@ def test_a_hostile_field_name_stays_short_and_on_one_line() -> None:
 
 def test_a_noun_is_found_without_knowing_the_type() -> None:
     for kind, data in ENCODED:
-        assert noun_in(data) == noun(kind)
-    assert noun_in(canonical({"type": b"job"})) == noun_in(canonical([1])) == noun_in(canonical({})) == ""
+        assert type_tag_in(data) == type_tag(kind)
+    assert type_tag_in(canonical({"type": b"job"})) == type_tag_in(canonical([1])) == type_tag_in(canonical({})) == ""
     with pytest.raises(MalformedBytes):
-        noun_in(b"\xff")
+        type_tag_in(b"\xff")
 
 
 # Any bytes at all

@@ -14,7 +14,7 @@ from tests.support.byte_surgery import Anatomy, canonical, head
 from tests.support.value_types import every_type, samples, value_types
 
 from quorate.errors import InvalidField, MalformedBytes
-from quorate.model.codec import DEPTH_MAX, VERSION, Part, Value, decode, encode, judged, noun
+from quorate.model.codec import DEPTH_MAX, VERSION, Part, Value, decode, encode, judged, type_tag
 from quorate.model.decoding import OTHERWISE, map_reader
 from quorate.model.identity import Suite
 from quorate.model.units import Bytes32, Word
@@ -89,7 +89,7 @@ def read_the_long_way(data: bytes, kind: type[Value]) -> object:
         return NOTHING
 
 
-@pytest.mark.parametrize("kind", TYPES, ids=noun)
+@pytest.mark.parametrize("kind", TYPES, ids=type_tag)
 def test_every_sample_is_read_at_the_first_attempt(kind: type[Value]) -> None:
     for value in samples(kind).values():
         found = read(encode(value), kind)
@@ -107,7 +107,7 @@ def test_whatever_a_field_may_hold_is_read(value: Sample) -> None:
     assert type(found.suite) is Suite
 
 
-@pytest.mark.parametrize("kind", TYPES, ids=noun)
+@pytest.mark.parametrize("kind", TYPES, ids=type_tag)
 def test_bytes_that_are_cut_short_or_too_long_are_not_read(kind: type[Value]) -> None:
     data = encode(samples(kind)["full"])
     assert all(read(data[:size], kind) is NOTHING for size in range(min(len(data), 2000)))
@@ -190,7 +190,7 @@ def test_a_promised_number_of_entries_takes_no_memory() -> None:
         assert read(data[:start] + head(4, size) + b"\x50" + bytes(16), Sample) is NOTHING
 
 
-@pytest.mark.parametrize("kind", TYPES, ids=noun)
+@pytest.mark.parametrize("kind", TYPES, ids=type_tag)
 def test_no_type_nests_deeper_than_is_decoded(kind: type[Value]) -> None:
     """The reader does not count depth: it goes where the types go."""
     deepest = max(path.count(".") + path.count("[") for path, _ in every_type(inspect.type_info(kind), "value"))

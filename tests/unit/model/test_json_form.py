@@ -10,17 +10,19 @@ from tests.support.repository import ROOT
 from tests.support.value_types import value_types
 
 from quorate.errors import MalformedBytes
-from quorate.model.codec import ITEMS_MAX, decode, encode, noun
+from quorate.model.codec import ITEMS_MAX, decode, encode, type_tag
 from quorate.model.json_form import from_json, to_json
 from quorate.model.submission import Await
 from quorate.model.views import HeldData, NetworkView, Ready
 
-GOOD = {"type": noun(Await), "jobs": ["ab" * 32], "wait_ms": "5", "final": True, "results": False}
+GOOD = {"type": type_tag(Await), "jobs": ["ab" * 32], "wait_ms": "5", "final": True, "results": False}
 
 
 def test_every_vector_survives_a_reader_that_rounds() -> None:
     for kind in value_types():
-        for vector in json.loads((ROOT / "tests" / "vectors" / "values" / f"{noun(kind)}.json").read_bytes())["valid"]:
+        for vector in json.loads((ROOT / "tests" / "vectors" / "values" / f"{type_tag(kind)}.json").read_bytes())[
+            "valid"
+        ]:
             data = bytes.fromhex(vector["bytes"])
             rounded = json.loads(to_json(decode(data, kind)), parse_int=lambda text: int(float(text)))
             assert encode(from_json(json.dumps(rounded).encode(), kind)) == data

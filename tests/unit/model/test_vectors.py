@@ -21,10 +21,10 @@ from tests.support.value_types import from_json, samples, to_json, value_types
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.errors import MalformedBytes
 from quorate.model.cbor_layout import later_fields
-from quorate.model.codec import VERSION, Value, decode, encode, noun
+from quorate.model.codec import VERSION, Value, decode, encode, type_tag
 
 FOLDER = Path(__file__).parents[2] / "vectors" / "values"
-TYPES = {noun(kind): kind for kind in value_types()}
+TYPES = {type_tag(kind): kind for kind in value_types()}
 NOUNS = sorted(TYPES)
 REFUSED_EVERYWHERE = {
     "duplicate_key", "trailing_byte", "truncated", "long_version", "long_key_length", "long_map_length",
@@ -43,7 +43,7 @@ REFUSED_SOMEWHERE = {
 def vectors_of(kind: type[Value]) -> dict[str, Any]:
     made = samples(kind)
     return {
-        "noun": noun(kind),
+        "noun": type_tag(kind),
         "size_max": kind.size_max,
         "valid": [_valid(name, value) for name, value in made.items()],
         "refused_of": "full",

@@ -20,7 +20,7 @@ from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, MalformedBytes
 from quorate.model.claim import ClaimBody
-from quorate.model.codec import Value, decode, encode, noun
+from quorate.model.codec import Value, decode, encode, type_tag
 from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
 from quorate.model.job import Job, JobCore
@@ -42,23 +42,23 @@ SIGNED_NOUNS = (
 NETWORK = Digest(b"\x01" * 32)
 
 
-@pytest.mark.parametrize("kind", TYPES, ids=noun)
+@pytest.mark.parametrize("kind", TYPES, ids=type_tag)
 def test_each_field_altered_alone_changes_the_digest(kind: type[Value]) -> None:
     covered = set()
     for value in samples(kind).values():
         for place, data in altered(value):
             covered.add(re.split(r"[.\[]", place)[0])
-            assert body_digest(noun(kind), data) != value_digest(value), place
+            assert body_digest(type_tag(kind), data) != value_digest(value), place
             with suppress(MalformedBytes):  # fields that bind each other refuse the change outright
                 found = decode(data, kind)
                 assert found != value, place
-                assert value_digest(found) == body_digest(noun(kind), data), place
+                assert value_digest(found) == body_digest(type_tag(kind), data), place
     assert covered == set(kind.__struct_fields__)
 
 
 @pytest.mark.parametrize("word", SIGNED_NOUNS)
 def test_each_field_altered_alone_breaks_the_signature(word: str) -> None:
-    (kind,) = (item for item in TYPES if noun(item) == word)
+    (kind,) = (item for item in TYPES if type_tag(item) == word)
     signatures, signer = Signatures(NETWORK), seeded("signer")
     tried: set[str] = set()
     for value in samples(kind).values():
@@ -137,7 +137,7 @@ def test_a_change_to_the_core_changes_the_job_id() -> None:
         assert value_digest(changed) != value_digest(job), place
 
 
-@pytest.mark.parametrize("kind", [Job, JobCore], ids=noun)
+@pytest.mark.parametrize("kind", [Job, JobCore], ids=type_tag)
 def test_no_signature_is_part_of_a_job_id(kind: type[Value]) -> None:
     inside = {item.cls for _, item in every_type(inspect.type_info(kind), "") if isinstance(item, inspect.StructType)}
     assert not {part.__name__ for part in inside} & {"Signed", "Signature", "Stamp"}
@@ -169,4 +169,4 @@ def test_signing_twice_leaves_the_id_alone() -> None:
 
 def test_the_noun_is_part_of_the_digest() -> None:
     body = encode(samples(Job)["full"])
-    assert len({body_digest(noun(kind), body) for kind in TYPES}) == len(TYPES)
+    assert len({body_digest(type_tag(kind), body) for kind in TYPES}) == len(TYPES)

@@ -15,7 +15,7 @@ from quorate.errors import DiskFull
 from quorate.model.dataset import DataUse, stored_bytes
 from quorate.model.units import DAY_MS
 from quorate.node import data_store
-from quorate.node.data_store import DataShelf
+from quorate.node.data_store import DataStore
 
 SIZE = 1_000
 SETS = {name: sealed_set({"file": noise(SIZE)}, name) for name in "abcd"}
@@ -23,7 +23,7 @@ USES = {name: use_of(chunk_list(data)) for name, (data, _) in SETS.items()}
 
 
 class Room:
-    """A shelf with room for three sets."""
+    """A store with room for three sets."""
 
     def __init__(self, folder: Path) -> None:
         self.folder, self.store, self.time_ms = folder / "data", MemoryStore(), 0
@@ -32,7 +32,7 @@ class Room:
 
     def restart(self, free_bytes_min: int = 0) -> None:
         chunks = ChunkFolder(self.folder, 3 * stored_bytes(SIZE), free_bytes_min)
-        self.shelf = DataShelf(chunks, self.store, SimpleNamespace(now_ms=lambda: self.time_ms), 0)
+        self.shelf = DataStore(chunks, self.store, SimpleNamespace(now_ms=lambda: self.time_ms), 0)
         self.shelf.needs.append(lambda: self.needed)
 
     async def fetch(self, names: str) -> None:

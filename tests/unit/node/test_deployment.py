@@ -1,4 +1,4 @@
-"""Addresses and refusals of sites. No process is started."""
+"""Addresses and refusals of deployments. No process is started."""
 
 from __future__ import annotations
 

@@ -12,28 +12,28 @@ from quorate.adapters.entropy import SystemEntropy
 from quorate.adapters.storage.memory import MemoryStore
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, WorldError
-from quorate.messaging.batch_signatures import StampBook
-from quorate.messaging.envelopes import Directory, Postbox
+from quorate.messaging.batch_signatures import BatchSignatures
+from quorate.messaging.envelopes import Directory, EnvelopeCodec
 from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
 from quorate.model.signature import Stamp
 from quorate.model.transaction import AskStanding
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.ports import Row
 
 
 def signed_by(town: Town, stranger: Identity) -> tuple[Signed, Stamp]:
-    stamps = StampBook(lambda key: None)
-    postbox = Postbox(stranger, town.network, Directory([stranger.bundle]), stamps, SystemEntropy().draw)
-    (signed,) = postbox.sign([AskStanding(network=town.network, providers=())])
+    stamps = BatchSignatures(lambda key: None)
+    envelope_codec = EnvelopeCodec(stranger, town.network, Directory([stranger.bundle]), stamps, SystemEntropy().draw)
+    (signed,) = envelope_codec.sign([AskStanding(network=town.network, providers=())])
     return signed, stamps.get(signed.stamp)
 
 
-def started(town: Town, store: MemoryStore) -> Shell:
-    return Shell(town.genesis, town.network, town.node, node_ports(town.genesis, town.node.node_id, store))
+def started(town: Town, store: MemoryStore) -> Node:
+    return Node(town.genesis, town.network, town.node, node_ports(town.genesis, town.node.node_id, store))
 
 
-async def saved(shell: Shell) -> None:
+async def saved(shell: Node) -> None:
     """Returns when one turn with something to save is durable."""
     done = asyncio.Event()
 
@@ -51,19 +51,19 @@ async def test_a_stranger_s_keys_survive_the_restart() -> None:
     signed, stamp = signed_by(town, stranger)
     before = started(town, store)
     with pytest.raises(BadSignature):
-        before.postbox.verify(signed)
-    before.postbox.directory.add(stranger.bundle)
+        before.envelope_codec.verify(signed)
+    before.envelope_codec.directory.add(stranger.bundle)
     before.stamps.bring([stamp], stranger.node_id)
-    before.postbox.verify(signed)
+    before.envelope_codec.verify(signed)
     before.kept.keep((signed,))
     await saved(before)
     after = started(town, store)
-    after.postbox.verify(signed)
-    assert after.postbox.directory[stranger.node_id] == stranger.bundle
+    after.envelope_codec.verify(signed)
+    assert after.envelope_codec.directory[stranger.node_id] == stranger.bundle
 
 
 async def test_a_damaged_row_is_a_fault_of_the_own_disk() -> None:
     town, store, stranger = Town(providers=1), MemoryStore(), Identity.generate(Suite.ED25519, SystemEntropy().draw)
     await store.save([Row("bundle", stranger.node_id, b"not a bundle")])
     with pytest.raises(WorldError, match="damaged"):
-        _ = started(town, store).postbox.directory[stranger.node_id]
+        _ = started(town, store).envelope_codec.directory[stranger.node_id]

@@ -16,7 +16,7 @@ from quorate.model.codec import encode
 from quorate.model.identity import Suite
 from quorate.model.transaction import Standing, StandingEntry
 from quorate.model.units import Millis, NodeId
-from quorate.node.roles.requester.buying.market_state import Trade
+from quorate.node.roles.requester.buying.market_state import MarketState
 
 SCORE = 5_000
 
@@ -28,9 +28,9 @@ class Waiting(Play):
         super().__init__(town, sealed, dict.fromkeys(range(len(town.providers)), "silent"), "")
 
 
-def trade_of(town: Town, scores: Mapping[NodeId, int], word_of: NodeId | None = None) -> Trade:
+def trade_of(town: Town, scores: Mapping[NodeId, int], word_of: NodeId | None = None) -> MarketState:
     """The trade of the town's node, which knows every offer and heard `scores` from the ledger, or from another."""
-    trade = Trade(town.genesis, town.network, town.node.node_id, town.sequencer.node_id.__eq__, keys=town.bundles)
+    trade = MarketState(town.genesis, town.network, town.node.node_id, town.sequencer.node_id.__eq__, keys=town.bundles)
     entries = []
     for listing in town.listings():
         trade.learn(listing.signed, listing.offer)
@@ -47,7 +47,7 @@ def weights(roster: Roster) -> dict[NodeId, int]:
     return {entry.provider: entry.weight for entry in roster.entries}
 
 
-def matched(town: Town, trade: Trade, jobs: list[JobState]) -> Matched | Unmatched:
+def matched(town: Town, trade: MarketState, jobs: list[JobState]) -> Matched | Unmatched:
     return trade.match(Waiting(town, town.job(quorum(3))).state, jobs, Millis(town.now + 1))
 
 

@@ -13,14 +13,14 @@ from quorate.crypto.signing import Identity
 from quorate.ledger.blocks import Block
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.signers import Signers
-from quorate.messaging.batch_signatures import VERIFIED_MAX, StampBook
-from quorate.messaging.envelopes import Directory, Outgoing, Postbox
+from quorate.messaging.batch_signatures import VERIFIED_MAX, BatchSignatures
+from quorate.messaging.envelopes import Directory, EnvelopeCodec, Outgoing
 from quorate.model.codec import Value, decode, encode
 from quorate.model.evidence import Envelope, Plain
 from quorate.model.transaction import Answer, TransferCredits
 from quorate.model.units import NodeId
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.roles.sequencer import Sequencer
 
 AMOUNT = 500
@@ -34,12 +34,14 @@ def town() -> Town:
 @pytest.fixture
 def sequencer(town: Town) -> Sequencer:
     who = town.sequencer
-    node = Shell(town.genesis, town.network, who, node_ports(town.genesis, who.node_id))
+    node = Node(town.genesis, town.network, who, node_ports(town.genesis, who.node_id))
     return node.take(Sequencer(node))
 
 
-def postbox(town: Town, who: Identity) -> Postbox:
-    return Postbox(who, town.network, Directory([who.bundle]), StampBook(lambda key: None), SystemEntropy().draw)
+def envelope_codec(town: Town, who: Identity) -> EnvelopeCodec:
+    return EnvelopeCodec(
+        who, town.network, Directory([who.bundle]), BatchSignatures(lambda key: None), SystemEntropy().draw
+    )
 
 
 def transfer(town: Town) -> TransferCredits:
@@ -55,7 +57,7 @@ def transfer(town: Town) -> TransferCredits:
 
 def brought(town: Town, courier: Identity, value: Value) -> bytes:
     """The requester signs `value`, signed anew each time; `courier` takes it to the sequencer."""
-    home, box = postbox(town, town.requester), postbox(town, courier)
+    home, box = envelope_codec(town, town.requester), envelope_codec(town, courier)
     (signed,) = home.sign([value])
     box.stamps.add(home.stamps.get(signed.stamp))
     ((_, message),) = box.seal([Outgoing(town.sequencer.node_id, value, signed=signed)], {})
@@ -79,12 +81,12 @@ def balance(sequencer: Sequencer, who: Identity) -> int:
 
 
 def test_a_transfer_is_carried_out_once_whoever_brings_it_how_often(town: Town, sequencer: Sequencer) -> None:
-    value, couriers = transfer(town), town.providers
+    value, submitters = transfer(town), town.providers
     before = balance(sequencer, town.requester)
-    first = turn_of(sequencer, *((one, brought(town, one, value)) for one in couriers))
-    assert sorted(answers(first)) == sorted((one.node_id, "ok") for one in couriers)
-    again = turn_of(sequencer, (couriers[1], brought(town, couriers[1], value)))
-    assert answers(again) == [(couriers[1].node_id, "ok")]
+    first = turn_of(sequencer, *((one, brought(town, one, value)) for one in submitters))
+    assert sorted(answers(first)) == sorted((one.node_id, "ok") for one in submitters)
+    again = turn_of(sequencer, (submitters[1], brought(town, submitters[1], value)))
+    assert answers(again) == [(submitters[1].node_id, "ok")]
     assert not any(kind == "block" for kind, _ in again.rows), "nothing has happened"
     assert balance(sequencer, town.requester) == before - AMOUNT
 

@@ -16,7 +16,7 @@ from quorate.adapters.storage.memory import MemoryStore
 from quorate.crypto.signing import Identity
 from quorate.model.units import NodeId
 from quorate.node import node as shell
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.role import Role
 from quorate.ports import Row
 
@@ -40,7 +40,7 @@ class Work(Role):
         return self.waits
 
 
-class Peer(Shell):
+class Peer(Node):
     """A node whose every turn has something to save, so that it takes no more turns once the disk hangs."""
 
     def __init__(self, *parts: Any) -> None:

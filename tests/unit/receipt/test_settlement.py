@@ -29,7 +29,7 @@ from quorate.model.transaction import (
     Settle,
 )
 from quorate.model.units import Digest
-from quorate.receipt.parsed_receipt import Exam
+from quorate.receipt.parsed_receipt import ParsedReceipt
 from quorate.receipt.trust import trust_list
 from quorate.receipt.verify import ReceiptCheck, check
 from quorate.verify.claims import claim_of
@@ -93,7 +93,7 @@ def test_a_forced_round_is_settled_by_what_stands_on_the_ledger(town: Town, reve
 def _told(forge: Forge, receipt: Receipt, **changes: Any) -> ReceiptCheck:
     """The report on a receipt with other rounds, whose verdict and trust list follow from them."""
     receipt = replace(receipt, deliveries=(), **changes)
-    receipt = replace(receipt, verdict=Exam(receipt).ruling.verdict)
+    receipt = replace(receipt, verdict=ParsedReceipt(receipt).ruling.verdict)
     return check(forge.put(receipt, trust=trust_list(receipt)), network=forge.town.network)
 
 
@@ -122,7 +122,7 @@ def test_a_later_round_does_not_replace_the_result_that_the_ledger_accepted(town
     play = town.stalled(town.job(made(Proof, method="trust", replicas=1)))
     (slot,) = play.state.current.slots
     receipt, _ = reported(play, forced(play, [slot.opening]))
-    friend = town.identities[Exam(receipt).terms.members[1]]
+    friend = town.identities[ParsedReceipt(receipt).terms.members[1]]
     (first,) = receipt.rounds
     salt = b"\1" * 32
     order = replace(

@@ -15,7 +15,7 @@ from quorate.adapters.transport.key_names import node_named
 from quorate.adapters.transport.mesh_settings import MeshSettings
 from quorate.errors import QuorateError
 from quorate.files.private import replace_file
-from quorate.model.addresses import Endpoint, parse_endpoint
+from quorate.model.addresses import NodeAddress, parse_endpoint
 from quorate.model.units import NodeId
 
 _LOG = logging.getLogger(__name__)
@@ -24,11 +24,11 @@ _LOG = logging.getLogger(__name__)
 class AddressBook:
     def __init__(self, settings: MeshSettings) -> None:
         self._path, self._given = settings.addresses_path, frozenset(settings.connect)
-        self._saved: dict[NodeId, Endpoint] = {}
+        self._saved: dict[NodeId, NodeAddress] = {}
         self._writing: asyncio.Future[None] | None = None
         self._has_failed = False
 
-    def load(self) -> dict[NodeId, Endpoint]:
+    def load(self) -> dict[NodeId, NodeAddress]:
         try:
             if self._path and self._path.exists():
                 rows = msgspec.json.decode(self._path.read_bytes(), type=dict[str, str]).items()
@@ -37,7 +37,7 @@ class AddressBook:
             _LOG.warning("%s is ignored: %s", self._path, fault)
         return dict(self._saved)
 
-    async def save(self, addresses: Mapping[NodeId, Endpoint]) -> None:
+    async def save(self, addresses: Mapping[NodeId, NodeAddress]) -> None:
         """Writes only news. The settings of a local network name everybody, so it never writes."""
         if self._writing:
             await asyncio.shield(self._writing)
@@ -46,7 +46,7 @@ class AddressBook:
             self._writing = asyncio.get_running_loop().run_in_executor(None, self._write, learned)
             await asyncio.shield(self._writing)
 
-    def _write(self, learned: dict[NodeId, Endpoint]) -> None:
+    def _write(self, learned: dict[NodeId, NodeAddress]) -> None:
         assert self._path is not None
         try:
             replace_file(self._path, msgspec.json.encode({node.hex(): str(at) for node, at in learned.items()}))

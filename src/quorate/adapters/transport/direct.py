@@ -18,12 +18,12 @@ from quorate.adapters.transport.routes import Above, Routes
 from quorate.adapters.transport.session_options import peer_options
 from quorate.adapters.transport.zenoh_session import Session
 from quorate.errors import InvalidField
-from quorate.model.addresses import Endpoint, parse_endpoint
+from quorate.model.addresses import NodeAddress, parse_endpoint
 from quorate.model.units import NodeId
 
 _GATHER_S = 0.05
 _REST_S, _REST_S_A_MEMBER = 0.5, 0.05
-"""A session stands at least this long, so that letters get through while many nodes join."""
+"""A session stands at least this long, so that messages get through while many nodes join."""
 _TOKENS_MAX = 8
 REDIAL_S = 600.0
 """One member's absence reopens the session only once in this time. It can name a new address whenever it likes."""
@@ -136,4 +136,4 @@ class DirectRoutes(Routes):
             for node in [node for node, known in self._addresses.items() if known.is_wildcard and node in links]:
                 with contextlib.suppress(InvalidField):
                     host = parse_endpoint(links[node], "link").host
-                    self._addresses[node] = Endpoint(host, self._addresses[node].port)
+                    self._addresses[node] = NodeAddress(host, self._addresses[node].port)

@@ -24,7 +24,7 @@ PAUSE, BYE = "pause", "bye"
 
 
 class Channel(IntEnum):
-    """Letters overtake blobs, and the frames that the parties of a shares job exchange."""
+    """Messages overtake blobs, and the frames that the parties of a shares job exchange."""
 
     LETTERS = 0
     BLOBS = 1

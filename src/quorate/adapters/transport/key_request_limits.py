@@ -8,7 +8,7 @@ from quorate.errors import PeerError
 from quorate.model.units import Digest, NodeId
 
 NEW_A_TICK = 32
-"""A new grant takes about 2 ms, so most of a tick stays for letters."""
+"""A new grant takes about 2 ms, so most of a tick stays for messages."""
 _KEPT_A_PEER = 4
 
 

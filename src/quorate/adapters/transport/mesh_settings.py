@@ -38,7 +38,7 @@ class MeshSettings:
     links: tuple[LinkKind, ...] = ("tls",)
     members: frozenset[NodeId] = frozenset()
     identity: Identity | None = None
-    """Given in a network with hubs, and only there: it signs the keys that prove the sender of a letter."""
+    """Given in a network with hubs, and only there: it signs the keys that prove the sender of a message."""
     hub: bool = False
     addresses_path: Path | None = None
     """Where the node keeps the addresses that it learns."""

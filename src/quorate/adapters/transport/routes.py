@@ -68,7 +68,7 @@ class Routes(ABC):
 
     @abstractmethod
     def tick(self, silent_s: Mapping[NodeId, float]) -> None:
-        """`silent_s` says which peers have not acknowledged letters, and for how long."""
+        """`silent_s` says which peers have not acknowledged messages, and for how long."""
 
     @abstractmethod
     def _ended(self, session: Session) -> None:

@@ -1,6 +1,6 @@
 """Transport over Zenoh with mutual TLS.
 
-Letters and ranges of blobs travel in a `Stream` for each peer and channel. `Routes` carry its frames, directly or
+Messages and ranges of blobs travel in a `Stream` for each peer and channel. `Routes` carry its frames, directly or
 through hubs, and prove their sender. While a peer counts as reachable, its messages arrive once and in order, also if a
 session is reopened or a hub dies in between. Only if more than 32 MiB wait for one peer may some be lost.
 """
@@ -31,12 +31,12 @@ from quorate.model.units import Digest, Millis, NodeId
 from quorate.ports import BlobSource, FrameHandler, Handler, ReplyHandler
 
 Observer = Callable[[bytes], None]
-"""Gets every message that is sent, for tests. A letter has `LETTER` before it."""
+"""Gets every message that is sent, for tests. A message has `LETTER` before it."""
 LETTER = b"\x01"
 
 _TICK_S = 0.2
 _ABSENT_TICKS_MAX = 15
-"""A peer's first letter may come before the peer counts as reachable. The answer waits this long for that."""
+"""A peer's first message may come before the peer counts as reachable. The answer waits this long for that."""
 
 
 class ZenohTransport:

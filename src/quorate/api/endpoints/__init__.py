@@ -1,11 +1,11 @@
 """THE VERBS: everything that a user can ask a node to do, each once.
 
-A verb is a function of the desk, the caller and a question. Its annotations say what it takes and gives. The line above
-it says its place in HTTP, its scope, and the role whose desk it needs.
+An endpoint is a function of the handler, the caller and a question. Its annotations say what it takes and gives. The
+line above it says its place in HTTP, its scope, and the role whose handler it needs.
 Routes, the API document and the client's requests are made from that.
 
-`Verb.call` checks the caller, and the verb its question. Then the desk does the work. The client imports this
-package, so it imports the node for annotations only. Each subject has a file, which must be imported here.
+`Endpoint.call` checks the caller, and the endpoint its question. Then the handler does the work. The client imports
+this package, so it imports the node for annotations only. Each subject has a file, which must be imported here.
 """
 
 from quorate.api.endpoints import access, disputes, evm, friends, grants, keys, policies, reservations
@@ -79,7 +79,7 @@ from quorate.api.endpoints.operations import (
 )
 from quorate.api.endpoints.overview import confirm_clock, genesis, ledger_state, network, node_state, problems
 from quorate.api.endpoints.prices import own_price, set_price
-from quorate.api.endpoints.registry import EVERY_NODE, OWNER, VERBS, Caller, Scope, Verb, digest_named
+from quorate.api.endpoints.registry import ENDPOINTS, EVERY_NODE, OWNER, Caller, Endpoint, Scope, digest_named
 from quorate.api.endpoints.upgrades import releases, upgrade_network
 from quorate.products.anonymity.api import notes, tickets
 from quorate.products.clauses.api import audits, clauses, credentials, exports, logs, witnesses
@@ -88,9 +88,9 @@ from quorate.products.services.api import endpoints as services
 from quorate.products.services.api import gateway_endpoints as gateway
 
 __all__ = [
+    "ENDPOINTS",
     "EVERY_NODE",
     "OWNER",
-    "VERBS",
     "AccountName",
     "BackupName",
     "BlobName",
@@ -98,6 +98,7 @@ __all__ = [
     "ChannelName",
     "DataLabel",
     "DataPiece",
+    "Endpoint",
     "EventPlace",
     "JobEventPlace",
     "JobName",
@@ -109,7 +110,6 @@ __all__ = [
     "Newest",
     "Scope",
     "SpotFinding",
-    "Verb",
     "access",
     "account",
     "audits",

@@ -1,4 +1,4 @@
-"""The verbs of sessions, tenants, tokens and the access log."""
+"""The endpoints of sessions, tenants, tokens and the access log."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 from msgspec import Meta
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import ACCESS, REGISTRY, TENANTS, Caller, Scope, digest_named, verb
+from quorate.api.endpoints.registry import ACCESS, REGISTRY, TENANTS, Caller, Scope, digest_named, endpoint
 from quorate.model.access import JoinTenant, SignIn, SignInOrder
 from quorate.model.access_views import (
     AccessPage,
@@ -24,8 +24,8 @@ from quorate.model.access_views import (
 from quorate.model.units import NodeId
 
 if TYPE_CHECKING:
-    from quorate.node.access.authentication import Gatekeeper
-    from quorate.node.access.tenant_handler import TenantDesk
+    from quorate.node.access.authentication import Authenticator
+    from quorate.node.access.tenant_handler import TenantHandler
     from quorate.node.access.tenant_registry import Registry
 
 LINES_MAX = 1_000
@@ -55,91 +55,93 @@ class AccessPlace(Parameters, frozen=True):
     before: Annotated[int, Meta(ge=0, description="From the last answer. 0 asks for the newest lines.")] = 0
 
 
-@verb("GET", "/v1/sessions/challenge", Scope.PUBLIC, role=TENANTS)
-async def challenge(desk: TenantDesk, caller: Caller, ask: None) -> SignIn:
+@endpoint("GET", "/v1/sessions/challenge", Scope.PUBLIC, role=TENANTS)
+async def challenge(handler: TenantHandler, caller: Caller, request: None) -> SignIn:
     """What a key signs to sign in. Check its network and node, and write the address that you dial into `door`."""
-    return desk.challenge()
+    return handler.challenge()
 
 
-@verb("POST", "/v1/sessions", Scope.PUBLIC, status=201, role=TENANTS, weight=20)
-async def sign_in(desk: TenantDesk, caller: Caller, ask: SignInOrder) -> SessionView:
+@endpoint("POST", "/v1/sessions", Scope.PUBLIC, status=201, role=TENANTS, weight=20)
+async def sign_in(handler: TenantHandler, caller: Caller, request: SignInOrder) -> SessionView:
     """Begins a session of 15 minutes for a key that has joined a tenant, or redeemed a ticket."""
-    return desk.sign_in(ask)
+    return handler.sign_in(request)
 
 
-@verb("GET", "/v1/caller", Scope.SIGNED_IN, role=TENANTS, weight=5)
-async def who_calls(desk: TenantDesk, caller: Caller, ask: None) -> CallerView:
+@endpoint("GET", "/v1/caller", Scope.SIGNED_IN, role=TENANTS, weight=5)
+async def who_calls(handler: TenantHandler, caller: Caller, request: None) -> CallerView:
     """Whom the node takes the caller for, and what the caller's tenant has used."""
-    return desk.caller_view(caller)
+    return handler.caller_view(caller)
 
 
-@verb("GET", "/v1/tenants", Scope.TENANT_MANAGE, role=TENANTS, weight=10)
-async def tenants(desk: TenantDesk, caller: Caller, ask: None) -> list[TenantView]:
+@endpoint("GET", "/v1/tenants", Scope.TENANT_MANAGE, role=TENANTS, weight=10)
+async def tenants(handler: TenantHandler, caller: Caller, request: None) -> list[TenantView]:
     """The tenants with their people, quotas and use. A manager sees only their own."""
-    return desk.views(caller)
+    return handler.views(caller)
 
 
-@verb("POST", "/v1/tenants", Scope.TENANT_MANAGE, status=201, role=TENANTS, weight=50)
-async def add_tenant(desk: TenantDesk, caller: Caller, ask: TenantOrder) -> TenantView:
+@endpoint("POST", "/v1/tenants", Scope.TENANT_MANAGE, status=201, role=TENANTS, weight=50)
+async def add_tenant(handler: TenantHandler, caller: Caller, request: TenantOrder) -> TenantView:
     """Adds a tenant, and opens its pool on the ledger. Callers who belong to a tenant may not."""
-    return await desk.add(caller, ask)
+    return await handler.add(caller, request)
 
 
-@verb("POST", "/v1/tenant-terms", Scope.TENANT_MANAGE, role=TENANTS, weight=50)
-async def set_tenant(desk: TenantDesk, caller: Caller, ask: TenantOrder) -> TenantView:
+@endpoint("POST", "/v1/tenant-terms", Scope.TENANT_MANAGE, role=TENANTS, weight=50)
+async def set_tenant(handler: TenantHandler, caller: Caller, request: TenantOrder) -> TenantView:
     """Replaces all quotas of a tenant, and what its newcomers get. Callers who belong to a tenant may not."""
-    return await desk.change(caller, ask)
+    return await handler.change(caller, request)
 
 
-@verb("POST", "/v1/tenants/{tenant}/resume", Scope.TENANT_MANAGE, role=TENANTS, weight=50)
-async def resume_tenant(desk: TenantDesk, caller: Caller, ask: TenantName) -> TenantView:
+@endpoint("POST", "/v1/tenants/{tenant}/resume", Scope.TENANT_MANAGE, role=TENANTS, weight=50)
+async def resume_tenant(handler: TenantHandler, caller: Caller, request: TenantName) -> TenantView:
     """Lets the people of a tenant sign in again after a restore. Callers who belong to a tenant may not."""
-    return await desk.resume(caller, ask.tenant)
+    return await handler.resume(caller, request.tenant)
 
 
-@verb("DELETE", "/v1/tenants/{tenant}", Scope.TENANT_MANAGE, status=204, role=TENANTS, weight=50)
-async def remove_tenant(desk: TenantDesk, caller: Caller, ask: TenantEnd) -> None:
+@endpoint("DELETE", "/v1/tenants/{tenant}", Scope.TENANT_MANAGE, status=204, role=TENANTS, weight=50)
+async def remove_tenant(handler: TenantHandler, caller: Caller, request: TenantEnd) -> None:
     """Ends all roles, tokens and invitations of a tenant. Its jobs go on. Callers who belong to a tenant may not."""
-    await desk.remove(caller, ask.tenant, NodeId(digest_named(ask.refund, "refund")) if ask.refund else None)
+    await handler.remove(
+        caller, request.tenant, NodeId(digest_named(request.refund, "refund")) if request.refund else None
+    )
 
 
-@verb("POST", "/v1/tenant-invitations", Scope.TENANT_MANAGE, status=201, role=TENANTS, weight=50)
-async def invite_person(desk: TenantDesk, caller: Caller, ask: TenantInvitationOrder) -> TenantInvitation:
+@endpoint("POST", "/v1/tenant-invitations", Scope.TENANT_MANAGE, status=201, role=TENANTS, weight=50)
+async def invite_person(handler: TenantHandler, caller: Caller, request: TenantInvitationOrder) -> TenantInvitation:
     """Makes an invitation for one key. The tenant's pool must have the credits that this key will get."""
-    return await desk.invite(caller, ask)
+    return await handler.invite(caller, request)
 
 
-@verb("POST", "/v1/tenant-joins", Scope.PUBLIC, status=201, role=TENANTS, weight=50)
-async def join_tenant(desk: TenantDesk, caller: Caller, ask: JoinTenant) -> SessionView:
+@endpoint("POST", "/v1/tenant-joins", Scope.PUBLIC, status=201, role=TENANTS, weight=50)
+async def join_tenant(handler: TenantHandler, caller: Caller, request: JoinTenant) -> SessionView:
     """Gives a key its role, its account and its credits. The key may repeat this for ten minutes, and is paid once."""
-    return await desk.join(ask)
+    return await handler.join(request)
 
 
-@verb("DELETE", "/v1/tenants/{tenant}/people/{account}", Scope.TENANT_MANAGE, role=TENANTS, weight=50)
-async def remove_person(desk: TenantDesk, caller: Caller, ask: PersonName) -> TenantView:
+@endpoint("DELETE", "/v1/tenants/{tenant}/people/{account}", Scope.TENANT_MANAGE, role=TENANTS, weight=50)
+async def remove_person(handler: TenantHandler, caller: Caller, request: PersonName) -> TenantView:
     """Takes a role away. The person's sessions, streams, tokens and invitations end with it."""
-    return await desk.remove_person(caller, ask.tenant, ask.account)
+    return await handler.remove_person(caller, request.tenant, request.account)
 
 
-@verb("GET", "/v1/tokens", Scope.TENANT_MANAGE, role=REGISTRY, weight=10)
-async def tokens(desk: Registry, caller: Caller, ask: None) -> list[TokenView]:
+@endpoint("GET", "/v1/tokens", Scope.TENANT_MANAGE, role=REGISTRY, weight=10)
+async def tokens(handler: Registry, caller: Caller, request: None) -> list[TokenView]:
     """The valid tokens, without their secrets."""
-    return desk.tokens(caller)
+    return handler.tokens(caller)
 
 
-@verb("POST", "/v1/tokens", Scope.TENANT_MANAGE, status=201, role=REGISTRY, weight=50)
-async def new_token(desk: Registry, caller: Caller, ask: TokenOrder) -> NewToken:
+@endpoint("POST", "/v1/tokens", Scope.TENANT_MANAGE, status=201, role=REGISTRY, weight=50)
+async def new_token(handler: Registry, caller: Caller, request: TokenOrder) -> NewToken:
     """Makes a token with some of the caller's scopes. Only this answer has its secret. A token may not ask this."""
-    return await desk.new_token(caller, ask)
+    return await handler.new_token(caller, request)
 
 
-@verb("DELETE", "/v1/tokens/{name}", Scope.TENANT_MANAGE, role=REGISTRY, weight=50)
-async def revoke_token(desk: Registry, caller: Caller, ask: TokenName) -> TokenView:
+@endpoint("DELETE", "/v1/tokens/{name}", Scope.TENANT_MANAGE, role=REGISTRY, weight=50)
+async def revoke_token(handler: Registry, caller: Caller, request: TokenName) -> TokenView:
     """Ends a token and its streams."""
-    return await desk.revoke(caller, ask.name)
+    return await handler.revoke(caller, request.name)
 
 
-@verb("GET", "/v1/access-log", Scope.TENANT_MANAGE, role=ACCESS, weight=20)
-async def access_log(desk: Gatekeeper, caller: Caller, ask: AccessPlace) -> AccessPage:
+@endpoint("GET", "/v1/access-log", Scope.TENANT_MANAGE, role=ACCESS, weight=20)
+async def access_log(handler: Authenticator, caller: Caller, request: AccessPlace) -> AccessPage:
     """Who has asked what, and who was refused. A manager sees only the lines of their own tenant."""
-    return desk.log.read(caller, ask.limit, ask.before)
+    return handler.log.read(caller, request.limit, request.before)

@@ -1,4 +1,4 @@
-"""The verbs of invitations and members. Every node lists the members; only the founder's changes them."""
+"""The endpoints of invitations and members. Every node lists the members; only the founder's changes them."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 from msgspec import Meta
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import EVERY_NODE, HEX, Caller, Scope, verb
+from quorate.api.endpoints.registry import EVERY_NODE, HEX, Caller, Scope, endpoint
 from quorate.errors import InvalidField
 from quorate.model.admission_views import (
     InvitationOrder,
@@ -21,7 +21,7 @@ from quorate.model.admission_views import (
 )
 
 if TYPE_CHECKING:
-    from quorate.node.node import Shell
+    from quorate.node.node import Node
     from quorate.node.roles.authority.role import AuthorityRole
 
 
@@ -36,32 +36,32 @@ def invitation_named(text: str) -> InvitationName:
     return InvitationName(text)
 
 
-@verb("POST", "/v1/invitations", Scope.NODE_OPERATE, status=201, role="authority")
-async def invite(desk: AuthorityRole, caller: Caller, ask: InvitationOrder) -> NewInvitation:
+@endpoint("POST", "/v1/invitations", Scope.NODE_OPERATE, status=201, role="authority")
+async def invite(handler: AuthorityRole, caller: Caller, request: InvitationOrder) -> NewInvitation:
     """Makes an invitation. Only this answer has its secret."""
-    return await desk.invite(ask)
+    return await handler.invite(request)
 
 
-@verb("GET", "/v1/invitations", Scope.NODE_OPERATE, role="authority")
-async def invitations(desk: AuthorityRole, caller: Caller, ask: None) -> list[InvitationView]:
+@endpoint("GET", "/v1/invitations", Scope.NODE_OPERATE, role="authority")
+async def invitations(handler: AuthorityRole, caller: Caller, request: None) -> list[InvitationView]:
     """The invitations, in the order in which they expire. Each stays for at least 30 days after that."""
-    return desk.invitations()
+    return handler.invitations()
 
 
-@verb("DELETE", "/v1/invitations/{invitation}", Scope.NODE_OPERATE, role="authority")
-async def revoke_invitation(desk: AuthorityRole, caller: Caller, ask: InvitationName) -> InvitationView:
+@endpoint("DELETE", "/v1/invitations/{invitation}", Scope.NODE_OPERATE, role="authority")
+async def revoke_invitation(handler: AuthorityRole, caller: Caller, request: InvitationName) -> InvitationView:
     """Lets nobody else join with an invitation. Those who have joined stay."""
-    return await desk.revoke(ask.invitation)
+    return await handler.revoke(request.invitation)
 
 
-@verb("GET", "/v1/members", Scope.SIGNED_IN, role=EVERY_NODE)
-async def members(desk: Shell, caller: Caller, ask: None) -> list[MemberView]:
+@endpoint("GET", "/v1/members", Scope.SIGNED_IN, role=EVERY_NODE)
+async def members(handler: Node, caller: Caller, request: None) -> list[MemberView]:
     """The members that this node knows, with those that were removed."""
-    reached, states = desk.peers(), dict[bytes, MemberState]()
-    for peer in desk.members.ids:
-        if (service := desk.presence.service_of(peer)) == "left" or peer in reached:
+    reached, states = handler.peers(), dict[bytes, MemberState]()
+    for peer in handler.members.ids:
+        if (service := handler.presence.service_of(peer)) == "left" or peer in reached:
             states[peer] = "reachable" if service == "serving" else service
-    states[desk.node_id] = "this node"
+    states[handler.node_id] = "this node"
     return [
         MemberView(
             id=one.account.hex(),
@@ -72,12 +72,12 @@ async def members(desk: Shell, caller: Caller, ask: None) -> list[MemberView]:
             state="removed" if one.removed_ms else states.get(one.account, "unreachable"),
             joined_ms=one.joined_ms,
         )
-        for one in desk.members.all()
+        for one in handler.members.all()
         if not one.is_user
     ]
 
 
-@verb("POST", "/v1/removals", Scope.NODE_OPERATE, role="authority")
-async def remove_member(desk: AuthorityRole, caller: Caller, ask: RemovalOrder) -> RemovalView:
+@endpoint("POST", "/v1/removals", Scope.NODE_OPERATE, role="authority")
+async def remove_member(handler: AuthorityRole, caller: Caller, request: RemovalOrder) -> RemovalView:
     """Removes a member for ever. Every node cuts it off, and it gets no further certificate."""
-    return await desk.remove(ask)
+    return await handler.remove(request)

@@ -1,7 +1,7 @@
 """Checks that the objects in a tenant's question are its own, and that they fit its quotas.
 
-`Verb.call` finds the guard by the type of the question, so a new verb about a job cannot forget the check. What belongs
-to another tenant is refused by the same line as what does not exist.
+`Endpoint.call` finds the guard by the type of the question, so a new endpoint about a job cannot forget the check. What
+belongs to another tenant is refused by the same line as what does not exist.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from quorate.api.endpoints.blobs import BlobName, NamedBlob, digests_named
 from quorate.api.endpoints.disputes import FeedPlace
 from quorate.api.endpoints.jobs import JobName, receipt, require_job_id, result
 from quorate.api.endpoints.money import AccountName
-from quorate.api.endpoints.registry import GRANTS, GUARDS, REGISTRY, TENANTS, Guard, Visit, digest_named
+from quorate.api.endpoints.registry import GRANTS, GUARDS, REGISTRY, TENANTS, Guard, TenantCall, digest_named
 from quorate.crypto.digests import blob_digest, body_digest
 from quorate.errors import InvalidField, NotAllowed, UnknownBlob, UnknownContract, UnknownData, UnknownJob
 from quorate.model.codec import decode
@@ -36,18 +36,18 @@ from quorate.model.views import Ids
 
 if TYPE_CHECKING:
     from quorate.node.access.grants import GrantBook
-    from quorate.node.access.tenant_usage import Belongings
-    from quorate.node.roles.requester.job_handler import JobDesk
+    from quorate.node.access.tenant_usage import TenantUsage
+    from quorate.node.roles.requester.job_handler import JobHandler
 
 ThingKind = Literal["job", "blob", "contract"]
 
 
-def reaches(visit: Visit, kind: ThingKind, thing: bytes, function: str = "") -> bool:
-    """Whether the caller may use this thing for this verb. Only this function decides it."""
+def reaches(visit: TenantCall, kind: ThingKind, thing: bytes, function: str = "") -> bool:
+    """Whether the caller may use this thing for this endpoint. Only this function decides it."""
     return is_own(visit, kind, thing) or _grants(visit).lets(visit.caller, visit.verb.scope, kind, thing, function)
 
 
-def is_own(visit: Visit, kind: ThingKind, thing: bytes) -> bool:
+def is_own(visit: TenantCall, kind: ThingKind, thing: bytes) -> bool:
     kept = _kept(visit)
     if kind == "job":
         return (signer := kept.signer_of(thing)) is not None and visit.caller.sees(signer)
@@ -62,23 +62,23 @@ def guards(*kinds: type) -> Callable[[Guard], Guard]:
     return listed
 
 
-def _kept(visit: Visit) -> Belongings:
-    kept: Belongings = visit.desks[TENANTS].belongings
+def _kept(visit: TenantCall) -> TenantUsage:
+    kept: TenantUsage = visit.handlers[TENANTS].tenant_usage
     return kept
 
 
-def _grants(visit: Visit) -> GrantBook:
-    book: GrantBook = visit.desks[GRANTS]
+def _grants(visit: TenantCall) -> GrantBook:
+    book: GrantBook = visit.handlers[GRANTS]
     return book
 
 
-def _jobs(visit: Visit) -> JobDesk:
-    desk: JobDesk = visit.desks["requester"]
-    return desk
+def _jobs(visit: TenantCall) -> JobHandler:
+    handler: JobHandler = visit.handlers["requester"]
+    return handler
 
 
-def _require_signers(visit: Visit, field: str, *accounts: bytes) -> None:
-    """The desk verifies the signature afterwards."""
+def _require_signers(visit: TenantCall, field: str, *accounts: bytes) -> None:
+    """The handler verifies the signature afterwards."""
     if not all(map(visit.caller.sees, accounts)):
         limit, fix = "a key of the caller's tenant", "sign with your own key"
         raise NotAllowed("signed by another account", field=field, limit=limit, fix=fix)
@@ -91,12 +91,12 @@ def _no_job() -> UnknownJob:
     return UnknownJob("no such job here", field="job", limit="the jobs of your tenant", fix="quorate list")
 
 
-def _require_jobs(visit: Visit, jobs: Iterable[bytes]) -> None:
+def _require_jobs(visit: TenantCall, jobs: Iterable[bytes]) -> None:
     if not all(reaches(visit, "job", job) for job in jobs):
         raise _no_job()
 
 
-def _open_results(visit: Visit, jobs: Iterable[bytes]) -> None:
+def _open_results(visit: TenantCall, jobs: Iterable[bytes]) -> None:
     """The answer names results and logs by their digests, and the tenant will ask for them next."""
     for job in jobs:
         if is_own(visit, "job", job):
@@ -105,7 +105,7 @@ def _open_results(visit: Visit, jobs: Iterable[bytes]) -> None:
             _grants(visit).open_outputs(visit.caller, job, _jobs(visit).outputs(JobId(job)))
 
 
-async def _while_granted(visit: Visit, job: bytes, items: AsyncGenerator[Any, None]) -> AsyncGenerator[Any, None]:
+async def _while_granted(visit: TenantCall, job: bytes, items: AsyncGenerator[Any, None]) -> AsyncGenerator[Any, None]:
     async with contextlib.aclosing(items):
         async for item in items:
             if not reaches(visit, "job", job):
@@ -114,16 +114,16 @@ async def _while_granted(visit: Visit, job: bytes, items: AsyncGenerator[Any, No
 
 
 @guards(JobName)
-async def _named_job(visit: Visit, ask: JobName) -> Any:
-    require_job_id(ask.job)
-    is_whole = len(ask.job) == 2 * DIGEST_BYTES
-    fitting = [bytes.fromhex(ask.job)] if is_whole else _kept(visit).jobs_beginning(ask.job)
+async def _named_job(visit: TenantCall, request: JobName) -> Any:
+    require_job_id(request.job)
+    is_whole = len(request.job) == 2 * DIGEST_BYTES
+    fitting = [bytes.fromhex(request.job)] if is_whole else _kept(visit).jobs_beginning(request.job)
     found = [job for job in fitting if reaches(visit, "job", job)]
     if not found:
         raise _no_job()
     if len(found) > 1:
-        raise InvalidField(f"more than one job begins with {ask.job}", field="job", fix="give more of the id")
-    answer = await visit.run(ask if is_whole else replace(ask, job=found[0].hex()))
+        raise InvalidField(f"more than one job begins with {request.job}", field="job", fix="give more of the id")
+    answer = await visit.run(request if is_whole else replace(request, job=found[0].hex()))
     if visit.verb in (result, receipt):
         _open_results(visit, found)
     if isinstance(answer, AsyncGeneratorType) and not is_own(visit, "job", found[0]):
@@ -132,29 +132,29 @@ async def _named_job(visit: Visit, ask: JobName) -> Any:
 
 
 @guards(JobIds, Await, EvidenceOrder)
-async def _listed_jobs(visit: Visit, ask: JobIds | Await | EvidenceOrder) -> Any:
-    if isinstance(ask, Await) and ask.results:
+async def _listed_jobs(visit: TenantCall, request: JobIds | Await | EvidenceOrder) -> Any:
+    if isinstance(request, Await) and request.results:
         visit = visit._replace(verb=result)  # a grant of the job alone must not show its result
-    _require_jobs(visit, ask.jobs)
-    answer = await visit.run(ask)
-    _require_jobs(visit, ask.jobs)  # a grant may have ended during the wait
-    if isinstance(ask, Await) and ask.results:
-        _open_results(visit, ask.jobs)
+    _require_jobs(visit, request.jobs)
+    answer = await visit.run(request)
+    _require_jobs(visit, request.jobs)  # a grant may have ended during the wait
+    if isinstance(request, Await) and request.results:
+        _open_results(visit, request.jobs)
     return answer
 
 
 @guards(Wraps)
-async def _wraps(visit: Visit, ask: Wraps) -> Any:
-    _require_jobs(visit, (entry.job for entry in ask.jobs))
-    return await visit.run(ask)
+async def _wraps(visit: TenantCall, request: Wraps) -> Any:
+    _require_jobs(visit, (entry.job for entry in request.jobs))
+    return await visit.run(request)
 
 
 @guards(Submission)
-async def _submission(visit: Visit, ask: Submission) -> Any:
+async def _submission(visit: TenantCall, request: Submission) -> Any:
     kept, space = _kept(visit), visit.caller.space
-    brought: dict[bytes, int] = {blob_digest(data): len(data) for data in ask.blobs}
+    brought: dict[bytes, int] = {blob_digest(data): len(data) for data in request.blobs}
     prices: dict[bytes, int] = {}
-    for order in ask.orders:
+    for order in request.orders:
         job = decode(order.job.body, Job)
         _require_signers(visit, "requester", order.job.signer, job.core.requester)
         _require_callee(visit, job.core)
@@ -166,16 +166,16 @@ async def _submission(visit: Visit, ask: Submission) -> Any:
         await asyncio.sleep(0)
     with kept.taking(space, sum(size for digest, size in brought.items() if not kept.has_blob(space, digest)), prices):
         kept.add_blobs(space, brought)
-        return await visit.run(ask)
+        return await visit.run(request)
 
 
 # Blobs and data sets
 
 
 @guards(BlobName)
-async def _blob(visit: Visit, ask: BlobName) -> Any:
-    if reaches(visit, "blob", digest_named(ask.digest)):
-        return await visit.run(ask)
+async def _blob(visit: TenantCall, request: BlobName) -> Any:
+    if reaches(visit, "blob", digest_named(request.digest)):
+        return await visit.run(request)
     if visit.verb.gives is bool:
         return False
     raise _no_blob()
@@ -186,8 +186,8 @@ def _no_blob() -> UnknownBlob:
 
 
 @guards(Ids)
-async def _missing(visit: Visit, ask: Ids) -> Ids:
-    digests = digests_named(ask)
+async def _missing(visit: TenantCall, request: Ids) -> Ids:
+    digests = digests_named(request)
     own = [digest for digest in digests if is_own(visit, "blob", digest)]
     there = {digest.hex() for digest in own}
     there -= set((await visit.run(Ids(tuple(sorted(there))))).digests)
@@ -196,83 +196,83 @@ async def _missing(visit: Visit, ask: Ids) -> Ids:
 
 
 @guards(NamedBlob)
-async def _upload(visit: Visit, ask: NamedBlob) -> None:
-    with _kept(visit).taking(visit.caller.space, len(ask.body), {}):
-        await visit.run(ask)
-    _kept(visit).add_blobs(visit.caller.space, [digest_named(ask.digest)])
-    await visit.desks[REGISTRY].saved()
+async def _upload(visit: TenantCall, request: NamedBlob) -> None:
+    with _kept(visit).taking(visit.caller.space, len(request.body), {}):
+        await visit.run(request)
+    _kept(visit).add_blobs(visit.caller.space, [digest_named(request.digest)])
+    await visit.handlers[REGISTRY].saved()
 
 
 @guards(DataOrder)
-async def _data_set(visit: Visit, ask: DataOrder) -> Any:
-    """The node keeps room for the whole set from now on. `DataDesk` itself keeps the sets of tenants apart."""
-    is_new = not _jobs(visit).data.holds(visit.caller.space, ask)
-    with _kept(visit).taking(visit.caller.space, ask.chunks.size_bytes * is_new, {}):
-        return await visit.run(ask)
+async def _data_set(visit: TenantCall, request: DataOrder) -> Any:
+    """The node keeps room for the whole set from now on. `DataHandler` itself keeps the sets of tenants apart."""
+    is_new = not _jobs(visit).data.holds(visit.caller.space, request)
+    with _kept(visit).taking(visit.caller.space, request.chunks.size_bytes * is_new, {}):
+        return await visit.run(request)
 
 
 # Contracts and money
 
 
-def _require_contract(visit: Visit, contract: bytes, function: str = "") -> None:
+def _require_contract(visit: TenantCall, contract: bytes, function: str = "") -> None:
     if not reaches(visit, "contract", contract, function):
         limit = "the contracts of your tenant"
         raise UnknownContract("no such contract here", field="contract", limit=limit, fix="deploy it first")
 
 
-def _require_callee(visit: Visit, core: JobCore) -> None:
+def _require_callee(visit: TenantCall, core: JobCore) -> None:
     if core.call:
         _require_contract(visit, core.call.contract, core.program.entry)
 
 
-def _opened(visit: Visit, answer: ContractHead) -> ContractHead:
+def _opened(visit: TenantCall, answer: ContractHead) -> ContractHead:
     if head := answer.head:
         _kept(visit).add_blobs(visit.caller.space, (head.deployment.contract.program, head.state))
     return answer
 
 
 @guards(QuoteRequest)
-async def _quote(visit: Visit, ask: QuoteRequest) -> Any:
+async def _quote(visit: TenantCall, request: QuoteRequest) -> Any:
     """A contract that is not the caller's is quoted like one that is not deployed yet."""
-    _jobs(visit).require_bought(ask.core, visit.caller)
-    if (call := ask.core.call) and not reaches(visit, "contract", call.contract):
-        ask = replace(ask, core=replace(ask.core, call=replace(call, contract=bytes(DIGEST_BYTES))))
-    return await visit.run(ask)
+    _jobs(visit).require_bought(request.core, visit.caller)
+    if (call := request.core.call) and not reaches(visit, "contract", call.contract):
+        request = replace(request, core=replace(request.core, call=replace(call, contract=bytes(DIGEST_BYTES))))
+    return await visit.run(request)
 
 
 @guards(AskContract)
-async def _contract(visit: Visit, ask: AskContract) -> ContractHead:
-    _require_contract(visit, ask.contract)
-    return _opened(visit, await visit.run(ask))
+async def _contract(visit: TenantCall, request: AskContract) -> ContractHead:
+    _require_contract(visit, request.contract)
+    return _opened(visit, await visit.run(request))
 
 
 @guards(DeployOrder)
-async def _deployment(visit: Visit, ask: DeployOrder) -> ContractHead:
-    deployment = decode(ask.deployment.body, Deployment)
-    _require_signers(visit, "deployer", ask.deployment.signer, deployment.deployer)
-    with _kept(visit).taking(visit.caller.space, len(ask.program) + len(ask.state), {}):
+async def _deployment(visit: TenantCall, request: DeployOrder) -> ContractHead:
+    deployment = decode(request.deployment.body, Deployment)
+    _require_signers(visit, "deployer", request.deployment.signer, deployment.deployer)
+    with _kept(visit).taking(visit.caller.space, len(request.program) + len(request.state), {}):
         # First, because the ledger may take the contract although its answer never comes.
-        _kept(visit).add_contract(visit.caller.space, body_digest("deployment", ask.deployment.body))
-        return _opened(visit, await visit.run(ask))
+        _kept(visit).add_contract(visit.caller.space, body_digest("deployment", request.deployment.body))
+        return _opened(visit, await visit.run(request))
 
 
 @guards(MoneyOrder)
-async def _money(visit: Visit, ask: MoneyOrder) -> Any:
-    _require_signers(visit, "transaction", ask.transaction.signer)
-    return await visit.run(ask)
+async def _money(visit: TenantCall, request: MoneyOrder) -> Any:
+    _require_signers(visit, "transaction", request.transaction.signer)
+    return await visit.run(request)
 
 
 @guards(AccountName)
-async def _account(visit: Visit, ask: AccountName) -> AccountView:
+async def _account(visit: TenantCall, request: AccountName) -> AccountView:
     """The movements of a provider name the jobs and accounts of its buyers."""
-    view: AccountView = await visit.run(ask)
+    view: AccountView = await visit.run(request)
     return view if visit.caller.sees(bytes.fromhex(view.account)) else replace(view, movements=())
 
 
 @guards(FeedPlace)
-async def _scores(visit: Visit, ask: FeedPlace) -> ScoreFeed:
+async def _scores(visit: TenantCall, request: FeedPlace) -> ScoreFeed:
     """Scores can be recomputed without the ids of the jobs."""
-    page: ScoreFeed = await visit.run(ask)
+    page: ScoreFeed = await visit.run(request)
     shown = (one if is_own(visit, "job", bytes.fromhex(one.job)) else replace(one, job="") for one in page.changes)
     return replace(page, changes=tuple(shown))
 
@@ -281,15 +281,15 @@ async def _scores(visit: Visit, ask: FeedPlace) -> ScoreFeed:
 
 
 @guards(Grantee)
-async def _grantee(visit: Visit, ask: Grantee) -> Any:
-    _require_signers(visit, "bundle", visit.desks[GRANTS].account_of(ask.bundle))
-    return await visit.run(ask)
+async def _grantee(visit: TenantCall, request: Grantee) -> Any:
+    _require_signers(visit, "bundle", visit.handlers[GRANTS].account_of(request.bundle))
+    return await visit.run(request)
 
 
 @guards(GrantOrder)
-async def _grant(visit: Visit, ask: GrantOrder) -> Any:
-    """No grant opens this verb, so nobody passes on what they were granted."""
-    grant = ask.grant
+async def _grant(visit: TenantCall, request: GrantOrder) -> Any:
+    """No grant opens this endpoint, so nobody passes on what they were granted."""
+    grant = request.grant
     _require_signers(visit, "owner", grant.owner)
     if grant.kind == "function":
         _require_contract(visit, grant.object)
@@ -301,5 +301,5 @@ async def _grant(visit: Visit, ask: GrantOrder) -> Any:
         _require_jobs(visit, [grant.object])
     elif not reaches(visit, "blob", grant.object):
         raise _no_blob()
-    with _kept(visit).taking(visit.caller.space, len(ask.data), {}):
-        return await visit.run(ask)
+    with _kept(visit).taking(visit.caller.space, len(request.data), {}):
+        return await visit.run(request)

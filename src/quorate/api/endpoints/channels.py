@@ -1,18 +1,18 @@
-"""The verbs of channels. The desk keeps the channels of tenants apart."""
+"""The endpoints of channels. The handler keeps the channels of tenants apart."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import CHANNELS, HEX, Caller, Scope, verb
+from quorate.api.endpoints.registry import CHANNELS, HEX, Caller, Scope, endpoint
 from quorate.errors import InvalidField
 from quorate.model.channel import ChannelList, ChannelView
 from quorate.model.money import MoneyOrder
 from quorate.model.units import DIGEST_BYTES
 
 if TYPE_CHECKING:
-    from quorate.node.channel_handler import ChannelDesk
+    from quorate.node.channel_handler import ChannelHandler
 
 DIGITS_MIN = 4
 
@@ -29,22 +29,22 @@ def require_channel_id(text: str) -> None:
         raise InvalidField(f"{text[:80]!r} is no id", field="channel", limit=limit, fix="quorate channel list")
 
 
-@verb("POST", "/v1/channels", Scope.JOBS_SUBMIT, role=CHANNELS, weight=10)
-async def open_channel(desk: ChannelDesk, caller: Caller, ask: MoneyOrder) -> ChannelView:
+@endpoint("POST", "/v1/channels", Scope.JOBS_SUBMIT, role=CHANNELS, weight=10)
+async def open_channel(handler: ChannelHandler, caller: Caller, request: MoneyOrder) -> ChannelView:
     """Puts credits aside for one provider, by a signed `open_channel` that names this node. From then on, the
     channel pays for the signer's jobs of one provider. The same order again opens nothing."""
-    return await desk.open(ask)
+    return await handler.open(request)
 
 
-@verb("GET", "/v1/channels", Scope.JOBS_READ, role=CHANNELS, weight=5)
-async def channels(desk: ChannelDesk, caller: Caller, ask: None) -> ChannelList:
+@endpoint("GET", "/v1/channels", Scope.JOBS_READ, role=CHANNELS, weight=5)
+async def channels(handler: ChannelHandler, caller: Caller, request: None) -> ChannelList:
     """The channels that have not ended. The owner also sees those that pay this node."""
-    return desk.listing(caller)
+    return handler.listing(caller)
 
 
-@verb("POST", "/v1/channels/{channel}/close", Scope.JOBS_SUBMIT, role=CHANNELS, weight=10)
-async def close_channel(desk: ChannelDesk, caller: Caller, ask: ChannelName) -> ChannelView:
+@endpoint("POST", "/v1/channels/{channel}/close", Scope.JOBS_SUBMIT, role=CHANNELS, weight=10)
+async def close_channel(handler: ChannelHandler, caller: Caller, request: ChannelName) -> ChannelView:
     """Closes a channel, after its jobs have ended. The payer gets the rest at once, or at `ends_ms` if the provider
     does not answer."""
-    require_channel_id(ask.channel)
-    return await desk.close(caller, ask.channel)
+    require_channel_id(request.channel)
+    return await handler.close(caller, request.channel)

@@ -1,4 +1,4 @@
-"""The verbs of data sets."""
+"""The endpoints of data sets."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 from msgspec import Meta
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import Caller, Scope, digest_named, verb
+from quorate.api.endpoints.registry import Caller, Scope, digest_named, endpoint
 from quorate.model.dataset import DataOrder
 from quorate.model.views import (
     ChunkCheck,
@@ -15,7 +15,7 @@ from quorate.model.views import (
 )
 
 if TYPE_CHECKING:
-    from quorate.node.roles.requester.job_handler import JobDesk
+    from quorate.node.roles.requester.job_handler import JobHandler
 
 
 class DataLabel(Parameters, frozen=True):
@@ -31,37 +31,37 @@ class NamedChunk(DataPiece, frozen=True):
     body: bytes
 
 
-@verb("POST", "/v1/data", Scope.JOBS_SUBMIT, status=204, weight=10)
-async def hold_data(desk: JobDesk, caller: Caller, ask: DataOrder) -> None:
+@endpoint("POST", "/v1/data", Scope.JOBS_SUBMIT, status=204, weight=10)
+async def hold_data(handler: JobHandler, caller: Caller, request: DataOrder) -> None:
     """Announces a data set, which the node then keeps for the caller. Refused if there is no room for it."""
-    await desk.data.hold(caller.space, ask)
+    await handler.data.hold(caller.space, request)
 
 
-@verb("POST", "/v1/data/{digest}/chunks/{number}/check", Scope.JOBS_SUBMIT, weight=10)
-async def check_chunk(desk: JobDesk, caller: Caller, ask: DataPiece) -> ChunkCheck:
+@endpoint("POST", "/v1/data/{digest}/chunks/{number}/check", Scope.JOBS_SUBMIT, weight=10)
+async def check_chunk(handler: JobHandler, caller: Caller, request: DataPiece) -> ChunkCheck:
     """Whether a chunk is here. The node reads it, and removes it if it is damaged."""
-    return ChunkCheck(await desk.data.check(caller.space, digest_named(ask.digest), ask.number))
+    return ChunkCheck(await handler.data.check(caller.space, digest_named(request.digest), request.number))
 
 
-@verb("PUT", "/v1/data/{digest}/chunks/{number}", Scope.JOBS_SUBMIT, status=204, weight=10)
-async def put_chunk(desk: JobDesk, caller: Caller, ask: NamedChunk) -> None:
+@endpoint("PUT", "/v1/data/{digest}/chunks/{number}", Scope.JOBS_SUBMIT, status=204, weight=10)
+async def put_chunk(handler: JobHandler, caller: Caller, request: NamedChunk) -> None:
     """Stores a sealed chunk of an announced set. It is on disk when the answer comes."""
-    await desk.data.put(caller.space, digest_named(ask.digest), ask.number, ask.body)
+    await handler.data.put(caller.space, digest_named(request.digest), request.number, request.body)
 
 
-@verb("GET", "/v1/data/{digest}/blocks/{number}", Scope.RESULTS_READ)
-async def get_block(desk: JobDesk, caller: Caller, ask: DataPiece) -> bytes:
+@endpoint("GET", "/v1/data/{digest}/blocks/{number}", Scope.RESULTS_READ)
+async def get_block(handler: JobHandler, caller: Caller, request: DataPiece) -> bytes:
     """One sealed block of a data set."""
-    return desk.data.block(caller, digest_named(ask.digest), ask.number)
+    return handler.data.block(caller, digest_named(request.digest), request.number)
 
 
-@verb("GET", "/v1/data", Scope.JOBS_READ)
-async def held_data(desk: JobDesk, caller: Caller, ask: None) -> list[HeldData]:
+@endpoint("GET", "/v1/data", Scope.JOBS_READ)
+async def held_data(handler: JobHandler, caller: Caller, request: None) -> list[HeldData]:
     """The data sets that the node keeps for the caller, also granted ones, and how many chunks each lacks."""
-    return desk.data.listing(caller)
+    return handler.data.listing(caller)
 
 
-@verb("POST", "/v1/data/{label}/release", Scope.JOBS_SUBMIT, status=204)
-async def release_data(desk: JobDesk, caller: Caller, ask: DataLabel) -> None:
+@endpoint("POST", "/v1/data/{label}/release", Scope.JOBS_SUBMIT, status=204)
+async def release_data(handler: JobHandler, caller: Caller, request: DataLabel) -> None:
     """Removes the set that the caller has added under this label. Its chunks stay while a job needs them."""
-    await desk.data.release(caller.space, digest_named(ask.label, "label"))
+    await handler.data.release(caller.space, digest_named(request.label, "label"))

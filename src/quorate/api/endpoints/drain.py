@@ -1,29 +1,29 @@
-"""The verbs with which the owner takes a node out of service, and back."""
+"""The endpoints with which the owner takes a node out of service, and back."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from quorate.api.endpoints.registry import LEAVING, Caller, Scope, verb
+from quorate.api.endpoints.registry import LEAVING, Caller, Scope, endpoint
 from quorate.model.departure import DepartureView, ServiceView
 
 if TYPE_CHECKING:
-    from quorate.node.drain_handler import LeavingDesk
+    from quorate.node.drain_handler import DrainHandler
 
 
-@verb("POST", "/v1/node/drain", Scope.NODE_OPERATE, role=LEAVING)
-async def drain(desk: LeavingDesk, caller: Caller, ask: None) -> ServiceView:
+@endpoint("POST", "/v1/node/drain", Scope.NODE_OPERATE, role=LEAVING)
+async def drain(handler: DrainHandler, caller: Caller, request: None) -> ServiceView:
     """Withdraws the node's offers and refuses new jobs, also after a restart. Jobs under way go on."""
-    return await desk.drain()
+    return await handler.drain()
 
 
-@verb("POST", "/v1/node/resume", Scope.NODE_OPERATE, role=LEAVING)
-async def resume(desk: LeavingDesk, caller: Caller, ask: None) -> ServiceView:
+@endpoint("POST", "/v1/node/resume", Scope.NODE_OPERATE, role=LEAVING)
+async def resume(handler: DrainHandler, caller: Caller, request: None) -> ServiceView:
     """Lets a node take jobs again that was drained, or has left and is still a member."""
-    return await desk.resume()
+    return await handler.resume()
 
 
-@verb("POST", "/v1/node/leave", Scope.NODE_OPERATE, role=LEAVING)
-async def leave(desk: LeavingDesk, caller: Caller, ask: None) -> DepartureView:
+@endpoint("POST", "/v1/node/leave", Scope.NODE_OPERATE, role=LEAVING)
+async def leave(handler: DrainHandler, caller: Caller, request: None) -> DepartureView:
     """Drains a node without jobs, and puts its stake on its way back. Ends its membership if it has no money."""
-    return await desk.leave()
+    return await handler.leave()

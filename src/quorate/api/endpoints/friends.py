@@ -1,11 +1,11 @@
-"""The verbs with which an operator gives free service and credit."""
+"""The endpoints with which an operator gives free service and credit."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import FRIENDS, Caller, Scope, verb
+from quorate.api.endpoints.registry import FRIENDS, Caller, Scope, endpoint
 from quorate.model.friends import FriendList, FriendOrder, Repayment
 
 if TYPE_CHECKING:
@@ -18,25 +18,25 @@ class FriendName(Parameters, frozen=True):
     node: str
 
 
-@verb("GET", "/v1/friends", Scope.NODE_OPERATE, role=FRIENDS)
-async def friends(desk: Friends, caller: Caller, ask: None) -> FriendList:
+@endpoint("GET", "/v1/friends", Scope.NODE_OPERATE, role=FRIENDS)
+async def friends(handler: Friends, caller: Caller, request: None) -> FriendList:
     """The friends of this node, their friends, and who owes what."""
-    return desk.listing()
+    return handler.listing()
 
 
-@verb("POST", "/v1/friends", Scope.NODE_OPERATE, role=FRIENDS)
-async def add_friend(desk: Friends, caller: Caller, ask: FriendOrder) -> FriendList:
+@endpoint("POST", "/v1/friends", Scope.NODE_OPERATE, role=FRIENDS)
+async def add_friend(handler: Friends, caller: Caller, request: FriendOrder) -> FriendList:
     """Writes the rule for a friend. It replaces an earlier rule for that node."""
-    return await desk.add(ask)
+    return await handler.add(request)
 
 
-@verb("DELETE", "/v1/friends/{node}", Scope.NODE_OPERATE, role=FRIENDS)
-async def remove_friend(desk: Friends, caller: Caller, ask: FriendName) -> FriendList:
+@endpoint("DELETE", "/v1/friends/{node}", Scope.NODE_OPERATE, role=FRIENDS)
+async def remove_friend(handler: Friends, caller: Caller, request: FriendName) -> FriendList:
     """Ends the rule for a friend. Its running jobs go on, and its debt stays."""
-    return await desk.remove(ask.node)
+    return await handler.remove(request.node)
 
 
-@verb("POST", "/v1/repayments", Scope.NODE_OPERATE, role=FRIENDS)
-async def note_repayment(desk: Friends, caller: Caller, ask: Repayment) -> FriendList:
+@endpoint("POST", "/v1/repayments", Scope.NODE_OPERATE, role=FRIENDS)
+async def note_repayment(handler: Friends, caller: Caller, request: Repayment) -> FriendList:
     """Lowers the debt of a node. No money moves."""
-    return await desk.repay(ask)
+    return await handler.repay(request)

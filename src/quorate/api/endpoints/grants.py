@@ -1,4 +1,4 @@
-"""The verbs of grants. `authorization.py` checks that a tenant grants only what is its own."""
+"""The endpoints of grants. `authorization.py` checks that a tenant grants only what is its own."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 from msgspec import Meta
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import GRANTS, Caller, Scope, digest_named, verb
+from quorate.api.endpoints.registry import GRANTS, Caller, Scope, digest_named, endpoint
 from quorate.model.grant import Grantee, GrantOrder, GrantView
 
 if TYPE_CHECKING:
@@ -22,37 +22,37 @@ class GranteeName(Parameters, frozen=True):
     account: Annotated[str, Meta(pattern="^[0-9a-f]{64}$", description="What follows `did:quorate:`.")]
 
 
-@verb("POST", "/v1/grantees", Scope.RESULTS_READ, status=204, role=GRANTS, weight=50)
-async def add_grantee(desk: GrantBook, caller: Caller, ask: Grantee) -> None:
+@endpoint("POST", "/v1/grantees", Scope.RESULTS_READ, status=204, role=GRANTS, weight=50)
+async def add_grantee(handler: GrantBook, caller: Caller, request: Grantee) -> None:
     """Leaves the key for which others wrap what they grant."""
-    await desk.add_grantee(ask)
+    await handler.add_grantee(request)
 
 
-@verb("GET", "/v1/grantees/{account}", Scope.GRANTS_WRITE, role=GRANTS, weight=5)
-async def grantee(desk: GrantBook, caller: Caller, ask: GranteeName) -> Grantee:
+@endpoint("GET", "/v1/grantees/{account}", Scope.GRANTS_WRITE, role=GRANTS, weight=5)
+async def grantee(handler: GrantBook, caller: Caller, request: GranteeName) -> Grantee:
     """The key that a person of any tenant has left."""
-    return desk.grantee(digest_named(ask.account, "account"))
+    return handler.grantee(digest_named(request.account, "account"))
 
 
-@verb("POST", "/v1/grants", Scope.GRANTS_WRITE, status=201, role=GRANTS, weight=50)
-async def add_grant(desk: GrantBook, caller: Caller, ask: GrantOrder) -> GrantView:
+@endpoint("POST", "/v1/grants", Scope.GRANTS_WRITE, status=201, role=GRANTS, weight=50)
+async def add_grant(handler: GrantBook, caller: Caller, request: GrantOrder) -> GrantView:
     """Lets one key use a job, a result, a blob or a function. The same order again changes nothing."""
-    return await desk.add(caller, ask)
+    return await handler.add(caller, request)
 
 
-@verb("GET", "/v1/grants", Scope.JOBS_READ, role=GRANTS, weight=10)
-async def list_grants(desk: GrantBook, caller: Caller, ask: None) -> list[GrantView]:
+@endpoint("GET", "/v1/grants", Scope.JOBS_READ, role=GRANTS, weight=10)
+async def list_grants(handler: GrantBook, caller: Caller, request: None) -> list[GrantView]:
     """What the caller's tenant has granted, and what the caller's key was granted."""
-    return desk.views(caller)
+    return handler.views(caller)
 
 
-@verb("DELETE", "/v1/grants/{name}", Scope.GRANTS_WRITE, role=GRANTS, weight=50)
-async def remove_grant(desk: GrantBook, caller: Caller, ask: GrantName) -> GrantView:
+@endpoint("DELETE", "/v1/grants/{name}", Scope.GRANTS_WRITE, role=GRANTS, weight=50)
+async def remove_grant(handler: GrantBook, caller: Caller, request: GrantName) -> GrantView:
     """Ends a grant of the caller's tenant. What was read stays read."""
-    return await desk.remove(caller, ask.name)
+    return await handler.remove(caller, request.name)
 
 
-@verb("GET", "/v1/grants/{name}/data", Scope.RESULTS_READ, role=GRANTS, weight=50)
-async def granted_data(desk: GrantBook, caller: Caller, ask: GrantName) -> GrantOrder:
+@endpoint("GET", "/v1/grants/{name}/data", Scope.RESULTS_READ, role=GRANTS, weight=50)
+async def granted_data(handler: GrantBook, caller: Caller, request: GrantName) -> GrantOrder:
     """A grant of a data set to the caller, with the wrapped key of that set."""
-    return desk.data_order(caller, ask.name)
+    return handler.data_order(caller, request.name)

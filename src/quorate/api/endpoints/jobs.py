@@ -1,4 +1,4 @@
-"""The verbs of jobs, in the order of their path."""
+"""The endpoints of jobs, in the order of their path."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 from msgspec import Meta
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import HEX, Caller, Scope, verb
+from quorate.api.endpoints.registry import HEX, Caller, Scope, endpoint
 from quorate.errors import InvalidField, QuorateError, UnknownJob
 from quorate.model.claim import INLINE_BYTES_MAX
 from quorate.model.codec import encode
@@ -30,7 +30,7 @@ from quorate.model.views import (
 
 if TYPE_CHECKING:
     from quorate.jobs.requester.state import JobState
-    from quorate.node.roles.requester.job_handler import JobDesk
+    from quorate.node.roles.requester.job_handler import JobHandler
 
 WAIT_MS_MAX = 60_000
 """The longest that one question may wait for its answer."""
@@ -54,124 +54,124 @@ class LogPlace(JobName, frozen=True):
     stderr: Annotated[int, Meta(ge=0, description="How many bytes of standard error the caller has read.")] = 0
 
 
-@verb("POST", "/v1/quote", Scope.JOBS_READ, weight=5)
-async def quote(desk: JobDesk, caller: Caller, ask: QuoteRequest) -> Quote:
+@endpoint("POST", "/v1/quote", Scope.JOBS_READ, weight=5)
+async def quote(handler: JobHandler, caller: Caller, request: QuoteRequest) -> Quote:
     """The price, who sees what, and the odds, before anything is spent."""
-    return await desk.quote(ask)
+    return await handler.quote(request)
 
 
-@verb("GET", "/v1/here", Scope.JOBS_READ)
-async def own_machine(desk: JobDesk, caller: Caller, ask: None) -> OwnMachine:
+@endpoint("GET", "/v1/here", Scope.JOBS_READ)
+async def own_machine(handler: JobHandler, caller: Caller, request: None) -> OwnMachine:
     """What this node can run itself, and how busy it is. A job with proof `own` runs there; any other is bought."""
-    return desk.own_machine(caller)
+    return handler.own_machine(caller)
 
 
-@verb("POST", "/v1/jobs", Scope.JOBS_SUBMIT, status=202, weight=10)
-async def submit(desk: JobDesk, caller: Caller, ask: Submission) -> Accepted:
+@endpoint("POST", "/v1/jobs", Scope.JOBS_SUBMIT, status=202, weight=10)
+async def submit(handler: JobHandler, caller: Caller, request: Submission) -> Accepted:
     """Submits sealed and signed jobs: all or none. The same submission again gets the same jobs."""
-    _require_short_wait(ask.wait_ms)
-    accepted = await desk.submit(ask)
-    if ask.wait_ms:
+    _require_short_wait(request.wait_ms)
+    accepted = await handler.submit(request)
+    if request.wait_ms:
         # The node has taken the jobs by now, so an error here must not look like a refusal. The client asks for the
         # draws again and gets the error then.
         with contextlib.suppress(QuorateError):
-            drawn = await desk.draws(JobIds(jobs=accepted.jobs, wait_ms=ask.wait_ms))
+            drawn = await handler.draws(JobIds(jobs=accepted.jobs, wait_ms=request.wait_ms))
             return Accepted(jobs=accepted.jobs, draws=drawn)
     return accepted
 
 
-@verb("POST", "/v1/draws", Scope.JOBS_SUBMIT)
-async def draws(desk: JobDesk, caller: Caller, ask: JobIds) -> Draws:
+@endpoint("POST", "/v1/draws", Scope.JOBS_SUBMIT)
+async def draws(handler: JobHandler, caller: Caller, request: JobIds) -> Draws:
     """Who was drawn for private jobs, with the evidence."""
-    _require_short_wait(ask.wait_ms)
-    return await desk.draws(ask)
+    _require_short_wait(request.wait_ms)
+    return await handler.draws(request)
 
 
-@verb("POST", "/v1/evidence", Scope.JOBS_SUBMIT, weight=10)
-async def evidence(desk: JobDesk, caller: Caller, ask: EvidenceOrder) -> GatheredEvidence:
+@endpoint("POST", "/v1/evidence", Scope.JOBS_SUBMIT, weight=10)
+async def evidence(handler: JobHandler, caller: Caller, request: EvidenceOrder) -> GatheredEvidence:
     """Sends a nonce to the enclaves of the drawn members, and returns their evidence."""
-    _require_short_wait(ask.wait_ms)
-    return await desk.evidence(ask)
+    _require_short_wait(request.wait_ms)
+    return await handler.evidence(request)
 
 
-@verb("POST", "/v1/wraps", Scope.JOBS_SUBMIT, status=204)
-async def wrap(desk: JobDesk, caller: Caller, ask: Wraps) -> None:
+@endpoint("POST", "/v1/wraps", Scope.JOBS_SUBMIT, status=204)
+async def wrap(handler: JobHandler, caller: Caller, request: Wraps) -> None:
     """Gives the node the input keys, wrapped for the members that were drawn."""
-    await desk.wrap(ask)
+    await handler.wrap(request)
 
 
-@verb("POST", "/v1/wait", Scope.JOBS_READ)
-async def wait(desk: JobDesk, caller: Caller, ask: Await) -> JobList:
+@endpoint("POST", "/v1/wait", Scope.JOBS_READ)
+async def wait(handler: JobHandler, caller: Caller, request: Await) -> JobList:
     """Waits until all these jobs have ended, or are settled if asked, or the time is up."""
-    _require_short_wait(ask.wait_ms)
-    if ask.results:
+    _require_short_wait(request.wait_ms)
+    if request.results:
         caller.require(Scope.RESULTS_READ, "wait for results")
-    states = await desk.wait(ask)
-    ready = await _results(desk, states) if ask.results else ()
-    return JobList(await desk.views(states), ready)
+    states = await handler.wait(request)
+    ready = await _results(handler, states) if request.results else ()
+    return JobList(await handler.views(states), ready)
 
 
-@verb("GET", "/v1/jobs/{job}", Scope.JOBS_READ)
-async def status(desk: JobDesk, caller: Caller, ask: JobName) -> JobView:
+@endpoint("GET", "/v1/jobs/{job}", Scope.JOBS_READ)
+async def status(handler: JobHandler, caller: Caller, request: JobName) -> JobView:
     """The state of one job."""
-    return desk.view(await desk.once_saved(find_job(desk, caller, ask)))
+    return handler.view(await handler.once_saved(find_job(handler, caller, request)))
 
 
-@verb("GET", "/v1/jobs/{job}/live", Scope.RESULTS_READ)
-async def live(desk: JobDesk, caller: Caller, ask: LogPlace) -> LiveView:
+@endpoint("GET", "/v1/jobs/{job}/live", Scope.RESULTS_READ)
+async def live(handler: JobHandler, caller: Caller, request: LogPlace) -> LiveView:
     """What each member is doing, and the live log. For a private job, progress and log are sealed."""
-    return desk.live(find_job(desk, caller, ask), {"stdout": ask.stdout, "stderr": ask.stderr})
+    return handler.live(find_job(handler, caller, request), {"stdout": request.stdout, "stderr": request.stderr})
 
 
-@verb("GET", "/v1/jobs/{job}/explain", Scope.JOBS_READ)
-async def explain(desk: JobDesk, caller: Caller, ask: JobName) -> Explanation:
+@endpoint("GET", "/v1/jobs/{job}/explain", Scope.JOBS_READ)
+async def explain(handler: JobHandler, caller: Caller, request: JobName) -> Explanation:
     """Why a job is in its present state: which rule left which node out, who was asked, and which clock runs."""
-    return desk.explain(find_job(desk, caller, ask))
+    return handler.explain(find_job(handler, caller, request))
 
 
-@verb("POST", "/v1/jobs/{job}/cancel", Scope.JOBS_CANCEL)
-async def cancel(desk: JobDesk, caller: Caller, ask: JobName) -> JobView:
+@endpoint("POST", "/v1/jobs/{job}/cancel", Scope.JOBS_CANCEL)
+async def cancel(handler: JobHandler, caller: Caller, request: JobName) -> JobView:
     """Cancels a job. The answer comes when its program no longer runs anywhere."""
-    return desk.view(await desk.cancel(find_job(desk, caller, ask).job_id))
+    return handler.view(await handler.cancel(find_job(handler, caller, request).job_id))
 
 
-@verb("GET", "/v1/jobs/{job}/result", Scope.RESULTS_READ)
-async def result(desk: JobDesk, caller: Caller, ask: JobName) -> Outcome:
+@endpoint("GET", "/v1/jobs/{job}/result", Scope.RESULTS_READ)
+async def result(handler: JobHandler, caller: Caller, request: JobName) -> Outcome:
     """How the job ended, and the sealed copies of its result by digest."""
-    return desk.result(find_job(desk, caller, ask).job_id)
+    return handler.result(find_job(handler, caller, request).job_id)
 
 
-@verb("GET", "/v1/jobs/{job}/secrets", Scope.RESULTS_READ)
-async def job_secrets(desk: JobDesk, caller: Caller, ask: JobName) -> JobSecrets:
+@endpoint("GET", "/v1/jobs/{job}/secrets", Scope.RESULTS_READ)
+async def job_secrets(handler: JobHandler, caller: Caller, request: JobName) -> JobSecrets:
     """The sealed keys of a job. The node cannot open them."""
-    state = find_job(desk, caller, ask)
-    return JobSecrets(body=state.job.body, kept=state.kept, granted=desk.granted(caller, state.job_id))
+    state = find_job(handler, caller, request)
+    return JobSecrets(body=state.job.body, kept=state.kept, granted=handler.granted(caller, state.job_id))
 
 
-@verb("GET", "/v1/jobs/{job}/receipt", Scope.RESULTS_READ, weight=10)
-async def receipt(desk: JobDesk, caller: Caller, ask: JobName) -> Receipt:
+@endpoint("GET", "/v1/jobs/{job}/receipt", Scope.RESULTS_READ, weight=10)
+async def receipt(handler: JobHandler, caller: Caller, request: JobName) -> Receipt:
     """The receipt, which verifies offline."""
-    return await desk.receipt(find_job(desk, caller, ask).job_id)
+    return await handler.receipt(find_job(handler, caller, request).job_id)
 
 
-@verb("POST", "/v1/jobs/{job}/checked", Scope.JOBS_SUBMIT, status=204)
-async def spot_checked(desk: JobDesk, caller: Caller, ask: SpotFinding) -> None:
+@endpoint("POST", "/v1/jobs/{job}/checked", Scope.JOBS_SUBMIT, status=204)
+async def spot_checked(handler: JobHandler, caller: Caller, request: SpotFinding) -> None:
     """Tells what a spot check has found. A wrong result puts the operator's unchecked ones in doubt."""
-    await desk.spot_checked(find_job(desk, caller, ask), ask.right, caller)
+    await handler.spot_checked(find_job(handler, caller, request), request.right, caller)
 
 
 # What belongs to a caller
 
 
-def find_job(desk: JobDesk, caller: Caller, name: JobName) -> JobState:
+def find_job(handler: JobHandler, caller: Caller, name: JobName) -> JobState:
     """The job of this name. Raises UnknownJob, or InvalidField if several ids begin so.
 
     A whole id finds anybody's job. The guard of `JobName` in `authorization.py` keeps other tenants away.
     """
     require_job_id(name.job)
     if len(name.job) == 2 * DIGEST_BYTES:
-        return desk.state(JobId(bytes.fromhex(name.job)))
-    found = list(islice((state for state in desk.beginning(name.job) if caller.owns(state.job)), 2))
+        return handler.state(JobId(bytes.fromhex(name.job)))
+    found = list(islice((state for state in handler.beginning(name.job) if caller.owns(state.job)), 2))
     if not found:
         raise UnknownJob(f"no job begins with {name.job}", field="job", fix="see `quorate list`")
     if len(found) > 1:
@@ -194,20 +194,22 @@ def _require_short_wait(wait_ms: int) -> None:
         raise InvalidField(str(wait_ms), field="wait_ms", limit=f"0 to {WAIT_MS_MAX} ms", fix="ask again instead")
 
 
-async def _results(desk: JobDesk, states: Iterable[JobState]) -> tuple[Ready, ...]:
+async def _results(handler: JobHandler, states: Iterable[JobState]) -> tuple[Ready, ...]:
     """The results that the jobs have. Each comes with its first copy, unless that copy is large or missing, or
     `RESULTS_BYTES_MAX` is used up."""
     found, left = [], RESULTS_BYTES_MAX
     for state in states:
         if state.accepted:
-            view = desk.result(state.job_id)
-            copy = await _small(desk, Digest(view.delivered[0].result_digest)) if view.delivered and left > 0 else None
+            view = handler.result(state.job_id)
+            copy = (
+                await _small(handler, Digest(view.delivered[0].result_digest)) if view.delivered and left > 0 else None
+            )
             left -= len(copy or b"")
             found.append(Ready(encode(view), copy or b""))
     return tuple(found)
 
 
-async def _small(desk: JobDesk, digest: Digest) -> bytes | None:
+async def _small(handler: JobHandler, digest: Digest) -> bytes | None:
     """The blob, if it is small enough to be sent along."""
-    head = await desk.blobs.read_range(digest, 0, INLINE_BYTES_MAX + 1)
-    return await desk.blobs.get(digest) if head is not None and len(head) <= INLINE_BYTES_MAX else None
+    head = await handler.blobs.read_range(digest, 0, INLINE_BYTES_MAX + 1)
+    return await handler.blobs.get(digest) if head is not None and len(head) <= INLINE_BYTES_MAX else None

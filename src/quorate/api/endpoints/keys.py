@@ -1,4 +1,4 @@
-"""The verbs of recovery keys. Every node answers them."""
+"""The endpoints of recovery keys. Every node answers them."""
 
 from __future__ import annotations
 
@@ -8,35 +8,35 @@ from msgspec import Meta
 
 from quorate.access.caller import ALL_HOLDERS
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import KEYS, Caller, Scope, digest_named, verb
+from quorate.api.endpoints.registry import KEYS, Caller, Scope, digest_named, endpoint
 from quorate.errors import NotAllowed
 from quorate.model.money import MoneyOrder
 from quorate.model.recovery import AccountKeys, KeysProof, ReplaceKeys
 from quorate.model.units import NodeId
 
 if TYPE_CHECKING:
-    from quorate.node.key_handler import KeyDesk
+    from quorate.node.key_handler import KeyHandler
 
 
 class KeysName(Parameters, frozen=True):
     account: Annotated[str, Meta(pattern="^[0-9a-f]{64}$", description="What follows `did:quorate:`.")]
 
 
-@verb("GET", "/v1/keys/{account}", Scope.SIGNED_IN, role=KEYS, weight=10)
-async def account_keys(desk: KeyDesk, caller: Caller, ask: KeysName) -> AccountKeys:
+@endpoint("GET", "/v1/keys/{account}", Scope.SIGNED_IN, role=KEYS, weight=10)
+async def account_keys(handler: KeyHandler, caller: Caller, request: KeysName) -> AccountKeys:
     """The present keys of an account, and who holds the shares of its recovery key."""
-    return await desk.keys(NodeId(digest_named(ask.account, "account")))
+    return await handler.keys(NodeId(digest_named(request.account, "account")))
 
 
-@verb("POST", "/v1/keys", Scope.JOBS_SUBMIT, status=204, role=KEYS, weight=50)
-async def post_keys(desk: KeyDesk, caller: Caller, ask: MoneyOrder) -> None:
+@endpoint("POST", "/v1/keys", Scope.JOBS_SUBMIT, status=204, role=KEYS, weight=50)
+async def post_keys(handler: KeyHandler, caller: Caller, request: MoneyOrder) -> None:
     """Brings a signed `hold_shares` or `name_recovery` to the ledger."""
     if caller.party == ALL_HOLDERS:  # such accounts are cheap, and every node keeps their replacements for ever
         raise NotAllowed("the identity of a ticket or a note has no shares", field="caller", fix="use your own")
-    await desk.post(ask)
+    await handler.post(request)
 
 
-@verb("POST", "/v1/replacements", Scope.JOBS_SUBMIT, role=KEYS, weight=50)
-async def replace_keys(desk: KeyDesk, caller: Caller, ask: ReplaceKeys) -> KeysProof:
+@endpoint("POST", "/v1/replacements", Scope.JOBS_SUBMIT, role=KEYS, weight=50)
+async def replace_keys(handler: KeyHandler, caller: Caller, request: ReplaceKeys) -> KeysProof:
     """Replaces the keys of any account whose recovery key has signed. The same order again changes nothing."""
-    return await desk.replace(ask)
+    return await handler.replace(request)

@@ -1,4 +1,4 @@
-"""The verb that shows the market."""
+"""The endpoint that shows the market."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Annotated
 from msgspec import Meta
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import Caller, Scope, verb
+from quorate.api.endpoints.registry import Caller, Scope, endpoint
 from quorate.errors import InvalidField
 from quorate.model.market_views import MarketFilter, MarketOrder, MarketView
 
 if TYPE_CHECKING:
-    from quorate.node.roles.requester.job_handler import JobDesk
+    from quorate.node.roles.requester.job_handler import JobHandler
 
 _WORD = r"[^,*\x00-\x1f]{1,64}"
 _ONE, _SOME = f"^({_WORD})?$", f"^({_WORD}(,{_WORD}){{0,7}})?$"
@@ -28,12 +28,14 @@ class MarketQuery(Parameters, frozen=True):
     pays_micro: Annotated[int, Meta(ge=0, description="Only auctions that may pay so much for a run.")] = 0
 
 
-@verb("GET", "/v1/market", Scope.JOBS_READ, weight=10)
-async def market(desk: JobDesk, caller: Caller, ask: MarketQuery) -> MarketView:
+@endpoint("GET", "/v1/market", Scope.JOBS_READ, weight=10)
+async def market(handler: JobHandler, caller: Caller, request: MarketQuery) -> MarketView:
     """Who offers what, the median prices, and the open auctions. The node asks the mesh for them."""
     for field, form in (("kind", _ONE), ("function", _ONE), ("privacy", _SOME), ("region", _SOME)):
-        if not re.fullmatch(form, text := getattr(ask, field)):
+        if not re.fullmatch(form, text := getattr(request, field)):
             limit = "64 characters" if form is _ONE else "8 names of 64 characters"
             raise InvalidField(repr(text[:70]), field=field, limit=limit, fix="quorate market lists the names")
-    tiers, regions = (tuple(sorted(set(names.split(",")) - {""})) for names in (ask.privacy, ask.region))
-    return await desk.market(MarketFilter(ask.kind, ask.function, tiers, regions, ask.pays_micro), ask.by)
+    tiers, regions = (tuple(sorted(set(names.split(",")) - {""})) for names in (request.privacy, request.region))
+    return await handler.market(
+        MarketFilter(request.kind, request.function, tiers, regions, request.pays_micro), request.by
+    )

@@ -1,4 +1,4 @@
-"""The verbs of accounts and stakes. Every node answers them."""
+"""The endpoints of accounts and stakes. Every node answers them."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import PURSE, Caller, Scope, verb
+from quorate.api.endpoints.registry import PURSE, Caller, Scope, endpoint
 from quorate.model.money import WHY, AccountView, Holdings, LeavingView, MoneyOrder, Movement, MovementView
 
 if TYPE_CHECKING:
-    from quorate.node.ledger_client import Purse
+    from quorate.node.ledger_client import LedgerClient
 
 
 class AccountName(Parameters, frozen=True):
@@ -20,23 +20,23 @@ class AccountName(Parameters, frozen=True):
     account: str
 
 
-@verb("GET", "/v1/accounts/{account}", Scope.SIGNED_IN, role=PURSE, weight=5)
-async def account(desk: Purse, caller: Caller, ask: AccountName) -> AccountView:
+@endpoint("GET", "/v1/accounts/{account}", Scope.SIGNED_IN, role=PURSE, weight=5)
+async def account(handler: LedgerClient, caller: Caller, request: AccountName) -> AccountView:
     """The credits and the stake of an account. The ledger shows them to every member."""
-    return _view(await desk.holdings(desk.named(ask.account)))
+    return _view(await handler.holdings(handler.named(request.account)))
 
 
-@verb("POST", "/v1/moves", Scope.JOBS_SUBMIT, role=PURSE, weight=10)
-async def move(desk: Purse, caller: Caller, ask: MoneyOrder) -> AccountView:
+@endpoint("POST", "/v1/moves", Scope.JOBS_SUBMIT, role=PURSE, weight=10)
+async def move(handler: LedgerClient, caller: Caller, request: MoneyOrder) -> AccountView:
     """Sends credits, adds stake or takes stake. The answer comes when the ledger has done it. The same order again
     moves nothing."""
-    return _view(await desk.move(ask))
+    return _view(await handler.move(request))
 
 
-@verb("POST", "/v1/accounts", Scope.OWNER, status=204, role=PURSE)
-async def open_account(desk: Purse, caller: Caller, ask: MoneyOrder) -> None:
+@endpoint("POST", "/v1/accounts", Scope.OWNER, status=204, role=PURSE)
+async def open_account(handler: LedgerClient, caller: Caller, request: MoneyOrder) -> None:
     """Opens an empty account for a key that has signed its own `register`. The same order again changes nothing."""
-    await desk.register(ask)
+    await handler.register(request)
 
 
 def _view(holdings: Holdings) -> AccountView:

@@ -1,4 +1,4 @@
-"""The verbs that list, follow and count the jobs of a caller."""
+"""The endpoints that list, follow and count the jobs of a caller."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from msgspec import Meta
 
 from quorate.api.body_formats import JobChanges, Parameters
 from quorate.api.endpoints.jobs import JobName, find_job
-from quorate.api.endpoints.registry import Caller, Scope, verb
+from quorate.api.endpoints.registry import Caller, Scope, endpoint
 from quorate.errors import InvalidField
 from quorate.model.listing import NAME_CHARACTERS_MAX, STATE_WORDS, JobFilter
 from quorate.model.monitoring_views import PERIODS_KEPT, Counts, Period, ProviderList, Timeline
 from quorate.model.views import JobList
 
 if TYPE_CHECKING:
-    from quorate.node.roles.requester.job_handler import JobDesk
+    from quorate.node.roles.requester.job_handler import JobHandler
 
 LISTED_MAX = 1_000
 _PLACE, _MARK, _STATE = "^([0-9a-f]{28})?$", "^([0-9a-f]{16})?$", f"({'|'.join(STATE_WORDS)})"
@@ -44,43 +44,47 @@ class LastPeriods(Parameters, frozen=True):
     last: Annotated[int, Meta(ge=1, le=PERIODS_KEPT["hour"], description="How many, with the present one.")] = 60
 
 
-@verb("GET", "/v1/jobs", Scope.JOBS_READ, weight=10)
-async def listing(desk: JobDesk, caller: Caller, ask: Newest) -> JobList:
+@endpoint("GET", "/v1/jobs", Scope.JOBS_READ, weight=10)
+async def listing(handler: JobHandler, caller: Caller, request: Newest) -> JobList:
     """Jobs, newest first. A page of a long search may be short: go on while it has a `next`."""
-    _require_between(ask.limit, "limit", LISTED_MAX)
-    after = bytes.fromhex(_cursor(ask.cursor, "cursor", _PLACE))
-    return await desk.page(caller.identities, JobFilter.of(ask.state, ask.text, ask.since_ms), after, ask.limit)
+    _require_between(request.limit, "limit", LISTED_MAX)
+    after = bytes.fromhex(_cursor(request.cursor, "cursor", _PLACE))
+    return await handler.page(
+        caller.identities, JobFilter.of(request.state, request.text, request.since_ms), after, request.limit
+    )
 
 
-@verb("GET", "/v1/events", Scope.JOBS_READ, weight=10)
-async def changes(desk: JobDesk, caller: Caller, ask: EventPlace) -> JobChanges:
+@endpoint("GET", "/v1/events", Scope.JOBS_READ, weight=10)
+async def changes(handler: JobHandler, caller: Caller, request: EventPlace) -> JobChanges:
     """The newest state of each job that changes, without end. It can be resumed for 7 days, also after a restart."""
-    return desk.watch.changes(caller.identities, int(ask.after, 16) if _cursor(ask.after, "after", _MARK) else None)
+    return handler.watch.changes(
+        caller.identities, int(request.after, 16) if _cursor(request.after, "after", _MARK) else None
+    )
 
 
-@verb("GET", "/v1/jobs/{job}/events", Scope.JOBS_READ)
-async def events(desk: JobDesk, caller: Caller, ask: JobEventPlace) -> JobChanges:
+@endpoint("GET", "/v1/jobs/{job}/events", Scope.JOBS_READ)
+async def events(handler: JobHandler, caller: Caller, request: JobEventPlace) -> JobChanges:
     """The state of a job at each change, until the job is settled."""
-    return desk.watch.events(find_job(desk, caller, ask).job_id, _cursor(ask.after, "after", _MARK))
+    return handler.watch.events(find_job(handler, caller, request).job_id, _cursor(request.after, "after", _MARK))
 
 
-@verb("GET", "/v1/jobs/{job}/timeline", Scope.JOBS_READ, weight=2)
-async def timeline(desk: JobDesk, caller: Caller, ask: JobName) -> Timeline:
+@endpoint("GET", "/v1/jobs/{job}/timeline", Scope.JOBS_READ, weight=2)
+async def timeline(handler: JobHandler, caller: Caller, request: JobName) -> Timeline:
     """The steps of a job with their times, who ran it, how they voted, and what they were paid."""
-    return desk.watch.timeline(find_job(desk, caller, ask))
+    return handler.watch.timeline(find_job(handler, caller, request))
 
 
-@verb("GET", "/v1/counts", Scope.JOBS_READ, weight=10)
-async def counts(desk: JobDesk, caller: Caller, ask: LastPeriods) -> Counts:
+@endpoint("GET", "/v1/counts", Scope.JOBS_READ, weight=10)
+async def counts(handler: JobHandler, caller: Caller, request: LastPeriods) -> Counts:
     """How many jobs were settled in each minute or hour, how long they took, and what they cost."""
-    _require_between(ask.last, "last", PERIODS_KEPT[ask.per])
-    return await desk.watch.counts(caller.identities, ask.per, ask.last)
+    _require_between(request.last, "last", PERIODS_KEPT[request.per])
+    return await handler.watch.counts(caller.identities, request.per, request.last)
 
 
-@verb("GET", "/v1/providers", Scope.JOBS_READ, weight=2)
-async def providers(desk: JobDesk, caller: Caller, ask: None) -> ProviderList:
+@endpoint("GET", "/v1/providers", Scope.JOBS_READ, weight=2)
+async def providers(handler: JobHandler, caller: Caller, request: None) -> ProviderList:
     """The providers, with their states and prices. In a large network, those that the node has found."""
-    return desk.watch.providers(caller.identities)
+    return handler.watch.providers(caller.identities)
 
 
 def _require_between(number: int, field: str, most: int) -> None:

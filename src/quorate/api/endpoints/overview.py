@@ -1,10 +1,10 @@
-"""The verbs that describe a node and its network."""
+"""The endpoints that describe a node and its network."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from quorate.api.endpoints.registry import EVERY_NODE, Caller, Scope, verb
+from quorate.api.endpoints.registry import EVERY_NODE, Caller, Scope, endpoint
 from quorate.api.error_codes import ListedError
 from quorate.api.error_codes import listing as listed_errors
 from quorate.model.network import Genesis
@@ -15,47 +15,47 @@ from quorate.model.views import (
 )
 
 if TYPE_CHECKING:
-    from quorate.node.node import Shell
-    from quorate.node.roles.requester.job_handler import JobDesk
+    from quorate.node.node import Node
+    from quorate.node.roles.requester.job_handler import JobHandler
 
 
-@verb("GET", "/v1/network", Scope.SIGNED_IN)
-async def network(desk: JobDesk, caller: Caller, ask: None) -> NetworkView:
+@endpoint("GET", "/v1/network", Scope.SIGNED_IN)
+async def network(handler: JobHandler, caller: Caller, request: None) -> NetworkView:
     """What this node knows of its network."""
-    return desk.overview()
+    return handler.overview()
 
 
-@verb("GET", "/v1/node", Scope.SIGNED_IN, role=EVERY_NODE)
-async def node_state(desk: Shell, caller: Caller, ask: None) -> NodeView:
+@endpoint("GET", "/v1/node", Scope.SIGNED_IN, role=EVERY_NODE)
+async def node_state(handler: Node, caller: Caller, request: None) -> NodeView:
     """Who this node is, and whether it does its work."""
     from quorate.node.health import condition_of
 
-    return condition_of(desk)
+    return condition_of(handler)
 
 
-@verb("GET", "/v1/ledger", Scope.SIGNED_IN, role=EVERY_NODE)
-async def ledger_state(desk: Shell, caller: Caller, ask: None) -> LedgerView:
+@endpoint("GET", "/v1/ledger", Scope.SIGNED_IN, role=EVERY_NODE)
+async def ledger_state(handler: Node, caller: Caller, request: None) -> LedgerView:
     """Who orders the ledger, and whether it goes on."""
     from quorate.node.health import ledger_of
 
-    return ledger_of(desk)
+    return ledger_of(handler)
 
 
-@verb("POST", "/v1/ledger/clock", Scope.NODE_OPERATE, status=204, role=EVERY_NODE)
-async def confirm_clock(desk: Shell, caller: Caller, ask: None) -> None:
+@endpoint("POST", "/v1/ledger/clock", Scope.NODE_OPERATE, status=204, role=EVERY_NODE)
+async def confirm_clock(handler: Node, caller: Caller, request: None) -> None:
     """Lets the ledger that this node keeps go on after a leap of its clock. Its time never goes back."""
     from quorate.node import health
 
-    await health.confirm_clock(desk)
+    await health.confirm_clock(handler)
 
 
-@verb("GET", "/v1/genesis", Scope.PUBLIC, role=EVERY_NODE)
-async def genesis(desk: Shell, caller: Caller, ask: None) -> Genesis:
+@endpoint("GET", "/v1/genesis", Scope.PUBLIC, role=EVERY_NODE)
+async def genesis(handler: Node, caller: Caller, request: None) -> Genesis:
     """The genesis, whose digest is the network id."""
-    return desk.genesis
+    return handler.genesis
 
 
-@verb("GET", "/v1/problems", Scope.PUBLIC, role=EVERY_NODE)
-async def problems(desk: Shell, caller: Caller, ask: None) -> list[ListedError]:
+@endpoint("GET", "/v1/problems", Scope.PUBLIC, role=EVERY_NODE)
+async def problems(handler: Node, caller: Caller, request: None) -> list[ListedError]:
     """Every error with its HTTP status and exit code."""
     return listed_errors()

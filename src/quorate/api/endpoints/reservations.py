@@ -1,15 +1,15 @@
-"""The verbs of reservations. Only the owner of a node can reserve machines."""
+"""The endpoints of reservations. Only the owner of a node can reserve machines."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import RESERVATIONS, Caller, Scope, digest_named, verb
+from quorate.api.endpoints.registry import RESERVATIONS, Caller, Scope, digest_named, endpoint
 from quorate.model.preemption import ReservationList, ReservationOrder, ReservationView, ReservationWish
 
 if TYPE_CHECKING:
-    from quorate.node.roles.requester.buying.reservations import ReservationDesk
+    from quorate.node.roles.requester.buying.reservations import ReservationHandler
 
 
 class ReservationName(Parameters, frozen=True):
@@ -18,25 +18,27 @@ class ReservationName(Parameters, frozen=True):
     reservation: str
 
 
-@verb("POST", "/v1/reservation-offers", Scope.OWNER, role=RESERVATIONS)
-async def reservation_offer(desk: ReservationDesk, caller: Caller, ask: ReservationWish) -> ReservationView:
+@endpoint("POST", "/v1/reservation-offers", Scope.OWNER, role=RESERVATIONS)
+async def reservation_offer(handler: ReservationHandler, caller: Caller, request: ReservationWish) -> ReservationView:
     """The cheapest offer to keep machines. It holds for a minute, and costs nothing."""
-    return await desk.offer(ask)
+    return await handler.offer(request)
 
 
-@verb("POST", "/v1/reservations", Scope.OWNER, status=201, role=RESERVATIONS)
-async def reserve(desk: ReservationDesk, caller: Caller, ask: ReservationOrder) -> ReservationView:
+@endpoint("POST", "/v1/reservations", Scope.OWNER, status=201, role=RESERVATIONS)
+async def reserve(handler: ReservationHandler, caller: Caller, request: ReservationOrder) -> ReservationView:
     """Takes an offer. The node then pays each minute through the channel, ten minutes ahead."""
-    return await desk.book(digest_named(ask.reservation, "reservation"), digest_named(ask.channel, "channel"))
+    return await handler.book(
+        digest_named(request.reservation, "reservation"), digest_named(request.channel, "channel")
+    )
 
 
-@verb("GET", "/v1/reservations", Scope.OWNER, role=RESERVATIONS)
-async def reservations(desk: ReservationDesk, caller: Caller, ask: None) -> ReservationList:
+@endpoint("GET", "/v1/reservations", Scope.OWNER, role=RESERVATIONS)
+async def reservations(handler: ReservationHandler, caller: Caller, request: None) -> ReservationList:
     """The reservations that have not ended, and those of the last 30 days."""
-    return desk.listing()
+    return handler.listing()
 
 
-@verb("DELETE", "/v1/reservations/{reservation}", Scope.OWNER, role=RESERVATIONS)
-async def end_reservation(desk: ReservationDesk, caller: Caller, ask: ReservationName) -> ReservationView:
+@endpoint("DELETE", "/v1/reservations/{reservation}", Scope.OWNER, role=RESERVATIONS)
+async def end_reservation(handler: ReservationHandler, caller: Caller, request: ReservationName) -> ReservationView:
     """Ends a reservation early. What is paid stays paid, and the rest of its channel comes back."""
-    return await desk.end(ask.reservation)
+    return await handler.end(request.reservation)

@@ -1,23 +1,23 @@
-"""The verbs of releases and upgrades. Every node asks for releases; only the founder's upgrades."""
+"""The endpoints of releases and upgrades. Every node asks for releases; only the founder's upgrades."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from quorate.api.endpoints.registry import RELEASES, Caller, Scope, verb
+from quorate.api.endpoints.registry import RELEASES, Caller, Scope, endpoint
 from quorate.model.upgrade_views import ReleasesView, UpgradeOrder, UpgradeView
 
 if TYPE_CHECKING:
     from quorate.node.releases import Releases
 
 
-@verb("GET", "/v1/releases", Scope.NODE_OPERATE, role=RELEASES, weight=10)
-async def releases(desk: Releases, caller: Caller, ask: None) -> ReleasesView:
+@endpoint("GET", "/v1/releases", Scope.NODE_OPERATE, role=RELEASES, weight=10)
+async def releases(handler: Releases, caller: Caller, request: None) -> ReleasesView:
     """The protocol in force, and what each member says of its release. It waits some seconds for silent ones."""
-    return await desk.view()
+    return await handler.view()
 
 
-@verb("POST", "/v1/upgrades", Scope.OWNER, role=RELEASES, weight=10)
-async def upgrade_network(desk: Releases, caller: Caller, ask: UpgradeOrder) -> UpgradeView:
+@endpoint("POST", "/v1/upgrades", Scope.OWNER, role=RELEASES, weight=10)
+async def upgrade_network(handler: Releases, caller: Caller, request: UpgradeOrder) -> UpgradeView:
     """Puts a newer protocol in force, if all members speak it. That cannot be undone."""
-    return await desk.upgrade(ask)
+    return await handler.upgrade(request)

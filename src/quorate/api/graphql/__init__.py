@@ -1,1 +1,1 @@
-"""GraphQL over the verbs. `schema` is plain text; the other files need the extra `graphql`."""
+"""GraphQL over the endpoints. `schema` is plain text; the other files need the extra `graphql`."""

@@ -1,7 +1,8 @@
-"""Answers GraphQL in three steps: find the verbs that a query names, call them, and cut their answers to its fields.
+"""Answers GraphQL in three steps: find the endpoints that a query names, call them, and cut their answers to its
+fields.
 
-Only the second step runs in the node's loop, by `Verb.call` as at every door. The other two can take a second, so they
-run in one thread, in which tenants take turns. A subscription is sent as server-sent events (`graphql-sse`).
+Only the second step runs in the node's loop, by `Endpoint.call` as at every API. The other two can take a second, so
+they run in one thread, in which tenants take turns. A subscription is sent as server-sent events (`graphql-sse`).
 """
 
 from __future__ import annotations
@@ -27,8 +28,8 @@ from graphql import (
 from starlette.responses import Response
 
 from quorate.api.body_formats import JSON, PRIVATE, JobChanges, Parameters
-from quorate.api.endpoints import VERBS, Caller, Verb
-from quorate.api.endpoints.registry import Desks
+from quorate.api.endpoints import ENDPOINTS, Caller, Endpoint
+from quorate.api.endpoints.registry import Handlers
 from quorate.api.error_codes import Problem, problem_of
 from quorate.api.graphql.limits import LIMITS, beyond, parsed_query, require_within
 from quorate.api.graphql.schema import INPUT, schema_text
@@ -38,7 +39,7 @@ from quorate.errors import InvalidField, QuorateError
 from quorate.model.json_form import from_json, from_plain, to_plain
 
 SCHEMA = build_schema(schema_text())
-_VERBS = {verb.name: verb for verb in VERBS}
+_VERBS = {verb.name: verb for verb in ENDPOINTS}
 
 T = TypeVar("T")
 
@@ -50,11 +51,11 @@ class GraphRequest(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class _Plan(NamedTuple):
-    """`calls` has a verb and its arguments for each key of the answer, in the order of the query."""
+    """`calls` has an endpoint and its arguments for each key of the answer, in the order of the query."""
 
     request: GraphRequest
     document: DocumentNode
-    calls: dict[str | int, tuple[Verb[Any, Any], dict[str, Any]]]
+    calls: dict[str | int, tuple[Endpoint[Any, Any], dict[str, Any]]]
 
 
 class _TooCostly(BaseException):
@@ -64,29 +65,29 @@ class _TooCostly(BaseException):
 class Queries:
     """Belongs to one node."""
 
-    def __init__(self, desks: Desks) -> None:
-        self._desks = desks
+    def __init__(self, handlers: Handlers) -> None:
+        self._handlers = handlers
         self._thread = ThreadPoolExecutor(1, "graphql")
         self._turns = defaultdict[bytes, asyncio.Lock](asyncio.Lock)
 
     async def answer(self, caller: Caller, body: bytes) -> Response:
-        """A query that is refused as a whole gets the status of its error, and none of its verbs has run."""
+        """A query that is refused as a whole gets the status of its error, and none of its endpoints has run."""
         try:
             plan = await self._away(caller, _planned, body)
             answers = {key: await self._call(caller, *call) for key, call in plan.calls.items()}
-            for key, (verb, _) in plan.calls.items():
-                if verb.gives == JobChanges and isinstance(answers[key], QuorateError):
+            for key, (endpoint, _) in plan.calls.items():
+                if endpoint.gives == JobChanges and isinstance(answers[key], QuorateError):
                     return _refused(answers[key])
-                if verb.gives == JobChanges:
+                if endpoint.gives == JobChanges:
                     return EventStream(self._events(caller, plan, key, answers[key]))
         except (QuorateError, GraphQLError) as error:
             return _refused(error)
         return _answered(await self._away(caller, _shaped, plan, answers), 200, list(answers.values()))
 
-    async def _call(self, caller: Caller, verb: Verb[Any, Any], arguments: dict[str, Any]) -> Any:
+    async def _call(self, caller: Caller, endpoint: Endpoint[Any, Any], arguments: dict[str, Any]) -> Any:
         try:
-            verb.permit(self._desks, caller)
-            return await verb.call(self._desks, caller, _question(verb, arguments))
+            endpoint.permit(self._handlers, caller)
+            return await endpoint.call(self._handlers, caller, _question(endpoint, arguments))
         except QuorateError as error:
             return error
 
@@ -108,7 +109,7 @@ class Queries:
 
 
 def _planned(body: bytes) -> _Plan:
-    """Runs the query with no answers, to see which verbs it names. Raises QuorateError or GraphQLError."""
+    """Runs the query with no answers, to see which endpoints it names. Raises QuorateError or GraphQLError."""
     request = from_json(body, GraphRequest)
     plan = _Plan(request, parsed_query(request.query), {})
 
@@ -124,11 +125,11 @@ def _planned(body: bytes) -> _Plan:
     return plan
 
 
-def _question(verb: Verb[Any, Any], arguments: dict[str, Any]) -> Any:
-    if issubclass(verb.takes, Parameters):
+def _question(endpoint: Endpoint[Any, Any], arguments: dict[str, Any]) -> Any:
+    if issubclass(endpoint.takes, Parameters):
         texts = [(name, str(item)) for name, item in arguments.items() if item is not None]
-        return verb.takes(**read_parameters(verb, texts))
-    return from_plain(arguments[INPUT], verb.takes) if arguments else None
+        return endpoint.takes(**read_parameters(endpoint, texts))
+    return from_plain(arguments[INPUT], endpoint.takes) if arguments else None
 
 
 def _shaped(plan: _Plan, answers: dict[str | int, Any], extensions: dict[str, str] | None = None) -> bytes:
@@ -166,7 +167,7 @@ def _executed(plan: _Plan, at_field: Callable[..., Any]) -> ExecutionResult:
 
 
 def _formatted(error: QuorateError | GraphQLError) -> dict[str, Any]:
-    """`extensions` has the problem that the REST door would send."""
+    """`extensions` has the problem that the REST API would send."""
     cause, place = (error.original_error, error.formatted) if isinstance(error, GraphQLError) else (error, {})
     if not isinstance(cause, QuorateError):
         cause = InvalidField(error.message[:512], field="query", fix="see docs/spec/schema.graphql")

@@ -1,7 +1,8 @@
-"""The GraphQL schema as text, made from the description of verbs. Names and forms are those of JSON at the REST door.
+"""The GraphQL schema as text, made from the description of endpoints. Names and forms are those of JSON at the REST
+API.
 
-A verb that only reads is a query, a stream is a subscription, and every other verb is a mutation. Verbs that carry raw
-bytes have only their REST path.
+An endpoint that only reads is a query, a stream is a subscription, and every other endpoint is a mutation. Endpoints
+that carry raw bytes have only their REST path.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ import json
 from typing import Any
 
 from quorate.access.caller import Scope
-from quorate.api.description import door_description
+from quorate.api.description import api_description
 from quorate.model.json_form import is_wide
 
 INPUT = "input"
@@ -24,22 +25,24 @@ SCALARS = {
 PLAIN = {"boolean": "Boolean", "bytes": "Hex", "text": "String", "word": "String", "table": "Json", "tuple": "Json"}
 
 
-def root_of(verb: dict[str, Any]) -> str | None:
-    """The root type that has this verb as a field, if any has."""
-    bodies = {body["as"] for body in (verb["takes"], verb["gives"]) if body}
+def root_of(endpoint: dict[str, Any]) -> str | None:
+    """The root type that has this endpoint as a field, if any has."""
+    bodies = {body["as"] for body in (endpoint["takes"], endpoint["gives"]) if body}
     if "bytes" in bodies:
         return None
     if "events" in bodies:
         return "Subscription"
-    return "Query" if verb["method"] in ("GET", "HEAD") or verb["scope"] == Scope.JOBS_READ else "Mutation"
+    return "Query" if endpoint["method"] in ("GET", "HEAD") or endpoint["scope"] == Scope.JOBS_READ else "Mutation"
 
 
 def schema_text() -> str:
-    described = door_description()
+    described = api_description()
     writer = _Writer(described["types"] | described["views"])
     parts = [f"{json.dumps(about)}\nscalar {name}\n" for name, about in SCALARS.items()]
     for root in ("Query", "Mutation", "Subscription"):
-        fields = [writer.verb(name, verb) for name, verb in described["verbs"].items() if root_of(verb) == root]
+        fields = [
+            writer.verb(name, endpoint) for name, endpoint in described["verbs"].items() if root_of(endpoint) == root
+        ]
         parts.append(f"type {root} {{\n{''.join(fields)}}}\n")
     return "\n".join([*parts, *(text for _, text in sorted(writer.met.items()))])
 
@@ -51,13 +54,13 @@ class _Writer:
         self._types = types
         self.met: dict[str, str] = {}
 
-    def verb(self, name: str, verb: dict[str, Any]) -> str:
-        forms = verb["parameters"] | ({INPUT: verb["takes"]["of"]} if verb["takes"] else {})
+    def verb(self, name: str, endpoint: dict[str, Any]) -> str:
+        forms = endpoint["parameters"] | ({INPUT: endpoint["takes"]["of"]} if endpoint["takes"] else {})
         arguments = ", ".join(self._field(key, form, is_input=True) for key, form in forms.items())
-        gives = verb["gives"] or {"as": "status"}
+        gives = endpoint["gives"] or {"as": "status"}
         form = gives.get("of") or {"form": "text" if gives["as"] == "text" else "boolean"}
-        about = json.dumps(f"{verb['about']} {Scope(verb['scope']).sentence}")
-        # A refused verb is null, so that the others of one query keep their answers.
+        about = json.dumps(f"{endpoint['about']} {Scope(endpoint['scope']).sentence}")
+        # A refused endpoint is null, so that the others of one query keep their answers.
         return f"  {about}\n  {name}{arguments and f'({arguments})'}: {self._type(form, False).rstrip('!')}\n"
 
     def _field(self, name: str, form: dict[str, Any], is_input: bool) -> str:

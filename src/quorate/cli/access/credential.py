@@ -20,7 +20,7 @@ from quorate.products.clauses.cli.times import typed_time_ms
 if TYPE_CHECKING:
     from quorate.client.client import Client
     from quorate.client.credentials.node_audit import NodeAudit
-    from quorate.client.credentials.store import Cabinet
+    from quorate.client.credentials.store import CredentialStore
     from quorate.client.drafting.builder import Builder
 
 EXAMPLE = "quorate credential issue node provider-1 --claim region=TG --claim owner=Lome"
@@ -36,10 +36,10 @@ app = App(
 )
 
 
-def _cabinet() -> Cabinet:
-    from quorate.client.credentials.store import Cabinet
+def _credential_store() -> CredentialStore:
+    from quorate.client.credentials.store import CredentialStore
 
-    return Cabinet()
+    return CredentialStore()
 
 
 def _content(path: Path, bytes_max: int = 128 * 1024) -> bytes:
@@ -151,7 +151,7 @@ def issue(
     """
     _require_place(out)
     named = _did_of(kind, subject) if kind in ("node", "person") else _content(Path(subject), FILE_BYTES_MAX)
-    view = _cabinet().issue(kind, named, _claims(claim), days)
+    view = _credential_store().issue(kind, named, _claims(claim), days)
     _write(out, view.text, secret=True)
     return _say(view, "is issued", output)
 
@@ -178,7 +178,7 @@ def show(
     """
     from quorate.credentials.tokens import read_credential
 
-    cabinet = _cabinet()
+    cabinet = _credential_store()
     if credential is not None:
         text = cabinet.text(_given(credential))
         view = cabinet.check(
@@ -214,7 +214,7 @@ def present(
         Write the presentation to this file.
     """
     _require_place(out)
-    view = _cabinet().present(_given(credential), claim)
+    view = _credential_store().present(_given(credential), claim)
     _write(out, view.text, secret=False)
     where = "; the offers of that node name it, if the node is on this machine" if view.kind == "node" else ""
     return _say(view, f"is presented{where}", output)
@@ -245,7 +245,7 @@ def revoke(credential: str, /, *, suspend: bool = False, out: OutFile = None, ou
         Write the new status list to this file.
     """
     _require_place(out)
-    papers = _cabinet().set_status(credential, "suspended" if suspend else "revoked")
+    papers = _credential_store().set_status(credential, "suspended" if suspend else "revoked")
     return _changed(papers, f"{credential} is {'suspended' if suspend else 'revoked'}", out, output)
 
 
@@ -261,7 +261,7 @@ def resume(credential: str, /, *, out: OutFile = None, output: OutputOptions = P
         Write the new status list to this file.
     """
     _require_place(out)
-    return _changed(_cabinet().set_status(credential, "valid"), f"{credential} is not suspended", out, output)
+    return _changed(_credential_store().set_status(credential, "valid"), f"{credential} is not suspended", out, output)
 
 
 @app.command(help_epilogue=epilogue("quorate credential add did.json status.jwt", *REFUSED, errors.UnreadableFile))
@@ -276,7 +276,7 @@ def add(file: Path, /, *more: Path, output: OutputOptions = PLAIN) -> int:
     more
         Further files.
     """
-    cabinet = _cabinet()
+    cabinet = _credential_store()
     added = [cabinet.add(_content(path)) for path in (file, *more)]
     if output.json:
         render.say_json({"added": added})
@@ -295,7 +295,7 @@ def drop(credential: str, /, *, output: OutputOptions = PLAIN) -> int:
     credential
         Its id.
     """
-    name = _cabinet().drop(credential)
+    name = _credential_store().drop(credential)
     if output.json:
         render.say_json({"dropped": name})
     else:
@@ -335,7 +335,7 @@ def own_name(
         Write your newest status list to this file.
     """
     _require_place(document, status_list)
-    papers = _cabinet().issuer(web=web, rotate=rotate, revoke_key=revoke_key)
+    papers = _credential_store().issuer(web=web, rotate=rotate, revoke_key=revoke_key)
     if document and not papers.document:
         raise errors.InvalidField("a did:key has none", field="document", fix="leave it out, or give --web")
     _write(document, papers.document, secret=False)
@@ -391,7 +391,7 @@ def audit(
 
     if every is not None and not 0 < every < 1e9:
         raise errors.InvalidField(str(every), field="every", limit="more than 0 seconds", fix="such as 3600")
-    cabinet, did = _cabinet(), node and _did_of("node", node)
+    cabinet, did = _credential_store(), node and _did_of("node", node)
 
     async def work(client: Client) -> int:
         def job() -> Builder:

@@ -50,13 +50,13 @@ def log(*, limit: int | None = None, refused: bool = False, export: bool = False
 
 async def _read(take: Callable[[AccessLine], None], limit: int | None, *, refused: bool) -> None:
     from quorate.api.endpoints import access
-    from quorate.client.address import courier_for
+    from quorate.client.address import api_client_for
     from quorate.node.config import home_folder
 
-    courier, before, taken = courier_for(home_folder()), 0, 0
+    api, before, taken = api_client_for(home_folder()), 0, 0
     try:
         while True:
-            page = await courier.ask(access.access_log, access.AccessPlace(access.LINES_MAX, before))
+            page = await api.ask(access.access_log, access.AccessPlace(access.LINES_MAX, before))
             wanted = [line for line in page.lines if not refused or line.outcome != "ok"]
             for line in wanted[: limit - taken if limit else None]:
                 take(line)
@@ -64,7 +64,7 @@ async def _read(take: Callable[[AccessLine], None], limit: int | None, *, refuse
             if not (before := page.before) or taken == limit:
                 return
     finally:
-        await courier.close()
+        await api.close()
 
 
 def _row(line: AccessLine) -> tuple[str, ...]:

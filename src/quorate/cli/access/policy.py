@@ -86,14 +86,14 @@ def _live_question(policy: Policy, given: dict[str, Fields], facts: tuple[str, .
     from msgspec.structs import replace
 
     from quorate.client.client import aconnect
-    from quorate.node.home import has_door, has_no_user, home_path, is_of_tenant
+    from quorate.node.home import has_listener, has_no_user, home_path, is_of_tenant
 
     async def asked() -> JobQuestion:
         async with await aconnect() as client:
             return (await client.policies.question(given["job"], policy.issuers)).question
 
     named, home = {fact.partition(".")[0] for fact in facts}, home_path()
-    if "offer" in named or has_no_user(home) or not (has_door(home) or is_of_tenant(home)):
+    if "offer" in named or has_no_user(home) or not (has_listener(home) or is_of_tenant(home)):
         return None
     question = foreground.run(asked)
     return replace(question, open=given["quota"]["open"]) if "quota" in named else question
@@ -127,14 +127,14 @@ def sign(file: TextFile, /, *, output: OutputOptions = PLAIN) -> int:
     from quorate.client.policies import rulebook_in
     from quorate.client.signed_text_files import own_name, signatures_path, text_at
     from quorate.node.config import home_folder
-    from quorate.node.trust_store import TrustFolder
+    from quorate.node.trust_store import TrustStore
     from quorate.policy.rulebook import content_of
 
     home = home_folder()
     text, book = _text(file, _completed(file, stand_ins=False)), rulebook_in(home)
     content, identity = content_of(text), keyring_of(home).identity()
     own, earlier = book.asked_to_sign(content)
-    me = own_name(identity, (*own.dids, *earlier.dids), TrustFolder(home).trust().resolver(_now_ms()))
+    me = own_name(identity, (*own.dids, *earlier.dids), TrustStore(home).trust().resolver(_now_ms()))
     if own.dids and me not in own.dids and content.version == 1:
         raise errors.BadText(f"you are no authority for {content.id}", field="as", fix="add --as AUTHORITY")
     text = text.signed_by(identity, me)

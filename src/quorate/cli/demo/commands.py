@@ -181,7 +181,7 @@ async def _try_native(tell: Telling) -> str:
     from quorate.execute.native.install import install_root
     from quorate.execute.native.selftest import self_test
     from quorate.execute.native.store import NativeStore
-    from quorate.execute.sandbox.supervisors import Wardens
+    from quorate.execute.sandbox.supervisors import JailSupervisors
 
     store = NativeStore()
     try:
@@ -189,8 +189,8 @@ async def _try_native(tell: Telling) -> str:
             tell.step("Python for the providers")
             await install_root(store, tell.line)
             tell.line(f"it stays in {store.folder}")
-        with Wardens() as wardens:
-            return await self_test(store, wardens)
+        with JailSupervisors() as supervisors:
+            return await self_test(store, supervisors)
     except errors.QuorateError as fault:
         return str(fault)
 
@@ -198,10 +198,10 @@ async def _try_native(tell: Telling) -> str:
 def _add_runtime(tell: Telling) -> None:
     from quorate.execute.runtimes.install import Installer
     from quorate.execute.runtimes.published import runtime_named
-    from quorate.execute.runtimes.store import RuntimeShelf
+    from quorate.execute.runtimes.store import RuntimeStore
     from quorate.node.roles.provider.memory import memory_available
 
-    known, shelf = runtime_named(RUNTIME), RuntimeShelf()
+    known, shelf = runtime_named(RUNTIME), RuntimeStore()
     if not shelf.has(known):
         tell.step(f"$ quorate runtime add {RUNTIME}")
         foreground.run(lambda: Installer(shelf, known, tell.line).add(None, memory_available()))

@@ -18,7 +18,7 @@ from quorate.model.trap import RunStatus
 from quorate.node.deployment import control
 from quorate.node.deployment.processes import record, recorded, spawn, stop
 from quorate.node.home import is_local
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.roles.provider.role import Provider
 
 LIE = b"a lie\n"
@@ -54,7 +54,7 @@ class LyingEngine:
         return msgspec.structs.replace(ended, output=LIE) if is_job and ended.status == RunStatus.SUCCESS else ended
 
 
-def _make_lie(node: Shell) -> None:
+def _make_lie(node: Node) -> None:
     logging.getLogger("quorate.node").warning("this provider LIES about every result, for a demonstration")
     for role in node.roles:
         if isinstance(role, Provider):

@@ -7,7 +7,7 @@ from typing import Annotated, TypeVar
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.api.endpoints import Verb
+from quorate.api.endpoints import Endpoint
 from quorate.api.endpoints import friends as verbs
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
@@ -80,7 +80,7 @@ def paid(node: NodeName, amount: Amount, /, *, of: Whose = "", output: OutputOpt
     return _shown(of, output, verbs.note_repayment, Repayment(node_named(node), amount))
 
 
-def _shown(of: str, output: OutputOptions, verb: Verb[Question, FriendList], question: Question) -> int:
+def _shown(of: str, output: OutputOptions, verb: Endpoint[Question, FriendList], question: Question) -> int:
     views = foreground.ask(verb, question, process=of).friends
     if output.json:
         render.say_json({"friends": views})

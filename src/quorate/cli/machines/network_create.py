@@ -12,7 +12,7 @@ from quorate import errors
 from quorate.cli import foreground, render
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
-from quorate.cli.listener_options import DoorOptions, door_json, say_door
+from quorate.cli.listener_options import ListenerOptions, door_json, say_listener
 from quorate.cli.localnet import (
     rules_of,
     up_to,
@@ -61,7 +61,7 @@ class RuleOptions:
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
-class ExtraOptions(DoorOptions):
+class ExtraOptions(ListenerOptions):
     """The options of the founder's own node."""
 
     bucket: str = ""
@@ -141,7 +141,7 @@ def create(
         return 0
     render.say(f"network {view.network}")
     render.say(f"others must reach TCP ports {addresses[0].port} to {addresses[-1].port} of {addresses[0].host}")
-    say_door(home)
+    say_listener(home)
     say_invitation(made)
     render.note("for each further operator: quorate network invite; a vote needs three")
     if not extras.runs_jobs:

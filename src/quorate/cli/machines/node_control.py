@@ -23,7 +23,7 @@ from quorate.cli.localnet import (
     plain_process,
     process_row,
     require_containers,
-    stop_site,
+    stop_deployment,
 )
 from quorate.model.unreachable import NAT_ADVICE
 from quorate.node.home import spans_machines
@@ -138,7 +138,7 @@ def stop(*, purge: bool = False, yes: bool = False, output: OutputOptions = PLAI
         _confirm_end(home)
     on_interruption("interrupted; run quorate node stop again")
     farewell = f"removed keys and stores under {home}" if purge else "quorate node start starts it again"
-    return stop_site(home, farewell, purge=purge, as_json=output.json)
+    return stop_deployment(home, farewell, purge=purge, as_json=output.json)
 
 
 def _own_site() -> Path:

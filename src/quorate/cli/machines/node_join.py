@@ -14,7 +14,7 @@ from quorate.cli import foreground, render
 from quorate.cli.cap_options import CapOptions
 from quorate.cli.global_options import PLAIN, OutputOptions
 from quorate.cli.help_pages import epilogue
-from quorate.cli.listener_options import DoorOptions
+from quorate.cli.listener_options import ListenerOptions
 from quorate.cli.machines.network_create import no_main_network
 from quorate.cli.machines.node_control import INVITATION_VARIABLE, say_node
 from quorate.model.offer import DeviceClass, tiers_of
@@ -52,7 +52,7 @@ join_app = App(
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
-class JoinOptions(DoorOptions, CapOptions):
+class JoinOptions(ListenerOptions, CapOptions):
     """The options that describe the newcomer."""
 
     role: Literal["provider", "requester", "both"] = "provider"

@@ -16,7 +16,7 @@ from quorate.client.formatting.rates import rates
 
 if TYPE_CHECKING:
     from quorate.model.offer import FunctionOffer, Prices
-    from quorate.node.roles.provider.functions import FunctionShelf
+    from quorate.node.roles.provider.functions import FunctionStore
 
 OFFERED_WITHIN_S = 20.0
 
@@ -122,11 +122,11 @@ def remove(name: str, /, *, output: OutputOptions = PLAIN) -> int:
     return 0
 
 
-def _shelf() -> FunctionShelf:
+def _shelf() -> FunctionStore:
     from quorate.node.config import home_folder
-    from quorate.node.roles.provider.functions import FunctionShelf
+    from quorate.node.roles.provider.functions import FunctionStore
 
-    return FunctionShelf(home_folder())
+    return FunctionStore(home_folder())
 
 
 def _plain(function: FunctionOffer) -> dict[str, Any]:

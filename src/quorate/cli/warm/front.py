@@ -8,11 +8,11 @@ import os
 import stat
 import sys
 
-from quorate.cli.job_commands import JOB_VERBS
+from quorate.cli.job_commands import JOB_COMMANDS
 from quorate.cli.warm import fingerprint
 from quorate.cli.warm.messages import BEGUN, NUMBER_BYTES_MAX, HandedCommand
 from quorate.errors import InvalidField, WorldError
-from quorate.node.home import WARM, has_door, has_todays_format, home_path
+from quorate.node.home import WARM, has_listener, has_todays_format, home_path
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -47,7 +47,7 @@ def hand_over(given: list[str]) -> int | None:
         kind = fingerprint.WITH_NUMPY if SHARES in words else fingerprint.PLAIN
         if not kind and words[0] == "run" and "--here" in words:
             home, kind = _place_without_network(), fingerprint.WITH_WORKERS
-        elif not (has_door(home) and has_todays_format(home)):
+        elif not (has_listener(home) and has_todays_format(home)):
             return None
         if numbers[:3] != [0, 1, 2] or any(map(_is_device, words)) or fingerprint.is_traced():
             return None
@@ -62,7 +62,7 @@ def hand_over(given: list[str]) -> int | None:
 
 def _may_be_warm(words: list[str]) -> bool:
     names = [word for word in words if not word.startswith("-")]
-    return bool(words) and words[0] in (*GROUPS, SHARES, *JOB_VERBS) and names[:2] != OWN_CODE
+    return bool(words) and words[0] in (*GROUPS, SHARES, *JOB_COMMANDS) and names[:2] != OWN_CODE
 
 
 def _place_without_network() -> str:
@@ -184,7 +184,7 @@ def _pass_signals_to(fork: int) -> None:
 def _exit_code(connection: _socket.socket, group: str) -> int:
     if code := _next_packet(connection):
         return int(code)
-    if group in (*JOB_VERBS, "compute", SHARES):
+    if group in (*JOB_COMMANDS, "compute", SHARES):
         fix = "quorate list shows whether a job was taken"
     else:
         fix = "it may have been done, so check before you repeat it"

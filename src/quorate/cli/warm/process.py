@@ -1,8 +1,8 @@
 """The warm process: `python -m quorate.cli.warm.process SOCKET IDLE_SECONDS`, with the listening socket as its input.
 
 It loads the code and forks for each connection. It never reads from a connection and opens no key file, so it has no
-secret to keep. It ends when it is idle, when its socket or the node's door is gone, or when its code has changed.
-The one for `run --here` needs no door, but its keeper of workers. Commands that have begun go on without it.
+secret to keep. It ends when it is idle, when its socket or the node's API is gone, or when its code has changed.
+The one for `run --here` needs no API, but its keeper of workers. Commands that have begun go on without it.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from pathlib import Path
 from quorate.cli.warm import fork
 from quorate.cli.warm.fingerprint import PLAIN, WITH_NUMPY, WITH_WORKERS, socket_name
 from quorate.cli.warm.preload import preload, preload_shares
-from quorate.node.home import has_door
+from quorate.node.home import has_listener
 
 LOOK_S = 1.0
 
@@ -52,7 +52,7 @@ def serve(listener: socket.socket, path: Path, bound_ns: int, idle_s: int) -> No
     chores = (preload_shares() if path.name == socket_name(WITH_NUMPY) else []) + preload()
     keeper = _fork_keeper(listener) if path.name == socket_name(WITH_WORKERS) else None
     files, used, home = LoadedFiles(bound_ns), time.monotonic(), str(path.parent.parent)
-    while _changed_ns(path) == bound_ns and (keeper or has_door(home)) and time.monotonic() - used < idle_s:
+    while _changed_ns(path) == bound_ns and (keeper or has_listener(home)) and time.monotonic() - used < idle_s:
         if select.select([listener], [], [], 0 if chores else LOOK_S)[0]:
             if files.have_changed() or (keeper and select.select([keeper], [], [], 0)[0]):  # readable once it is gone
                 return

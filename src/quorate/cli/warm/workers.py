@@ -27,7 +27,7 @@ from quorate.client.local_run import Watch, pool_settings, watched
 from quorate.errors import QuorateError
 from quorate.execute.engine import Execution, Glimpse, Task
 from quorate.execute.pool.pool import WorkerPool
-from quorate.execute.runtimes.store import RuntimeShelf
+from quorate.execute.runtimes.store import RuntimeStore
 
 SLOTS = 64
 """No command waits for another. A worker starts only when it is needed."""
@@ -60,7 +60,7 @@ async def run_kept(keeper: int, task: Task, watch: Watch) -> Execution | None:
                 socket.send_fds(door, [b"."], [theirs.fileno()])
         except OSError:
             return None
-        await _send(writer, TaskOrder(task, os.fsencode(RuntimeShelf().folder)))
+        await _send(writer, TaskOrder(task, os.fsencode(RuntimeStore().folder)))
         while isinstance(answer := await _received(reader), TaskSeen):
             await watch(answer.glimpse)
     return answer.execution if isinstance(answer, TaskEnded) else None
@@ -116,7 +116,7 @@ class _Keeper:
     async def _pool_for(self, shelf: bytes) -> WorkerPool:
         async with self._starting:
             if shelf not in self._pools:
-                installed = RuntimeShelf(Path(os.fsdecode(shelf))).files
+                installed = RuntimeStore(Path(os.fsdecode(shelf))).files
                 pool = WorkerPool(pool_settings(SLOTS, MEMORY_BYTES), installed=installed)
                 await pool.start()
                 self._pools[shelf] = pool

@@ -22,7 +22,7 @@ from quorate.errors import ContradictoryOptions, InvalidField, TooLarge, WrongKe
 from quorate.files.keys import read_secret, write_secret
 from quorate.files.private import await_lock, make_private_folder, replace_file, world_error
 from quorate.model.credential_views import CredentialStatus, IssuerPapers
-from quorate.node.trust_store import TrustFolder
+from quorate.node.trust_store import TrustStore
 
 SEED_BYTES, DATE_BYTES = 32, 8
 
@@ -30,7 +30,7 @@ SEED_BYTES, DATE_BYTES = 32, 8
 class CredentialIssuer:
     """Its key is made at the first use. It is not the user's identity, whose keys sign nothing but Quorate's values."""
 
-    def __init__(self, keyring: Keyring, folder: TrustFolder) -> None:
+    def __init__(self, keyring: Keyring, folder: TrustStore) -> None:
         self._keyring = keyring
         self._path = keyring.folder / "issuer"
         self._folder = folder

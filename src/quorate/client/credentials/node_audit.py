@@ -16,7 +16,7 @@ from typing import Literal
 import msgspec
 
 from quorate.client.client import Client
-from quorate.client.credentials.store import Cabinet
+from quorate.client.credentials.store import CredentialStore
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.lane_choice import in_webassembly
 from quorate.client.local_run import arun_here
@@ -45,7 +45,7 @@ def challenge() -> bytes:
     return b"%d\n" % secrets.randbits(63)
 
 
-async def audit_node(client: Client, cabinet: Cabinet, work: Builder, node: str = "") -> NodeAudit:
+async def audit_node(client: Client, cabinet: CredentialStore, work: Builder, node: str = "") -> NodeAudit:
     """`work` is the job, which must give the same bytes at each run. `node` is a did:quorate; without it one is drawn.
     A job can only name an operator, so another node of that operator may be the one that is audited."""
     valid = [one for one in cabinet.issued() if one.kind == "node" and not one.fault]
@@ -74,7 +74,7 @@ async def audit_node(client: Client, cabinet: Cabinet, work: Builder, node: str 
 
 
 async def audits(
-    client: Client, cabinet: Cabinet, work: Callable[[], Builder], every_s: float, node: str = ""
+    client: Client, cabinet: CredentialStore, work: Callable[[], Builder], every_s: float, node: str = ""
 ) -> AsyncIterator[NodeAudit]:
     """One audit at once, then one each `every_s` on average. The pauses are exponential, so the time since the last
     audit says nothing about the next. It raises InvalidField when no credential is left to audit."""

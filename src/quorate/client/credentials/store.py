@@ -25,7 +25,7 @@ from quorate.model.credential_views import (
 )
 from quorate.model.units import DAY_MS
 from quorate.node.config import home_folder
-from quorate.node.trust_store import TrustFolder
+from quorate.node.trust_store import TrustStore
 
 ID_CHARS_MIN = 4
 
@@ -34,12 +34,12 @@ def _wall_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
-class Cabinet:
+class CredentialStore:
     """`user` is the folder of the keys that issue. Name a credential by its id, or by the beginning of it."""
 
     def __init__(self, home: str | Path = "", user: str = USER, now_ms: Callable[[], int] = _wall_ms) -> None:
         site = home_folder(str(home))
-        self.folder = TrustFolder(site)
+        self.folder = TrustStore(site)
         self._issuer = CredentialIssuer(keyring_of(site, user), self.folder)
         self._now_ms = now_ms
 

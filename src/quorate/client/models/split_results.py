@@ -50,18 +50,18 @@ async def _through_tail(returned: bytes, kept: KeptSplit, own: OwnSplits) -> byt
     from quorate.execute.models.split.tails import tail_input
     from quorate.execute.models.task import RunModel
     from quorate.execute.models.workers import ModelWorker
-    from quorate.execute.warm_workers.process import ResidentEnded
+    from quorate.execute.warm_workers.process import WarmWorkerEnded
     from quorate.execute.warm_workers.workers import WorkerStopped
 
     order = RunModel(packed_arrays(tail_input(arrays, kept.needs)), Tensors.size_max)
 
-    def work(worker: ModelWorker) -> ResidentEnded:
+    def work(worker: ModelWorker) -> WarmWorkerEnded:
         if worker.outline is None:
             worker.loaded(own.tail(kept.tail))
         try:
-            ended: ResidentEnded = worker.ask(order, ResidentEnded, TAIL_S)
+            ended: WarmWorkerEnded = worker.ask(order, WarmWorkerEnded, TAIL_S)
         except WorkerStopped as stop:
-            return ResidentEnded(stop.status)
+            return WarmWorkerEnded(stop.status)
         return ended
 
     ended = await asyncio.wrap_future(with_worker(kept.tail, 0, work))

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from quorate.api import endpoints
-from quorate.client.api_client import Courier
-from quorate.crypto.checkpoints import Lineage
+from quorate.client.api_client import ApiClient
+from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import node_id
 from quorate.errors import BadSignature
@@ -15,23 +15,27 @@ from quorate.model.units import Digest, NodeId
 from quorate.receipt.events import event_in
 
 
-async def keys_at(courier: Courier, account: NodeId) -> AccountKeys:
+async def keys_at(api: ApiClient, account: NodeId) -> AccountKeys:
     """What the node says. `check_keys_of` checks its bundle."""
-    return await courier.ask(endpoints.keys.account_keys, endpoints.keys.KeysName(account.hex()))
+    return await api.ask(endpoints.keys.account_keys, endpoints.keys.KeysName(account.hex()))
 
 
 def check_keys_of(account: NodeId, bundle: KeyBundle, proof: KeysProof | None, genesis: Genesis) -> None:
     """Raises a PeerError unless `bundle` are the first keys of `account`, or the ledger has given them to it."""
     if node_id(bundle) == account:
         return
-    event = event_in(proof.replaced, KeysReplaced, Lineage(genesis, proof.handovers), proof.stamps) if proof else None
+    event = (
+        event_in(proof.replaced, KeysReplaced, ValidatorHistory(genesis, proof.handovers), proof.stamps)
+        if proof
+        else None
+    )
     if event is None or (event.account, event.bundle) != (account, bundle):
         raise BadSignature("the node answered with the key of somebody else", field="keys", fix="check your node")
 
 
-async def require_keys_of(courier: Courier, network: Digest, account: NodeId, bundle: KeyBundle) -> None:
+async def require_keys_of(api: ApiClient, network: Digest, account: NodeId, bundle: KeyBundle) -> None:
     """Like `check_keys_of`. It asks the node for proof and genesis only if they are needed."""
     if node_id(bundle) != account:
-        genesis = await courier.ask(endpoints.genesis, None)
-        proof = (await keys_at(courier, account)).proof if value_digest(genesis) == network else None
+        genesis = await api.ask(endpoints.genesis, None)
+        proof = (await keys_at(api, account)).proof if value_digest(genesis) == network else None
         check_keys_of(account, bundle, proof, genesis)

@@ -21,7 +21,7 @@ from typing import NamedTuple
 
 from quorate.api import endpoints
 from quorate.client.address import ADDRESS_FILE
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.client.keyring import PSEUDONYMS, SHARED_MARK, Keyring, owner_folder
 from quorate.client.money import VALID_MS
 from quorate.client.recovery import secret_shares
@@ -67,13 +67,13 @@ class Recovered(NamedTuple):
 
 
 class KeyRecovery:
-    """For the keys in one folder, at one door."""
+    """For the keys in one folder, at one API."""
 
-    def __init__(self, genesis: Genesis, keyring: Keyring, courier: Courier, draw: RandomBytes) -> None:
+    def __init__(self, genesis: Genesis, keyring: Keyring, api: ApiClient, draw: RandomBytes) -> None:
         self._genesis = genesis
         self._network = value_digest(genesis)
         self._keyring = keyring
-        self._courier = courier
+        self._api = api
         self._draw = draw
 
     # A holder
@@ -94,7 +94,7 @@ class KeyRecovery:
             raise NotAllowed("is not the identity that this request asks for", field="id", fix=fix)
         if request.network != self._network:
             raise WrongNetwork("is of another network", field="request", fix="use the QUORATE_HOME of that network")
-        holder, plan = self._keyring.identity().node_id, _plan_in(await keys_at(self._courier, request.account))
+        holder, plan = self._keyring.identity().node_id, _plan_in(await keys_at(self._api, request.account))
         share = secret_shares.own_share(self._whose(request.account), plan, holder, self._keyring.vaults())
         return secret_shares.given_for(request, holder, share)
 
@@ -104,7 +104,7 @@ class KeyRecovery:
         """Names the first recovery key."""
         account = self._keyring.identity().node_id
         secret_shares.check_holders(account, holders, needed)
-        if named := (await keys_at(self._courier, account)).record.plan:
+        if named := (await keys_at(self._api, account)).record.plan:
             said = f"has a recovery key, held by {', '.join(one.holder.hex()[:8] for one in named.shares)}"
             fix = "only they can change it: quorate key recover --help; if you never chose them, a thief has your keys"
             raise NameTaken(said, field="identity", fix=fix)
@@ -116,7 +116,7 @@ class KeyRecovery:
 
     async def request(self, account: NodeId) -> tuple[RecoveryRequest, RecoveryPlan]:
         """What the holders need. It stays the same until this device has recovered the account."""
-        plan = _plan_in(await keys_at(self._courier, account))
+        plan = _plan_in(await keys_at(self._api, account))
         own = _kept(self._folder(account) / "seal.key", lambda: SealKey.generate(self._draw).to_bytes())
         return RecoveryRequest(self._network, account, SealKey.from_bytes(own).public), plan
 
@@ -137,17 +137,17 @@ class KeyRecovery:
             plan = await self._new_plan(account, holders, plan.needed if needed is None else needed, vaults)
             replace_file(new.folder / SHARED_MARK, plan.key)
             order = secret_shares.replacing_order(self._network, recovery_key, new.identity(), plan)
-            proof = await self._courier.ask(endpoints.keys.replace_keys, order)
+            proof = await self._api.ask(endpoints.keys.replace_keys, order)
         check_keys_of(account, new.identity().bundle, proof, self._genesis)
         return Recovered(account, plan, self._install(new))
 
     async def _keys_after(self, account: NodeId, tries: Sequence[Keyring]) -> AccountKeys:
-        """An earlier try may have ended the keys that sign in. The door knows the keys of at most one try."""
+        """An earlier try may have ended the keys that sign in. The API knows the keys of at most one try."""
         for one in tries:
             with contextlib.suppress(WrongKey, NotSignedIn):
-                return await keys_at(self._courier, account)
-            self._courier.sign_in_with(one.identity())
-        return await keys_at(self._courier, account)
+                return await keys_at(self._api, account)
+            self._api.sign_in_with(one.identity())
+        return await keys_at(self._api, account)
 
     def _asked_for(self, given: Sequence[GivenShare]) -> NodeId:
         if not given:
@@ -206,7 +206,7 @@ class KeyRecovery:
         return secret_shares.new_plan(self._whose(account), seal_keys, needed, vaults, self._draw)
 
     async def _seal_key_of(self, holder: NodeId) -> bytes:
-        found = await keys_at(self._courier, holder)
+        found = await keys_at(self._api, holder)
         if (card := found.record.holding) is None:
             fix = "that person types: quorate key hold; or name others with --with"
             raise MissingKey(f"{holder.hex()[:8]} has no key for shares", field="with", fix=fix)
@@ -216,7 +216,7 @@ class KeyRecovery:
 
     async def _post(self, value: HoldShares | NameRecovery) -> None:
         order = signed_order(self._keyring.identity(), self._network, value, self._draw)
-        await self._courier.ask(endpoints.keys.post_keys, order)
+        await self._api.ask(endpoints.keys.post_keys, order)
 
     def _whose(self, account: NodeId) -> SharedAccount:
         return SharedAccount(self._network, account)

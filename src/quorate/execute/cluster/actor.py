@@ -17,7 +17,7 @@ from quorate.execute.engine import FULL, Batch, Execution, Glimpse, Task
 from quorate.execute.frames import RefusedTask
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
-from quorate.execute.runtimes.store import RuntimeShelf
+from quorate.execute.runtimes.store import RuntimeStore
 
 NEWS_S = 0.2
 
@@ -45,7 +45,7 @@ class SlotActor:
     """Ray begins the calls of one caller in their order."""
 
     async def start(self, memory_bytes: int, contract_engine: str) -> bytes:
-        shelf, most = RuntimeShelf(), max(memory_bytes, FULL.memory_bytes)
+        shelf, most = RuntimeStore(), max(memory_bytes, FULL.memory_bytes)
         settings = PoolSettings(slots=1, memory_bytes_max=most, contract_engine=contract_engine)
         self._pool = pool = WorkerPool(settings, None, shelf.files)
         try:

@@ -34,7 +34,7 @@ class Containers(SandboxEngine):
         super().__init__(slots, cpu_per_mille)
         self.capabilities: tuple[str, ...] = ()
         self._place = folder.parent
-        self._roots = ImageRoots(folder, self.wardens)
+        self._roots = ImageRoots(folder, self.supervisors)
 
     def takes(self, task: Task) -> bool:
         return isinstance(task, ContainerTask)
@@ -57,7 +57,7 @@ class Containers(SandboxEngine):
             return
         image = await asyncio.to_thread(probe_image)
         async with self._roots.root_of(blob_digest(image), image) as (root, _):
-            self.lack = await probe_walls(self.wardens, root, is_image=True)
+            self.lack = await probe_walls(self.supervisors, root, is_image=True)
         if self.lack:
             return
         shown = [f"{CONTAINER}:{processor}"]

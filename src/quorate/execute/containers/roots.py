@@ -16,7 +16,7 @@ from pathlib import Path
 from quorate.execute.containers.archive import UNPACKED_BYTES_MAX
 from quorate.execute.jail import NOBODY
 from quorate.execute.sandbox.messages import ImageUnpacked, UnpackImage
-from quorate.execute.sandbox.supervisors import Wardens
+from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.units import MIB, Digest
 
 KEPT_BYTES_MAX = 4 * UNPACKED_BYTES_MAX
@@ -26,9 +26,9 @@ UNPACKING_S_MAX = 120
 
 
 class ImageRoots:
-    def __init__(self, folder: Path, wardens: Wardens, bytes_max: int = KEPT_BYTES_MAX) -> None:
+    def __init__(self, folder: Path, supervisors: JailSupervisors, bytes_max: int = KEPT_BYTES_MAX) -> None:
         self._folder = folder
-        self._wardens = wardens
+        self._supervisors = supervisors
         self._bytes_max = bytes_max
         self._images: OrderedDict[Path, ImageUnpacked] = OrderedDict()
         self._users: Counter[Path] = Counter()
@@ -63,7 +63,7 @@ class ImageRoots:
                 os.chown(root, NOBODY, NOBODY)
             async with asyncio.timeout(UNPACKING_S_MAX):
                 order = UnpackImage(archive, self._room_bytes(), is_pinned)
-                return await self._wardens.ask(root, order, ImageUnpacked)
+                return await self._supervisors.ask(root, order, ImageUnpacked)
         except BaseException:
             await _remove(root)
             raise

@@ -16,7 +16,7 @@ from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import QuorateError
 from quorate.execute import frames, jail
 from quorate.execute.functions.task import CallFunction, FunctionLoaded, LoadFailed, LoadFunction
-from quorate.execute.warm_workers.process import ResidentEnded, ResidentSetup, ToParent, live, locked_in
+from quorate.execute.warm_workers.process import ToParent, WarmWorkerEnded, WarmWorkerSetup, live, locked_in
 from quorate.model.trap import RunStatus
 
 SAID_MAX = 200
@@ -53,18 +53,18 @@ def _load(order: LoadFunction) -> tuple[Any, FunctionLoaded | LoadFailed]:
     return function, loaded
 
 
-def _trap(status: RunStatus, remark: str) -> ResidentEnded:
-    return ResidentEnded(status, log=f"quorate: {remark}\n".encode())
+def _trap(status: RunStatus, remark: str) -> WarmWorkerEnded:
+    return WarmWorkerEnded(status, log=f"quorate: {remark}\n".encode())
 
 
-def _called(function: Any, order: CallFunction) -> ResidentEnded:
+def _called(function: Any, order: CallFunction) -> WarmWorkerEnded:
     """A MemoryError goes on, and ends the process."""
     try:
         output = function.call(order.data, order.arguments, order.files)
     except MemoryError:
         raise
     except RecursionError:
-        return ResidentEnded(RunStatus.NATIVE_STACK_OVERFLOW)
+        return WarmWorkerEnded(RunStatus.NATIVE_STACK_OVERFLOW)
     except PermissionError:
         return _trap(RunStatus.NOT_GIVEN, WALLED)
     except ValueError as fault:
@@ -74,7 +74,7 @@ def _called(function: Any, order: CallFunction) -> ResidentEnded:
     if not isinstance(output, bytes):
         return _trap(RunStatus.UNCAUGHT_EXCEPTION, f"the program returned {type(output).__name__}, not bytes")
     is_too_large = len(output) > order.output_bytes
-    return ResidentEnded(RunStatus.OUTPUT_LIMIT) if is_too_large else ResidentEnded(RunStatus.SUCCESS, output)
+    return WarmWorkerEnded(RunStatus.OUTPUT_LIMIT) if is_too_large else WarmWorkerEnded(RunStatus.SUCCESS, output)
 
 
 def _serve(parent: ToParent) -> None:
@@ -92,4 +92,4 @@ def _serve(parent: ToParent) -> None:
 
 
 if __name__ == "__main__":
-    live(_serve, LoadFunction | ResidentSetup | CallFunction)
+    live(_serve, LoadFunction | WarmWorkerSetup | CallFunction)

@@ -1,4 +1,4 @@
-"""The resident that has a function. The parent meters each call, so no code in the jail can change the seconds."""
+"""The warm worker that has a function. The parent meters each call, so no code in the jail can change the seconds."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from quorate.execute.engine import DEFAULT, Execution, Task
 from quorate.execute.functions.installed import installed_function
 from quorate.execute.functions.task import CallFunction, FunctionLoaded, FunctionTask, LoadFailed, LoadFunction
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.warm_workers.process import ResidentEnded
-from quorate.execute.warm_workers.workers import LOAD_S, Resident, WorkerKey, WorkerStopped
+from quorate.execute.warm_workers.process import WarmWorkerEnded
+from quorate.execute.warm_workers.workers import LOAD_S, WarmWorker, WorkerKey, WorkerStopped
 from quorate.model.offer import build_engine
 from quorate.model.trap import LATE, RunStatus
 from quorate.model.workspace import files_bytes
@@ -22,7 +22,7 @@ ORDERLY = (RunStatus.SUCCESS, RunStatus.NONZERO_EXIT, RunStatus.OUTPUT_LIMIT)
 """After any other end the state of the function is unknown, so its worker is not used again."""
 
 
-class FunctionWorker(Resident):
+class FunctionWorker(WarmWorker):
     command = (sys.executable, "-I", "-B", "-m", "quorate.execute.functions.process")
     runs = FunctionTask
     is_alone = True
@@ -52,9 +52,9 @@ class FunctionWorker(Resident):
         files = {file.path: file.content for file in task.workspace.files}
         order, began_s = CallFunction(task.stdin, task.args, files, task.limits.output_bytes), time.monotonic()
         try:
-            ended = self.ask(order, ResidentEnded, task.limits.run_ms / 1000)
+            ended = self.ask(order, WarmWorkerEnded, task.limits.run_ms / 1000)
         except WorkerStopped as stop:
-            ended = ResidentEnded(stop.status, cpu_ms=stop.cpu_ms)
+            ended = WarmWorkerEnded(stop.status, cpu_ms=stop.cpu_ms)
         ran = self.as_execution(ended, task, began_s)
         if ended.status not in ORDERLY:
             self.end()

@@ -12,7 +12,7 @@ from quorate.errors import MalformedBytes, QuorateError, TooLarge, UserError, Wr
 from quorate.execute import frames
 from quorate.execute.models.split.messages import SplitOrder
 from quorate.execute.models.task import LoadModel, ModelLoaded, ReadInput, RunModel
-from quorate.execute.warm_workers.process import ResidentEnded, ResidentSetup, ToParent, live, locked_in
+from quorate.execute.warm_workers.process import ToParent, WarmWorkerEnded, WarmWorkerSetup, live, locked_in
 from quorate.model.codec import decode
 from quorate.model.tensors import Tensors
 from quorate.model.trap import RunStatus
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from quorate.execute.models.onnxruntime_session import ModelSession
 
 
-def _ran(session: ModelSession, order: RunModel) -> ResidentEnded:
+def _ran(session: ModelSession, order: RunModel) -> WarmWorkerEnded:
     from quorate.execute.models.numpy_arrays import arrays_of, packed_arrays
 
     try:
@@ -29,13 +29,13 @@ def _ran(session: ModelSession, order: RunModel) -> ResidentEnded:
         session.outline.require_inputs(given.tensors)
         output = packed_arrays(session.run(arrays_of(given)))
     except TooLarge:
-        return ResidentEnded(RunStatus.OUTPUT_LIMIT)
+        return WarmWorkerEnded(RunStatus.OUTPUT_LIMIT)
     except (WrongTensor, MalformedBytes) as fault:
         log = f"quorate: the program cannot use its input: {fault.message}\n"
-        return ResidentEnded(RunStatus.NONZERO_EXIT, log=log.encode())
+        return WarmWorkerEnded(RunStatus.NONZERO_EXIT, log=log.encode())
     if len(output) > order.output_bytes:
-        return ResidentEnded(RunStatus.OUTPUT_LIMIT)
-    return ResidentEnded(RunStatus.SUCCESS, output)
+        return WarmWorkerEnded(RunStatus.OUTPUT_LIMIT)
+    return WarmWorkerEnded(RunStatus.SUCCESS, output)
 
 
 def _serve(parent: ToParent) -> None:
@@ -69,4 +69,4 @@ def _serve(parent: ToParent) -> None:
 
 
 if __name__ == "__main__":
-    live(_serve, ResidentSetup | LoadModel | ReadInput | RunModel | SplitOrder)
+    live(_serve, WarmWorkerSetup | LoadModel | ReadInput | RunModel | SplitOrder)

@@ -1,4 +1,4 @@
-"""The resident that has a model."""
+"""The warm worker that has a model."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from quorate.errors import InvalidField, MissingExtra
 from quorate.execute.engine import Execution, Task
 from quorate.execute.models.outline import ModelOutline
 from quorate.execute.models.task import LoadModel, ModelLoaded, ModelTask, RunModel
-from quorate.execute.warm_workers.process import ResidentEnded
-from quorate.execute.warm_workers.workers import LOAD_S, Resident, WorkerStopped
+from quorate.execute.warm_workers.process import WarmWorkerEnded
+from quorate.execute.warm_workers.workers import LOAD_S, WarmWorker, WorkerStopped
 from quorate.model.trap import LATE, RunStatus
 
 PACKAGES = ("numpy", "onnx", "onnxruntime", "tokenizers")
@@ -25,7 +25,7 @@ def require_packages() -> None:
             raise MissingExtra(package, "models")
 
 
-class ModelWorker(Resident):
+class ModelWorker(WarmWorker):
     command = (sys.executable, "-I", "-B", "-m", "quorate.execute.models.process")
     runs = ModelTask
     outline: ModelOutline | None = None
@@ -44,8 +44,8 @@ class ModelWorker(Resident):
             raise InvalidField("the model has another one", field="digest")
         try:
             self.loaded(task.module)
-            ended = self.ask(RunModel(task.stdin, task.limits.output_bytes), ResidentEnded, task.limits.run_ms / 1000)
+            ended = self.ask(RunModel(task.stdin, task.limits.output_bytes), WarmWorkerEnded, task.limits.run_ms / 1000)
         except WorkerStopped as stop:
             is_loading = stop.status in LATE and self.outline is None
-            ended = ResidentEnded(RunStatus.COMPILE_CLOCK if is_loading else stop.status, cpu_ms=stop.cpu_ms)
+            ended = WarmWorkerEnded(RunStatus.COMPILE_CLOCK if is_loading else stop.status, cpu_ms=stop.cpu_ms)
         return self.as_execution(ended, task, began_s)

@@ -62,7 +62,7 @@ class NativeScripts(SandboxEngine):
 
     async def _run_script(self, task: Task) -> Execution:
         async with AsyncExitStack() as held:
-            mounts = await held.enter_async_context(self.store.environment(lock_of(task.module), self.wardens))
+            mounts = await held.enter_async_context(self.store.environment(lock_of(task.module), self.supervisors))
             if task.workspace.data:
                 opened = await held.enter_async_context(self._data.folder_of(task))
                 mounts += (JailMount(str(opened.relative_to(self.store.folder)), DATA),)
@@ -102,7 +102,7 @@ class OfferedScripts(NativeScripts):
             self.capabilities = ()
             self.lack = "the native lane is not turned on; fix: quorate runtime add native"
         elif not self.capabilities:
-            lack = machine.lack() or await self_test(self.store, self.wardens)
+            lack = machine.lack() or await self_test(self.store, self.supervisors)
             if lack and lack != self.lack:
                 log.error("the native lane is not offered: %s", lack)
             self.lack = lack

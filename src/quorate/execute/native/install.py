@@ -19,7 +19,7 @@ from quorate.execute.native.trees import PLAIN, TOOLS, TREE, link_trees, normali
 from quorate.execute.packages.cache import CacheRecord, for_each, in_thread
 from quorate.execute.packages.files import PackageFiles, PackageSource, PinnedPackage, entry_name
 from quorate.execute.runtimes.published import published
-from quorate.execute.sandbox.supervisors import Wardens
+from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.units import MIB
 
 ROOT_RECORD = CacheRecord(320 * MIB, is_permanent=True)
@@ -53,8 +53,8 @@ async def add_native(
                     store.cache.discard(name)
             store.cache.discard(store.root.name)
         await install_root(store, note, elsewhere)
-        with Wardens() as wardens:
-            fault = await self_test(store, wardens)
+        with JailSupervisors() as supervisors:
+            fault = await self_test(store, supervisors)
         if fault:
             store.switch.unlink(missing_ok=True)
             raise _unsupported(f"native failed its self-test: {fault}")
@@ -110,8 +110,8 @@ async def _download(
 async def _fill(store: NativeStore, draft: Path) -> CacheRecord:
     await store.cache.reserve(draft, ROOT_RECORD, "the native runtime")
     await in_thread(lambda: _unpack(store.files, draft))
-    with Wardens() as wardens:
-        await prepare(wardens, draft, draft / "changed", ["root"])
+    with JailSupervisors() as supervisors:
+        await prepare(supervisors, draft, draft / "changed", ["root"])
     await in_thread(lambda: _merge(draft, draft / "changed"))
     return ROOT_RECORD
 

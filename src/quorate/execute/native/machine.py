@@ -9,7 +9,7 @@ import sys
 from functools import cache
 from pathlib import Path
 
-from quorate.execute.runtimes.store import RuntimeShelf
+from quorate.execute.runtimes.store import RuntimeStore
 from quorate.execute.sandbox.machine import lack_of_jail
 
 VARIABLE = "QUORATE_NATIVE"
@@ -29,7 +29,7 @@ def lack() -> str:
         return "the native lane needs Linux on x86-64; fix: use the runtime python"
     if missing := [flag for flag in LEVEL_3 if flag not in _of_processor("flags").split()]:
         return f"this processor lacks {missing[0]}; fix: use one of level x86-64-v3, or the runtime python"
-    return lack_of_jail(RuntimeShelf().folder, "QUORATE_RUNTIMES")
+    return lack_of_jail(RuntimeStore().folder, "QUORATE_RUNTIMES")
 
 
 def maker() -> str:

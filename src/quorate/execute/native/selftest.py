@@ -13,7 +13,7 @@ from quorate.execute.native.store import NativeStore
 from quorate.execute.pins.pinning import pinned
 from quorate.execute.sandbox.command import JailCommand
 from quorate.execute.sandbox.probe import probe_walls
-from quorate.execute.sandbox.supervisors import Wardens
+from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.execute.selftest_cache import circumstances, has_passed, note_pass, pass_note
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
@@ -46,10 +46,10 @@ CHECKS = {
 """What the script prints, and the line that must come of it."""
 
 
-async def self_test(store: NativeStore, wardens: Wardens) -> str:
+async def self_test(store: NativeStore, supervisors: JailSupervisors) -> str:
     """Returns the fault, or an empty text."""
     try:
-        return await _fault_of(store, wardens)
+        return await _fault_of(store, supervisors)
     except (QuorateError, OSError) as fault:
         return str(fault) or type(fault).__name__
 
@@ -60,18 +60,18 @@ async def self_test_once(store: NativeStore) -> str:
     tested = circumstances((), map(Path, filter(None, [shutil.which("bwrap")])), store.root, entry())
     if has_passed(note, tested):
         return ""
-    with Wardens() as wardens:
-        fault = await self_test(store, wardens)
+    with JailSupervisors() as supervisors:
+        fault = await self_test(store, supervisors)
     if not fault:
         note_pass(note, tested)
     return fault
 
 
-async def _fault_of(store: NativeStore, wardens: Wardens) -> str:
-    if fault := await probe_walls(wardens, store.folder):
+async def _fault_of(store: NativeStore, supervisors: JailSupervisors) -> str:
+    if fault := await probe_walls(supervisors, store.folder):
         return fault
     script = PREAMBLE + "".join(f"print({expression})\n" for expression, _ in CHECKS.values())
-    async with store.environment(NO_WHEELS, wardens) as mounts:
+    async with store.environment(NO_WHEELS, supervisors) as mounts:
         command = JailCommand(
             argv=(PYTHON, "-c", script),
             limits=Limits(fuel=10**11, memory_bytes=256 * MIB),
@@ -79,7 +79,7 @@ async def _fault_of(store: NativeStore, wardens: Wardens) -> str:
             mounts=mounts,
             links=LINKS,
         )
-        done = await wardens.run(store.folder, pinned(command, b"self-test"))
+        done = await supervisors.run(store.folder, pinned(command, b"self-test"))
     lines = done.output.decode(errors="replace").splitlines()
     if done.status != RunStatus.SUCCESS or len(lines) != len(CHECKS):
         said = done.log.decode(errors="replace").strip().rpartition("\n")[2][:200]

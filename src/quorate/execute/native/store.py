@@ -24,9 +24,9 @@ from quorate.execute.native.tags import supported_tags
 from quorate.execute.native.trees import TREE, link_trees, prepare
 from quorate.execute.packages.cache import CacheRecord, FolderCache, for_each, in_thread
 from quorate.execute.packages.files import PackageFiles, PackageSource
-from quorate.execute.runtimes.store import RuntimeShelf
+from quorate.execute.runtimes.store import RuntimeStore
 from quorate.execute.sandbox.command import JailMount
-from quorate.execute.sandbox.supervisors import Wardens
+from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.units import MIB
 from quorate.model.wheel_lock import Wheel, WheelLock
 
@@ -37,7 +37,7 @@ SMALL_WHEEL_BYTES = 4 * MIB
 
 class NativeStore:
     def __init__(self, folder: Path | None = None) -> None:
-        self.folder = folder or RuntimeShelf().packages_folder
+        self.folder = folder or RuntimeStore().packages_folder
         self.cache = FolderCache(self.folder)
         self.files = PackageFiles(self.folder)
 
@@ -58,7 +58,7 @@ class NativeStore:
 
     @contextlib.asynccontextmanager
     async def environment(
-        self, lock: WheelLock, wardens: Wardens, elsewhere: PackageSource | None = None
+        self, lock: WheelLock, supervisors: JailSupervisors, elsewhere: PackageSource | None = None
     ) -> AsyncIterator[tuple[JailMount, ...]]:
         """Fetches and prepares what is missing, and keeps it from eviction. Raises a UserError for a wheel that no
         provider would take, and a WorldError if this one cannot get it."""
@@ -69,12 +69,12 @@ class NativeStore:
                     fix = "quorate runtime add native"
                     raise UnsupportedMachine("native is not installed", field="runtime", fix=fix)
                 if not self.cache.hold(name, held):
-                    await self._hold_wheels(lock, held, wardens, elsewhere)
+                    await self._hold_wheels(lock, held, supervisors, elsewhere)
                     await self.cache.make(name, held, functools.partial(self._link, lock))
             yield (JailMount(f"{name}/{TREE}", "/usr"),)
 
     async def _hold_wheels(
-        self, lock: WheelLock, held: contextlib.ExitStack, wardens: Wardens, elsewhere: PackageSource | None
+        self, lock: WheelLock, held: contextlib.ExitStack, supervisors: JailSupervisors, elsewhere: PackageSource | None
     ) -> None:
         async def hold(group: list[Wheel]) -> None:
             with contextlib.ExitStack() as files:
@@ -83,7 +83,7 @@ class NativeStore:
                     await self.files.download(group, files)
                 for wheel in group:
                     path = await self.files.hold(wheel, files, elsewhere)
-                    unpack = functools.partial(self._unpack, wheel, path, wardens)
+                    unpack = functools.partial(self._unpack, wheel, path, supervisors)
                     await self.cache.make(_entry_name("wheel", wheel), held, unpack)
 
         for wheel in lock.wheels:
@@ -93,7 +93,7 @@ class NativeStore:
         small = [wheel for wheel in missing if wheel.size_bytes <= SMALL_WHEEL_BYTES]
         await for_each([small, *([wheel] for wheel in missing if wheel not in small)], hold, AT_ONCE)
 
-    async def _unpack(self, wheel: Wheel, path: Path, wardens: Wardens, draft: Path) -> CacheRecord:
+    async def _unpack(self, wheel: Wheel, path: Path, supervisors: JailSupervisors, draft: Path) -> CacheRecord:
         """Only the jail reads the wheel, so the first try guesses the room that it needs."""
         size_bytes = min(2 * MIB + 32 * wheel.size_bytes, 32 * MIB)
         room_bytes = 0
@@ -101,7 +101,7 @@ class NativeStore:
             room_bytes = size_bytes
             await self.cache.reserve(draft, CacheRecord(room_bytes), wheel.file_name)
             try:
-                size_bytes = await prepare(wardens, self.root, draft / TREE, ("wheel", str(room_bytes)), path)
+                size_bytes = await prepare(supervisors, self.root, draft / TREE, ("wheel", str(room_bytes)), path)
             except InvalidField as fault:
                 fix = f"choose another version of {wheel.package}, or build it again"
                 raise InvalidField(f"{wheel.file_name} is refused: {fault}", field="wheels", fix=fix) from None

@@ -13,7 +13,7 @@ from quorate.execute.engine import FUEL_MAX, Limits
 from quorate.execute.native import jailed
 from quorate.execute.native.root import REWRITER
 from quorate.execute.sandbox.command import JailCommand, JailMount
-from quorate.execute.sandbox.supervisors import Wardens
+from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.trap import RunStatus
 from quorate.model.units import KIB, MIB
 from quorate.model.workspace import RunFile
@@ -25,7 +25,9 @@ LIMITS = Limits(memory_bytes=2048 * MIB, fuel=FUEL_MAX, run_ms=900_000, output_b
 TIMES = (jailed.FILE_TIME_S, jailed.FILE_TIME_S)
 
 
-async def prepare(wardens: Wardens, root: Path, target: Path, words: Sequence[str], wheel: Path | None = None) -> int:
+async def prepare(
+    supervisors: JailSupervisors, root: Path, target: Path, words: Sequence[str], wheel: Path | None = None
+) -> int:
     """Lets `jailed.py` fill `target`, and returns its number. Raises InvalidField if it refuses, and WorldError."""
     base = root.parent
     target.mkdir(exist_ok=True)
@@ -40,7 +42,7 @@ async def prepare(wardens: Wardens, root: Path, target: Path, words: Sequence[st
         mounts=(*mounts, JailMount(str(target.relative_to(base)), f"{jailed.OUT}/usr", is_writable=True)),
         links={"/lib64": "usr/lib64"},
     )
-    ended = await wardens.run(base, command)
+    ended = await supervisors.run(base, command)
     said = "".join(filter(str.isprintable, (ended.output[:200] or ended.log[-200:]).decode(errors="replace")))
     if ended.status is RunStatus.SUCCESS and said.isdecimal():
         return int(said)

@@ -1,9 +1,9 @@
 """One worker process, as the pool handles it: it starts with almost nothing, talks in frames, and can always be
 killed.
 
-The worker inherits its socket, its porthole, the files of the program that it is prepared for, an empty environment and
-a working folder that is already removed. The pool notices its end through its process descriptor (pidfd) and reaps it.
-Only then does it report the worker as gone.
+The worker inherits its socket, its shared buffer, the files of the program that it is prepared for, an empty
+environment and a working folder that is already removed. The pool notices its end through its process descriptor
+(pidfd) and reaps it. Only then does it report the worker as gone.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from quorate.errors import MalformedBytes, QuorateError, WorldError
 from quorate.execute import frames, linux_calls
 from quorate.execute.engine import Execution, Glimpse, Task
 from quorate.execute.pool.halts import ticks_of
-from quorate.execute.shared_buffer import Porthole, new_porthole
+from quorate.execute.shared_buffer import SharedBuffer, new_shared_buffer
 from quorate.model.dataset import block_count
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
@@ -117,27 +117,27 @@ class Child:
         self.head_since = self._loop.time()
         self._inbox = frames.FrameReader(frames.FromWorker)
         self._unsent = bytearray()
-        with new_porthole() as porthole:
-            self._porthole = Porthole(porthole)
-            self._socket, self._process = _start(settings, porthole)
+        with new_shared_buffer() as shared_buffer:
+            self._shared_buffer = SharedBuffer(shared_buffer)
+            self._socket, self._process = _start(settings, shared_buffer)
         self._pidfd = linux_calls.pidfd_open(self._process.pid)
         self._loop.add_reader(self._socket.fileno(), self._readable)
         self._loop.add_reader(self._pidfd, self._ended)
         inherited = {digest: files.descriptors for digest, files in settings.prepared.items()}
         self.send(
             frames.Setup(
-                os.getpid(), settings.data_bytes, settings.niceness, settings.contract_engine, inherited, porthole
+                os.getpid(), settings.data_bytes, settings.niceness, settings.contract_engine, inherited, shared_buffer
             )
         )
 
     def glimpse(self) -> Glimpse:
         """What the guest of the present step has done so far."""
-        return self._porthole.glimpse(self.steps[0].number, 1000 * ticks_of(self.pid) // os.sysconf("SC_CLK_TCK"))
+        return self._shared_buffer.glimpse(self.steps[0].number, 1000 * ticks_of(self.pid) // os.sysconf("SC_CLK_TCK"))
 
     def give_notice(self, step: WorkerStep) -> None:
         """Lets the guest of `step` see that it will be stopped."""
         if not self.gone.is_set() and step in self.steps:
-            self._porthole.give_notice(step.number)
+            self._shared_buffer.give_notice(step.number)
 
     def can_run(self, booking: Booking) -> bool:
         may_serve = self.requester in (b"", booking.task.requester)
@@ -232,7 +232,7 @@ class Child:
         self._loop.remove_reader(self._socket.fileno())
         self._loop.remove_writer(self._socket.fileno())
         self._socket.close()
-        del self._porthole
+        del self._shared_buffer
         self.ready = False
         if self.timer is not None:
             self.timer.cancel()
@@ -240,12 +240,12 @@ class Child:
         self._on_gone(self)
 
 
-def _start(settings: ChildSettings, porthole: int) -> tuple[socket.socket, subprocess.Popen[bytes]]:
+def _start(settings: ChildSettings, shared_buffer: int) -> tuple[socket.socket, subprocess.Popen[bytes]]:
     prepared = [number for files in settings.prepared.values() for number in files.descriptors.values()]
     try:
         folder = tempfile.mkdtemp(prefix="quorate-worker-")
         try:
-            ours, process = spawn(settings.command, settings.environment, folder, (porthole, *prepared))
+            ours, process = spawn(settings.command, settings.environment, folder, (shared_buffer, *prepared))
         finally:
             os.rmdir(folder)
     except OSError as fault:

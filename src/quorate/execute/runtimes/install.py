@@ -25,7 +25,7 @@ from quorate.execute.pool.compiler import CompileFailed, compile_module
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.runtimes.published import FONTS, IMAGE, LIBRARY, PRELUDE_ENTRY, SCRIPT_ENTRY, PublishedRuntime
-from quorate.execute.runtimes.store import KEY_FILE, PASSED, ArtefactName, RuntimeShelf, mark_of, opened, parts_of
+from quorate.execute.runtimes.store import KEY_FILE, PASSED, ArtefactName, RuntimeStore, mark_of, opened, parts_of
 from quorate.execute.wasm.artefacts import KEY_BYTES, ArtefactStore
 from quorate.execute.wasm.machine_code import CODE
 from quorate.model.program import GIVEN
@@ -61,9 +61,9 @@ def script_task(known: PublishedRuntime, source: bytes) -> Task:
 
 
 class Installer:
-    """Works on one runtime of a shelf. `note` gets a line before each slow step."""
+    """Works on one runtime of a store. `note` gets a line before each slow step."""
 
-    def __init__(self, shelf: RuntimeShelf, known: PublishedRuntime, note: Callable[[str], None]) -> None:
+    def __init__(self, shelf: RuntimeStore, known: PublishedRuntime, note: Callable[[str], None]) -> None:
         self._shelf, self._known, self._note = shelf, known, note
         self._folder = shelf.folder / known.name
         self._parts = parts_of(known.runtime)

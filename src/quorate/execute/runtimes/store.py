@@ -51,7 +51,7 @@ def opened(store: ArtefactStore, parts: dict[str, ArtefactName]) -> PreparedFile
     return None if None in found.values() else files
 
 
-class RuntimeShelf:
+class RuntimeStore:
     """Without `folder`, it is the one that QUORATE_RUNTIMES names, or else one in the user's cache."""
 
     def __init__(self, folder: Path | None = None) -> None:

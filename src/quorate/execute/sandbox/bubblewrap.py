@@ -33,7 +33,7 @@ OPTIONS = (
     ("--bind", scratch.PROGRESS, "/dev/progress"),
 )
 LAUNCHER = {"/dev/job/launcher": Path(__file__).with_name("launcher.bin").read_bytes()}
-"""Read before a warden gives up its user and its /tmp."""
+"""Read before a supervisor gives up its user and its /tmp."""
 NOT_STARTED = b"bwrap: execvp "
 """How the log begins if the walls stood, and the command could not be started."""
 

@@ -1,6 +1,6 @@
 """Gives each run a control group, if the operator has delegated one (`admin-guide/cgroup-v2.rst` of Linux).
 
-The warden's looks still decide, so that members with and without a group agree. The group lies a little above the
+The supervisor's looks still decide, so that members with and without a group agree. The group lies a little above the
 limits. It stops what grows between two looks, and it counts the kernel's own memory.
 """
 
@@ -22,10 +22,10 @@ DELEGATED = "delegated"
 """The operator's word that the group in which the node starts is the node's own."""
 TREE = Path("/sys/fs/cgroup")
 LEAF = "quorate-node"
-WARDEN_BYTES = 128 * MIB
-WARDEN_PROCESSES = 8
+SUPERVISOR_BYTES = 128 * MIB
+SUPERVISOR_PROCESSES = 8
 COPIES = 4
-"""How often a warden may hold the input and the result."""
+"""How often a supervisor may hold the input and the result."""
 MOVES_MAX = 10
 
 
@@ -56,9 +56,9 @@ def run_group(parent: Path, command: JailCommand) -> Iterator[Path]:
     carried = len(command.stdin) + files_bytes(command.files) + command.limits.output_bytes
     group = Path(tempfile.mkdtemp(prefix="run-", dir=parent))
     try:
-        (group / "memory.max").write_text(str(command.limits.memory_bytes + WARDEN_BYTES + COPIES * carried))
+        (group / "memory.max").write_text(str(command.limits.memory_bytes + SUPERVISOR_BYTES + COPIES * carried))
         (group / "memory.oom.group").write_text("1")
-        (group / "pids.max").write_text(str(command.processes_max + WARDEN_PROCESSES))
+        (group / "pids.max").write_text(str(command.processes_max + SUPERVISOR_PROCESSES))
         if (group / "memory.swap.max").exists():
             (group / "memory.swap.max").write_text("0")
         yield group

@@ -1,4 +1,4 @@
-"""Holds all processes of a jail together to their share of the processor. It runs in the warden."""
+"""Holds all processes of a jail together to their share of the processor. It runs in the supervisor."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ import msgspec
 from quorate.errors import InvalidField, UnsupportedMachine, WorldError
 from quorate.execute.engine import Engine, Execution, Glimpse, Task
 from quorate.execute.sandbox.command import JailCommand
-from quorate.execute.sandbox.supervisors import Wardens
+from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.trap import RunStatus
 from quorate.model.workspace import files_bytes
 
@@ -29,7 +29,7 @@ class SandboxEngine(ABC):
 
     def __init__(self, slots: int, cpu_per_mille: int) -> None:
         self.lack = "the self-test has not run"
-        self.wardens = Wardens(cpu_per_mille)
+        self.supervisors = JailSupervisors(cpu_per_mille)
         self.glimpses: dict[bytes, Glimpse] = {}
         """Of the commands that have started."""
         self._runs: dict[bytes, asyncio.Task[Execution]] = {}
@@ -76,14 +76,14 @@ class SandboxEngine(ABC):
 
     async def close(self) -> None:
         await asyncio.gather(*map(_stop, self._runs.values()))
-        self.wardens.close()
+        self.supervisors.close()
 
     async def _run_command(self, task: Task, base: Path, command: JailCommand) -> Execution:
         clock = asyncio.get_running_loop().time
         began = clock()
         self.glimpses[task.id] = Glimpse()
         try:
-            execution = await self.wardens.run(base, command, partial(self.glimpses.__setitem__, task.id))
+            execution = await self.supervisors.run(base, command, partial(self.glimpses.__setitem__, task.id))
         finally:
             del self.glimpses[task.id]
         return msgspec.structs.replace(

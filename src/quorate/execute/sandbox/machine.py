@@ -43,7 +43,8 @@ def lack_of_namespaces(proc: Path = Path("/proc")) -> str:
 
 
 def apparmor_cure() -> list[str]:
-    """Lines for a shell on Ubuntu 24.04. A warden makes namespaces itself, so bubblewrap's profile is not enough."""
+    """Lines for a shell on Ubuntu 24.04. A supervisor makes namespaces itself, so bubblewrap's profile is not
+    enough."""
     profile = f'profile quorate "{os.path.realpath(sys.executable)}" flags=(unconfined) {{ userns, }}'
     return [
         f"printf '%s\\n' 'abi <abi/4.0>,' {shlex.quote(profile)} | sudo tee {PROFILE}",

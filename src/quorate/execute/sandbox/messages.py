@@ -1,4 +1,4 @@
-"""What a provider and a warden say to each other. A warden gets one order, and ends after its answer."""
+"""What a provider and a supervisor say to each other. A supervisor gets one order, and ends after its answer."""
 
 from __future__ import annotations
 
@@ -37,11 +37,11 @@ class CommandEnded(Frame, frozen=True):
     execution: Execution
 
 
-class WardenBroke(Frame, frozen=True):
+class SupervisorBroke(Frame, frozen=True):
     """This machine failed. `reason` names nothing of the job."""
 
     reason: str
 
 
-ToWarden: TypeAlias = UnpackImage | RunCommand
-FromWarden: TypeAlias = ImageUnpacked | JailNews | CommandEnded | RefusedTask | WardenBroke
+ToSupervisor: TypeAlias = UnpackImage | RunCommand
+FromSupervisor: TypeAlias = ImageUnpacked | JailNews | CommandEnded | RefusedTask | SupervisorBroke

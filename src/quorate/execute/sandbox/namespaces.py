@@ -1,6 +1,6 @@
-"""Gives a warden its own users, mounts and process numbers (namespaces(7)), before it reads its order.
+"""Gives a supervisor its own users, mounts and process numbers (namespaces(7)), before it reads its order.
 
-Bubblewrap makes a second set inside them. With the outer set, the warden sees exactly the processes of its jail,
+Bubblewrap makes a second set inside them. With the outer set, the supervisor sees exactly the processes of its jail,
 keeps the jail's files after its end, and takes every process with it when it dies.
 """
 

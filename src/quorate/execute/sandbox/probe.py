@@ -10,7 +10,7 @@ from pathlib import Path
 
 from quorate.execute.engine import Limits
 from quorate.execute.sandbox.command import GUEST_ID, LAYERS, PROCESSES_MAX, JailCommand, JailMount
-from quorate.execute.sandbox.supervisors import Wardens
+from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
 
@@ -33,9 +33,9 @@ exit 0
 """
 
 
-async def probe_walls(wardens: Wardens, base: Path, *, is_image: bool = False) -> str:
-    """Sets the `layers` of the wardens, and returns what is wrong or an empty text. `base` is an image with the
-    shell, or else it is mounted as a runtime would be. Raises as `Wardens.ask` does."""
+async def probe_walls(supervisors: JailSupervisors, base: Path, *, is_image: bool = False) -> str:
+    """Sets the `layers` of the supervisors, and returns what is wrong or an empty text. `base` is an image with the
+    shell, or else it is mounted as a runtime would be. Raises as `JailSupervisors.ask` does."""
     network = os.stat("/proc/self/ns/net").st_ino
     script = SCRIPT.format(user=GUEST_ID, processes=PROCESSES_MAX, network=network, root="/" if is_image else RUNTIME)
     # Without a network of its own, all sockets of the machine count as its memory. It must still name that wall.
@@ -45,11 +45,11 @@ async def probe_walls(wardens: Wardens, base: Path, *, is_image: bool = False) -
     else:
         files = {SHELL: Path(SHELL).read_bytes(), **await asyncio.to_thread(libraries_of, SHELL)}
         command = JailCommand(argv=argv, limits=limits, mounts=(JailMount(".", RUNTIME),), system_files=files)
-    done = await wardens.run(base, command)
+    done = await supervisors.run(base, command)
     if done.status != RunStatus.SUCCESS:
         return f"the self-test ended as {done.status}"
-    wardens.layers = tuple(b"".join(file.content for file in done.files).decode().split())
-    lacking = [layer for layer in LAYERS if layer not in wardens.layers]
+    supervisors.layers = tuple(b"".join(file.content for file in done.files).decode().split())
+    lacking = [layer for layer in LAYERS if layer not in supervisors.layers]
     return f"the self-test did not find these walls: {', '.join(lacking)}" if lacking else ""
 
 

@@ -1,4 +1,4 @@
-"""One run of a jail, inside its warden: starts it, holds it to its limits, and collects what it made."""
+"""One run of a jail, inside its supervisor: starts it, holds it to its limits, and collects what it made."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ NOT_STARTED_CODE = 127
 """As in a shell."""
 LEFT_OUT = b"left out of the result: %d links, pipes, or names that a result cannot have\n"
 KILLED_CODE = 128 + signal.SIGKILL
-WARDEN_THREADS = 2
+SUPERVISOR_THREADS = 2
 """They may count towards the kernel's limit, and a look does not see them."""
 NO_PROCESS = re.compile(rb"(?s)fork.{,500}Resource temporarily unavailable|can't start new thread|Cannot fork")
 NO_SPACE = re.compile(rb"(?m)^OSError: \[Errno 28\] .*\n\Z")
@@ -168,7 +168,7 @@ class _Jail:
         return Execution(status=_when_full(self._limits)) if NO_SPACE.search(self._log.kept) else None
 
     def _is_crowded(self, threads: int) -> bool:
-        return self._command.is_pinned and threads + WARDEN_THREADS >= self._command.processes_max
+        return self._command.is_pinned and threads + SUPERVISOR_THREADS >= self._command.processes_max
 
     def _reported(self) -> int | None:
         last = b"".join(self._progress.tail().data.split()[-1:])

@@ -1,4 +1,4 @@
-"""The folders in which a jail can write. They lie in memory, and only the warden's namespace has them."""
+"""The folders in which a jail can write. They lie in memory, and only the supervisor's namespace has them."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class FilesLeft(NamedTuple):
 
 
 def place(path: str) -> Path:
-    """Where the warden sees a writable path of the jail."""
+    """Where the supervisor sees a writable path of the jail."""
     return TREE / path.lstrip("/")
 
 

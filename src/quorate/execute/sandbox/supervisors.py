@@ -1,4 +1,4 @@
-"""Hands each order to a new warden, and returns its answer once all of its processes are gone."""
+"""Hands each order to a new supervisor, and returns its answer once all of its processes are gone."""
 
 from __future__ import annotations
 
@@ -25,7 +25,14 @@ from quorate.execute.pool import answers
 from quorate.execute.pool.child import ENVIRONMENT_DEFAULT
 from quorate.execute.sandbox import cgroups
 from quorate.execute.sandbox.command import JailCommand
-from quorate.execute.sandbox.messages import CommandEnded, FromWarden, JailNews, RunCommand, ToWarden, WardenBroke
+from quorate.execute.sandbox.messages import (
+    CommandEnded,
+    FromSupervisor,
+    JailNews,
+    RunCommand,
+    SupervisorBroke,
+    ToSupervisor,
+)
 from quorate.model.trap import RunStatus
 
 COMMAND = (sys.executable, "-I", "-B", "-X", "utf8", "-m", "quorate.execute.jail_supervisor")
@@ -35,9 +42,9 @@ Expected = TypeVar("Expected", bound=frames.Frame)
 Hearer = Callable[[JailNews], None]
 
 
-class Wardens:
+class JailSupervisors:
     """A new Python would cost a short run a tenth of a second. So a fork server, which starts with the first order and
-    never sees one, makes the wardens. It ends with `close`, or with this process."""
+    never sees one, makes the supervisors. It ends with `close`, or with this process."""
 
     def __init__(self, cpu_per_mille: int = WHOLE_CORE) -> None:
         self.layers: tuple[str, ...] = ()
@@ -78,7 +85,7 @@ class Wardens:
     async def _run(
         self, base: Path, command: JailCommand, watch: Callable[[Glimpse], None], group: Path | None
     ) -> Execution:
-        """The wall clock is kept here, because it must also hold if the warden hangs."""
+        """The wall clock is kept here, because it must also hold if the supervisor hangs."""
         was_held = False
 
         def hear(news: JailNews) -> None:
@@ -96,7 +103,7 @@ class Wardens:
     async def ask(
         self,
         base: Path,
-        order: ToWarden,
+        order: ToSupervisor,
         form: type[Expected],
         hear: Hearer = lambda news: None,
         group: Path | None = None,
@@ -115,10 +122,10 @@ class Wardens:
             return answer
         if isinstance(answer, frames.RefusedTask):
             raise answers.refusal(answer)
-        raise WorldError(answer.reason if isinstance(answer, WardenBroke) else "the warden ended without an answer")
+        raise WorldError(answer.reason if isinstance(answer, SupervisorBroke) else "the warden ended without an answer")
 
     def close(self) -> None:
-        """Wardens that are at work go on."""
+        """Supervisors that are at work go on."""
         if self._server is not None:
             process, control = self._server
             self._server = None
@@ -151,8 +158,8 @@ def _start_server() -> tuple[subprocess.Popen[bytes], socket.socket]:
     return process, ours
 
 
-async def _exchange(line: socket.socket, order: ToWarden, hear: Hearer) -> frames.Frame | None:
-    loop, reader = asyncio.get_running_loop(), frames.FrameReader(FromWarden)
+async def _exchange(line: socket.socket, order: ToSupervisor, hear: Hearer) -> frames.Frame | None:
+    loop, reader = asyncio.get_running_loop(), frames.FrameReader(FromSupervisor)
     with contextlib.suppress(ConnectionError):  # a warden that cannot work says why, without reading its order
         await loop.sock_sendall(line, frames.encode(order))
     while data := await loop.sock_recv(line, frames.READ_BYTES):

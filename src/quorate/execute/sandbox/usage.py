@@ -1,6 +1,6 @@
-"""Adds up what the processes of a jail use, from the warden's own /proc (proc(5)).
+"""Adds up what the processes of a jail use, from the supervisor's own /proc (proc(5)).
 
-A user without privileges seldom has a control group to give away. So the warden looks often, and ends a jail that
+A user without privileges seldom has a control group to give away. So the supervisor looks often, and ends a jail that
 is above a limit.
 """
 
@@ -20,7 +20,7 @@ TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 SOCKET_BYTES = 512 * KIB
 """What may wait in the buffer of one socket."""
 BUBBLEWRAP_PID = 2
-"""The warden is 1. This process stays outside the jail's network."""
+"""The supervisor is 1. This process stays outside the jail's network."""
 _HELD = re.compile(rb"^(?:RssAnon|VmSwap):\s+(\d+)", re.MULTILINE)
 _SHARE = re.compile(rb"^(?:Pss_Anon|SwapPss):\s+(\d+)", re.MULTILINE)
 _TABLES = re.compile(rb"^VmPTE:\s+(\d+)", re.MULTILINE)
@@ -28,13 +28,13 @@ _SOCKETS = re.compile(rb"^sockets: used (\d+)")
 
 
 def processes() -> list[int]:
-    """All but the warden, oldest first."""
+    """All but the supervisor, oldest first."""
     assert os.readlink(PROC / "self") == "1", "only a warden has a /proc with nothing but its jail"
     return sorted(int(name) for name in os.listdir(PROC) if name.isdigit())[1:]
 
 
 def threads_started() -> int:
-    """All that the warden's namespace has ever had: the last field is the newest process number."""
+    """All that the supervisor's namespace has ever had: the last field is the newest process number."""
     return int((PROC / "loadavg").read_text().split()[-1])
 
 

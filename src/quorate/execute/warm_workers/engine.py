@@ -1,4 +1,4 @@
-"""The engine for residents. It passes all other tasks on. No worker exists before the first job that needs one."""
+"""The engine for warm workers. It passes all other tasks on. No worker exists before the first job that needs one."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from quorate.errors import InvalidField, UnsupportedMachine
 from quorate.execute.engine import Engine, Execution, Glimpse, Task
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.slots import slots_default
-from quorate.execute.warm_workers.workers import Resident, WarmWorkers, WorkerKey
+from quorate.execute.warm_workers.workers import WarmWorker, WarmWorkers, WorkerKey
 from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.trap import RunStatus
 
@@ -21,10 +21,10 @@ log = logging.getLogger("quorate.node")
 LOOK_S = 0.1
 
 
-class WithResidents:
+class WithWarmWorkers:
     """An `Engine`. It has as many workers of all `kinds` together as `settings` has slots."""
 
-    def __init__(self, others: Engine, settings: PoolSettings, *kinds: type[Resident]) -> None:
+    def __init__(self, others: Engine, settings: PoolSettings, *kinds: type[WarmWorker]) -> None:
         slots = settings.slots or slots_default()
         self.workers = WarmWorkers(settings, slots)
         self._others = others
@@ -32,7 +32,7 @@ class WithResidents:
         self._slots = asyncio.Semaphore(slots)
         self._threads = ThreadPoolExecutor(slots, "resident")
         self._runs: dict[bytes, asyncio.Task[Execution]] = {}
-        self._busy: dict[bytes, Resident] = {}
+        self._busy: dict[bytes, WarmWorker] = {}
 
     async def start(self) -> None:
         await self._others.start()
@@ -90,7 +90,7 @@ class WithResidents:
                 self.workers.give_back(worker)
 
 
-async def _within_fuel(work: asyncio.Future[Execution], worker: Resident, paid_ms: int) -> Execution:
+async def _within_fuel(work: asyncio.Future[Execution], worker: WarmWorker, paid_ms: int) -> Execution:
     """The fuel of a job bounds its bill. So a run that needs more processor time is stopped, and gives no result."""
     is_stopped = False
     while not work.done():

@@ -1,4 +1,4 @@
-"""What the process of every resident does: it talks to its parent on its standard input, and locks itself in."""
+"""What the process of every warm worker does: it talks to its parent on its standard input, and locks itself in."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ WARM_S = 600
 """How long an idle worker may be used again. Soon after that it ends by itself."""
 
 
-class ResidentSetup(frames.Frame, frozen=True):
+class WarmWorkerSetup(frames.Frame, frozen=True):
     """How the worker jails itself. It may take `memory_bytes` beside its libraries."""
 
     parent: int
@@ -30,7 +30,7 @@ class ResidentSetup(frames.Frame, frozen=True):
     niceness: int
 
 
-class ResidentEnded(frames.Frame, frozen=True):
+class WarmWorkerEnded(frames.Frame, frozen=True):
     """The end of one run. The first run of a model pays for loading it."""
 
     status: RunStatus
@@ -39,7 +39,7 @@ class ResidentEnded(frames.Frame, frozen=True):
     cpu_ms: int = 0
     memory_peak_bytes: int = 0
 
-    def measured(self, cpu_ns: int) -> ResidentEnded:
+    def measured(self, cpu_ns: int) -> WarmWorkerEnded:
         peak_bytes = KIB * resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
         return msgspec.structs.replace(self, cpu_ms=1 + cpu_ns // 10**6, memory_peak_bytes=peak_bytes)
 
@@ -62,7 +62,7 @@ class ToParent:
         self._sink.flush()
 
 
-def locked_in(setup: ResidentSetup) -> tuple[str, ...]:
+def locked_in(setup: WarmWorkerSetup) -> tuple[str, ...]:
     with contextlib.suppress(OSError):  # If the machine runs out of memory, the kernel ends this process first.
         Path("/proc/self/oom_score_adj").write_bytes(b"1000")
     libraries_bytes = KIB * int(re.findall(r"VmData:\s+(\d+)", Path("/proc/self/status").read_text())[0])

@@ -1,4 +1,4 @@
-"""Starts the processes of residents, and keeps them warm. Its calls block, so an event loop gives them a thread."""
+"""Starts the processes of warm workers, and keeps them warm. Its calls block, so an event loop gives them a thread."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from quorate.execute.pool.answers import refusal
 from quorate.execute.pool.child import spawn
 from quorate.execute.pool.halts import ticks_of
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.warm_workers.process import EXIT_NO_MEMORY, WARM_S, ResidentEnded, ResidentSetup
+from quorate.execute.warm_workers.process import EXIT_NO_MEMORY, WARM_S, WarmWorkerEnded, WarmWorkerSetup
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
 
@@ -45,7 +45,7 @@ class WorkerKey(NamedTuple):
     memory_bytes: int
 
 
-class Resident(ABC):
+class WarmWorker(ABC):
     """One process. It ends with the thread that has made this object. Only `kill` may be called during another call."""
 
     command: ClassVar[tuple[str, ...]]
@@ -59,7 +59,7 @@ class Resident(ABC):
         self.layers: tuple[str, ...] = ()
         self.version = ""
         self.used_s = time.monotonic()
-        self.setup = ResidentSetup(os.getpid(), key.memory_bytes, settings.niceness)
+        self.setup = WarmWorkerSetup(os.getpid(), key.memory_bytes, settings.niceness)
         self._settings = settings
         self._ticks_before = 0
         self._socket, self.process = spawn(self.command, dict(settings.environment) | ONE_THREAD)
@@ -69,7 +69,7 @@ class Resident(ABC):
     def execution_of(self, task: Task) -> Execution:
         """Blocks until the run has ended. Raises a UserError for what cannot be loaded, or UnsupportedMachine."""
 
-    def as_execution(self, ended: ResidentEnded, task: Task, began_s: float) -> Execution:
+    def as_execution(self, ended: WarmWorkerEnded, task: Task, began_s: float) -> Execution:
         return Execution(
             status=ended.status,
             exit_code=int(ended.status is RunStatus.NONZERO_EXIT),
@@ -138,14 +138,14 @@ class Resident(ABC):
         self._socket.close()
 
 
-_R = TypeVar("_R", bound=Resident)
+_R = TypeVar("_R", bound=WarmWorker)
 
 
 class WarmWorkers:
     """Keeps up to `most` idle workers, each with its program loaded."""
 
     def __init__(self, settings: PoolSettings, most: int) -> None:
-        self.idle: list[Resident] = []
+        self.idle: list[WarmWorker] = []
         self._settings = settings
         self._most = most
 
@@ -163,7 +163,7 @@ class WarmWorkers:
             self._retire(self.idle[0])
         return kind(key, self._settings)
 
-    def give_back(self, worker: Resident) -> None:
+    def give_back(self, worker: WarmWorker) -> None:
         if not worker.is_loaded or worker.process.poll() is not None:
             worker.end()
         else:
@@ -173,6 +173,6 @@ class WarmWorkers:
         while self.idle:
             self._retire(self.idle[0])
 
-    def _retire(self, worker: Resident) -> None:
+    def _retire(self, worker: WarmWorker) -> None:
         self.idle.remove(worker)
         worker.end()

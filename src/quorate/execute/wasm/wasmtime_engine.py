@@ -1,5 +1,6 @@
-"""The wasmtime engine for programs. Only this file, `contract_wasm/engine.py` and `products/services/runtime/machine.py`, which use it, run
-WebAssembly modules of others. `contracts/` has the engines for bytecode contracts.
+"""The wasmtime engine for programs. Only this file, `contract_wasm/engine.py` and
+`products/services/runtime/machine.py`, which use it, run WebAssembly modules of others. `contracts/` has the engines
+for bytecode contracts.
 
 Each worker process has one `WasmtimeEngine`, which runs one guest at a time. Each guest has its own store, so that
 nothing remains for the next run. `settings` has what makes outcomes repeatable.
@@ -227,7 +228,7 @@ class WasmtimeEngine:
         return self._program(outline_in(descriptor, has_functions), module)
 
     def as_runtime(self, program: CompiledProgram) -> CompiledProgram:
-        """Links a runtime. Its author gave it a door to tools of the host, which refuses every call here."""
+        """Links a runtime. Its author gave it an API to tools of the host, which refuses every call here."""
         linker = self._wasi.linker(self._engine)
         for item in program.module.imports:
             if item.module != abi.MODULE and isinstance(item.type, wasmtime.FuncType):

@@ -25,7 +25,7 @@ from quorate.privacy.enclave_evidence import verified, vouched_body
 
 INTERVAL_MS = 10_000
 UNANSWERED_MAX = 15
-"""A member that sends other letters but leaves so many challenges in a row unanswered loses its place."""
+"""A member that sends other messages but leaves so many challenges in a row unanswered loses its place."""
 
 
 def challenge(state: JobState, nonce: bytes) -> EnclaveChallenge:

@@ -13,8 +13,8 @@
 
 Rules of this file: no await, no socket, no clock, no randomness, no signing. Time is `now`, and messages to send are
 effects. Repeated and late messages change nothing. An event without a row for the present stage is ignored, since peers
-may send anything at any time. `rounds.py` has the rounds, `endings.py` the ends of a job, `local_jobs.py` the jobs that the
-node runs itself, `vouchers.py` what differs if a channel pays, and `proofs.py` the claims that need a proof.
+may send anything at any time. `rounds.py` has the rounds, `endings.py` the ends of a job, `local_jobs.py` the jobs that
+the node runs itself, `vouchers.py` what differs if a channel pays, and `proofs.py` the claims that need a proof.
 """
 
 from __future__ import annotations

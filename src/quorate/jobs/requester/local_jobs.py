@@ -1,4 +1,4 @@
-"""The rows of a job that the requester's own node runs (proof `own`). It has no agreement, escrow or letter.
+"""The rows of a job that the requester's own node runs (proof `own`). It has no agreement, escrow or message.
 
     here ──OwnRunEnded──▶ done
 

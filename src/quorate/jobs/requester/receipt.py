@@ -30,7 +30,7 @@ from quorate.model.outcome import Receipt, RoundRecord
 from quorate.model.signature import Stamp
 from quorate.model.units import NodeId
 from quorate.model.validators import Handover
-from quorate.receipt.parsed_receipt import Exam, keys_by_account, signed_parts
+from quorate.receipt.parsed_receipt import ParsedReceipt, keys_by_account, signed_parts
 from quorate.receipt.trust import simulated_list, trust_list
 from quorate.verify.methods import method_of
 from quorate.verify.verdicts import verdict_of
@@ -86,7 +86,7 @@ def receipt(
         bundles=(),
         stamps=(),
     )
-    draft = msgspec.structs.replace(draft, verdict=Exam(draft).ruling.verdict)
+    draft = msgspec.structs.replace(draft, verdict=ParsedReceipt(draft).ruling.verdict)
     draft = _with_keys(draft, keys)
     return msgspec.structs.replace(draft, trust=trust_list(draft), simulated=simulated_list(draft))
 

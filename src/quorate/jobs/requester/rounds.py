@@ -417,7 +417,7 @@ def _probe(state: JobState, heard: Mapping[NodeId, Millis], now: Millis) -> JobS
 
 def _is_at_work(state: JobState, slot: Slot, heard: Mapping[NodeId, Millis], now: Millis) -> bool:
     """Whether the member has said that it works, and may still do so. After its run limit it must have committed, and
-    its signs of life end when it has. Then the letter was lost, and it is asked again before it loses its place."""
+    its signs of life end when it has. Then the message was lost, and it is asked again before it loses its place."""
     over = slot.started_ms and now > work_ends(state, slot)
     return slot.ack is not None and slot.commit is None and not over and now < slot.last_heard(heard) + PROBE_MS
 

@@ -49,7 +49,7 @@ def begin(ask: Ask, offer: Offer, salt: bytes) -> BidStep:
 
 
 def step(state: Bidding, event: BidEvent, now: Millis) -> BidStep:
-    """The buyer's node repeats its letters until it has an answer, so a restart needs no step."""
+    """The buyer's node repeats its messages until it has an answer, so a restart needs no step."""
     if state.stage == "done" or event == "restarted":
         return state, ()
     if event == "ended":

@@ -3,7 +3,7 @@
     asking ──closing──▶ opening ──all opened, or the time is over──▶ answered ──the offers end──▶ done
        └── no auction: the replies are the offers ──────────────────────▲
 
-The machine only collects offers. `award.py` makes rosters of them. Every letter is sent after the save, so a
+The machine only collects offers. `award.py` makes rosters of them. Every message is sent after the save, so a
 restarted node repeats the same ask and the same closing.
 """
 
@@ -23,7 +23,7 @@ from quorate.model.offer import Offer
 from quorate.model.units import Digest, JobId, Millis, NodeId
 
 AGAIN_MS = 1_000
-"""How often a letter without an answer is sent again."""
+"""How often a message without an answer is sent again."""
 PATIENCE_MS = 1_500
 """Outside an auction, the last providers get so long once the others have made enough offers."""
 OPENING_MS = 10_000
@@ -82,7 +82,7 @@ class Seated(msgspec.Struct, frozen=True):
 
 
 class Spoken(msgspec.Struct, frozen=True):
-    """A letter of a provider. The signature of an offer in it is verified."""
+    """A message of a provider. The signature of an offer in it is verified."""
 
     sender: NodeId
     value: Bid | AskReply

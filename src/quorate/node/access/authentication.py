@@ -1,4 +1,4 @@
-"""Knows who calls. Every door asks `identify`, and `Verb.call` asks the rest."""
+"""Knows who calls. Every API asks `identify`, and `Endpoint.call` asks the rest."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from quorate.model.access import DoorAddress
 from quorate.model.access_views import Quotas, QuotaUse
 from quorate.model.units import MIB
 from quorate.node.access.log import AccessLog
-from quorate.node.node import Shell
+from quorate.node.node import Node
 
 BUCKETS_MAX = 10_000
 WITHOUT_TENANT = Quotas(streams=2_000)
@@ -28,7 +28,7 @@ OF_ALL_TICKETS = Quotas()
 """Each holder has quotas of its own, but one credit can make holders without end."""
 
 OF_A_BATCH = frozenset({"network", "node_state", "missing_blobs", "submit", "draws", "wrap", "wait"})
-"""The verbs with which the owner starts a node and runs jobs. They gain nothing if the node gives way."""
+"""The endpoints with which the owner starts a node and runs jobs. They gain nothing if the node gives way."""
 
 
 class Pass(NamedTuple):
@@ -39,11 +39,11 @@ class Pass(NamedTuple):
     expires_ms: int
 
 
-class Gatekeeper:
+class Authenticator:
     """Belongs to one node. `Registry` fills `tenants` and `passes`. `refusals` counts errors by their names.
-    `aliases` are further addresses under which callers reach the door."""
+    `aliases` are further addresses under which callers reach the API."""
 
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: Node) -> None:
         self.address = DoorAddress("")
         self.aliases: list[str] = []
         self.log = AccessLog(node)
@@ -89,9 +89,9 @@ class Gatekeeper:
 
     # Rate and log
 
-    def charge(self, caller: Caller, verb: str, weight: int) -> None:
+    def charge(self, caller: Caller, endpoint: str, weight: int) -> None:
         """Raises TooFast. A flood gets one line a second in the log."""
-        if caller is not OWNER or verb not in OF_A_BATCH:
+        if caller is not OWNER or endpoint not in OF_A_BATCH:
             self._pacing.watched()
         if caller is OWNER:
             return
@@ -106,20 +106,20 @@ class Gatekeeper:
             self.refusals[TooFast.__name__] += 1
             if bucket.refused_ms is None or now_ms - bucket.refused_ms >= 1_000:
                 bucket.refused_ms = now_ms
-                self.log.write(caller, verb, "", TooFast.__name__)
+                self.log.write(caller, endpoint, "", TooFast.__name__)
             raise
 
-    def turn_away(self, caller: Caller, verb: str, refusal: QuorateError) -> QuorateError:
+    def turn_away(self, caller: Caller, endpoint: str, refusal: QuorateError) -> QuorateError:
         """Notes a refusal that comes before the rate is checked. It takes a point too, so it cannot flood the log."""
         with contextlib.suppress(TooFast):
-            self.charge(caller, verb, 1)
-            self.failed(caller, verb, "", refusal)
+            self.charge(caller, endpoint, 1)
+            self.failed(caller, endpoint, "", refusal)
         return refusal
 
-    def failed(self, caller: Caller, verb: str, about: str, fault: BaseException) -> None:
+    def failed(self, caller: Caller, endpoint: str, about: str, fault: BaseException) -> None:
         if isinstance(fault, QuorateError):
             self.refusals[type(fault).__name__] += 1
-        self.log.write(caller, verb, about, type(fault).__name__)
+        self.log.write(caller, endpoint, about, type(fault).__name__)
 
     # Streams
 

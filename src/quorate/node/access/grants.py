@@ -16,7 +16,7 @@ from quorate.model.grant import AccessGrant, Grantee, GrantOrder, GrantView, did
 from quorate.model.members import ID_DIGITS_MIN
 from quorate.model.units import DAY_MS
 from quorate.node.access.tenant_registry import Registry
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.rows import pack, unpack
 
 GRANTS_MAX = 1_000
@@ -36,11 +36,11 @@ class _SavedGrant(msgspec.Struct):
 
 
 class GrantBook:
-    def __init__(self, node: Shell, registry: Registry) -> None:
+    def __init__(self, node: Node, registry: Registry) -> None:
         self._node = node
         self._registry = registry
-        self._rows = node.calendar.rows
-        self.account_of = node.postbox.directory.account_of
+        self._rows = node.expiry_index.rows
+        self.account_of = node.envelope_codec.directory.account_of
         self._index(unpack(row, _SavedGrant) for _, row in node.ports.store.scan(_GRANT))
         for one in self._all.values() if registry.is_restored else ():
             self._end(one)
@@ -115,7 +115,7 @@ class GrantBook:
             self._index((*self._all.values(), one))
             if order.data:
                 self._rows.put(_ORDER, key, pack(order))
-            self._node.calendar.use([(_GRANT, key), (_ORDER, key)], (one.grant.expires_ms - now_ms) // DAY_MS + 1)
+            self._node.expiry_index.use([(_GRANT, key), (_ORDER, key)], (one.grant.expires_ms - now_ms) // DAY_MS + 1)
         self._put(one)
         await self._registry.saved()
         return _view(one)

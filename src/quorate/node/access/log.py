@@ -1,4 +1,4 @@
-"""The access log: one line for each call of a verb, in pages of the node's store.
+"""The access log: one line for each call of an endpoint, in pages of the node's store.
 
 No answer waits for its line. So a node that is killed loses the lines of its last `SAVE_MS`.
 """
@@ -14,7 +14,7 @@ from quorate.access.caller import Caller
 from quorate.model.access_views import AccessLine, AccessPage, Via
 from quorate.model.units import HOUR_MS, Millis
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.rows import unpack
 
 KEPT_DAYS = 30
@@ -32,22 +32,22 @@ _Line: TypeAlias = tuple[bytes, int, str, str, Via, str, str, str]
 
 
 class AccessLog:
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: Node) -> None:
         self._node = node
-        self._rows = node.calendar.rows
+        self._rows = node.expiry_index.rows
         self._page = int.from_bytes(self._rows.load(*_COUNT) or b"")
         self._lines: list[_Line] = []
         self._put_lines = 0
         self._strangers = (0, 0)
         self._alarm = node.alarm(_KIND, lambda key, turn: self.save(turn))
 
-    def write(self, caller: Caller, verb: str, about: str, outcome: str) -> None:
+    def write(self, caller: Caller, endpoint: str, about: str, outcome: str) -> None:
         now_ms = self._node.ports.clock.now_ms()
         if caller.via == "stranger" and self._count_stranger(now_ms // 60_000) > STRANGERS_LINES_MAX:
             return
         if self._lines and self._lines[0][1] // HOUR_MS != now_ms // HOUR_MS:
             self._turn_page()  # a page is kept as long as its newest line
-        self._lines.append((caller.space, now_ms, caller.tenant, caller.name, caller.via, verb, about, outcome))
+        self._lines.append((caller.space, now_ms, caller.tenant, caller.name, caller.via, endpoint, about, outcome))
         if len(self._lines) == PAGE_LINES:
             self._turn_page()
         if not self._alarm.is_set:
@@ -67,7 +67,7 @@ class AccessLog:
         key, self._put_lines = self._page.to_bytes(8), len(self._lines)
         self._rows.put(_KIND, key, zlib.compress(msgspec.msgpack.encode(self._lines), 1))
         self._rows.put(*_COUNT, (self._page + 1).to_bytes(8))
-        self._node.calendar.use([(_KIND, key)], KEPT_DAYS)
+        self._node.expiry_index.use([(_KIND, key)], KEPT_DAYS)
         if self._page >= PAGES_MAX:
             self._rows.put(_KIND, (self._page - PAGES_MAX).to_bytes(8), None)
 

@@ -11,29 +11,31 @@ from quorate.crypto.signing import Identity
 from quorate.messaging.signed_transactions import own_registration, signed_order
 from quorate.model.transaction import TransferCredits
 from quorate.model.units import DIGEST_BYTES, MicroCredits, Millis, NodeId
-from quorate.node.ledger_client import Purse
-from quorate.node.node import Shell
+from quorate.node.ledger_client import LedgerClient
+from quorate.node.node import Node
 
 
 class TenantPool:
-    def __init__(self, node: Shell, purse: Purse, space: bytes) -> None:
+    def __init__(self, node: Node, ledger: LedgerClient, space: bytes) -> None:
         self._node = node
-        self._purse = purse
+        self._ledger_client = ledger
         seed = digest("tenant pool", node.identity.to_bytes(), space)
         self._keys = Identity.generate(node.identity.bundle.suite, lambda size: seed)
         self.account = self._keys.node_id
 
     async def open(self) -> None:
-        await self._purse.register(own_registration(self._keys, self._node.network, self._node.ports.entropy.draw))
+        await self._ledger_client.register(
+            own_registration(self._keys, self._node.network, self._node.ports.entropy.draw)
+        )
 
     async def balance_micro(self) -> int:
-        return (await self._purse.holdings(self.account)).balance_micro
+        return (await self._ledger_client.holdings(self.account)).balance_micro
 
     async def pay(self, to: NodeId, amount_micro: int, expires_ms: int, nonce: bytes) -> None:
         """The same arguments again move nothing."""
         network = self._node.network
         move = TransferCredits(network, to, MicroCredits(amount_micro), Millis(expires_ms), nonce)
-        await self._purse.move(signed_order(self._keys, network, move, self._node.ports.entropy.draw))
+        await self._ledger_client.move(signed_order(self._keys, network, move, self._node.ports.entropy.draw))
 
     async def pay_all(self, to: NodeId) -> None:
         ports = self._node.ports

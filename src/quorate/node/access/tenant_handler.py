@@ -1,4 +1,4 @@
-"""Does what the verbs of tenants ask. After each wait it reads the tenant again, because it may have changed."""
+"""Does what the endpoints of tenants ask. After each wait it reads the tenant again, because it may have changed."""
 
 from __future__ import annotations
 
@@ -28,27 +28,27 @@ from quorate.model.money import MoneyOrder
 from quorate.model.units import DAY_MS, DIGEST_BYTES, NodeId
 from quorate.node.access.tenant_funds import TenantPool
 from quorate.node.access.tenant_registry import Registry
-from quorate.node.access.tenant_usage import Belongings
-from quorate.node.ledger_client import Purse
+from quorate.node.access.tenant_usage import TenantUsage
+from quorate.node.ledger_client import LedgerClient
 from quorate.node.roles.requester.role import Requester
 
 
-class TenantDesk:
-    def __init__(self, requester: Requester, registry: Registry, purse: Purse) -> None:
-        self.belongings = Belongings(requester, registry.gate)
+class TenantHandler:
+    def __init__(self, requester: Requester, registry: Registry, ledger: LedgerClient) -> None:
+        self.tenant_usage = TenantUsage(requester, registry.gate)
         self._node = requester.node
         self._registry = registry
         self._gate = registry.gate
-        self._purse = purse
+        self._ledger_client = ledger
         self._now_ms = registry.now_ms
-        self._pool = cache(partial(TenantPool, self._node, purse))
+        self._pool = cache(partial(TenantPool, self._node, ledger))
 
     # Sessions
 
     @cached_property
     def _challenges(self) -> Challenges:
         node = self._node
-        return Challenges(node.network, node.node_id, node.ports.entropy.draw, node.postbox.directory.account_of)
+        return Challenges(node.network, node.node_id, node.ports.entropy.draw, node.envelope_codec.directory.account_of)
 
     def challenge(self) -> SignIn:
         return self._challenges.new(self._now_ms())
@@ -65,7 +65,7 @@ class TenantDesk:
         tenant, scopes = self._gate.tenants.get(caller.space), tuple(one for one in GIVEN if one in caller.scopes)
         if tenant is None:
             return CallerView("", caller.name, caller.via, None, scopes, None, None)
-        role, used = tenant.people[caller.account] if caller.account else None, self.belongings.used(tenant.space)
+        role, used = tenant.people[caller.account] if caller.account else None, self.tenant_usage.used(tenant.space)
         return CallerView(tenant.name, caller.name, caller.via, role, scopes, tenant.quotas, used)
 
     # Tenants
@@ -119,7 +119,7 @@ class TenantDesk:
         return TenantView(
             name=tenant.name,
             quotas=tenant.quotas,
-            used=self.belongings.used(tenant.space),
+            used=self.tenant_usage.used(tenant.space),
             people=tuple(PersonView(key.hex(), role) for key, role in sorted(tenant.people.items()) if role),
             invitations_open=sum(not one.used_by for one in tenant.valid(self._now_ms())),
             credits_micro=tenant.credits_micro,
@@ -154,7 +154,7 @@ class TenantDesk:
         self._joined(check, account)  # only somebody who is invited reaches the ledger
         if order.registration.signer != account:
             raise InvalidField("is for another key", field="registration", fix="sign it with the key that joins")
-        await self._purse.register(MoneyOrder(order.registration, order.stamp, order.proof.bundle))
+        await self._ledger_client.register(MoneyOrder(order.registration, order.stamp, order.proof.bundle))
         tenant, welcome = self._joined(check, account)
         await self._save(tenant)
         if welcome.owed_micro:

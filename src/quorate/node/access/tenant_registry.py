@@ -17,10 +17,10 @@ from quorate.errors import AboveCap, NameTaken, NotAllowed, NotSignedIn, Unknown
 from quorate.model.access_views import NewToken, SessionView, TokenOrder, TokenView
 from quorate.model.members import check_name
 from quorate.model.units import DAY_MS, NodeId
-from quorate.node.access.authentication import Gatekeeper, Pass
+from quorate.node.access.authentication import Authenticator, Pass
 from quorate.node.drain_state import OLD_ACCESS
 from quorate.node.loop_turn import in_turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.retention.expiry_index import YEAR_DAYS
 from quorate.node.rows import pack, unpack
 
@@ -32,10 +32,10 @@ _HOLDER = "ticket_holder"
 
 
 class Registry:
-    def __init__(self, node: Shell, gate: Gatekeeper) -> None:
+    def __init__(self, node: Node, gate: Authenticator) -> None:
         self.gate = gate
         self._node = node
-        self._rows = node.calendar.rows
+        self._rows = node.expiry_index.rows
         self._tokens: dict[str, SavedToken] = {}
         self._identities = defaultdict[bytes, set[NodeId]](set)
         self._spaces: dict[NodeId, bytes] = {}
@@ -123,7 +123,7 @@ class Registry:
     async def add_holder(self, account: NodeId) -> None:
         """The key of a ticket may sign in for as long as the node keeps a job."""
         self._rows.put(_HOLDER, account, b"1")
-        self._node.calendar.use([(_HOLDER, account)], YEAR_DAYS)
+        self._node.expiry_index.use([(_HOLDER, account)], YEAR_DAYS)
         await self.saved()
 
     # Tokens

@@ -20,7 +20,7 @@ from quorate.market.pricing import spend_at_most
 from quorate.model.access_views import QuotaUse
 from quorate.model.job import Job
 from quorate.model.units import AMOUNT_MAX, DAY_MS, DIGEST_BYTES, NodeId
-from quorate.node.access.authentication import OF_ALL_TICKETS, Gatekeeper
+from quorate.node.access.authentication import OF_ALL_TICKETS, Authenticator
 from quorate.node.roles.requester.role import Requester
 from quorate.node.rows import pack, unpack
 
@@ -33,12 +33,12 @@ class _Day(msgspec.Struct, frozen=True):
     sent_bytes: int = 0
 
 
-class Belongings:
-    def __init__(self, requester: Requester, gate: Gatekeeper) -> None:
+class TenantUsage:
+    def __init__(self, requester: Requester, gate: Authenticator) -> None:
         self._requester = requester
         self._gate = gate
-        self._calendar = requester.node.calendar
-        self._rows = self._calendar.rows
+        self._expiry_index = requester.node.expiry_index
+        self._rows = self._expiry_index.rows
         self._clock = requester.node.ports.clock
         self._arriving = Counter[bytes]()
         self._unsettled = defaultdict[bytes, dict[bytes, int]](dict)
@@ -69,7 +69,7 @@ class Belongings:
     def add_blobs(self, space: bytes, digests: Iterable[bytes]) -> None:
         for digest in digests:
             self._rows.put(_BLOB, space + digest, b"")
-            self._calendar.use([(_BLOB, space + digest)], self._calendar.usual_days)
+            self._expiry_index.use([(_BLOB, space + digest)], self._expiry_index.usual_days)
 
     def has_contract(self, space: bytes, contract: bytes) -> bool:
         return self._rows.load(_CONTRACT, space + contract) is not None
@@ -152,4 +152,4 @@ class Belongings:
     def _count(self, space: bytes, paid_micro: int = 0, sent_bytes: int = 0) -> None:
         day = self._today(space)
         self._rows.put(_DAY, space, pack(_Day(day.number, day.paid_micro + paid_micro, day.sent_bytes + sent_bytes)))
-        self._calendar.use([(_DAY, space)], self._calendar.usual_days)
+        self._expiry_index.use([(_DAY, space)], self._expiry_index.usual_days)

@@ -11,9 +11,9 @@ from quorate.crypto.tls_certificates import CERTIFICATE_MS, TlsKey, check_own_ce
 from quorate.errors import BadSignature, NoNetwork, QuorateError, WrongNetwork
 from quorate.model.admission import Renewed, RenewRequest
 from quorate.model.units import DAY_MS
-from quorate.node.admission.client import AskDesk
+from quorate.node.admission.client import AskAuthority
 from quorate.node.admission.requests import read_answer, signed_request
-from quorate.node.node import Shell
+from quorate.node.node import Node
 
 log = logging.getLogger("quorate.node")
 
@@ -25,7 +25,7 @@ START_WAIT_MS = 40_000
 START_PAUSE_S = 0.25
 
 
-class Papers(NamedTuple):
+class Certificates(NamedTuple):
     """The TLS papers of a process. `keep` saves a new certificate where the transport reads it. An empty
     `certificate_pem` stands for one that is lost."""
 
@@ -36,7 +36,7 @@ class Papers(NamedTuple):
 
 
 class Renewal:
-    def __init__(self, node: Shell, papers: Papers, ask: AskDesk) -> None:
+    def __init__(self, node: Node, papers: Certificates, ask: AskAuthority) -> None:
         self._node = node
         self._papers = papers
         self._ask = ask
@@ -70,7 +70,7 @@ class Renewal:
                 except QuorateError as fault:
                     log.warning("the certificate has %d days left and was not renewed: %s", left_ms // DAY_MS, fault)
                 except Exception as fault:
-                    self._node.complaints.note(self._node.node_id, fault)
+                    self._node.fault_log.note(self._node.node_id, fault)
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, LOOK_S)
 

@@ -1,7 +1,9 @@
-"""Calls the authority's desk: one TLS 1.3 connection, one question, one answer, each after four bytes with its length.
+"""Calls the authority's admission endpoint: one TLS 1.3 connection, one question, one answer, each after four bytes
+with its length.
 
-The desk shows the authority's own certificate, and the handshake proves that it has the key. The caller compares the
-hash of this certificate before it sends a byte. It follows no chain, so a member's certificate is of no use here.
+The admission endpoint shows the authority's own certificate, and the handshake proves that it has the key. The caller
+compares the hash of this certificate before it sends a byte. It follows no chain, so a member's certificate is of no
+use here.
 """
 
 from __future__ import annotations
@@ -18,13 +20,14 @@ from quorate.errors import MalformedBytes, NoNetwork, WrongNetwork
 from quorate.model.addresses import parse_endpoint
 from quorate.model.admission import Welcome
 
-AskDesk: TypeAlias = Callable[[bytes], Awaitable[bytes]]
-"""Takes a question to the desk, and returns its answer. Raises WorldError if the question may be asked again."""
+AskAuthority: TypeAlias = Callable[[bytes], Awaitable[bytes]]
+"""Takes a question to the admission endpoint, and returns its answer. Raises WorldError if the question may be asked
+again."""
 
 CONNECT_S = 15
 ANSWER_S = 60
 PAUSES_S = (0.2, 1, 3)
-"""Before each further attempt, if the desk has hung up. It does that when it has too many callers."""
+"""Before each further attempt, if the admission endpoint has hung up. It does that when it has too many callers."""
 _LENGTH_BYTES = 4
 
 
@@ -39,7 +42,7 @@ async def read_framed(reader: asyncio.StreamReader, bytes_max: int) -> bytes:
     return await reader.readexactly(size)
 
 
-async def call_desk(address: str, fingerprint: bytes, question: bytes) -> bytes:
+async def call_authority(address: str, fingerprint: bytes, question: bytes) -> bytes:
     """Raises WrongNetwork if somebody else answers at `address`, and NoNetwork if nobody does."""
     try:
         for pause_s in PAUSES_S:

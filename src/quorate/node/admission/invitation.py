@@ -14,8 +14,8 @@ _LINE = re.compile(rf"([^/\s]{{1,300}})/([0-9a-f]{{64}})(?:/([0-9a-f]{{{2 * SECR
 
 @dataclass(frozen=True)
 class Invitation:
-    """`address` is the authority's desk, and `fingerprint` the SHA-256 of its certificate. Without a `secret`, the
-    newcomer has to solve the network's puzzle. Only `str` shows the secret."""
+    """`address` is the authority's admission endpoint, and `fingerprint` the SHA-256 of its certificate. Without a
+    `secret`, the newcomer has to solve the network's puzzle. Only `str` shows the secret."""
 
     address: str
     fingerprint: bytes

@@ -1,4 +1,5 @@
-"""The socket of the authority's desk; `client.py` is its other end. Anybody may connect, so everything has a bound."""
+"""The socket of the authority's admission endpoint; `client.py` is its other end. Anybody may connect, so everything
+has a bound."""
 
 from __future__ import annotations
 
@@ -14,26 +15,26 @@ from typing import NamedTuple
 from quorate.errors import MalformedBytes, PortTaken
 from quorate.model.addresses import parse_endpoint
 from quorate.model.admission import DeskRequest
-from quorate.node.admission.client import ANSWER_S, AskDesk, framed, read_framed
+from quorate.node.admission.client import ANSWER_S, AskAuthority, framed, read_framed
 
 ACCEPT_PAUSE_S = 0.005
 """Handshakes run on the node's event loop. With this pause, a flood leaves most of its time to jobs."""
 
 
-class DeskBounds(NamedTuple):
+class AdmissionLimits(NamedTuple):
     """`question_s` is the time for the handshake and the whole question."""
 
     connections: int = 128
     question_s: float = 15
 
 
-USUAL_BOUNDS = DeskBounds()
+USUAL_BOUNDS = AdmissionLimits()
 
 
-class DeskListener:
+class AdmissionListener:
     """Takes the port when it is made, and raises PortTaken. `home` has the authority's certificate and key."""
 
-    def __init__(self, listen: str, home: Path, answer: AskDesk, bounds: DeskBounds = USUAL_BOUNDS) -> None:
+    def __init__(self, listen: str, home: Path, answer: AskAuthority, bounds: AdmissionLimits = USUAL_BOUNDS) -> None:
         self._answer = answer
         self._bounds = bounds
         self._callers: dict[asyncio.Task[None], bytes] = {}
@@ -57,7 +58,8 @@ class DeskListener:
             await asyncio.gather(*self._callers, return_exceptions=True)
 
     def _take(self, connection: socket.socket, origin: bytes) -> None:
-        """If the desk is full, the origin with most connections loses its oldest. So idlers lock nobody out."""
+        """If the admission endpoint is full, the origin with most connections loses its oldest. So idlers lock nobody
+        out."""
         if len(self._callers) >= self._bounds.connections:
             ((busiest, _),) = Counter(self._callers.values()).most_common(1)
             oldest = next(caller for caller, its_origin in self._callers.items() if its_origin == busiest)

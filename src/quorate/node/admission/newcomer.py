@@ -18,7 +18,7 @@ from quorate.model.protocols import require_spoken
 from quorate.model.units import Millis, NodeId
 from quorate.node.admission import proof_of_work
 from quorate.node.admission.checks import ASK_FOR_ONE, NEWCOMER_SKEW_MS_MAX, check_clock, check_uninvited
-from quorate.node.admission.client import AskDesk, call_desk
+from quorate.node.admission.client import AskAuthority, call_authority
 from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.requests import Newcomer, read_answer
 
@@ -31,12 +31,14 @@ async def join(invitation: Invitation, newcomer: Newcomer) -> Welcome:
 
     Save the keys first. After a WorldError or an interruption the newcomer may be a member without knowing it. It gets
     its welcome if it asks again with the same keys, even if the invitation is used up or has expired by then."""
-    ask = partial(call_desk, invitation.address, invitation.fingerprint)
+    ask = partial(call_authority, invitation.address, invitation.fingerprint)
     return await join_through(ask, invitation, newcomer, lambda: Millis(time.time_ns() // 1_000_000))
 
 
-async def join_through(ask: AskDesk, invitation: Invitation, newcomer: Newcomer, now: Callable[[], Millis]) -> Welcome:
-    """The same, over any way to the desk and with any clock."""
+async def join_through(
+    ask: AskAuthority, invitation: Invitation, newcomer: Newcomer, now: Callable[[], Millis]
+) -> Welcome:
+    """The same, over any way to the admission endpoint and with any clock."""
     check_name(newcomer.name, "name")
     terms = _read_terms(await ask(b""))
     check_clock(now(), terms.now_ms, NEWCOMER_SKEW_MS_MAX)

@@ -1,4 +1,4 @@
-"""Signs and checks requests to the desk, and carries its errors to the caller."""
+"""Signs and checks requests to the admission endpoint, and carries its errors to the caller."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity, node_id, verify
 from quorate.crypto.tls_certificates import TlsKey
 from quorate.model.admission import (
-    DeskQuestion,
+    AdmissionQuestion,
     DeskRefusal,
     DeskRequest,
     DeskTerms,
@@ -19,7 +19,7 @@ from quorate.model.admission import (
     PresenceRequest,
     RenewRequest,
 )
-from quorate.model.codec import Value, decode, encode, entry_in, noun, noun_in
+from quorate.model.codec import Value, decode, encode, entry_in, type_tag, type_tag_in
 from quorate.model.identity import KeyBundle
 from quorate.model.protocols import NEWEST, OLDEST
 from quorate.model.units import Digest, Millis
@@ -71,13 +71,13 @@ class Newcomer(NamedTuple):
         return signed_request(request, [signer for signer in (self.identity, self.user) if signer])
 
 
-def signed_request(request: DeskQuestion, signers: Sequence[Identity]) -> bytes:
-    signatures = tuple(signer.sign(noun(request), request.network, value_digest(request)) for signer in signers)
-    # The form has not changed since. A newcomer learns from the desk's terms which protocol is in force.
+def signed_request(request: AdmissionQuestion, signers: Sequence[Identity]) -> bytes:
+    signatures = tuple(signer.sign(type_tag(request), request.network, value_digest(request)) for signer in signers)
+    # The form has not changed since. A newcomer learns from the admission endpoint's terms which protocol is in force.
     return encode(DeskRequest(version=OLDEST, body=encode(request), signatures=signatures))
 
 
-def read_request(question: bytes) -> tuple[DeskQuestion, tuple[bytes, ...]]:
+def read_request(question: bytes) -> tuple[AdmissionQuestion, tuple[bytes, ...]]:
     if len(question) > DeskRequest.size_max:
         raise errors.MalformedBytes(f"{len(question)} bytes", field="size", limit=f"{DeskRequest.size_max} bytes")
     version = entry_in(question, "version")
@@ -85,19 +85,19 @@ def read_request(question: bytes) -> tuple[DeskQuestion, tuple[bytes, ...]]:
         message = f"the founder speaks versions {OLDEST} to {NEWEST}, this program version {version}"
         raise errors.OtherVersion(message, field="version", fix=f"install a Quorate that speaks version {NEWEST}")
     signed = decode(question, DeskRequest)
-    if noun_in(signed.body) == noun(RenewRequest):
+    if type_tag_in(signed.body) == type_tag(RenewRequest):
         return decode(signed.body, RenewRequest), signed.signatures
-    if noun_in(signed.body) == noun(PresenceRequest):
+    if type_tag_in(signed.body) == type_tag(PresenceRequest):
         return decode(signed.body, PresenceRequest), signed.signatures
     return decode(signed.body, JoinRequest), signed.signatures
 
 
-def check_signed(request: DeskQuestion, signers: Sequence[KeyBundle], signatures: Sequence[bytes]) -> None:
+def check_signed(request: AdmissionQuestion, signers: Sequence[KeyBundle], signatures: Sequence[bytes]) -> None:
     """Raises BadSignature unless each of `signers` has signed the whole request, and so its TLS key."""
     if len(signatures) != len(signers):
         raise errors.BadSignature(str(len(signatures)), field="signatures", limit=f"exactly {len(signers)}")
     for bundle, signature in zip(signers, signatures, strict=True):
-        verify(node_id(bundle), bundle, noun(request), request.network, value_digest(request), signature)
+        verify(node_id(bundle), bundle, type_tag(request), request.network, value_digest(request), signature)
 
 
 def refusal_of(fault: Exception) -> DeskRefusal:
@@ -114,8 +114,8 @@ def refusal_of(fault: Exception) -> DeskRefusal:
 
 
 def read_answer(data: bytes, kind: type[V]) -> V:
-    """The answer of the desk. Raises its error, if it is a refusal."""
-    if len(data) > DeskRefusal.size_max or noun_in(data) != noun(DeskRefusal):
+    """The answer of the admission endpoint. Raises its error, if it is a refusal."""
+    if len(data) > DeskRefusal.size_max or type_tag_in(data) != type_tag(DeskRefusal):
         return decode(data, kind)
     told = decode(data, DeskRefusal)
     error = next((known for known in _TOLD if known.__name__ == told.error), errors.WorldError)
@@ -124,4 +124,4 @@ def read_answer(data: bytes, kind: type[V]) -> V:
 
 def _plain(text: str, length_max: int | None = None) -> str:
     """Without characters that give orders to a terminal."""
-    return "".join(letter if " " <= letter <= "~" else "?" for letter in text[:length_max])
+    return "".join(message if " " <= message <= "~" else "?" for message in text[:length_max])

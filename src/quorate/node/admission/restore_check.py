@@ -1,4 +1,5 @@
-"""Before a node is restored, it asks the desk whether somebody with its keys is on the mesh (docs/adr/0085)."""
+"""Before a node is restored, it asks the admission endpoint whether somebody with its keys is on the mesh
+(docs/adr/0085)."""
 
 from __future__ import annotations
 
@@ -9,7 +10,7 @@ from quorate.crypto.signing import Identity
 from quorate.errors import NetworkRunning
 from quorate.model.admission import PresenceAnswer, PresenceRequest
 from quorate.model.units import Digest, Millis
-from quorate.node.admission.client import AskDesk
+from quorate.node.admission.client import AskAuthority
 from quorate.node.admission.requests import read_answer, signed_request
 
 LOOK_S = 0.5
@@ -17,8 +18,8 @@ LOOKS_MAX = 40
 """The links of a machine that has lost its power end only with their leases."""
 
 
-async def await_absence(ask: AskDesk, network: Digest, identity: Identity, now: Callable[[], Millis]) -> None:
-    """Raises NetworkRunning if the node stays connected, and NoNetwork if the desk does not answer."""
+async def await_absence(ask: AskAuthority, network: Digest, identity: Identity, now: Callable[[], Millis]) -> None:
+    """Raises NetworkRunning if the node stays connected, and NoNetwork if the admission endpoint does not answer."""
     for _ in range(LOOKS_MAX):
         request = PresenceRequest(network=network, bundle=identity.bundle, now_ms=now())
         if not read_answer(await ask(signed_request(request, [identity])), PresenceAnswer).is_present:

@@ -1,1 +1,1 @@
-"""A site is one QUORATE_HOME: the processes that one machine has in a network, and their supervisor."""
+"""A deployment is one QUORATE_HOME: the processes that one machine has in a network, and their supervisor."""

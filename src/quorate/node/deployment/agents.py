@@ -1,7 +1,7 @@
-"""Starts, finds and stops the agents of a site.
+"""Starts, finds and stops the agents of a deployment.
 
 Each has the record of its process in its own folder. While that record exists the agent is wanted: the supervisor
-starts it again after a crash, and when the site starts.
+starts it again after a crash, and when the deployment starts.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from pathlib import Path
 
 from quorate.errors import InvalidField, NoNetwork
 from quorate.node.deployment.processes import RECORD, Process, is_alive, last_error, record, recorded, spawn, stop
-from quorate.node.home import AGENTS, has_door
+from quorate.node.home import AGENTS, has_listener
 
 ENTRY = ("-P", "-m", "quorate.products.clauses.agent.process")
 
@@ -51,7 +51,7 @@ def running_agents(home: Path, name: str = "") -> list[Process]:
 
 
 def stop_agents(home: Path, name: str = "") -> list[str]:
-    """A named agent stays down. Without a name all of them stop, and come back with the site."""
+    """A named agent stays down. Without a name all of them stop, and come back with the deployment."""
     with contextlib.ExitStack() as held:
         if name and (folder := agent_folder(home, name)).is_dir():
             held.enter_context(in_charge_of(folder))
@@ -63,7 +63,7 @@ def stop_agents(home: Path, name: str = "") -> list[str]:
 def revive_agents(home: Path) -> list[str]:
     """Starts the wanted agents that do not run. One that has given up with an error needs its owner."""
     revived = []
-    for path in (home / AGENTS).glob(f"*/{RECORD}") if has_door(str(home)) else ():
+    for path in (home / AGENTS).glob(f"*/{RECORD}") if has_listener(str(home)) else ():
         with contextlib.suppress(OSError), in_charge_of(folder := path.parent, waits=False):
             error = last_error(folder)
             if any(not is_alive(one) for one in recorded(folder)) and (not error or error.kind == NoNetwork.__name__):

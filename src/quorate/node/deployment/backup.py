@@ -1,7 +1,8 @@
-"""Writes the site of a member into one file while it runs, and makes a site from such a file (docs/adr/0073).
+"""Writes the deployment of a member into one file while it runs, and makes a deployment from such a file
+(docs/adr/0073).
 
-The store in a backup is marked. A node that starts from it recovers first (`node/drain_state.py`), however it was unpacked.
-No backup has a ledger, the record of a vote, or the authority's key (docs/adr/0085).
+The store in a backup is marked. A node that starts from it recovers first (`node/drain_state.py`), however it was
+unpacked. No backup has a ledger, the record of a vote, or the authority's key (docs/adr/0085).
 """
 
 from __future__ import annotations
@@ -141,7 +142,7 @@ async def _mark(path: Path) -> None:
 
 
 def restore_backup(home: Path, source: Path, listen: str | None = None, *, old_node_is_gone: bool = False) -> Backup:
-    """Makes a site under `home`, which must have none, and does not start it. After an error, nothing is left.
+    """Makes a deployment under `home`, which must have none, and does not start it. After an error, nothing is left.
     `listen` replaces the address in the backup. `old_node_is_gone` counts only if the founder cannot be asked."""
     if not source.is_file():
         raise UnreadableFile(f"{source} is no file", field="backup", fix="name a file that quorate node backup wrote")

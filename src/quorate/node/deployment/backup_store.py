@@ -15,18 +15,18 @@ from quorate.files.private import world_error
 from quorate.model.monitoring_views import BackupView
 from quorate.model.units import MIB
 from quorate.node.config import NodeConfig
-from quorate.node.node import Shell
+from quorate.node.node import Node
 
 BACKUPS_MAX = 10
 ANSWER_S = 0.1
 """How long the node stays after a restore is decided, so that its answer leaves."""
 
 
-class BackupShelf:
+class BackupStore:
     """It imports `backup` late, because most nodes never need it. `stop` ends the process, which its supervisor then
     starts again."""
 
-    def __init__(self, config: NodeConfig, node: Shell, stop: Callable[[], None]) -> None:
+    def __init__(self, config: NodeConfig, node: Node, stop: Callable[[], None]) -> None:
         self._node = node
         self._stop = stop
         self._config = config

@@ -1,4 +1,4 @@
-"""Writes the configuration of each process of a site, at each start."""
+"""Writes the configuration of each process of a deployment, at each start."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from quorate.files.private import replace_file
 from quorate.model.offer import DeviceClass
 from quorate.node.addresses import LOOPBACK, host_towards, kept_or_free, require_free
 from quorate.node.config import NodeConfig, TcpDoor, load_config
-from quorate.node.deployment.external_services import check_door, prepare_workers, require_owner, require_provider
+from quorate.node.deployment.external_services import check_listener, prepare_workers, require_owner, require_provider
 from quorate.node.deployment.resource_caps import NO_CAPS, NodeCaps
 from quorate.node.home import is_local, start_command, stop_command
 from quorate.node.roles.provider.memory import slots_for_each
@@ -69,7 +69,7 @@ def checked_switches(home: Path, asked: Switches, *, was_up: bool) -> Switches:
     if asked.caps != NO_CAPS and (home / "network.cbor").exists():
         _check_caps(home, asked.caps, was_up=was_up)
     if asked.door and not was_up:
-        check_door(asked.door)
+        check_listener(asked.door)
     for field in OF_THE_NODE if was_up else ():
         if getattr(asked, field) not in (None, getattr(load_config(home / "node" / "config.json"), field)):
             fix, word = f"{stop_command(home)}, then the same command again", field.replace("_", "-")
@@ -105,7 +105,7 @@ def _keep_days(home: Path, asked: int | None, *, was_up: bool) -> int:
 
 
 def process_names(home: Path) -> list[str]:
-    """The folders of the processes of a site. Every site has `node`."""
+    """The folders of the processes of a deployment. Every deployment has `node`."""
     providers = sorted((path.name for path in home.glob("provider-*")), key=lambda name: int(name.split("-")[1]))
     return [*(name for name in LEDGER_FOLDERS if (home / name).is_dir()), "node", *providers]
 
@@ -124,7 +124,7 @@ def configure(home: Path, switches: Switches) -> list[NodeConfig]:
     configs = [replace(config, **own) if config.name == "node" else config for config in configs]
     require_provider(switches.uptime_per_mille, [role for config in configs for role in config.roles])
     for config in configs:
-        check_door(config.door)
+        check_listener(config.door)
         require_owner(config.runs_jobs, config.roles)
     for config in configs:
         prepare_workers(config)

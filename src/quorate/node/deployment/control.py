@@ -1,4 +1,4 @@
-"""Starts, shows and stops the processes of a site."""
+"""Starts, shows and stops the processes of a deployment."""
 
 from __future__ import annotations
 
@@ -101,7 +101,7 @@ def uninterrupted() -> Iterator[None]:
 
 @contextlib.contextmanager
 def alone(home: Path) -> Iterator[None]:
-    """Lets one command at a time make or start a site. Creates `home` if it is missing."""
+    """Lets one command at a time make or start a deployment. Creates `home` if it is missing."""
     check_socket_path(home / DOOR)
     while True:
         with disk_errors(home):
@@ -121,8 +121,8 @@ def _unsaid(line: str) -> None:
 
 
 def start(home: Path, switches: Switches = AS_BEFORE, say: Callable[[str], None] = _unsaid) -> bool:
-    """Starts the site, and returns whether it was up already. Waits until its node answers and, in a local network,
-    has an offer of each provider. If that fails or is interrupted, stops what it has started."""
+    """Starts the deployment, and returns whether it was up already. Waits until its node answers and, in a local
+    network, has an offer of each provider. If that fails or is interrupted, stops what it has started."""
     load_genesis(home)
     with contextlib.ExitStack() as undo:
         with alone(home):
@@ -139,7 +139,7 @@ def start(home: Path, switches: Switches = AS_BEFORE, say: Callable[[str], None]
 
 
 def serve_here(home: Path, switches: Switches = AS_BEFORE, say: Callable[[str], None] = _unsaid) -> NoReturn:
-    """Turns this process into the supervisor of the site. It stops the site when it is asked to end."""
+    """Turns this process into the supervisor of the deployment. It stops the deployment when it is asked to end."""
     load_genesis(home)
     with alone(home):
         if is_up(home):
@@ -151,8 +151,8 @@ def serve_here(home: Path, switches: Switches = AS_BEFORE, say: Callable[[str], 
 
 
 def prepare(home: Path, switches: Switches, say: Callable[[str], None] = _unsaid) -> None:
-    """Migrates the home, and writes a configuration and a record for each process. If the site is up, only checks the
-    switches."""
+    """Migrates the home, and writes a configuration and a record for each process. If the deployment is up, only checks
+    the switches."""
     was_up = is_up(home)
     with disk_errors(home):
         switches = checked_switches(home, switches, was_up=was_up)
@@ -171,7 +171,7 @@ def _unstarted(config: NodeConfig) -> Process:
 
 
 def other_release_runs(home: Path) -> str:
-    """What to tell the operator of a site that is up. Empty if this release has started it."""
+    """What to tell the operator of a deployment that is up. Empty if this release has started it."""
     release = next((process.release or SECOND.release for process in recorded(home)), __version__)
     restart = f"{stop_command(home)}, then {start_command(home)}"
     return "" if release == __version__ else f"release {release} is still running; to run {__version__}: {restart}"
@@ -256,7 +256,7 @@ def clock_trouble(view: NodeView | None) -> QuorateError | None:
 
 
 def trouble_of(home: Path, view: NodeView | None) -> QuorateError | None:
-    """What keeps a started site from its work. `view` is the answer of its node."""
+    """What keeps a started deployment from its work. `view` is the answer of its node."""
     stopped = [process for process in recorded(home) if not is_alive(process)]
     for process in stopped:
         if (end := process.last_end) and end.error and end.error.kind == OtherVersion.__name__:
@@ -332,7 +332,7 @@ def overview(door: Path) -> dict[str, Any]:
 
 
 def node_view(home: Path) -> NodeView | None:
-    """What the node of a site says about itself. None if it does not answer."""
+    """What the node of a deployment says about itself. None if it does not answer."""
     found = _asked(home / DOOR, "/v1/node", ANSWER_S)
     return from_plain(found, NodeView) if found else None
 
@@ -382,12 +382,12 @@ def down(home: Path, *, purge: bool = False) -> list[str]:
     (home / DOOR).unlink(missing_ok=True)
     _end_warm(home)
     if purge and any((home / name).exists() for name in ("network.cbor", "authority.key", "node/identity.key")):
-        remove_site(home)
+        remove_deployment(home)
     return [*agents, *(process.name for process in running)]
 
 
 def _end_warm(home: Path) -> None:
-    """Ends the warm processes and removes their files. Without a door, no command starts a new one."""
+    """Ends the warm processes and removes their files. Without an API, no command starts a new one."""
     stop(warm_processes(home))
     with contextlib.suppress(OSError):
         for path in (home / WARM).iterdir():
@@ -396,7 +396,7 @@ def _end_warm(home: Path) -> None:
         (home / WARM).rmdir()
 
 
-def remove_site(home: Path) -> None:
+def remove_deployment(home: Path) -> None:
     """Removes only files that a network has made. A folder with other files stays."""
     others = (path.name for path in home.glob("client-*"))
     for name in ("client", "artefacts", "agents", *others, *process_names(home)):

@@ -14,7 +14,7 @@ from quorate.crypto.tls_certificates import fingerprint_of
 from quorate.errors import NoNetwork, QuorateError
 from quorate.files.keys import read_secret
 from quorate.model.units import Millis
-from quorate.node.admission.client import call_desk
+from quorate.node.admission.client import call_authority
 from quorate.node.admission.restore_check import await_absence, still_running
 from quorate.node.config import load_config, load_genesis
 from quorate.node.deployment.control import is_up
@@ -26,7 +26,7 @@ def require_stopped(folder: Path, *, is_promised: bool) -> None:
     config, identity = load_config(folder / "node" / "config.json"), identity_under(folder)
     if _runs_under(Path(config.home), identity):
         raise still_running(f"under {config.home}")
-    ask = partial(call_desk, config.desk, fingerprint_of((folder / "authority.pem").read_bytes()))
+    ask = partial(call_authority, config.desk, fingerprint_of((folder / "authority.pem").read_bytes()))
     if "authority" in config.roles:  # its successor needs the same address, so silence there is enough
         with contextlib.suppress(NoNetwork):
             asyncio.run(ask(b""))

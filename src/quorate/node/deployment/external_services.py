@@ -1,4 +1,4 @@
-"""What a new site may use beside its own machine: a bucket and a Ray cluster (ADR 0077), and a door on TCP."""
+"""What a new deployment may use beside its own machine: a bucket and a Ray cluster (ADR 0077), and a TCP listener."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ KEY_VARIABLES = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
 
 @dataclass(frozen=True)
 class Extras:
-    """An empty address means that the site does without."""
+    """An empty address means that the deployment does without."""
 
     ray: str = ""
     bucket: str = ""
@@ -37,7 +37,7 @@ class Extras:
 
     def check(self, role: str) -> None:
         """Tries each, before anything is made or an invitation is spent."""
-        check_door(self.door)
+        check_listener(self.door)
         has_profile = any(map(profile_named, self.caps.profiles))
         if self.sim_enclave and (self.ray or has_profile or role != "provider"):
             what = "only a provider without Ray and without a profile has one"
@@ -90,12 +90,12 @@ def require_provider(uptime_per_mille: int | None, roles: Sequence[str]) -> None
         raise ContradictoryOptions("only a provider promises it", field="uptime", fix="leave it out")
 
 
-def check_door(door: TcpDoor | None) -> None:
-    """Raises what the node would raise when it opens this door."""
+def check_listener(door: TcpDoor | None) -> None:
+    """Raises what the node would raise when it opens this API."""
     if door and door.address:
-        from quorate.node.deployment.tcp_listener import open_tcp_door
+        from quorate.node.deployment.tcp_listener import open_tcp_listener
 
-        open_tcp_door(door).listener.close()
+        open_tcp_listener(door).listener.close()
 
 
 def extras_of(bucket: str, ray: str = "", door: TcpDoor | None = None) -> Extras:

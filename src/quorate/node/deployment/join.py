@@ -1,4 +1,4 @@
-"""Makes the site of a machine that joins a network.
+"""Makes the deployment of a machine that joins a network.
 
 Two steps cannot be one: the ledger registers the newcomer, and the newcomer saves the answer. So the keys are saved
 first and the genesis last. A home with keys and no genesis is a join that the same command finishes.
@@ -28,7 +28,7 @@ from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.requests import Newcomer
 from quorate.node.config import NodeConfig
 from quorate.node.deployment.configs import first_config, save_config
-from quorate.node.deployment.control import alone, disk_errors, remove_site
+from quorate.node.deployment.control import alone, disk_errors, remove_deployment
 from quorate.node.deployment.external_services import NO_EXTRAS, Extras
 from quorate.node.deployment.member_keys import newcomer_in
 from quorate.node.deployment.new_network import keys_without_network, require_no_network
@@ -67,7 +67,7 @@ def join(home: Path, invitation: Invitation, wishes: Wishes) -> Welcome:
         except (UserError, ClockSkew) as refusal:
             # The keys of an earlier try may be registered.
             if is_first_try and not isinstance(refusal, AlreadyJoined):
-                remove_site(home)
+                remove_deployment(home)
             elif not is_first_try and not had_user:
                 # With this folder, commands would take a provider for a requester.
                 shutil.rmtree(home / "client", ignore_errors=True)

@@ -38,7 +38,7 @@ NODES = 4
 
 
 class LocalNet(NamedTuple):
-    """A running network: its id, its processes, the path of the requester's door, and whether it was up before."""
+    """A running network: its id, its processes, the path of the requester's API, and whether it was up before."""
 
     network: Digest
     processes: tuple[Process, ...]

@@ -1,4 +1,5 @@
-"""Admits the providers of a local network by the rules of the desk, before any process runs (docs/adr/0085).
+"""Admits the providers of a local network by the rules of the admission endpoint, before any process runs
+(docs/adr/0085).
 
 Their registrations go into the genesis and not into a block. So all processes start at once, and nobody reconnects.
 """

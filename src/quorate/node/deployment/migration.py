@@ -49,8 +49,8 @@ class Migrated(NamedTuple):
 
 
 def migrate(home: Path, carry_over: CarryOver | None = None) -> Migrated | None:
-    """None if the home has today's format. The caller holds the lock of the home, and has seen that its site is down.
-    Only a home of 0.1.0 needs `carry_over`, which fills an empty folder from it."""
+    """None if the home has today's format. The caller holds the lock of the home, and has seen that its deployment is
+    down. Only a home of 0.1.0 needs `carry_over`, which fills an empty folder from it."""
     was = format_of(home)
     if was.number == TODAY.number:
         shutil.rmtree(home / CARRIED, ignore_errors=True)  # empty folders, left by a kill in the last step

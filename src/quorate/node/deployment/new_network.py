@@ -16,7 +16,7 @@ from quorate.crypto.tls_certificates import AUTHORITY_MS, CERTIFICATE_MS, Author
 from quorate.errors import AlreadyJoined, InvalidField, PolicyRefused
 from quorate.files.keys import write_secret
 from quorate.files.private import make_private_folder, replace_file
-from quorate.model.addresses import Endpoint, parse_endpoint
+from quorate.model.addresses import NodeAddress, parse_endpoint
 from quorate.model.codec import encode
 from quorate.model.identity import DEFAULT_SUITE
 from quorate.model.job import INPUT_BYTES_MAX
@@ -36,7 +36,7 @@ from quorate.model.validators import SeatKeys
 from quorate.node.addresses import LOOPBACK, in_a_row, require_free
 from quorate.node.config import NodeConfig
 from quorate.node.deployment.configs import LEDGER_FOLDERS, first_config, linked, save_config
-from quorate.node.deployment.control import alone, disk_errors, remove_site
+from quorate.node.deployment.control import alone, disk_errors, remove_deployment
 from quorate.node.deployment.external_services import NO_EXTRAS, Extras
 from quorate.node.deployment.localnet_members import admitted
 from quorate.node.deployment.member_keys import identity_in, newcomer_in, tls_key_in, user_in
@@ -82,14 +82,17 @@ class Founding(NamedTuple):
 FOUNDING = Founding()
 
 
-def found(home: Path, listen: str, public_host: str = "", founding: Founding = FOUNDING) -> list[Endpoint]:
-    """Creates a network that other machines can join, but does not start it. The desk is at `listen`, and the processes
-    have the next ports. Returns these addresses as others dial them: at `public_host`, if that is given."""
+def found(home: Path, listen: str, public_host: str = "", founding: Founding = FOUNDING) -> list[NodeAddress]:
+    """Creates a network that other machines can join, but does not start it. The admission endpoint is at `listen`, and
+    the processes have the next ports. Returns these addresses as others dial them: at `public_host`, if that is
+    given."""
     require_no_network(home)
     names = ["validator" if founding.validators else "sequencer", "node"]
     own = in_a_row(listen, 1 + len(names) + founding.validators)
     mesh = own[1 : 1 + len(names)]
-    public = [parse_endpoint(str(Endpoint(public_host.strip("[]") or host, port)), "public-host") for host, port in own]
+    public = [
+        parse_endpoint(str(NodeAddress(public_host.strip("[]") or host, port)), "public-host") for host, port in own
+    ]
     if public[0].is_wildcard:
         fix = "listen at one address, or add --public-host with the address or name that others dial"
         raise InvalidField(f"nobody can dial {public[0]}", field="listen", fix=fix)
@@ -97,7 +100,7 @@ def found(home: Path, listen: str, public_host: str = "", founding: Founding = F
         require_free(str(address), f"choose another --listen with {len(own)} free ports in a row")
     founding.extras.check("requester")
     inner_host = {"0.0.0.0": LOOPBACK, "::": "::1"}.get(own[0].host, own[0].host)
-    dials = [str(Endpoint(inner_host, port)) for _, port in mesh]
+    dials = [str(NodeAddress(inner_host, port)) for _, port in mesh]
     desk_listen = str(own[0]) if public_host else ""
     first = [replace(first_config(home, name), hub=founding.hubs, desk_listen=desk_listen) for name in names]
     if founding.validators:
@@ -127,7 +130,7 @@ def create_whole(home: Path, names: list[str], founding: Founding, configs: Sequ
                 save_config(founding.extras.added_to(config) if config.name == "node" else config)
             create(home, names, founding)
     except BaseException:
-        remove_site(home)
+        remove_deployment(home)
         raise
 
 

@@ -1,4 +1,4 @@
-"""The record of a site's processes: which there are, whether they are alive, and why one ended.
+"""The record of a deployment's processes: which there are, whether they are alive, and why one ended.
 
 `localnet.json` has the ids and start times of the processes, so that a reused process id is never mistaken for one of
 ours. Only one process writes the file: the supervisor while it runs, else the command that starts or stops the network.
@@ -58,7 +58,7 @@ class ProcessEnd(msgspec.Struct, frozen=True):
 class Process(msgspec.Struct, frozen=True):
     """One process of the network. `started` is its start time from the kernel, in clock ticks since boot. Before its
     first start, `pid` and `started` are 0. `ends` counts its unexpected ends. `release` is the one that started the
-    site; 0.2.0 did not write it."""
+    deployment; 0.2.0 did not write it."""
 
     name: str
     role: str

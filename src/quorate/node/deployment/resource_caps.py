@@ -1,4 +1,5 @@
-"""The caps that an operator gives to the nodes of a site: device profiles, and figures below the measured ones."""
+"""The caps that an operator gives to the nodes of a deployment: device profiles, and figures below the measured
+ones."""
 
 from __future__ import annotations
 
@@ -14,8 +15,8 @@ from quorate.node.config import NodeConfig
 
 
 class NodeCaps(NamedTuple):
-    """None leaves a setting as it was, and zero offers what is measured. One profile is for all providers of the site;
-    several are for one provider each."""
+    """None leaves a setting as it was, and zero offers what is measured. One profile is for all providers of the
+    deployment; several are for one provider each."""
 
     profiles: tuple[str, ...] = ()
     stated_cpu_cores: int | None = None
@@ -23,7 +24,7 @@ class NodeCaps(NamedTuple):
     stated_bandwidth_bytes_per_s: int | None = None
 
     def check(self, home: Path, providers: int) -> None:
-        """Raises for what the site cannot keep, before anything is made or changed."""
+        """Raises for what the deployment cannot keep, before anything is made or changed."""
         for name in self.profiles:
             profile_named(name)
         if len(self.profiles) not in (0, 1, providers):
@@ -45,7 +46,7 @@ class NodeCaps(NamedTuple):
         return {name: figure for name, figure in self._asdict().items() if isinstance(figure, int)}
 
     def given_to(self, configs: Sequence[NodeConfig]) -> list[NodeConfig]:
-        """A site without providers gives its profile to the process `node`."""
+        """A deployment without providers gives its profile to the process `node`."""
         names = [config.name for config in configs if "provider" in config.roles] or ["node"]
         return [self._capped(one, names.index(one.name)) if one.name in names else one for one in configs]
 

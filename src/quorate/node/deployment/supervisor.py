@@ -1,4 +1,5 @@
-"""Starts a process of a site again when it has ended: `python -m quorate.node.deployment.supervisor QUORATE_HOME`.
+"""Starts a process of a deployment again when it has ended: `python -m quorate.node.deployment.supervisor
+QUORATE_HOME`.
 
 One supervisor watches all processes of a network. It is their parent, so it knows how each of them ended. It writes
 this into the record that `quorate localnet status` and `quorate doctor` read. It also starts agents again
@@ -199,7 +200,8 @@ def _say(line: str) -> None:
 
 
 def obey_signals() -> None:
-    """Restores the signals that the starting shell ignores (nohup, background jobs), for the processes of the site."""
+    """Restores the signals that the starting shell ignores (nohup, background jobs), for the processes of the
+    deployment."""
     for number in (signal.SIGINT, signal.SIGHUP, signal.SIGQUIT):
         signal.signal(number, signal.SIG_DFL)
 

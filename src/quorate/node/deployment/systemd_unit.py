@@ -1,4 +1,4 @@
-"""The systemd unit of a site (systemd.service(5), systemd.exec(5))."""
+"""The systemd unit of a deployment (systemd.service(5), systemd.exec(5))."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 from quorate.errors import InvalidField
-from quorate.execute.runtimes.store import RuntimeShelf
+from quorate.execute.runtimes.store import RuntimeStore
 
 UNIT = """\
 # Written by quorate node install.
@@ -56,7 +56,7 @@ def unit_text(home: Path, *, system: bool) -> str:
     return UNIT.format(
         user=f"User={os.geteuid()}\n" if system else "",
         home=_quoted(f"QUORATE_HOME={home}"),
-        runtimes=_quoted(f"QUORATE_RUNTIMES={RuntimeShelf().folder}"),
+        runtimes=_quoted(f"QUORATE_RUNTIMES={RuntimeStore().folder}"),
         python=_quoted(sys.executable),
         target="multi-user.target" if system else "default.target",
     )

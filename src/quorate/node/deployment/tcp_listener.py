@@ -1,4 +1,4 @@
-"""Checks the settings of a door on TCP, and opens its socket. A command tries them before the node starts."""
+"""Checks the settings of a TCP listener, and opens its socket. A command tries them before the node starts."""
 
 from __future__ import annotations
 
@@ -15,21 +15,21 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from quorate.errors import ContradictoryOptions, InvalidField, PortTaken
 from quorate.files.private import replace_file
-from quorate.model.addresses import Endpoint, parse_endpoint
+from quorate.model.addresses import NodeAddress, parse_endpoint
 from quorate.node.addresses import bound, is_loopback
-from quorate.node.config import DOOR_URL, TcpDoor, door_url
+from quorate.node.config import API_URL, TcpDoor, api_url
 
 BACKLOG = 4_096
 TLS_OPTIONS = "--door-certificate FILE and --door-key FILE"
 _ORIGIN = re.compile(r"https?://([a-z0-9.-]+|\[[0-9a-f:]+\])(:[0-9]{1,5})?")
 
 
-class OpenDoor(NamedTuple):
+class OpenListener(NamedTuple):
     """`endpoint` is what callers dial. `authority` is the root of the certificate in PEM, if its file has one.
-    `names` are all hosts that mean this door."""
+    `names` are all hosts that mean this API."""
 
     listener: socket.socket
-    endpoint: Endpoint
+    endpoint: NodeAddress
     tls: ssl.SSLContext | None
     authority: str
     names: tuple[str, ...]
@@ -46,11 +46,11 @@ class OpenDoor(NamedTuple):
         return f"{'https' if self.tls else 'http'}://{self.endpoint._replace(host=host)}"
 
     def note_in(self, folder: Path) -> None:
-        if self.url != door_url(folder):  # a node must start on a full disk too
-            replace_file(folder / DOOR_URL, f"{self.url}\n".encode())
+        if self.url != api_url(folder):  # a node must start on a full disk too
+            replace_file(folder / API_URL, f"{self.url}\n".encode())
 
 
-def open_tcp_door(door: TcpDoor, last_url: str = "") -> OpenDoor:
+def open_tcp_listener(door: TcpDoor, last_url: str = "") -> OpenListener:
     """Port 0 becomes that of `last_url` if it is free, because invitations have named it. Raises PortTaken or a
     UserError."""
     host, port = _endpoint(door.address, "door")
@@ -59,7 +59,7 @@ def open_tcp_door(door: TcpDoor, last_url: str = "") -> OpenDoor:
             limit, fix = "scheme, host and port in lower case", "write it like https://app.example.org"
             raise InvalidField(ascii(origin[:80]), field="door-origin", limit=limit, fix=fix)
     tls, names, authority = _tls(door, host) if door.certificate or door.key else (None, (host, "localhost"), "")
-    if not tls and not is_loopback(str(Endpoint(host, 1))):
+    if not tls and not is_loopback(str(NodeAddress(host, 1))):
         said = f"tokens would travel to {host} in the clear"
         raise ContradictoryOptions(said, field="door", limit="loopback, or TLS", fix=f"add {TLS_OPTIONS}")
     listener = None
@@ -67,7 +67,7 @@ def open_tcp_door(door: TcpDoor, last_url: str = "") -> OpenDoor:
         with contextlib.suppress(PortTaken, InvalidField):
             listener = listen_tcp(door.address[:-1] + last_url.rpartition(":")[2], "door")
     listener = listener or listen_tcp(door.address, "door")
-    return OpenDoor(listener, Endpoint(names[0], listener.getsockname()[1]), tls, authority, names)
+    return OpenListener(listener, NodeAddress(names[0], listener.getsockname()[1]), tls, authority, names)
 
 
 def listen_tcp(address: str, field: str) -> socket.socket:
@@ -96,7 +96,7 @@ def note_port(path: Path, port: int) -> None:
     replace_file(path, f"{port}\n".encode())
 
 
-def _endpoint(address: str, field: str) -> Endpoint:
+def _endpoint(address: str, field: str) -> NodeAddress:
     if address.endswith(":0"):
         return parse_endpoint(address[:-1] + "1", field)._replace(port=0)
     return parse_endpoint(address, field)

@@ -14,7 +14,7 @@ from typing import NamedTuple
 import msgspec
 
 from quorate.errors import MalformedBytes
-from quorate.node.retention.expiry_index import YEAR_DAYS, Calendar
+from quorate.node.retention.expiry_index import YEAR_DAYS, ExpiryIndex
 from quorate.node.rows import own_row, pack, unpack
 
 VOLUME_BYTES = 1 << 20
@@ -23,7 +23,7 @@ NAME_BYTES = 16
 """A volume is named by this much of the key of its last machine."""
 
 
-class Remains(NamedTuple):
+class ArchivedRecord(NamedTuple):
     """What is left of one machine, and when the rest went."""
 
     data: bytes
@@ -38,11 +38,11 @@ class Volume(msgspec.Struct, array_like=True):
 class Volumes:
     """The remains of one kind of machine. `kind` names the rows that have the keys of these machines."""
 
-    def __init__(self, calendar: Calendar, noun: str) -> None:
-        self.kind = f"old_{noun}"
-        self._volume_kind = f"volume_{noun}"
-        self._calendar = calendar
-        self._rows = calendar.rows
+    def __init__(self, expiry_index: ExpiryIndex, type_tag: str) -> None:
+        self.kind = f"old_{type_tag}"
+        self._volume_kind = f"volume_{type_tag}"
+        self._expiry_index = expiry_index
+        self._rows = expiry_index.rows
 
     def add(self, machines: Mapping[bytes, bytes], ended_hour: int, now_ms: int) -> None:
         volume, size = Volume(now_ms, {}), 0
@@ -58,18 +58,18 @@ class Volumes:
         for key in volume.machines:
             self._rows.put(self.kind, key, name)
         rows = [*((self.kind, key) for key in volume.machines), (self._volume_kind, name)]
-        self._calendar.plan(rows, YEAR_DAYS, ended_hour)
+        self._expiry_index.plan(rows, YEAR_DAYS, ended_hour)
 
     def has(self, key: bytes) -> bool:
         return self._rows.load(self.kind, key) is not None
 
-    def get(self, key: bytes) -> Remains | None:
+    def get(self, key: bytes) -> ArchivedRecord | None:
         name = self._rows.load(self.kind, key)
         row = self._rows.load(self._volume_kind, name) if name else None
         if row is None:
             return None
         volume = own_row(lambda: _volume(row))
-        return Remains(volume.machines[key], volume.since_ms)
+        return ArchivedRecord(volume.machines[key], volume.since_ms)
 
 
 @lru_cache(maxsize=8)

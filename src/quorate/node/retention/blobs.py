@@ -1,4 +1,4 @@
-"""The blobs of a node as its roles and its door see them: each use is noted in the calendar.
+"""The blobs of a node as its roles and its API see them: each use is noted in the expiry index.
 
 So an upload or a part of a download goes although no job ever names it. And whoever was told that a blob is here can
 rely on that for a day.
@@ -10,31 +10,33 @@ from collections.abc import Callable, Sequence
 
 from quorate.crypto.digests import blob_digest
 from quorate.model.units import Digest
-from quorate.node.blob_fetcher import Shelf
-from quorate.node.retention.expiry_index import Calendar, blob_things
+from quorate.node.blob_fetcher import BlobStore
+from quorate.node.retention.expiry_index import ExpiryIndex, blob_things
 from quorate.node.retention.sweeper import Sweeper
 
 ASKED_DAYS = 1
 
 
 class DatedBlobs:
-    """A `Shelf` around another one. `save_soon` is called when new bytes wait for their date to be saved."""
+    """A `BlobStore` around another one. `save_soon` is called when new bytes wait for their date to be saved."""
 
-    def __init__(self, shelf: Shelf, calendar: Calendar, sweeper: Sweeper, save_soon: Callable[[], None]) -> None:
+    def __init__(
+        self, shelf: BlobStore, expiry_index: ExpiryIndex, sweeper: Sweeper, save_soon: Callable[[], None]
+    ) -> None:
         self.row_bytes_max = -1  # a put may wait for the sweeper, so it promises no place among the saves
         self._shelf = shelf
-        self._calendar = calendar
+        self._expiry_index = expiry_index
         self._sweeper = sweeper
         self._save_soon = save_soon
 
     async def _use(self, digests: Sequence[Digest], days: int) -> None:
         """Afterwards each blob is either missing or stays."""
-        self._calendar.use(blob_things(digests), days)
+        self._expiry_index.use(blob_things(digests), days)
         await self._sweeper.until_gone(digests)
 
     async def _arriving(self, digests: Sequence[Digest]) -> None:
         self._save_soon()
-        await self._use(digests, self._calendar.usual_days)
+        await self._use(digests, self._expiry_index.usual_days)
 
     async def put(self, data: bytes) -> Digest:
         return (await self.put_many([data]))[0]

@@ -1,6 +1,6 @@
 """Notes when each row and blob of a node may go. What was never noted here is never removed.
 
-    calendar   days, hour, ...   the things that were noted in this hour for so many days: the index by time
+    expiry index   days, hour, ...   the things that were noted in this hour for so many days: the index by time
     last_use   thing, days       the last hour in which a shared thing was noted for so many days
     holding    holder            the blobs that stay until this holder names others
     holders    blob              how many holders name it
@@ -30,9 +30,9 @@ YEAR_DAYS = 365
 PAGE_THINGS_MAX = 128
 REMEMBERED_MAX = 4_096
 CATCH_UP = 12
-"""The calendar follows the wall clock at most so many times faster than time passes while the node runs. So a clock
+"""The expiry index follows the wall clock at most so many times faster than time passes while the node runs. So a clock
 that is set years ahead by mistake costs half a day of old results for each hour until somebody mends it. And a year of
-the calendar always lasts longer than the 30 days for which an agreement can be valid."""
+the expiry index always lasts longer than the 30 days for which an agreement can be valid."""
 
 
 class CalendarPage(msgspec.Struct, array_like=True):
@@ -42,9 +42,9 @@ class CalendarPage(msgspec.Struct, array_like=True):
     shared: list[Thing] = []
 
 
-class Calendar:
-    """The calendar of one node. `usual_days` is how long a thing stays that no machine has asked for. `believed_ms` is
-    the time by which things are due; it never goes back."""
+class ExpiryIndex:
+    """The expiry index of one node. `usual_days` is how long a thing stays that no machine has asked for. `believed_ms`
+    is the time by which things are due; it never goes back."""
 
     def __init__(self, rows: SideRows, clock: Clock, founded_ms: int) -> None:
         self.rows = rows
@@ -118,8 +118,8 @@ class Calendar:
     # What is due
 
     def take_due(self, keep_days: int) -> tuple[int, CalendarPage] | None:
-        """Takes a few due pages of one hour out of the calendar. Returns this hour and the things that may go, or None
-        if nothing is due. Call it again only after the next save."""
+        """Takes a few due pages of one hour out of the expiry index. Returns this hour and the things that may go, or
+        None if nothing is due. Call it again only after the next save."""
         for days in sorted(self._spans):
             for key, _ in self.rows.store.scan("calendar", after=days.to_bytes(2), limit=1):
                 hour = int.from_bytes(key[2:6])

@@ -1,6 +1,6 @@
-"""Removes what the calendar says is due, a small portion in each turn.
+"""Removes what the expiry index says is due, a small portion in each turn.
 
-A portion is one save: first its blobs go, then its rows together with its pages of the calendar. After a crash in
+A portion is one save: first its blobs go, then its rows together with its pages of the expiry index. After a crash in
 between, the same pages are due again.
 """
 
@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 from quorate.model.units import Digest
 from quorate.node.loop_turn import Turn
-from quorate.node.retention.expiry_index import BLOB, Calendar, Thing
+from quorate.node.retention.expiry_index import BLOB, ExpiryIndex, Thing
 
 SWEEP_EVERY_MS = 600_000
 """Also the time from the start of a node to its first sweep. By then a machine has usually set its clock."""
@@ -24,12 +24,12 @@ class Sweeper:
     each kind of row that leaves something behind; it gets the due keys and their hour. `leaving` has the blobs that
     are being removed."""
 
-    def __init__(self, calendar: Calendar, keep_days: int, wake: Callable[[], None]) -> None:
+    def __init__(self, expiry_index: ExpiryIndex, keep_days: int, wake: Callable[[], None]) -> None:
         self.keep_days = keep_days
         self.needs: list[Callable[[], Iterable[Thing]]] = []
         self.shrinks: dict[str, Callable[[Sequence[bytes], int], None]] = {}
         self.leaving: frozenset[Digest] = frozenset()
-        self._calendar = calendar
+        self._expiry_index = expiry_index
         self._wake = wake
         self.is_sweeping = False
         self._saved = asyncio.Event()
@@ -45,9 +45,9 @@ class Sweeper:
         needs."""
         if not self.is_sweeping or not self._saved.is_set():
             return
-        self._calendar.catch_up()
+        self._expiry_index.catch_up()
         turn.saves_side_rows = True
-        due = self._calendar.take_due(self.keep_days)
+        due = self._expiry_index.take_due(self.keep_days)
         if due is None:
             self.is_sweeping = False
             return
@@ -58,14 +58,14 @@ class Sweeper:
             if kind == BLOB:
                 turn.removed.append(Digest(key))
             else:
-                self._calendar.rows.put(kind, key, None)
+                self._expiry_index.rows.put(kind, key, None)
         self.leaving = frozenset(turn.removed)
         self._saved.clear()
         turn.after.append(self._go_on)
 
     def _unneeded(self, things: list[Thing]) -> list[Thing]:
         needed = {thing for needs in self.needs for thing in needs()} if things else set()
-        self._calendar.use((thing for thing in things if thing in needed), self._calendar.usual_days)
+        self._expiry_index.use((thing for thing in things if thing in needed), self._expiry_index.usual_days)
         return [thing for thing in things if thing not in needed]
 
     def _go_on(self) -> None:

@@ -22,68 +22,68 @@ from quorate.model.evidence import Signed
 from quorate.model.transaction import NOT_NOW
 from quorate.model.units import NodeId
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.role import RoleCondition
-from quorate.node.roles.ledger.clock_guard import LeapWatch, silent_kernel
-from quorate.node.roles.ledger.history_settings import USUAL_PACE, HistoryPace
-from quorate.node.roles.ledger.replica import Brought, LedgerKeeper, answer_to
+from quorate.node.roles.ledger.clock_guard import ClockGuard, silent_kernel
+from quorate.node.roles.ledger.history_settings import USUAL_PACE, HistorySettings
+from quorate.node.roles.ledger.replica import LedgerReplica, Submissions, answer_to
 from quorate.ports import KernelTime
 
 
-class Sequencer(LedgerKeeper):
+class Sequencer(LedgerReplica):
     """One key, one log, one order."""
 
     name = "sequencer"
 
     def __init__(
-        self, node: Shell, pace: HistoryPace = USUAL_PACE, kernel: Callable[[], KernelTime] = silent_kernel
+        self, node: Node, pace: HistorySettings = USUAL_PACE, kernel: Callable[[], KernelTime] = silent_kernel
     ) -> None:
         super().__init__(node, pace)
-        self.leaps = LeapWatch(node, lambda: self.state.time_ms, kernel)
-        self._next = Brought([], {}, defaultdict(set))
+        self.clock_guard = ClockGuard(node, lambda: self.state.time_ms, kernel)
+        self._next = Submissions([], {}, defaultdict(set))
 
-    def _order(self, tx: AuthenticatedTx, courier: NodeId, turn: Turn) -> None:
-        self._take(tx, courier)
+    def _order(self, tx: AuthenticatedTx, submitter: NodeId, turn: Turn) -> None:
+        self._take(tx, submitter)
 
     def _close(self, due: Sequence[Value], turn: Turn) -> None:
-        for signed in self.node.postbox.sign(due):
+        for signed in self.node.envelope_codec.sign(due):
             self._take(read_transaction(signed))
 
-    def _take(self, tx: AuthenticatedTx, *couriers: NodeId) -> None:
-        """The stamp is looked up now, because later letters may replace it in the book."""
+    def _take(self, tx: AuthenticatedTx, *submitters: NodeId) -> None:
+        """The stamp is looked up now, because later messages may replace it in the book."""
         self._next.stamps[tx.signed.stamp] = self.node.stamps.get(tx.signed.stamp)
-        self._next.add(tx, *couriers)
+        self._next.add(tx, *submitters)
 
     def _verify(self, signed: Signed) -> None:
         """Checks the signature of quoted evidence. Its signer must be registered."""
         if self.state.bundle(signed.signer) is None or self._has_new_keys(signed.signer):
             raise BadSignature("not a registered signer", field="signer")
-        self.node.postbox.verify(signed)
+        self.node.envelope_codec.verify(signed)
 
     def _has_new_keys(self, signer: NodeId) -> bool:
-        """Whether an earlier block of this turn has replaced the keys with which its letters were checked."""
+        """Whether an earlier block of this turn has replaced the keys with which its messages were checked."""
         account = self.state.accounts.get(signer)
         return bool(account and account.key_record.replaced > len(self.node.members.replacements(signer)))
 
     def condition(self) -> RoleCondition:
-        return RoleCondition(waits_for=self.leaps.trouble and f"the ledger: {self.leaps.trouble}")
+        return RoleCondition(waits_for=self.clock_guard.trouble and f"the ledger: {self.clock_guard.trouble}")
 
     def end_of_turn(self, turn: Turn) -> None:
-        was_held = self.leaps.leap_ms
-        if (now_ms := self.leaps.look(turn)) is None:
+        was_held = self.clock_guard.leap_ms
+        if (now_ms := self.clock_guard.look(turn)) is None:
             self._put_off(turn)
         else:
             self._make_blocks(now_ms, turn)
         if was_held and now_ms is not None:  # the closings that were put off are due again, or never were
             self.overdue = Overdue(self.state)
             self._schedule()
-        self._next = Brought([], {}, defaultdict(set))
+        self._next = Submissions([], {}, defaultdict(set))
         super().end_of_turn(turn)
 
     def _put_off(self, turn: Turn) -> None:
         for tx in self._next.transactions:
-            for courier in sorted(self._next.couriers[tx.signer + tx.id]):
-                turn.send(courier, answer_to(tx, NOT_NOW, self.leaps.trouble), after_save=False)
+            for submitter in sorted(self._next.submitters[tx.signer + tx.id]):
+                turn.send(submitter, answer_to(tx, NOT_NOW, self.clock_guard.trouble), after_save=False)
 
     def _make_blocks(self, now_ms: int, turn: Turn) -> None:
         self._snapshot_if_due(turn)  # a period ends before the first block of the next one

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from quorate.errors import InvalidField
-from quorate.node.fault_log import Complaints
+from quorate.node.fault_log import FaultLog
 from quorate.node.telemetry.spans import Span, Telemetry, span_id, trace_id
 
 EVERY_S = 1.0
@@ -37,13 +37,13 @@ class Collector:
         self._host = address[2] + (address[3] or "")
         self._path = address[4].removesuffix("/v1/traces") + "/v1/traces"
 
-    async def keep_up(self, telemetry: Telemetry, source: Mapping[str, str], complaints: Complaints) -> None:
+    async def keep_up(self, telemetry: Telemetry, source: Mapping[str, str], fault_log: FaultLog) -> None:
         while True:
             await asyncio.sleep(EVERY_S)
             spans, telemetry.spans = telemetry.spans, []
             if spans and (fault := await asyncio.to_thread(self._post, spans, source)):
                 telemetry.count("quorate_spans_lost_total", by=len(spans))
-                complaints.tell(logging.WARNING, "traces", f"the collector took no spans: {fault}", kind="collector")
+                fault_log.tell(logging.WARNING, "traces", f"the collector took no spans: {fault}", kind="collector")
 
     def _post(self, spans: Sequence[Span], source: Mapping[str, str]) -> str:
         """Returns why the collector has not taken them, or an empty text."""

@@ -91,7 +91,7 @@ def test_a_stranger_pays_for_each_check_and_has_little_room(monkeypatch: pytest.
         with pytest.raises(errors.InvalidField, match="puzzle"):
             await door.ask(verbs.spend_note, replace(false, spend=replace(true.spend, proof=b"2")))
         order = AddNote(world.town.network, true.spend.kind, bytes(32), bytes(500 * KIB), HOUR_MS)
-        signed = signed_order(owner.notes._notary.identity, order.network, order, node.entropy.draw)
+        signed = signed_order(owner.notes._draw_verifier.identity, order.network, order, node.entropy.draw)
         with pytest.raises(errors.UnknownJob):
             await InnerDoor(node).ask(verbs.add_note, signed)
         assert true.registration
@@ -122,7 +122,7 @@ def test_a_node_cannot_hide_a_note_that_its_owner_has_seen(monkeypatch: pytest.M
         owner = world.customers[0]
         await owner.notes.add(2)
         folders = note_folders(owner.notes._keyring)
-        monkeypatch.setattr(owner.notes, "_courier", LyingDoor(world.nodes[0]))
+        monkeypatch.setattr(owner.notes, "_api", LyingDoor(world.nodes[0]))
         monkeypatch.setattr(LyingDoor, "leaves", bytes(64))
         for asked in (fresh(owner, buy=True), owner.notes.refund()):
             with pytest.raises(errors.BadCommitment):
@@ -146,7 +146,7 @@ def test_neither_a_backup_nor_a_payment_names_the_owner_of_a_note() -> None:
         (own,) = note_folders(ann.client.notes._keyring)
         answering = InnerDoor(world.nodes[0], ann.key)  # a node at a TCP door can answer strangers just as well
         for door in (ann.door, answering):
-            with patch.object(ann.client.notes, "_courier", door), pytest.raises(errors.InvalidField, match="whole id"):
+            with patch.object(ann.client.notes, "_api", door), pytest.raises(errors.InvalidField, match="whole id"):
                 await ann.client.notes.spend(own.name, "p00")
         release = own.locked()
         assert release
@@ -183,7 +183,7 @@ def test_an_identity_of_a_former_node_blocks_nothing_and_its_money_comes_back() 
         await owner.notes.add(2)
         async with await fresh(owner) as one, await fresh(owner):
             one._keyring.save_names({bytes(32): "a job"})
-        moved = Notes(owner.notes._notary, owner.notes._keyring, InnerDoor(world.nodes[1]), owner.notes._draw)
+        moved = Notes(owner.notes._draw_verifier, owner.notes._keyring, InnerDoor(world.nodes[1]), owner.notes._draw)
         had = (await owner.account()).balance_micro
         assert (await moved.renew(), await moved.take()) == ((), None)
         assert await moved.refund() == (await owner.account()).balance_micro - had == AMOUNT
@@ -199,7 +199,9 @@ def test_a_fresh_identity_gets_no_recovery_key() -> None:
         await owner.notes.add()
         async with await fresh(owner) as nobody:
             order = NameRecovery(world.town.network, plan(seeded("recovery")))
-            signed = signed_order(nobody.notes._notary.identity, order.network, order, world.nodes[0].entropy.draw)
+            signed = signed_order(
+                nobody.notes._draw_verifier.identity, order.network, order, world.nodes[0].entropy.draw
+            )
             with pytest.raises(errors.NotAllowed, match="ticket or a note"):
                 await nobody.courier.ask(post_keys, signed)
 

@@ -1,4 +1,4 @@
-"""Notes through the doors of production nodes, with real proofs."""
+"""Notes through the APIs of production nodes, with real proofs."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from tests.world.weather import Weather
 from tests.world.world import World, play
 
 from quorate import errors
-from quorate.api.endpoints import Verb
-from quorate.client.api_client import DoorKey
+from quorate.api.endpoints import Endpoint
+from quorate.client.api_client import SignInKey
 from quorate.ledger import notes as rules
 from quorate.messaging.signed_transactions import own_registration
 from quorate.model.codec import Value, decode, encode
@@ -64,14 +64,14 @@ class Meddler(InnerDoor):
     """Stands between a client and its node. It keeps the spends that pass, and `changes` the answers of a verb."""
 
     spends: list[NoteSpending]
-    changes: dict[Verb[Any, Any], Callable[[Any], Any]]
+    changes: dict[Endpoint[Any, Any], Callable[[Any], Any]]
 
-    def apart(self, key: DoorKey | None = None) -> Meddler:
+    def apart(self, key: SignInKey | None = None) -> Meddler:
         other = Meddler(self._computer, key)
         other.spends, other.changes = self.spends, self.changes
         return other
 
-    async def ask(self, verb: Verb[Any, Any], question: Any, wait_ms: int = 0) -> Any:
+    async def ask(self, verb: Endpoint[Any, Any], question: Any, wait_ms: int = 0) -> Any:
         if verb is verbs.spend_note:
             self.spends.append(question)
         answer = await super().ask(verb, question, wait_ms)

@@ -1,4 +1,4 @@
-"""Tickets through the doors of production nodes."""
+"""Tickets through the APIs of production nodes."""
 
 from __future__ import annotations
 
@@ -140,7 +140,7 @@ def test_a_key_that_the_ledger_has_not_proven_is_never_used() -> None:
         sales = decode(answer.events[0].event, TicketsSold)
         for lie in (replace(sales, buyers=50), replace(sales, key=replace(sales.key, modulus=rsa_key("own")[0]))):
             with pytest.raises(errors.PeerError):
-                ann.client._notary.sales(replace(answer, events=(replace(answer.events[0], event=encode(lie)),)))
+                ann.client._draw_verifier.sales(replace(answer, events=(replace(answer.events[0], event=encode(lie)),)))
 
     play(story, providers=0)
 
@@ -319,11 +319,11 @@ def test_holders_share_the_places_of_one_tenant_at_the_door(monkeypatch: pytest.
         yield 1
 
     async def story(world: World) -> None:
-        door = routes.Door(world.nodes[0].desks)
+        door = routes.ApiApp(world.nodes[0].handlers)
         one, other = (holder_of_ticket(bytes([at]) * 32, "") for at in (1, 2))
         with door._in_progress(one), pytest.raises(errors.TooFast), door._in_progress(other):
             pass
-        watched = world.nodes[0].desks[ACCESS].watched
+        watched = world.nodes[0].handlers[ACCESS].watched
         async with contextlib.aclosing(await watched(one, items())):
             with pytest.raises(errors.QuotaReached):
                 await watched(other, items())

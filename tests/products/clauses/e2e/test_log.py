@@ -27,7 +27,7 @@ from quorate.adapters.disk_folder import DiskFolder
 from quorate.client.blocking import Quorate
 from quorate.client.keyring import Keyring
 from quorate.model.grant import did_of
-from quorate.node.config import TcpDoor, door_url
+from quorate.node.config import TcpDoor, api_url
 from quorate.node.deployment.configs import Switches
 from quorate.products.clauses.agent.control import start_agent
 from quorate.products.clauses.audit.log import AuditLog
@@ -136,7 +136,7 @@ def test_go_proves_every_entry_of_a_large_log_and_refuses_an_edit_and_a_fork(tlo
 
 
 def test_go_reads_the_log_at_the_door_without_a_token(office: Office, tlog_check: Path) -> None:
-    key, url = office.says("audit", "key").strip(), f"{door_url(office.home / 'node')}/v1/log"
+    key, url = office.says("audit", "key").strip(), f"{api_url(office.home / 'node')}/v1/log"
     assert checked_by(tlog_check, url, key) == f"proven: {office.client.audit.log().size} entries\n"
 
 
@@ -153,7 +153,7 @@ def test_the_commands_search_trace_and_check(office: Office) -> None:
 
 def test_an_export_from_the_door_is_verified_on_a_machine_without_a_network(office: Office, tmp_path: Path) -> None:
     reader = office.client.access.new_token("auditor", ["clauses:read"]).token
-    url, file = f"{door_url(office.home / 'node')}/v1/cases/{office.case[:8]}/export", tmp_path / "case.zip"
+    url, file = f"{api_url(office.home / 'node')}/v1/cases/{office.case[:8]}/export", tmp_path / "case.zip"
     with urlopen(Request(url, headers={"Authorization": f"Bearer {reader}"})) as answer:
         file.write_bytes(answer.read())
     with pytest.raises(HTTPError, match="403"):

@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 from tests.support.repository import ROOT
 
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.errors import BadText, InvalidField, WorldError
 from quorate.language.compiler.program import compile_contract
 from quorate.model.access import DoorAddress
@@ -20,8 +20,8 @@ from quorate.products.clauses.rules.clause import Clause
 from quorate.products.clauses.rules.cover import CoverTerms, first_state, steps_deciding
 from quorate.products.clauses.rules.events import own_event
 from quorate.products.clauses.rules.parser import read_clause
-from quorate.products.clauses.witness.agent_client import OfficeLine
-from quorate.products.clauses.witness.policy import Charter, objection_to, refusal_of_time
+from quorate.products.clauses.witness.agent_client import AgentClient
+from quorate.products.clauses.witness.policy import WitnessPolicy, objection_to, refusal_of_time
 
 ANN, BEN = b"a" * 16, b"b" * 16
 
@@ -58,21 +58,21 @@ def test_a_witness_refuses_what_it_could_not_serve() -> None:
     clause = flood()
     for unfit in (replace(clause, steps=clause.steps[:2]), replace(clause, on=replace(clause.on, kind="after"))):
         with pytest.raises(BadText):
-            Charter("key", {unfit.digest: unfit})
+            WitnessPolicy("key", {unfit.digest: unfit})
     with pytest.raises(BadText, match="shadow"):
-        Charter("key", {}, (denying("false", "shadow = true"),))
+        WitnessPolicy("key", {}, (denying("false", "shadow = true"),))
 
 
 def test_the_clause_counts_more_than_the_word_of_the_office() -> None:
     clause, harmless = flood(), JobQuestion(SAMPLE["job"] | {"data_class": "public"}, 0, ())
-    charter = Charter("key", {}, (denying('job.data_class == "restricted"'),))
+    charter = WitnessPolicy("key", {}, (denying('job.data_class == "restricted"'),))
     assert [objection_to(charter, clause, step, harmless, ()) for step in clause.steps] == ["", 'mine@1, rule "no"', ""]
 
 
 def test_a_witness_objects_to_a_provider_only_if_the_office_allows_it() -> None:
     clause, policy = flood(), denying('offer.operator == "dune"')
     asked = JobQuestion(SAMPLE["job"], 0, ({"operator": "acme"}, {"operator": "dune"}))
-    charter = Charter("key", {}, (policy,))
+    charter = WitnessPolicy("key", {}, (policy,))
     assert objection_to(charter, clause, clause.steps[0], asked, ()) == 'mine@1, rule "no"'
     assert objection_to(charter, clause, clause.steps[0], asked, (policy,)) == ""
 
@@ -97,6 +97,6 @@ async def test_an_office_cannot_fill_the_memory_with_an_endless_answer() -> None
                 await writer.drain()
 
     async with await asyncio.start_server(endless, "127.0.0.1", 0) as server:
-        office = OfficeLine(Courier(DoorAddress(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}")))
+        office = AgentClient(ApiClient(DoorAddress(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}")))
         with pytest.raises(WorldError, match="67,108,864"):
             await office.checkpoint()

@@ -15,7 +15,7 @@ from tests.world.test_retention import COUNTER
 from tests.world.world import World, play
 
 from quorate.api import endpoints
-from quorate.api.endpoints import Verb
+from quorate.api.endpoints import Endpoint
 from quorate.errors import (
     BadEvent,
     BadText,
@@ -33,7 +33,7 @@ from quorate.errors import (
 from quorate.model.units import DAY_MS, HOUR_MS
 from quorate.products.clauses.client.audits import Audits
 from quorate.products.clauses.rules import log_entries as told
-from quorate.receipt.parsed_receipt import Exam
+from quorate.receipt.parsed_receipt import ParsedReceipt
 from quorate.texts.strict_parsers import time_text
 
 PRIVATE = "private = true"
@@ -54,7 +54,7 @@ def test_a_verified_result_starts_the_next_step_and_a_repeat_starts_nothing() ->
         ]
         kinds = [type(office.entries()[place]).__name__ for place in case.entries]
         assert kinds == ["CaseStarted", *["StepJudged", "StepSubmitted", "StepVoted"] * 3, "CaseEnded"]
-        core = Exam(await world.customers[0].receipt(case.lines[2].job)).job.core
+        core = ParsedReceipt(await world.customers[0].receipt(case.lines[2].job)).job.core
         assert (core.cause.case, core.cause.parents) == (case.case, (bytes.fromhex(case.lines[1].job),))
         assert core.cause.clause == "flood@1"
         files, votes = office.agent_process.tools.files, office.entries(told.StepVoted)
@@ -224,7 +224,7 @@ class SlowDoor(InnerDoor):
 
     on_its_way: tuple[Any, ...] = ()
 
-    async def ask(self, verb: Verb[Any, Any], question: Any, wait_ms: int = 0) -> Any:
+    async def ask(self, verb: Endpoint[Any, Any], question: Any, wait_ms: int = 0) -> Any:
         if verb is endpoints.submit and not self.on_its_way:
             self.on_its_way = (verb, question)
             raise NoNetwork("killed")

@@ -9,7 +9,7 @@ import pytest
 from tests.world.offices import FILES, Office, step
 from tests.world.world import World, play
 
-from quorate.client.credentials.store import Cabinet
+from quorate.client.credentials.store import CredentialStore
 from quorate.credentials.evidence_bundle import proved_by
 from quorate.errors import BadCredential, BadEvent, BadText, PolicyRefused, RevokedCredential
 from quorate.model.credential_views import CredentialCheck, CredentialOrder, PresentationOrder, StatusOrder
@@ -22,9 +22,9 @@ pytest.importorskip("openvc")
 PROGRAM = FILES["reverse.wasm"]
 
 
-def cabinet_of(office: Office, user: str) -> Cabinet:
+def cabinet_of(office: Office, user: str) -> CredentialStore:
     tools = office.agent_process.tools
-    return Cabinet(tools.folder.parents[1], user, tools.clock.now_ms)
+    return CredentialStore(tools.folder.parents[1], user, tools.clock.now_ms)
 
 
 def demanding(issuer: str, kind: str = "model") -> str:

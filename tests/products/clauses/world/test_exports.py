@@ -24,7 +24,7 @@ from tests.world.test_policies import stand
 from tests.world.witnesses import CAST, PAY, Insured
 from tests.world.world import World, play
 
-from quorate.client.credentials.store import Cabinet
+from quorate.client.credentials.store import CredentialStore
 from quorate.client.keyring import Keyring
 from quorate.crypto.vault import Vault
 from quorate.errors import BadExport, Gone, InvalidField
@@ -50,7 +50,7 @@ from quorate.products.clauses.rules import log_entries as log
 from quorate.products.clauses.rules.events import signed_event
 from quorate.products.clauses.rules.step_files import KeptOutput
 from quorate.products.clauses.rules.witness_statements import Objection, signed_testimony
-from quorate.receipt.parsed_receipt import Exam, StepFailed
+from quorate.receipt.parsed_receipt import ParsedReceipt, StepFailed
 from quorate.texts.signed import SignedText, read_signed
 from quorate.texts.strict_parsers import time_text
 from quorate.verify.methods import chosen
@@ -93,7 +93,7 @@ async def other_jobs(world: World, office: Office, case: str) -> dict[str, Recei
     """Real jobs that the office passes off as the step `mirror`."""
     client, clause = world.customers[0], office.agent_process.shelf.standing_clauses()[0]
     first = next(one for one in office.entries(log.StepVoted) if one.case == case)
-    cause, mirror = Exam(await client.receipt(first.job)).job.core.cause, clause.step("mirror")
+    cause, mirror = ParsedReceipt(await client.receipt(first.job)).job.core.cause, clause.step("mirror")
     assert cause is not None
 
     def draft(given: bytes = b'{"mm":143}', program: bytes = PROGRAM.read_bytes(), **changes: Any) -> Any:
@@ -141,7 +141,7 @@ def books() -> Books:
             with pytest.raises(InvalidField, match=r"no private step .* loss, loss\.output, parcels"):
                 await office.export(case, [word])
         files = office.agent_process.tools.files
-        made.entries, made.signer = dict(enumerate(office.entries())), office.agent_process.logbook.log.signer
+        made.entries, made.signer = dict(enumerate(office.entries())), office.agent_process.log_writer.log.signer
         made.files = {name: files.get(name) or b"" for name in files.names()}
         made.other_jobs = await other_jobs(world, office, case)
         files.delete(office.entries(log.CaseStarted)[0].event)
@@ -306,7 +306,7 @@ class Liar:
         )
 
     def job(self, name: str) -> None:
-        job = Exam(receipt := self.books.other_jobs[name]).job_id.hex()
+        job = ParsedReceipt(receipt := self.books.other_jobs[name]).job_id.hex()
         self.change(log.StepSubmitted, "mirror", job=job)
         self.change(log.StepVoted, "mirror", job=job, receipt=self.put(encode(receipt)))
 
@@ -440,7 +440,7 @@ def test_an_objection_of_the_office_to_itself_does_not_show_that_witnesses_have_
 
 
 def test_a_credential_in_its_offer_excuses_no_member_that_a_rule_refuses_for_another_reason(books: Books) -> None:
-    exam = Exam(books.other_jobs["member"])
+    exam = ParsedReceipt(books.other_jobs["member"])
     exam.offers.update({one: replace(offer, credentials=(bytes(32),)) for one, offer in exam.offers.items()})
     story = Story(CaseRecords({}, books.files.get, books.office.world.town.network), {})
 
@@ -467,7 +467,7 @@ def test_every_kind_of_trigger_and_end_is_exported() -> None:
         office, client = await Office(world).start(), world.customers[0]
 
         async def line(case: str) -> str:
-            data, key = await office.export((await office.wait(case)).case), office.agent_process.logbook.log.key
+            data, key = await office.export((await office.wait(case)).case), office.agent_process.log_writer.log.key
             return verify_case(data, network_id=world.town.network.hex(), log_key=key).line
 
         office.names["keeper"] = await client.deploy(KEEPER)
@@ -498,14 +498,14 @@ def test_credentials_are_checked_as_of_the_decision() -> None:
         office = await Office(world).start()
         tools = office.agent_process.tools
         Keyring(tools.folder.parents[1] / "university").begin(authority("university"), Vault.generate(os.urandom))
-        university = Cabinet(tools.folder.parents[1], "university", tools.clock.now_ms)
+        university = CredentialStore(tools.folder.parents[1], "university", tools.clock.now_ms)
         issuer = university.issuer(web="did:web:university.example").issuer
         held = university.issue("model", PROGRAM.read_bytes(), {})
         await office.enact(step("model", more=f'credentials = [{{ type = "model", from = ["{issuer}"] }}]'))
         case = (await office.ended("ev-1")).case
         await asyncio.sleep(60)
         university.revoke(held.id)
-        data, pins = await office.export(case), ExportPins(world.town.network, office.agent_process.logbook.log.key)
+        data, pins = await office.export(case), ExportPins(world.town.network, office.agent_process.log_writer.log.key)
         own = tools.trust_folder.trust()
         assert stated(check_export(data, pins)) == ["model: credentials"]  # its keys come from the office
         known = check_export(data, pins._replace(trust=own))

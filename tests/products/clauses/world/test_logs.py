@@ -34,7 +34,7 @@ from quorate.products.clauses.api import logs
 from quorate.products.clauses.audit.ownership import anchored_head, checked_anchor, checked_opening
 from quorate.products.clauses.client.audits import Audits
 from quorate.products.clauses.rules import log_entries as told
-from quorate.receipt.parsed_receipt import Exam
+from quorate.receipt.parsed_receipt import ParsedReceipt
 
 PRIVATE = "private = true"
 CHAIN = step("mirror") + step("back", "steps.mirror", PRIVATE) + step("secret", "stdin", PRIVATE)
@@ -54,7 +54,7 @@ def folder_of(office: Office) -> Path:
 def test_the_ledger_dates_the_log_and_its_proof_holds_offline() -> None:
     async def story(world: World) -> None:
         office, audit, _ = await office_with_case(world)
-        book, vote = office.agent_process.logbook, office.entries(told.StepVoted)[0]
+        book, vote = office.agent_process.log_writer, office.entries(told.StepVoted)[0]
         await asyncio.sleep(61)
         (found,) = (await audit.search(digest=vote.output, kind="vote")).entries
         assert found.at_ms <= found.anchored_ms <= office.clock.now_ms()
@@ -99,12 +99,12 @@ def test_an_agent_from_an_old_copy_does_not_start_and_a_lost_log_comes_back(tmp_
         await office.start()
         await office.ended("ev-1")
         await asyncio.sleep(61)
-        head = office.agent_process.logbook.log.head()
+        head = office.agent_process.log_writer.log.head()
         await office.kill()
 
         shutil.rmtree(folder / "log")
         await office.start()
-        assert office.agent_process.logbook.log.head() == head
+        assert office.agent_process.log_writer.log.head() == head
         await office.kill()
 
         office.store._kinds, office.store._sorted = old_rows, {}
@@ -121,7 +121,7 @@ def test_an_agent_from_an_old_copy_does_not_start_and_a_lost_log_comes_back(tmp_
 def test_a_ledger_that_has_lost_an_anchor_is_found() -> None:
     async def story(world: World) -> None:
         office = await Office(world).start()
-        await office.agent_process.logbook.anchor_of(0)
+        await office.agent_process.log_writer.anchor_of(0)
         keeper = world.computers["sequencer"].role
         whole, keeper.state = keeper.state, with_account(keeper.state, office.owner.node_id, anchors=())
         assert (await Audits(office).check()).findings == (
@@ -208,7 +208,9 @@ def test_a_step_is_repeated_with_its_clock_until_its_files_are_deleted() -> None
         await asyncio.sleep(30)
         for name in ("mirror", "back", ""):
             view = await audit.rerun(case[:8], name)
-            first, again = [Exam(await world.customers[0].receipt(job)).job.core for job in (view.first_job, view.job)]
+            first, again = [
+                ParsedReceipt(await world.customers[0].receipt(job)).job.core for job in (view.first_job, view.job)
+            ]
             assert (view.step, view.job != view.first_job) == (name or "secret", True)
             assert (again.started_ms, again.privacy_level) == (first.started_ms, first.privacy_level)
 

@@ -17,7 +17,7 @@ from tests.world.world import World, play
 from quorate.errors import BadText
 from quorate.model.units import DAY_MS
 from quorate.products.clauses.agent import step_jobs
-from quorate.products.clauses.agent.witness_handler import Witnessing
+from quorate.products.clauses.agent.witness_handler import WitnessRequests
 from quorate.products.clauses.api import witnesses
 from quorate.products.clauses.api.witnesses import WITNESSES
 from quorate.products.clauses.rules import log_entries as told
@@ -48,7 +48,7 @@ def test_the_office_cannot_steer_a_sealed_step(monkeypatch: pytest.MonkeyPatch) 
         monkeypatch.setattr(step_jobs, "run_builder", lambda one, program, *_: honest(one, program, parcels(400)))
         await refused("swapped", "another input or script")
         with monkeypatch.context() as patch:
-            patch.setattr(Witnessing, "_private_files", lambda _, case: {case.outputs["loss"].file})
+            patch.setattr(WitnessRequests, "_private_files", lambda _, case: {case.outputs["loss"].file})
             await refused("hidden", "does not disclose the input of step loss")
         monkeypatch.undo()
 
@@ -70,7 +70,7 @@ def test_a_clause_can_keep_its_sealed_inputs_from_witnesses_who_agree_to_that() 
             insured.follow(trusting=False)
         insured.follow()
         case = office.agent_process.cases.named((await office.ended("ev")).case)
-        shown = office.agent_process.desks[WITNESSES]._private_files(case)
+        shown = office.agent_process.handlers[WITNESSES]._private_files(case)
         assert (case.paid_micro, shown) == (100_000, {case.outputs["loss"].file})
 
     play(story, **CAST)
@@ -152,7 +152,7 @@ def test_a_clock_that_was_far_ahead_does_not_freeze_the_agent(has_written: bool)
         office.clock.ahead_ms = 400 * DAY_MS
         if has_written:
             await office.report("leap", {"mm": 1}, time=time_text(office.clock.now_ms()))
-            await office.agent_process.logbook.anchor_of(len(office.entries()) - 1)
+            await office.agent_process.log_writer.anchor_of(len(office.entries()) - 1)
             await office.kill()
             await office.start()
         await asyncio.sleep(2)

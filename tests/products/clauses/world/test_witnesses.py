@@ -309,17 +309,17 @@ def test_a_second_history_is_found_and_its_evidence_is_kept(found_in: str) -> No
     async def story(world: World) -> None:
         insured = await Insured(world).begin(1)
         office, (ann, ben, _) = insured.office, insured.witnesses
-        logbook = office.agent_process.logbook
+        log_writer = office.agent_process.log_writer
         await asyncio.sleep(1)
         await office.report("dry", {"mm": 1})
         ann.follow(insured.envelope)
         await until(lambda: ann.said("cosigned"))
-        *kept, last = logbook.log.entries()
+        *kept, last = log_writer.log.entries()
         other = insured.second_history([*kept, last.replace(b'"dry"', b'"wet"'), last])
         if found_in != "cosigned checkpoint":
             ben.line.changed = lambda verb, said: replace(said, notes=()) if verb is witnesses.cosignatures else said
         if found_in == "anchor":
-            await logbook.anchor_of(len(kept))
+            await log_writer.anchor_of(len(kept))
         ben.peers = {found_in: ann.folder.files["checkpoint"]} if found_in == "a peer's file" else {}
         ben.line.other_log = None if found_in == "the office's checkpoint" else other
         ben.follow(insured.envelope)
@@ -371,7 +371,7 @@ def test_the_agent_hears_only_witnesses_and_believes_only_receipts(monkeypatch: 
         case = (await office.report("ev-1")).case
         await until(lambda: ann.said("approved"))
         agent, (asked,) = office.agent_process, office.entries(told.PaymentAsked)
-        about = {"log": agent.logbook.log.key, "case": case, "attempt": 1, "step": "pay"}
+        about = {"log": agent.log_writer.log.key, "case": case, "attempt": 1, "step": "pay"}
         anns = agent.tools.files.get(office.entries(told.PaymentApproved)[0].receipt)
         client, trail = world.customers[2], bytes.fromhex(asked.trail)
         less = Payout(bytes.fromhex(asked.event), bytes.fromhex(asked.to)[:16], 1, trail)
@@ -379,7 +379,7 @@ def test_the_agent_hears_only_witnesses_and_believes_only_receipts(monkeypatch: 
         await client.wait(job)
         note, size = ann.folder.files["checkpoint"].decode(), len(office.entries())
         cosigning = Cosigning(log=about["log"], key=ann.witness.signer.key, note=note)
-        bare = replace(cosigning, note=agent.logbook.checkpoint().decode())
+        bare = replace(cosigning, note=agent.log_writer.checkpoint().decode())
         wish, objection = DisclosureWish(**about, seal_key=b""), Objection(**about, rule="no")
         for verb, said, signer, error in (
             (witnesses.disclose, wish, office.met, NotAllowed),

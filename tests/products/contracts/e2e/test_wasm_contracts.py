@@ -126,10 +126,10 @@ async def deploy_unchecked(client: Quorate, program: bytes) -> str:
         )
     )
     key = body_digest("deployment", body)
-    (signed,), stamp = inner._notary.sign("deployment", [(key, body)])
-    bundles = (inner._notary.identity.bundle,)
+    (signed,), stamp = inner._draw_verifier.sign("deployment", [(key, body)])
+    bundles = (inner._draw_verifier.identity.bundle,)
     order = DeployOrder(deployment=signed, stamps=(stamp,), bundles=bundles, program=program, state=EMPTY_STATE)
-    await inner._courier.ask(endpoints.deploy, order)
+    await inner._api.ask(endpoints.deploy, order)
     return key.hex()
 
 

@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 from msgspec.structs import astuple
-from tests.support.api_certificates import door_certificate
+from tests.support.api_certificates import api_certificate
 from tests.support.long_mode import sample
 
 from quorate.api.bodies import SharedBytes
@@ -26,10 +26,10 @@ from quorate.model.service_slot import ServiceMessage, StreamEvent
 from quorate.model.units import Digest
 from quorate.model.web import REQUEST_BYTES_MAX, WebHeader, WebReply, WebRequest, sentence
 from quorate.node.config import NodeConfig
-from quorate.products.services.api.embedded_gateway import PORT_VARIABLE, OwnGateway
+from quorate.products.services.api.embedded_gateway import PORT_VARIABLE, EmbeddedGateway
 from quorate.products.services.api.gateway import address_limits, app
 from quorate.products.services.api.gateway.domains import Certificates, OwnDomains
-from quorate.products.services.api.gateway.relay import RelayedFront, serve_front
+from quorate.products.services.api.gateway.relay import RelayedBackend, serve_backend
 from quorate.products.services.cli import gateway as command
 from quorate.products.services.node.event_ring import EventRing
 from quorate.products.services.rules.backend import Served, count_in
@@ -368,13 +368,13 @@ async def test_a_public_gateway_relays_and_needs_owner_and_operator_for_a_domain
         yield b"a part"
         raise NotServing("no member")
 
-    relayed, noting = RelayedFront(tmp_path / "sock"), NotingFront()
+    relayed, noting = RelayedBackend(tmp_path / "sock"), NotingFront()
     others = OwnDomains(relayed, {"shop.example": "shop", "unclaimed.example": "shop"})
     async with gateway(noting, relayed, domain="apps.example", others=others) as front:
         assert (await front.ask("GET /", host="book.apps.example"))[0] == 503
         with listen_unix(tmp_path / "sock") as listener:
             behind: Any = noting
-            async with running(serve_front(listener, behind)):
+            async with running(serve_backend(listener, behind)):
                 assert "Quorate-Message: 412" in (await front.ask("POST /", host="book.apps.example"))[1]
                 hosts = ("shop.example", "unclaimed.example", "bank.example", "book.localhost")
                 assert [(await front.ask("GET /", host=host))[0] for host in hosts] == [200, 421, 421, 421]
@@ -385,7 +385,7 @@ async def test_a_public_gateway_relays_and_needs_owner_and_operator_for_a_domain
 
 
 async def test_a_renewed_certificate_serves_and_a_broken_one_does_not(tmp_path: Path) -> None:
-    chain, key = map(Path, door_certificate(tmp_path))
+    chain, key = map(Path, api_certificate(tmp_path))
     certificates = Certificates([(chain, key)])
     with pytest.raises(InvalidField, match=r"no certificate is for \*\.apps\.example"):
         certificates.require("*.apps.example")
@@ -396,7 +396,7 @@ async def test_a_renewed_certificate_serves_and_a_broken_one_does_not(tmp_path: 
 
     async with gateway(NotingFront(), tls=certificates.context) as front:
         await greet(first := chain.read_text())
-        door_certificate(tmp_path)
+        api_certificate(tmp_path)
         await greet(second := chain.read_text())
         chain.write_text(first)  # which does not fit the key
         await greet(second)
@@ -412,16 +412,16 @@ async def test_the_nodes_gateway_leaves_a_taken_port_and_comes_back_after_a_rest
     node: Any = SimpleNamespace(part=lambda kind: noting)
     config = NodeConfig(roles=(), name="", home=str(tmp_path), listen="", connect=())
     monkeypatch.setenv(PORT_VARIABLE, "http")
-    OwnGateway(config, node).resume()
+    EmbeddedGateway(config, node).resume()
     assert not list(tmp_path.iterdir())
     with pytest.raises(InvalidField, match="0 to 65535"):
-        OwnGateway(config, node).open()
+        EmbeddedGateway(config, node).open()
     with socket.create_server(("127.0.0.1", 0)) as taken:
         monkeypatch.setenv(PORT_VARIABLE, str(taken.getsockname()[1]))
-        noting.port, note = astuple((first := OwnGateway(config, node)).open())
+        noting.port, note = astuple((first := EmbeddedGateway(config, node)).open())
         assert f"is in use, so the gateway has port {noting.port}" in note
         await first.close()
-        (second := OwnGateway(config, node)).resume()
+        (second := EmbeddedGateway(config, node)).resume()
         assert (await noting.ask("GET /"))[0] == 200
         await second.close()
 

@@ -18,14 +18,14 @@ from tests.support.meshes import until
 from quorate.errors import WorldError
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.runtimes.published import runtime_named
-from quorate.execute.runtimes.store import RuntimeShelf
+from quorate.execute.runtimes.store import RuntimeStore
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.hosting.merkle_dag import HeldPieces, put_folder
 from quorate.model.service_release import Release
 from quorate.model.units import MIB
 from quorate.products.services.client.release_builder import packed
 from quorate.products.services.runtime import workers
-from quorate.products.services.runtime.images import AppShelf
+from quorate.products.services.runtime.images import AppStore
 from quorate.products.services.runtime.runner import AppState
 from quorate.products.services.runtime.workers import DIED, JailedApps
 
@@ -33,14 +33,14 @@ ENDLESS = 10**11
 
 
 @pytest.fixture(scope="module")
-def shelf(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AppShelf]:
-    made = AppShelf(PoolSettings(), RuntimeShelf(), ArtefactStore(tmp_path_factory.mktemp("code") / "a", bytes(32)))
+def shelf(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AppStore]:
+    made = AppStore(PoolSettings(), RuntimeStore(), ArtefactStore(tmp_path_factory.mktemp("code") / "a", bytes(32)))
     yield made
     made.forker.close()
 
 
 @pytest.fixture
-async def runner(shelf: AppShelf) -> AsyncIterator[JailedApps]:
+async def runner(shelf: AppStore) -> AsyncIterator[JailedApps]:
     made = JailedApps(shelf)
     yield made
     await made.close()
@@ -112,7 +112,7 @@ async def test_a_message_whose_worker_dies_twice_is_a_500_with_all_fuel(runner: 
     assert last.reply.body == b"00000002"
 
 
-async def test_the_wall_clock_ends_a_message(shelf: AppShelf, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_wall_clock_ends_a_message(shelf: AppStore, monkeypatch: pytest.MonkeyPatch) -> None:
     release, pieces = wasi_release(fuel=ENDLESS)
     runner = JailedApps(shelf)
     await runner.trial(release, pieces)
@@ -157,7 +157,7 @@ async def test_a_large_module_is_compiled_once_and_an_idle_worker_ends(
     release, pieces = wasi_release(COUNTER[:-1] + f'(data (i32.const 1000) "{"x" * 40_000}"))')
     caplog.set_level("INFO", "quorate.node")
     for _ in range(2):
-        shelf = AppShelf(PoolSettings(idle_s=0.01), RuntimeShelf(), ArtefactStore(tmp_path / "code", bytes(32)))
+        shelf = AppStore(PoolSettings(idle_s=0.01), RuntimeStore(), ArtefactStore(tmp_path / "code", bytes(32)))
         runner = JailedApps(shelf, is_alone=True)
         assert (await runner.run(release, NO_STATE, [web_call(body=b"a")], pieces))[0].reply.body == b"00000001"
         await until(lambda runner=runner: not runner.workers, 5)

@@ -13,7 +13,7 @@ from tests.support.runtimes import SHELF, needs_runtime
 from quorate.execute.pool.placement import PoolSettings
 from quorate.hosting.merkle_dag import listing_of
 from quorate.products.services.client.release_builder import PackOptions, packed
-from quorate.products.services.runtime.images import AppShelf
+from quorate.products.services.runtime.images import AppStore
 from quorate.products.services.runtime.workers import JailedApps
 
 BOOK = Path(__file__).parents[4] / "examples/services/book/app.py"
@@ -63,15 +63,15 @@ if __name__ == "__main__":
 
 
 @pytest.fixture(scope="module")
-def shelf() -> Iterator[AppShelf]:
+def shelf() -> Iterator[AppStore]:
     needs_runtime("python")
-    made = AppShelf(PoolSettings(), SHELF, None)
+    made = AppStore(PoolSettings(), SHELF, None)
     yield made
     made.forker.close()
 
 
 @pytest.fixture
-async def runner(shelf: AppShelf) -> AsyncIterator[JailedApps]:
+async def runner(shelf: AppStore) -> AsyncIterator[JailedApps]:
     made = JailedApps(shelf)
     yield made
     await made.close()
@@ -93,7 +93,7 @@ async def test_the_guest_book_keeps_its_lines_and_two_machines_agree(runner: Jai
     assert [end.reply.body for end in ends] == [b"signed as line %d\n" % number for number in (1, 2, 3)]
     (page,) = await runner.run(release, ends[-1].state, [web_call("GET /")], pieces)
     assert (b"a guest</b>: &lt;2&gt;" in page.reply.body, page.wrote) == (True, False)
-    other = JailedApps(AppShelf(PoolSettings(), SHELF, None), is_alone=True)
+    other = JailedApps(AppStore(PoolSettings(), SHELF, None), is_alone=True)
     assert await other.run(release, ends[1].state, calls[2:], pieces) == ends[2:]
     await other.close()
 

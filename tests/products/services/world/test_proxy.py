@@ -38,12 +38,12 @@ from quorate.model.service_replication import MessageRefused, MessageServed
 from quorate.model.units import HOUR_MS, NodeId
 from quorate.model.web import WebHeader, WebRequest, sentence
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.role import Role
 from quorate.products.services.client.log_lines import lines_of_reads
 from quorate.products.services.node.proxy import static_sites
-from quorate.products.services.node.proxy.backend import NAMES_PER_S, NetworkFront
-from quorate.products.services.node.proxy.upstream import Inquiries, VisitedService
+from quorate.products.services.node.proxy.backend import NAMES_PER_S, NetworkBackend
+from quorate.products.services.node.proxy.upstream import Inquiries, Upstream
 from quorate.products.services.rules.backend import Served, mark_of
 
 PROVIDERS = tuple(f"p{number:02}" for number in range(4))
@@ -57,7 +57,7 @@ class Forger(Role):
     name = "forger"
     lies: ClassVar[dict[NodeId, Callable[[Any, Any], Value | None]]] = {}
 
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: Node) -> None:
         provider: Any = node.roles[0]
         self.own, self.key, self.asked = node.node_id, provider.keeper.slot_key, dict[bytes, AskRead]()
         node.read(AskRead, lambda letter, turn: self.asked.update({(ask := decode(letter.body, AskRead)).nonce: ask}))
@@ -82,8 +82,8 @@ def hosted(story: Story, **parts: Any) -> World:
     return play(story, providers=4, hosts=True, roles=dict.fromkeys(PROVIDERS, Forger), suspects=PROVIDERS, **parts)
 
 
-def front_of(world: World) -> NetworkFront:
-    return world.computers[FOUNDER].node.part(NetworkFront)
+def front_of(world: World) -> NetworkBackend:
+    return world.computers[FOUNDER].node.part(NetworkBackend)
 
 
 def now_s() -> float:
@@ -112,7 +112,7 @@ async def reads_by_member(service: WorldService) -> Counter[NodeId]:
 async def asked(service: WorldService, member: NodeId, question: AskRead | AskSitePieces) -> Value:
     """As a node that keeps to no rule of gateways."""
     node = service.world.computers[FOUNDER].node
-    visited = VisitedService(node, service.record, lambda visited: None)
+    visited = Upstream(node, service.record, lambda visited: None)
     with node.part(Inquiries).opened(visited, question.nonce) as inquiry:
         visited.tell([member], question)
         answer = await inquiry.answer(node.now() + 5_000)
@@ -201,7 +201,7 @@ def test_a_member_that_lies_in_reads_is_found_and_avoided(lie: str) -> None:
         assert (LIE.body in got) == (lie != "signature")
         assert set(got[-20:]) == {b"0"}
         visited = await front_of(world).visited("book")
-        assert isinstance(visited, VisitedService)
+        assert isinstance(visited, Upstream)
         assert [one for one, gauge in visited.gauges.items() if gauge.barred_until] == [liar] * (lie == "reply")
 
     hosted(story)

@@ -60,7 +60,7 @@ def test_a_member_saves_the_next_term_also_if_its_slots_fail() -> None:
     async def story(world: World) -> None:
         service = await opened(world)
         member = service.followers[0]
-        service.kept(member).order.go_on = fails  # type: ignore[method-assign]
+        service.kept(member).order.make_progress = fails  # type: ignore[method-assign]
         service.leader.node.put(service.kept(service.leader).order.vow)
         await asyncio.sleep(1)
         await world.computers["sequencer"].kill()
@@ -136,7 +136,7 @@ async def ended_and_forgotten(service: WorldService) -> None:
     """The ledger forgets a service a day after its end. Here it does at once."""
     await change(service, status="ended")
     await asyncio.sleep(1)
-    herald = service.world.computers["sequencer"].role._herald
+    herald = service.world.computers["sequencer"].role._queries
     state = herald._state
     herald._state = lambda: replace(state(), services=state().services.without(service.service))
 

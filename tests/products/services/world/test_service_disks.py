@@ -17,14 +17,14 @@ from tests.world.test_restore import restore
 from tests.world.world import World
 
 from quorate.crypto.digests import value_digest
-from quorate.model.codec import encode, noun
+from quorate.model.codec import encode, type_tag
 from quorate.model.service import ServiceNews
 from quorate.model.service_admin_calls import AskHistory, HistoryPart
 from quorate.model.service_slot import MessageSlot, SlotEntry, SlotResult
 from quorate.model.units import NodeId
 from quorate.model.web import sentence
 from quorate.products.services.node.host import replica, state_transfer
-from quorate.products.services.node.host.hosted_service import KeptService
+from quorate.products.services.node.host.hosted_service import HostedService
 from quorate.products.services.node.records import ServiceRecords
 
 
@@ -134,7 +134,7 @@ def test_a_restored_member_takes_the_present_term_only_from_the_ledgers_answer()
         member = service.followers[0]
 
         def without_news(source: NodeId, target: NodeId, envelope: bytes) -> bytes | None:
-            return None if target == member.node_id and noun(ServiceNews).encode() in envelope else envelope
+            return None if target == member.node_id and type_tag(ServiceNews).encode() in envelope else envelope
 
         world.wire.meddlers.append(without_news)
         await restore(world, member, backups[member])
@@ -202,7 +202,7 @@ def test_a_member_that_catches_up_is_neither_held_nor_filled_by_one_liar(
         for _ in range(12):
             await service.send(b"hello")
 
-        async def history(kept: KeptService, ask: AskHistory) -> HistoryPart:
+        async def history(kept: HostedService, ask: AskHistory) -> HistoryPart:
             nonlocal head
             asked.append(ask.number)
             await asyncio.sleep(0.1 if lie == "invents" else 2.5)
@@ -234,18 +234,18 @@ def test_a_member_without_the_history_of_the_last_day_signs_nothing(monkeypatch:
     monkeypatch.setattr(replica, "MISSED_MESSAGES_MAX", 0)
 
     async def story(world: World) -> None:
-        service, fetch = await opened(world), state_transfer.CatchingUp.history
+        service, fetch = await opened(world), state_transfer.StateTransfer.history
         behind, dead, _ = service.followers
         await behind.kill()
         for _ in range(3):
             await service.send(b"hello")
         may_fetch = asyncio.Event()
 
-        async def late(others: state_transfer.CatchingUp) -> None:
+        async def late(others: state_transfer.StateTransfer) -> None:
             await may_fetch.wait()
             await fetch(others)
 
-        monkeypatch.setattr(state_transfer.CatchingUp, "history", late)
+        monkeypatch.setattr(state_transfer.StateTransfer, "history", late)
         await behind.start()
         await dead.kill()
         sending = asyncio.ensure_future(service.send(b"needs its signature"))

@@ -52,7 +52,7 @@ def test_a_lying_leader_gets_no_more_than_the_others_and_the_last_bill_brings_th
         service = await opened(world)
         await service.send(b"hello")
         bills: ServiceBills = service.leader.role.keeper._bills
-        watch = bills._desks[service.service].watch
+        watch = bills._handlers[service.service].watch
         honest = watch.proposal
         watch.proposal = lambda *seen: replace(honest(*seen), minutes=1_000)  # type: ignore[method-assign]
         await until(lambda: service.record.meter.bills, 130)
@@ -81,7 +81,7 @@ def test_a_member_that_was_away_is_not_paid_and_one_with_a_seat_cannot_leave(mon
         assert unpaid == [away.node_id]
         await away.start()
         with pytest.raises(JobsUnderWay, match="nobody has taken its seat in book"):
-            await staying.life.begin(staying.desks["leaving"].leave())
+            await staying.life.begin(staying.handlers["leaving"].leave())
 
     play(story, providers=4, hosts=True, longest_s=1_000)
 

@@ -1,4 +1,4 @@
-"""The owner of a service, with the real client at the real door: versions, money, logs, replays and receipts."""
+"""The owner of a service, with the real client at the real API: versions, money, logs, replays and receipts."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.world.tenants import person
 from tests.world.world import Story, World, play
 
 from quorate import errors
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.crypto.digests import value_digest
 from quorate.dashboard.page import Asking
 from quorate.hosting.merkle_dag import HeldPieces, put_folder, put_listing, put_release
@@ -47,7 +47,7 @@ from quorate.products.services.client import replay
 from quorate.products.services.client import services as owning
 from quorate.products.services.client.hosting_options import HostingWish
 from quorate.products.services.client.services import Services
-from quorate.products.services.node.host.chunk_store import PieceShelf
+from quorate.products.services.node.host.chunk_store import ChunkStore
 from quorate.products.services.runtime.runner import AppEnd
 from quorate.receipt.service import check_service_receipt, service_receipt_file
 
@@ -176,7 +176,7 @@ def test_a_member_gets_only_the_pieces_that_it_lacks() -> None:
     async def story(world: World) -> None:
         large = {f"part-{number}": Random(number).randbytes(100_000) for number in range(3)}
         await (services := services_of(world)).serve(world_app(large), "book")
-        with patch.object(PieceShelf, "store", autospec=True, side_effect=PieceShelf.store) as stored:
+        with patch.object(ChunkStore, "store", autospec=True, side_effect=ChunkStore.store) as stored:
             await services.serve(world_app({**large, "new": b"small"}), "book")
         assert 0 < sum(len(call.args[1]) for call in stored.call_args_list) < 10_000
 
@@ -185,17 +185,17 @@ def test_a_member_gets_only_the_pieces_that_it_lacks() -> None:
 
 def test_serve_can_be_interrupted_at_any_question_and_pays_once() -> None:
     async def story(world: World) -> None:
-        services, ask, left = services_of(world), Courier.ask, 0
+        services, ask, left = services_of(world), ApiClient.ask, 0
         before = (await world.customers[0].account()).balance_micro
 
-        async def interrupted(courier: Courier, verb: Any, question: Any) -> Any:
+        async def interrupted(courier: ApiClient, verb: Any, question: Any) -> Any:
             nonlocal left
             answer = await ask(courier, verb, question)
             if (left := left - 1) == 0:
                 serving.cancel()
             return answer
 
-        with patch.object(Courier, "ask", interrupted):
+        with patch.object(ApiClient, "ask", interrupted):
             for tries in range(1, 200):
                 left, serving = tries, asyncio.ensure_future(services.serve(ONE, "book", DAY))
                 await asyncio.wait([serving])
@@ -380,7 +380,9 @@ def lie(computer: Any) -> None:
 
     async def attested(kept: Any, ask: AskAttested) -> AnswerAttested:
         entry = kept.history.entry_of(ask.number)
-        signed, last = node.postbox.sign([replace(entry.outcomes[0].answered, reply=value_digest(forged)), entry.head])
+        signed, last = node.envelope_codec.sign(
+            [replace(entry.outcomes[0].answered, reply=value_digest(forged)), entry.head]
+        )
         return AnswerAttested(MemberWord(signed, node.stamps.get(signed.stamp), node.identity.bundle), last)
 
     for kind, answer in ((AskHead, head), (AskHistory, history), (AskAttested, attested)):
@@ -462,7 +464,7 @@ def receipts() -> dict[str, Any]:
         found.update(own=await services.receipt("book", 1), next=await services.receipt("book", 2))
         found.update(other=await services.receipt("other", 0), network=world.town.network)
         answered, node = decode(found["own"].words[0].signed.body, MessageAnswered), world.nodes[0].node
-        (signed,) = node.postbox.sign([answered])
+        (signed,) = node.envelope_codec.sign([answered])
         found["stranger"] = MemberWord(signed, node.stamps.get(signed.stamp), node.identity.bundle)
 
     owned(story)

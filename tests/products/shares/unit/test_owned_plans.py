@@ -26,7 +26,7 @@ from quorate.model.proposal_files import ProposalFile, ProposalSheet, ProposedCo
 from quorate.mpc import field
 from quorate.mpc.plans.circuit import PRIMES
 from quorate.products.shares.client.owners.noise import epsilon_of_all
-from quorate.products.shares.client.owners.proposal_folder import ProposalPapers, put, signed_by
+from quorate.products.shares.client.owners.proposal_folder import ProposalFolder, put, signed_by
 from quorate.products.shares.client.owners.proposal_summary import ProposedWork
 from quorate.products.shares.client.owners.propose import AverageTerms, Proposed, average_of, study_of
 
@@ -49,7 +49,7 @@ def read(folder: Path, proposed: Proposed, least: int = 0) -> dict[str, str]:
     terms = least or len(owners), ("k", "l", "m"), encode(proposed.plan), value_digest(sheet), 0
     proposal = OwnersProposal(NETWORK, PROPOSER.node_id, owners, *terms)
     put(folder, "proposal", encode(ProposalFile(proposal, sheet, *signed_by(PROPOSER, NETWORK, proposal))))
-    return ProposedWork(ProposalPapers(folder, NETWORK)).reading(1).lines
+    return ProposedWork(ProposalFolder(folder, NETWORK)).reading(1).lines
 
 
 def test_the_words_follow_from_the_plan(tmp_path: Path) -> None:

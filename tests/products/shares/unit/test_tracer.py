@@ -204,7 +204,8 @@ def test_lookup_and_convolution_of_images() -> None:
 def test_another_process_finishes_without_the_function() -> None:
     traced = qs.program(lambda x: {"unit": "kg", "spread": [x.std(), 1 / x.sum()]}).trace(np.array([1, 7]))
     outputs = [array.tolist() for array in evaluate(check(traced.plan), traced.arrays)]
-    code = f"import quorate.products.shares.client.sessions.postprocessing as f; print(f.finished({traced.finish}, {outputs}))"
+    module = "quorate.products.shares.client.sessions.postprocessing"
+    code = f"import {module} as f; print(f.finished({traced.finish}, {outputs}))"
     assert subprocess.check_output([sys.executable, "-c", code]) == b"{'unit': 'kg', 'spread': [3.0, 0.125]}\n"
 
 

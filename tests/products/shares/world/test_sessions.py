@@ -47,7 +47,7 @@ from quorate.mpc.sharing import Noise, value_at
 from quorate.products.shares.client.drafts import draft_of
 from quorate.products.shares.client.sessions.replay import replayed
 from quorate.products.shares.node.memory_budget import OfferedMemory
-from quorate.products.shares.node.session import Conversation
+from quorate.products.shares.node.session import PartySession
 
 ROGUE = "operator-0"
 played = partial(play, providers=3, shares=True)
@@ -181,9 +181,9 @@ def test_a_party_that_does_not_take_part_is_given_up(way: str, monkeypatch: pyte
         elif way == "reads_nothing":
             rogue.node.ports.transport.hear_frames(lambda sender, frame: None)
         else:
-            real = Conversation.exchange
+            real = PartySession.exchange
             monkeypatch.setattr(
-                Conversation,
+                PartySession,
                 "exchange",
                 lambda talk, said: (
                     asyncio.sleep(99) if talk._transport is rogue.node.ports.transport else real(talk, said)

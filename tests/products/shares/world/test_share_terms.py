@@ -40,7 +40,7 @@ from quorate.model.transaction import Equivocation
 from quorate.mpc.plans.checker import check as check_plan
 from quorate.mpc.plans.cost import cost_of
 from quorate.receipt.mpc_session import collusion
-from quorate.receipt.parsed_receipt import Exam
+from quorate.receipt.parsed_receipt import ParsedReceipt
 from quorate.receipt.verify import check
 
 
@@ -128,7 +128,7 @@ def test_a_job_on_shares_never_gets_anything_weaker() -> None:
 
 
 def test_an_offer_without_the_tier_does_not_fit(receipt: Receipt) -> None:
-    exam = Exam(receipt)
+    exam = ParsedReceipt(receipt)
     offer = next(iter(exam.offers.values()))
     assert misfit(exam.job.core, offer) is None
     assert misfit(exam.job.core, replace(offer, tiers=())).sentence == "does not offer privacy tier shares"
@@ -163,7 +163,7 @@ def test_a_node_cannot_have_an_honest_operator_shunned() -> None:
         outcome = (await client.run(product())).outcome
         first, *others = outcome.delivered
         false = replace(outcome, delivered=(replace(first, result_digest=first.log_digest), *others))
-        result = await client.shares.result(false, await client._submitter.keys.of(outcome.job), client._courier.get)
+        result = await client.shares.result(false, await client._submitter.keys.of(outcome.job), client._api.get)
         assert (result.decrypt(), result.wrong, client._keyring.shunned()) == (ANSWER, (), set())
 
     play(story, providers=3, shares=True)

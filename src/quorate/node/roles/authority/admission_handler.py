@@ -17,7 +17,7 @@ from quorate.model.codec import Value, encode
 from quorate.model.units import CLOCK_SKEW_MS_MAX
 from quorate.node.admission.checks import check_clock
 from quorate.node.admission.requests import check_signed, read_request, refusal_of
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.roles.authority import rules
 from quorate.node.roles.authority.role import AuthorityRole
 
@@ -30,7 +30,7 @@ async def answer(authority: AuthorityRole, question: bytes) -> bytes:
     try:
         return encode(await _answer(authority, question))
     except Exception as fault:
-        authority.node.complaints.note(STRANGER, fault)
+        authority.node.fault_log.note(STRANGER, fault)
         return encode(refusal_of(fault))
 
 
@@ -83,7 +83,7 @@ def _certificate(authority: AuthorityRole, request: JoinRequest | RenewRequest, 
     return rules.certificate(authority.office.certifier, request, signatures, ports.clock.now_ms(), ports.entropy.draw)
 
 
-def _presence(node: Shell, request: PresenceRequest, signatures: tuple[bytes, ...]) -> PresenceAnswer:
+def _presence(node: Node, request: PresenceRequest, signatures: tuple[bytes, ...]) -> PresenceAnswer:
     """Nobody hears a former member, so it may be restored for its results and its money."""
     member = node_id(request.bundle)
     if member not in node.members.ids:

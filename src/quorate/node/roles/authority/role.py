@@ -26,7 +26,7 @@ from quorate.model.units import DAY_MS, NodeId
 from quorate.node.admission.invitation import Invitation
 from quorate.node.loop_turn import Turn, in_turn
 from quorate.node.membership import KnownMember
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.role import Role
 from quorate.node.roles.authority import rules
 from quorate.node.roles.authority.rules import Grant
@@ -44,8 +44,9 @@ REFUSED_KEPT_MAX = 1024
 
 
 class Office(NamedTuple):
-    """What the authority gets from its machine. `address` is that of its desk, and `connect` has those of the founder's
-    processes on the mesh. `check_room` raises PolicyRefused if a mesh of so many members takes no further one."""
+    """What the authority gets from its machine. `address` is that of its admission endpoint, and `connect` has those of
+    the founder's processes on the mesh. `check_room` raises PolicyRefused if a mesh of so many members takes no further
+    one."""
 
     certifier: Authority
     address: str
@@ -77,7 +78,7 @@ class AuthorityRole(Role):
     name = "authority"
     gives_way = True
 
-    def __init__(self, node: Shell, office: Office) -> None:
+    def __init__(self, node: Node, office: Office) -> None:
         if node.node_id != node.genesis.joining.authority:
             fix = "take it out of config.json"
             raise InvalidField("the genesis names another node as the authority", field="roles", fix=fix)

@@ -1,7 +1,7 @@
 """Keeps a wrong clock out of the ledger. The time of blocks never goes back, so one block that is dated days ahead
 makes every offer and order look expired for days.
 
-A clock has leapt if it reads later than this keeper can account for: at a start, or while it runs. The keeper then
+A clock has leapt if it reads later than this replica can account for: at a start, or while it runs. The replica then
 makes no block until the clock is set back, or one of these vouches for it:
 
 * the kernel: the machine has been up for that long, or a time server sets its clock;
@@ -23,7 +23,7 @@ from quorate.messaging.envelopes import Outgoing
 from quorate.model.transaction import NOT_NOW, Answer
 from quorate.model.units import CLOCK_SKEW_MS_MAX, DIGEST_BYTES, Digest, Millis, NodeId
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.rows import pack, unpack
 from quorate.ports import KernelTime
 
@@ -49,12 +49,12 @@ def silent_kernel() -> KernelTime:
     return KernelTime(boot=b"", up_ms=0, served_ms=0)
 
 
-class LeapWatch:
+class ClockGuard:
     """`ledger_ms` returns the time of the newest block. `trouble` says why the ledger takes no work, or is empty. A
-    keeper whose clock cannot date a block alone does not `hold` any.
+    replica whose clock cannot date a block alone does not `hold` any.
     One that `is_alone` shares its clock with all members."""
 
-    def __init__(self, node: Shell, ledger_ms: Callable[[], int], kernel: Callable[[], KernelTime]) -> None:
+    def __init__(self, node: Node, ledger_ms: Callable[[], int], kernel: Callable[[], KernelTime]) -> None:
         self._node, self._clock, self._ledger_ms, self._kernel = node, node.ports.clock, ledger_ms, kernel
         row = node.ports.store.load(*_ROW)
         # Without a mark the ledger is new, or of a release that kept none. Nothing says then how long it was off.
@@ -82,7 +82,7 @@ class LeapWatch:
             log.warning("the ledger %s", f"takes no work: {trouble}" if trouble else "goes on")
             self._tell_all(turn)
         elif trouble:  # or a peer that gets an answer would take the ledger for ready
-            self._tell({letter.to for letter in (*turn.now, *turn.later)} & self._node.members.ids, turn)
+            self._tell({message.to for message in (*turn.now, *turn.later)} & self._node.members.ids, turn)
         if is_news or not self._next_look.is_set:
             self._next_look.set(Millis(self._node.now() + (TELL_MS if trouble else MARK_MS)))
         return None if self.leap_ms else now_ms
@@ -106,7 +106,7 @@ class LeapWatch:
             return True
         if self.is_alone:
             return False
-        # The founder's node shares its machine, and so its clock, with the first keeper of the ledger.
+        # The founder's node shares its machine, and so its clock, with the first replica of the ledger.
         others = {one.account for one in node.members.all() if not one.removed_ms and not one.is_user}
         others -= {node.node_id, node.genesis.joining.authority}
         agreeing = len(others & node.clocks.agreeing(now_ms))

@@ -12,14 +12,14 @@ from quorate.ledger.blocks import Logged
 from quorate.ledger.jury import news_of
 from quorate.ledger.reputation import SCORING
 from quorate.ledger.state import State
-from quorate.messaging.envelopes import Letter
-from quorate.model.codec import Value, decode, noun_in
+from quorate.messaging.envelopes import Message
+from quorate.model.codec import Value, decode, type_tag_in
 from quorate.model.dispute import AskCase
 from quorate.model.evidence import Hello, Proven
 from quorate.model.scores import PAGE_EVENTS, SCORES_MAX, AskScores, OperatorScore, ScoreNews
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
-from quorate.node.rate_limits import Allowances
+from quorate.node.node import Node
+from quorate.node.rate_limits import RateLimits
 from quorate.node.roles.ledger.block_store import SCORE_EVENT, LedgerRecords, height_key
 
 KEY_BYTES = 8
@@ -27,19 +27,19 @@ CASES_PER_S = 2
 """An answer about a case reads all offers. A node that gets none asks again."""
 
 
-class Consequences:
-    """`state` and `prove` are as for the `Herald`. A row has the height of its block, and then the event."""
+class DisputeQueries:
+    """`state` and `prove` are as for the `LedgerQueries`. A row has the height of its block, and then the event."""
 
     def __init__(
-        self, node: Shell, records: LedgerRecords, state: Callable[[], State], prove: Callable[[bytes, int], Proven]
+        self, node: Node, records: LedgerRecords, state: Callable[[], State], prove: Callable[[bytes, int], Proven]
     ) -> None:
         self._node = node
         self._records = records
         self._state = state
         self._prove = prove
         self._unsaved: dict[bytes, bytes] = {}
-        self._cases = Allowances(node.now, CASES_PER_S)
-        readers: Mapping[type[Value], Callable[[Letter, Turn], None]] = {
+        self._cases = RateLimits(node.now, CASES_PER_S)
+        readers: Mapping[type[Value], Callable[[Message, Turn], None]] = {
             AskCase: self._asked_case,
             AskScores: self._asked_scores,
             Hello: self._greeted,
@@ -49,26 +49,28 @@ class Consequences:
 
     def keep(self, logged: Logged, height: int, turn: Turn) -> None:
         """Call this for each new event."""
-        if noun_in(logged.event) in SCORING:
+        if type_tag_in(logged.event) in SCORING:
             key, row = height_key(logged.place), height_key(height) + logged.event
             turn.save(SCORE_EVENT, key, row)
             turn.put(self._unsaved, key, row)
             turn.after.append(lambda: self._unsaved.__delitem__(key))
 
-    def _asked_case(self, letter: Letter, turn: Turn) -> None:
-        job = decode(letter.body, AskCase).job
-        if self._cases.takes(letter.sender):
-            turn.send(letter.sender, news_of(self._state(), self._node.ports.clock.now_ms(), job), after_save=True)
+    def _asked_case(self, message: Message, turn: Turn) -> None:
+        job = decode(message.body, AskCase).job
+        if self._cases.takes(message.sender):
+            turn.send(message.sender, news_of(self._state(), self._node.ports.clock.now_ms(), job), after_save=True)
 
-    def _greeted(self, letter: Letter, turn: Turn) -> None:
+    def _greeted(self, message: Message, turn: Turn) -> None:
         """The node may have been away when its job was refuted."""
         cases = self._state().cases
-        kept = (case.refuted for case in cases.values() if case.refuted and case.node == letter.sender) if cases else ()
+        kept = (
+            (case.refuted for case in cases.values() if case.refuted and case.node == message.sender) if cases else ()
+        )
         for refuted in sorted(kept, key=lambda one: one.place):
-            turn.send(letter.sender, self._prove(refuted.event, refuted.place), after_save=True)
+            turn.send(message.sender, self._prove(refuted.event, refuted.place), after_save=True)
 
-    def _asked_scores(self, letter: Letter, turn: Turn) -> None:
-        ask, state, store = decode(letter.body, AskScores), self._state(), self._records.store
+    def _asked_scores(self, message: Message, turn: Turn) -> None:
+        ask, state, store = decode(message.body, AskScores), self._state(), self._records.store
         start = min(ask.start, state.events)
         saved = store.scan(SCORE_EVENT, after=height_key(start - 1) if start else b"", limit=PAGE_EVENTS)
         rows = sorted(
@@ -77,7 +79,7 @@ class Consequences:
         page = [*takewhile(lambda one: one[0] < state.events, ((int.from_bytes(key), row) for key, row in rows))]
         page, is_last = page[:PAGE_EVENTS], len(page) < PAGE_EVENTS
         for place, row in page:
-            turn.send(letter.sender, self._prove(row[KEY_BYTES:], place), after_save=True)
+            turn.send(message.sender, self._prove(row[KEY_BYTES:], place), after_save=True)
         scores = sorted(state.scores.items())[:SCORES_MAX] if is_last else []
         news = ScoreNews(
             network=state.network,
@@ -88,4 +90,4 @@ class Consequences:
             is_last=is_last,
             scores=tuple(OperatorScore(*one) for one in scores),
         )
-        turn.send(letter.sender, news, after_save=True)
+        turn.send(message.sender, news, after_save=True)

@@ -8,12 +8,12 @@ from functools import cached_property
 from quorate.crypto.secp256k1 import EvmKey
 from quorate.ledger.evm import Unsigned, is_refuted, statement_of
 from quorate.ledger.state import State
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.codec import decode
 from quorate.model.evm import AskEvmSignature, EvmSignatureGiven, EvmStatement
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
-from quorate.node.rate_limits import Allowances
+from quorate.node.node import Node
+from quorate.node.rate_limits import RateLimits
 from quorate.receipt.evm import evm_digest
 
 SIGNATURES_PER_S = 4
@@ -21,27 +21,27 @@ SIGNATURES_PER_S = 4
 
 
 class EvmSigner:
-    def __init__(self, node: Shell, state: Callable[[], State]) -> None:
+    def __init__(self, node: Node, state: Callable[[], State]) -> None:
         self._node = node
         self._state = state
-        self._allowed = Allowances(node.now, SIGNATURES_PER_S)
+        self._allowed = RateLimits(node.now, SIGNATURES_PER_S)
         node.read(AskEvmSignature, self._asked)
 
     @cached_property
     def _key(self) -> EvmKey:
         return EvmKey(self._node.identity)
 
-    def _asked(self, letter: Letter, turn: Turn) -> None:
-        if not self._allowed.takes(letter.sender):
+    def _asked(self, message: Message, turn: Turn) -> None:
+        if not self._allowed.takes(message.sender):
             return
-        ask = decode(letter.body, AskEvmSignature)
+        ask = decode(message.body, AskEvmSignature)
         found = self._finding(ask)
         if isinstance(found, Unsigned):
             given = EvmSignatureGiven(ask.nonce, found.value, None, b"")
         else:
             signature = self._key.sign(evm_digest(self._node.network, ask.job, found))
             given = EvmSignatureGiven(ask.nonce, "", found, signature)
-        turn.send(letter.sender, given, after_save=True)  # a block that is not saved may never have been
+        turn.send(message.sender, given, after_save=True)  # a block that is not saved may never have been
 
     def _finding(self, ask: AskEvmSignature) -> EvmStatement | Unsigned | None:
         if ask.exhibit is None:

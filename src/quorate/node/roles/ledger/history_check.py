@@ -17,7 +17,7 @@ from quorate.ledger.journal import Journal
 from quorate.ledger.snapshot import SnapshotHead, content_digest, packed
 from quorate.ledger.state import State
 from quorate.node.roles.ledger.block_store import LedgerRecords, broken, log_refused
-from quorate.node.roles.ledger.history_settings import HistoryPace
+from quorate.node.roles.ledger.history_settings import HistorySettings
 
 
 def replay_stored(state: State, journal: Journal, row: bytes, archive: Archive) -> Replayed:
@@ -31,7 +31,7 @@ def replay_stored(state: State, journal: Journal, row: bytes, archive: Archive) 
 class HistoryCheck:
     """Moves the mark `checked` from snapshot to snapshot."""
 
-    def __init__(self, records: LedgerRecords, pace: HistoryPace) -> None:
+    def __init__(self, records: LedgerRecords, pace: HistorySettings) -> None:
         self._records = records
         self._pace = pace
         self._reached: tuple[State, Journal] | None = None

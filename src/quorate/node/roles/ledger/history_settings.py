@@ -13,7 +13,7 @@ REST_S_MAX = 5
 """A portion may seem long only because the process stood still."""
 
 
-class HistoryPace(NamedTuple):
+class HistorySettings(NamedTuple):
     """Only tests and benchmarks change anything but `keep_ms`."""
 
     snapshot_work: int = 1_500
@@ -29,7 +29,7 @@ class HistoryPace(NamedTuple):
     rest: int = 3
     """After each portion of this work, the sequencer leaves so many times as long to everything else."""
 
-    def keeping(self, days: int) -> HistoryPace:
+    def keeping(self, days: int) -> HistorySettings:
         """The same pace, but everything is kept for at least so many days."""
         return self._replace(keep_ms=max(self.keep_ms, days * DAY_MS))
 
@@ -42,4 +42,4 @@ class HistoryPace(NamedTuple):
         await asyncio.sleep(min(self.rest * (loop.time() - began), REST_S_MAX))
 
 
-USUAL_PACE = HistoryPace()
+USUAL_PACE = HistorySettings()

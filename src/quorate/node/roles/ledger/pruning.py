@@ -19,7 +19,7 @@ from quorate.ledger.blocks import Block
 from quorate.model.codec import decode
 from quorate.model.units import MIB
 from quorate.node.roles.ledger.block_store import BLOCK, SCORE_EVENT, LedgerRecords, height_key, log_refused
-from quorate.node.roles.ledger.history_settings import HistoryPace
+from quorate.node.roles.ledger.history_settings import HistorySettings
 from quorate.node.rows import own_row
 from quorate.ports import Row
 
@@ -30,7 +30,7 @@ PORTION_BYTES = 2 * MIB
 class Pruner:
     """`height` returns the height of the newest block, saved or not."""
 
-    def __init__(self, records: LedgerRecords, pace: HistoryPace, height: Callable[[], int]) -> None:
+    def __init__(self, records: LedgerRecords, pace: HistorySettings, height: Callable[[], int]) -> None:
         self._records = records
         self._pace = pace
         self._height = height

@@ -2,7 +2,7 @@
 (docs/adr/0069).
 
 It tells each peer of changes until the peer says that it has saved them all. It forgets this when the peer goes away or
-greets again, because the peer may come back from a backup. So no letter is sent while nothing changes.
+greets again, because the peer may come back from a backup. So no message is sent while nothing changes.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from quorate.ledger.notes import leaves_from, newest_event, root_at
 from quorate.ledger.services import event_of, rows_for
 from quorate.ledger.state import State
 from quorate.ledger.tickets import funds_of
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.anchor import AnchorNews, AskAnchor
 from quorate.model.channel import AskChannel, ChannelNews, ChannelStanding
 from quorate.model.codec import Value, decode, encode
@@ -29,19 +29,19 @@ from quorate.model.service import AskServices, ServiceNews
 from quorate.model.ticket import AskTickets, TicketNews
 from quorate.model.units import MicroCredits, Millis, NodeId
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
-from quorate.node.role import LetterReader
+from quorate.node.node import Node
+from quorate.node.role import MessageHandler
 
 TELL_AGAIN_MS = 1_000
 FAREWELL_MS = 3_000
 """So long the ledger's node still talks to a removed member, which would otherwise never learn why it is alone."""
 
 
-class Herald:
+class LedgerQueries:
     """`state` returns the ledger's state, which is saved with the present turn at the latest. `prove` returns the proof
     of an event at a place of the log, or None if it has none yet."""
 
-    def __init__(self, node: Shell, state: Callable[[], State], prove: Callable[[bytes, int], Proven | None]) -> None:
+    def __init__(self, node: Node, state: Callable[[], State], prove: Callable[[bytes, int], Proven | None]) -> None:
         self._node = node
         self._state = state
         self._prove = prove
@@ -50,7 +50,7 @@ class Herald:
         self._again = node.alarm("herald", self._tell_all)
         self._again.set(node.now())
 
-    def letters(self) -> Mapping[type[Value], LetterReader]:
+    def message_handlers(self) -> Mapping[type[Value], MessageHandler]:
         return {
             AskMembers: self._asked_members,
             Hello: self._greeted,
@@ -101,82 +101,82 @@ class Herald:
         if proofs:
             turn.send(peer, MemberNews(network=self._node.network, changes=tuple(proofs)), after_save=True)
 
-    def _greeted(self, letter: Letter, turn: Turn) -> None:
-        self._known.pop(letter.sender, None)
-        self._tell(letter.sender, turn)
+    def _greeted(self, message: Message, turn: Turn) -> None:
+        self._known.pop(message.sender, None)
+        self._tell(message.sender, turn)
 
-    def _asked_members(self, letter: Letter, turn: Turn) -> None:
-        known = decode(letter.body, AskMembers).known
-        if known != self._known.get(letter.sender):
-            self._known[letter.sender] = known
-            self._tell(letter.sender, turn)
+    def _asked_members(self, message: Message, turn: Turn) -> None:
+        known = decode(message.body, AskMembers).known
+        if known != self._known.get(message.sender):
+            self._known[message.sender] = known
+            self._tell(message.sender, turn)
 
-    def _asked_change(self, letter: Letter, turn: Turn) -> None:
-        kept = self._state().changes.get(decode(letter.body, AskChange).number)
+    def _asked_change(self, message: Message, turn: Turn) -> None:
+        kept = self._state().changes.get(decode(message.body, AskChange).number)
         if kept and (proven := self._prove(kept.event, kept.place)):
-            turn.send(letter.sender, proven, after_save=True)
+            turn.send(message.sender, proven, after_save=True)
 
-    def _asked_keys(self, letter: Letter, turn: Turn) -> None:
-        ask = decode(letter.body, AskKeys)
+    def _asked_keys(self, message: Message, turn: Turn) -> None:
+        ask = decode(message.body, AskKeys)
         account = self._state().accounts.get(ask.account)
         bundle, record = (account.bundle, account.key_record) if account else (None, NO_KEY_RECORD)
-        turn.send(letter.sender, KeyNews(self._node.network, ask.nonce, bundle, record), after_save=True)
+        turn.send(message.sender, KeyNews(self._node.network, ask.nonce, bundle, record), after_save=True)
 
-    def _asked_account(self, letter: Letter, turn: Turn) -> None:
-        ask = decode(letter.body, AskAccount)
+    def _asked_account(self, message: Message, turn: Turn) -> None:
+        ask = decode(message.body, AskAccount)
         if ask.after and ask.account + ask.after not in self._state().answered:
             return
         holdings = holdings_of(self._state(), ask.account, self._node.ports.clock.now_ms())
         news = AccountNews(network=self._node.network, nonce=ask.nonce, holdings=holdings)
-        turn.send(letter.sender, news, after_save=True)
+        turn.send(message.sender, news, after_save=True)
 
-    def _asked_channel(self, letter: Letter, turn: Turn) -> None:
-        ask = decode(letter.body, AskChannel)
+    def _asked_channel(self, message: Message, turn: Turn) -> None:
+        ask = decode(message.body, AskChannel)
         if self._state().height < ask.height:
             return  # its "no such channel" would be taken for the end
         found = self._state().channels.get(ask.channel)
         if found and ask.proof and (proven := self._prove(encode(found.opened), found.place)):
-            turn.send(letter.sender, proven, after_save=True)
+            turn.send(message.sender, proven, after_save=True)
         standing = ChannelStanding(MicroCredits(found.drawn_micro), Millis(found.ends_ms)) if found else None
-        turn.send(letter.sender, ChannelNews(self._node.network, ask.channel, standing, ask.asked_ms), after_save=True)
+        turn.send(message.sender, ChannelNews(self._node.network, ask.channel, standing, ask.asked_ms), after_save=True)
 
-    def _asked_anchor(self, letter: Letter, turn: Turn) -> None:
-        ask = decode(letter.body, AskAnchor)
+    def _asked_anchor(self, message: Message, turn: Turn) -> None:
+        ask = decode(message.body, AskAnchor)
         found = last_anchor(self._state(), ask.account, ask.log)
         if (found.anchored.size if found else 0) < ask.size:
             return
         if found and (proven := self._prove(encode(found.anchored), found.place)):
-            turn.send(letter.sender, proven, after_save=True)
+            turn.send(message.sender, proven, after_save=True)
         news = AnchorNews(self._node.network, ask.nonce, found.anchored if found else None)
-        turn.send(letter.sender, news, after_save=True)
+        turn.send(message.sender, news, after_save=True)
 
-    def _asked_services(self, letter: Letter, turn: Turn) -> None:
-        ask, state = decode(letter.body, AskServices), self._state()
+    def _asked_services(self, message: Message, turn: Turn) -> None:
+        ask, state = decode(message.body, AskServices), self._state()
         rows = rows_for(state, ask)
         for row in rows if ask.service or ask.name else ():
             if row.place is not None and (proven := self._prove(encode(event_of(state, row)), row.place)):
-                turn.send(letter.sender, proven, after_save=True)
+                turn.send(message.sender, proven, after_save=True)
         news = ServiceNews(self._node.network, ask.nonce, tuple(row.record for row in rows))
-        turn.send(letter.sender, news, after_save=True)
+        turn.send(message.sender, news, after_save=True)
 
-    def _asked_tickets(self, letter: Letter, turn: Turn) -> None:
-        ask = decode(letter.body, AskTickets)
-        if ask.after and letter.sender + ask.after not in self._state().answered:
+    def _asked_tickets(self, message: Message, turn: Turn) -> None:
+        ask = decode(message.body, AskTickets)
+        if ask.after and message.sender + ask.after not in self._state().answered:
             return
-        funds = funds_of(self._state(), letter.sender, self._node.ports.clock.now_ms())
+        funds = funds_of(self._state(), message.sender, self._node.ports.clock.now_ms())
         for proven in filter(None, (self._prove(encode(fund.sales), fund.place) for fund in funds)):
-            turn.send(letter.sender, proven, after_save=True)
+            turn.send(message.sender, proven, after_save=True)
         news = TicketNews(self._node.network, ask.nonce, tuple(fund.sales for fund in funds))
-        turn.send(letter.sender, news, after_save=True)
+        turn.send(message.sender, news, after_save=True)
 
-    def _asked_notes(self, letter: Letter, turn: Turn) -> None:
-        ask, state = decode(letter.body, AskNotes), self._state()
+    def _asked_notes(self, message: Message, turn: Turn) -> None:
+        ask, state = decode(message.body, AskNotes), self._state()
         tree = value_digest(ask.kind)
         kept = state.spent_notes.get((tree, ask.nullifier)) if ask.nullifier else newest_event(state, ask.kind)
         if kept and (proven := self._prove(kept.event, kept.place)):
-            turn.send(letter.sender, proven, after_save=True)
+            turn.send(message.sender, proven, after_save=True)
         leaves = b"" if ask.nullifier else leaves_from(state, ask.kind, ask.start)
         news = NoteNews(
             self._node.network, ask.nonce, kept.event if kept else b"", root_at(state, tree, ask.size), leaves
         )
-        turn.send(letter.sender, news, after_save=True)
+        turn.send(message.sender, news, after_save=True)

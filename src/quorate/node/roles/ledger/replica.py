@@ -3,7 +3,7 @@
 `quorate.ledger` has the rules of the ledger. This file adds its disk and key. Order, time and entropy of blocks are up
 to the two subclasses, the sequencer and the validator. If a block cannot be saved, the process ends.
 
-A keeper starts from a snapshot (`snapshots`). Beside its loop it checks older blocks (`checking`) and removes them
+A replica starts from a snapshot (`snapshots`). Beside its loop it checks older blocks (`checking`) and removes them
 after some days (`pruning`).
 """
 
@@ -36,7 +36,7 @@ from quorate.ledger.reputation import score_of
 from quorate.ledger.rule import KINDS, AuthenticatedTx, read_transaction
 from quorate.ledger.state import NEVER_MS, State
 from quorate.ledger.status import Status
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.messaging.registry import EVENTS
 from quorate.model.agreement import EscrowOpened
 from quorate.model.anchor import Anchor
@@ -70,15 +70,15 @@ from quorate.model.transaction import (
 )
 from quorate.model.units import Millis, NodeId
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
-from quorate.node.role import LetterReader, Role
+from quorate.node.node import Node
+from quorate.node.role import MessageHandler, Role
 from quorate.node.roles.ledger.block_store import BLOCK, LedgerRecords, height_key
-from quorate.node.roles.ledger.dispute_queries import Consequences
+from quorate.node.roles.ledger.dispute_queries import DisputeQueries
 from quorate.node.roles.ledger.evm_signer import EvmSigner
 from quorate.node.roles.ledger.history_check import HistoryCheck
-from quorate.node.roles.ledger.history_settings import HistoryPace
+from quorate.node.roles.ledger.history_settings import HistorySettings
 from quorate.node.roles.ledger.pruning import Pruner
-from quorate.node.roles.ledger.queries import Herald
+from quorate.node.roles.ledger.queries import LedgerQueries
 from quorate.node.roles.ledger.snapshots import Snapshots, replay_work
 from quorate.node.telemetry.spans import ROOT, Span
 from quorate.ports import Row
@@ -104,23 +104,23 @@ NEW_WORK = (
 )
 
 
-class Brought(NamedTuple):
+class Submissions(NamedTuple):
     """Transactions for blocks, and their stamps by digest. `couriers` has the nodes that brought each one, by signer
     and id. They get the answers."""
 
     transactions: list[AuthenticatedTx]
     stamps: dict[bytes, Stamp]
-    couriers: defaultdict[bytes, set[NodeId]]
+    submitters: defaultdict[bytes, set[NodeId]]
 
-    def add(self, tx: AuthenticatedTx, *couriers: NodeId) -> None:
+    def add(self, tx: AuthenticatedTx, *submitters: NodeId) -> None:
         """Adds a transaction once, even if several nodes bring it."""
-        if tx.signer + tx.id not in self.couriers:
+        if tx.signer + tx.id not in self.submitters:
             self.transactions.append(tx)
-        self.couriers[tx.signer + tx.id].update(couriers)
+        self.submitters[tx.signer + tx.id].update(submitters)
 
 
-class LedgerKeeper(Role, ABC):
-    def __init__(self, node: Shell, pace: HistoryPace) -> None:
+class LedgerReplica(Role, ABC):
+    def __init__(self, node: Node, pace: HistorySettings) -> None:
         self.node = node
         if node.genesis.verifier is not None:  # with another file, this ledger could judge a proof otherwise
             from quorate.verify.stark.network_system import system_named
@@ -136,8 +136,8 @@ class LedgerKeeper(Role, ABC):
         self._history = asyncio.Lock()
         self._pruner = Pruner(self.records, pace, lambda: self.state.height)
         self._checkpoint: Signed | None = None
-        self._herald = Herald(node, lambda: self.state, self._prove)
-        self._consequences = Consequences(node, self.records, lambda: self.state, self._prove)
+        self._queries = LedgerQueries(node, lambda: self.state, self._prove)
+        self._dispute_queries = DisputeQueries(node, self.records, lambda: self.state, self._prove)
         self._evm_signer = EvmSigner(node, lambda: self.state)
         self._close_overdue = node.alarm("overdue", self._overdue)
         self._call_roll = node.alarm("roll", self._call_again)
@@ -153,7 +153,7 @@ class LedgerKeeper(Role, ABC):
         self.overdue = Overdue(self.state)
         self.rolls = RollCalls(self.state)
         for key, account in self.state.accounts.items():
-            self.node.postbox.directory.hold(key, account.bundle)
+            self.node.envelope_codec.directory.hold(key, account.bundle)
 
     async def open(self) -> None:
         while self.records.marks.failed and await self._check.step(NEVER_MS):
@@ -165,7 +165,7 @@ class LedgerKeeper(Role, ABC):
 
     def _speak_up(self) -> None:
         if self.state.height:
-            self._checkpoint = self.node.postbox.sign([checkpoint_of(self.state, self.journal)])[0]
+            self._checkpoint = self.node.envelope_codec.sign([checkpoint_of(self.state, self.journal)])[0]
         self._schedule()
         self._call_roll.set(Millis(self.node.now() + ROLL_AGAIN_MS) if self.rolls else None)
 
@@ -211,9 +211,9 @@ class LedgerKeeper(Role, ABC):
         self._next_look.set(Millis(self.node.now() + self.pace.look_ms))
 
     def _believed_ms(self) -> int:
-        """Removal cannot be undone, so it follows the calendar, which distrusts a wall clock that leaps ahead."""
-        self.node.calendar.catch_up()
-        return self.node.calendar.believed_ms
+        """Removal cannot be undone, so it follows the expiry index, which distrusts a wall clock that leaps ahead."""
+        self.node.expiry_index.catch_up()
+        return self.node.expiry_index.believed_ms
 
     def _snapshot_if_due(self, turn: Turn) -> None:
         if self.snapshots.is_due(self.state, self.node.ports.clock.now_ms()):
@@ -230,11 +230,11 @@ class LedgerKeeper(Role, ABC):
             self._resume()
         self._speak_up()
 
-    # Letters --------
+    # Messages --------
 
-    def letters(self) -> Mapping[type[Value], LetterReader]:
-        posted: dict[type[Value], LetterReader] = dict.fromkeys(KINDS.values(), self._brought)
-        posted |= self._herald.letters()
+    def message_handlers(self) -> Mapping[type[Value], MessageHandler]:
+        posted: dict[type[Value], MessageHandler] = dict.fromkeys(KINDS.values(), self._brought)
+        posted |= self._queries.message_handlers()
         return {
             **posted,
             AskStanding: self._asked_standing,
@@ -242,30 +242,30 @@ class LedgerKeeper(Role, ABC):
             AskObligations: self._asked_obligations,
         }
 
-    def _brought(self, letter: Letter, turn: Turn) -> None:
-        self._posted(read_transaction(letter.evidence), letter.sender, turn)
+    def _brought(self, message: Message, turn: Turn) -> None:
+        self._posted(read_transaction(message.evidence), message.sender, turn)
 
-    def _asked_standing(self, letter: Letter, turn: Turn) -> None:
-        turn.send(letter.sender, self._standing(decode(letter.body, AskStanding).providers), after_save=False)
+    def _asked_standing(self, message: Message, turn: Turn) -> None:
+        turn.send(message.sender, self._standing(decode(message.body, AskStanding).providers), after_save=False)
 
-    def _asked_obligations(self, letter: Letter, turn: Turn) -> None:
-        ask = decode(letter.body, AskObligations)
-        turn.send(letter.sender, obligations_of(self.state, letter.sender, ask), after_save=True)
+    def _asked_obligations(self, message: Message, turn: Turn) -> None:
+        ask = decode(message.body, AskObligations)
+        turn.send(message.sender, obligations_of(self.state, message.sender, ask), after_save=True)
 
-    def _asked_contract(self, letter: Letter, turn: Turn) -> None:
-        ask = decode(letter.body, AskContract)
+    def _asked_contract(self, message: Message, turn: Turn) -> None:
+        ask = decode(message.body, AskContract)
         head = head_of(self.state, self.node.ports.clock.now_ms(), ask.contract, ask.accounts)
-        turn.send(letter.sender, head, after_save=True)  # only after the block with this head is saved
+        turn.send(message.sender, head, after_save=True)  # only after the block with this head is saved
 
-    def _posted(self, tx: AuthenticatedTx, courier: NodeId, turn: Turn) -> None:
+    def _posted(self, tx: AuthenticatedTx, submitter: NodeId, turn: Turn) -> None:
         """If the disk is nearly full, the ledger accepts only transactions that end running agreements."""
         if self.node.disk.lack and isinstance(tx.value, NEW_WORK) and tx.signer + tx.id not in self.state.answered:
-            turn.send(courier, answer_to(tx, NOT_NOW, self.node.disk.lack), after_save=False)
+            turn.send(submitter, answer_to(tx, NOT_NOW, self.node.disk.lack), after_save=False)
             return
-        self._order(tx, courier, turn)
+        self._order(tx, submitter, turn)
 
     @abstractmethod
-    def _order(self, tx: AuthenticatedTx, courier: NodeId, turn: Turn) -> None:
+    def _order(self, tx: AuthenticatedTx, submitter: NodeId, turn: Turn) -> None:
         """Puts a transaction on its way into a block."""
 
     @abstractmethod
@@ -286,30 +286,30 @@ class LedgerKeeper(Role, ABC):
     # Blocks --------
 
     def end_of_turn(self, turn: Turn) -> None:
-        self._herald.end_of_turn(turn)
+        self._queries.end_of_turn(turn)
         self._snapshot_if_due(turn)
 
-    def record(self, produced: Produced, batch: Sequence[AuthenticatedTx], brought: Brought, turn: Turn) -> None:
+    def record(self, produced: Produced, batch: Sequence[AuthenticatedTx], brought: Submissions, turn: Turn) -> None:
         """Takes the state after `batch`, saves its block, and answers."""
         self._services_before, self.state = self.state.services, produced.state
         if produced.block is not None:
             assert produced.checkpoint is not None
             self._save_block(produced, produced.block, brought, turn)
-            self._checkpoint = self.node.postbox.sign([produced.checkpoint])[0]
+            self._checkpoint = self.node.envelope_codec.sign([produced.checkpoint])[0]
         for reply in produced.drawn:
-            couriers = self._awaiting.get(reply.answer.account + reply.answer.transaction)
-            self._tell(reply, couriers or {NodeId(reply.answer.account)}, turn)
+            submitters = self._awaiting.get(reply.answer.account + reply.answer.transaction)
+            self._tell(reply, submitters or {NodeId(reply.answer.account)}, turn)
         self._awaiting = {key: nodes for key, nodes in self._awaiting.items() if key in self.state.undrawn_services}
         for reply, tx in zip(produced.replies, batch, strict=True):
-            self._answer(reply, tx, brought.couriers[tx.signer + tx.id], turn)
+            self._answer(reply, tx, brought.submitters[tx.signer + tx.id], turn)
         self._note(produced)
 
-    def refuse_unforeseen(self, tx: AuthenticatedTx, brought: Brought, turn: Turn) -> None:
+    def refuse_unforeseen(self, tx: AuthenticatedTx, brought: Submissions, turn: Turn) -> None:
         """Answers a transaction that caused an unforeseen error. No block records it."""
-        for courier in sorted(brought.couriers[tx.signer + tx.id]):
-            turn.send(courier, answer_to(tx, Status.MALFORMED, "the ledger cannot apply it"), after_save=False)
+        for submitter in sorted(brought.submitters[tx.signer + tx.id]):
+            turn.send(submitter, answer_to(tx, Status.MALFORMED, "the ledger cannot apply it"), after_save=False)
 
-    def _save_block(self, produced: Produced, block: Block, brought: Brought, turn: Turn) -> None:
+    def _save_block(self, produced: Produced, block: Block, brought: Submissions, turn: Turn) -> None:
         """Saves the block and the rows that will never change again. These rows are removed from memory after the
         save."""
         keys = dict.fromkeys(posted.transaction.stamp for posted in block.transactions)
@@ -320,7 +320,7 @@ class LedgerKeeper(Role, ABC):
             turn.save(kind, key, row)
         for reply in (*produced.drawn, *produced.replies):
             for logged in reply.events if reply.fresh else ():
-                self._consequences.keep(logged, block.height, turn)
+                self._dispute_queries.keep(logged, block.height, turn)
         turn.put(self._unsaved, block.height, produced.final)
         turn.after.append(lambda: self._put_away(block))
 
@@ -350,27 +350,27 @@ class LedgerKeeper(Role, ABC):
             key, facts = self.node.node_id + b"escrow", {"quorate.cause": event.cause}
             self.node.telemetry.add([Span(event.job, key, ROOT, "escrow", escrow.opened.time_ms, event.time_ms, facts)])
 
-    def _answer(self, reply: Reply, tx: AuthenticatedTx, couriers: set[NodeId], turn: Turn) -> None:
+    def _answer(self, reply: Reply, tx: AuthenticatedTx, submitters: set[NodeId], turn: Turn) -> None:
         if (
             isinstance(tx.value, OpenEscrow | DrawPanel | OpenService)
             and reply.answer.status == "ok"
             and not reply.events
         ):
             if isinstance(tx.value, OpenService):
-                self._awaiting.setdefault(tx.signer + tx.id, set()).update(couriers)
+                self._awaiting.setdefault(tx.signer + tx.id, set()).update(submitters)
             return  # the next block draws the members, and brings answer and event together
         if reply.answer.status != "ok":
             text = f"{tx.signed.noun} refused: {reply.answer.status} {reply.answer.detail}"
-            self.node.complaints.tell(logging.INFO, tx.signer.hex()[:8], text, kind=reply.answer.status)
-        self._tell(reply, couriers, turn)
+            self.node.fault_log.tell(logging.INFO, tx.signer.hex()[:8], text, kind=reply.answer.status)
+        self._tell(reply, submitters, turn)
 
-    def _tell(self, reply: Reply, couriers: set[NodeId], turn: Turn) -> None:
-        for courier in sorted(couriers):
-            turn.send(courier, reply.answer, after_save=True)
+    def _tell(self, reply: Reply, submitters: set[NodeId], turn: Turn) -> None:
+        for submitter in sorted(submitters):
+            turn.send(submitter, reply.answer, after_save=True)
         for logged in reply.events:
             assert self._checkpoint is not None
             proven = logged.proven((self._checkpoint,))
-            told = couriers | (self._concerned(logged.event) if reply.fresh else set())
+            told = submitters | (self._concerned(logged.event) if reply.fresh else set())
             for party in sorted(told):
                 turn.send(party, proven, after_save=True)
 
@@ -385,7 +385,7 @@ class LedgerKeeper(Role, ABC):
         if isinstance(value, Refuted):
             return {self.state.cases[value.job].node}
         if isinstance(value, Registered):
-            self.node.postbox.directory.hold(NodeId(value.account), self.state.accounts[value.account].bundle)
+            self.node.envelope_codec.directory.hold(NodeId(value.account), self.state.accounts[value.account].bundle)
         if isinstance(value, ChannelOpened | ChannelDrawn):
             return {value.node, value.payee}
         if isinstance(value, ServiceChanged):

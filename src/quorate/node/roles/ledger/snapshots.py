@@ -19,7 +19,7 @@ from quorate.model.units import KIB
 from quorate.node.loop_turn import Turn
 from quorate.node.roles.ledger.block_store import BLOCK, LedgerRecords, broken, height_key, snapshot_rows
 from quorate.node.roles.ledger.history_check import replay_stored
-from quorate.node.roles.ledger.history_settings import HistoryPace
+from quorate.node.roles.ledger.history_settings import HistorySettings
 from quorate.ports import Row
 
 WORK_BYTES = 4 * KIB
@@ -33,7 +33,7 @@ def replay_work(block: Block, row: bytes) -> int:
 class Snapshots:
     """`work` is what a replay of the blocks after the newest snapshot costs. At `work_max` the next one is due."""
 
-    def __init__(self, records: LedgerRecords, identity: Identity, pace: HistoryPace) -> None:
+    def __init__(self, records: LedgerRecords, identity: Identity, pace: HistorySettings) -> None:
         self.work = 0
         self.work_max = pace.snapshot_work
         self._records = records

@@ -3,7 +3,7 @@ protocol."""
 
 from __future__ import annotations
 
-from quorate.crypto.checkpoints import Lineage
+from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.errors import QuorateError
 from quorate.execute.kinds import agreed_engine
@@ -11,7 +11,7 @@ from quorate.jobs.member.lease import LeaseState
 from quorate.market.channel_dues import check_channel
 from quorate.market.offer_fit import broken_terms, misfit
 from quorate.market.pricing import job_price_at_most, pays_split_vote, prices_for
-from quorate.messaging.envelopes import Postbox
+from quorate.messaging.envelopes import EnvelopeCodec
 from quorate.model.agreement import EscrowOpened
 from quorate.model.channel import ChannelOpened
 from quorate.model.codec import decode
@@ -19,21 +19,27 @@ from quorate.model.grant import did_of
 from quorate.model.network import TERM_MS_MAX
 from quorate.model.offer import Offer
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Millis
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.policy.facts import Question, job_facts
 from quorate.privacy.tiers import tier_of
 
 
-def refusal_of(state: LeaseState, offer: Offer, lineage: Lineage, postbox: Postbox, now_ms: Millis) -> str:
+def refusal_of(
+    state: LeaseState, offer: Offer, lineage: ValidatorHistory, envelope_codec: EnvelopeCodec, now_ms: Millis
+) -> str:
     """The first check that the assignment fails, in a few words. Empty if it passes all checks."""
     try:
-        unfunded = _signatures(state, postbox) or _escrow(state, offer, lineage, postbox) or _channel(state, now_ms)
+        unfunded = (
+            _signatures(state, envelope_codec)
+            or _escrow(state, offer, lineage, envelope_codec)
+            or _channel(state, now_ms)
+        )
         return unfunded or _job(state, offer, now_ms)
     except QuorateError as fault:
         return f"{type(fault).__name__} {fault.field}"[:120]
 
 
-def policy_refusal(state: LeaseState, node: Shell) -> str:
+def policy_refusal(state: LeaseState, node: Node) -> str:
     """Why the operator's own policy refuses the job, if it does."""
     if not node.policies.book:
         return ""
@@ -43,10 +49,10 @@ def policy_refusal(state: LeaseState, node: Shell) -> str:
     return "" if decision.allowed else f"its policy {decision.reason}".encode()[:120].decode(errors="ignore")
 
 
-def _signatures(state: LeaseState, postbox: Postbox) -> str:
+def _signatures(state: LeaseState, envelope_codec: EnvelopeCodec) -> str:
     brief, job, terms = state.context, state.job, state.terms
-    postbox.verify(brief.job)
-    postbox.verify(brief.agreement)
+    envelope_codec.verify(brief.job)
+    envelope_codec.verify(brief.agreement)
     if brief.job.noun != "job" or brief.agreement.noun != "agreement":
         return "wrong nouns"
     if brief.job.signer != job.core.requester:
@@ -58,9 +64,9 @@ def _signatures(state: LeaseState, postbox: Postbox) -> str:
     return ""
 
 
-def _escrow(state: LeaseState, offer: Offer, lineage: Lineage, postbox: Postbox) -> str:
+def _escrow(state: LeaseState, offer: Offer, lineage: ValidatorHistory, envelope_codec: EnvelopeCodec) -> str:
     brief, terms = state.context, state.terms
-    postbox.check_proven(brief.escrow, lineage)
+    envelope_codec.check_proven(brief.escrow, lineage)
     event = None if terms.channel else decode(brief.escrow.event, EscrowOpened)
     if event and event.agreement != state.agreement_id:
         return "escrow of another agreement"

@@ -6,17 +6,17 @@ from collections import OrderedDict
 
 from quorate.model.claim import INLINE_BYTES_MAX
 from quorate.model.units import Digest, NodeId
-from quorate.node.node import Shell
+from quorate.node.node import Node
 
 HELD_MAX = 1024
 SEEN_MAX = 1024
 """Of how many larger blobs a provider remembers that they are on its disk."""
 
 
-class HeldBlobs:
+class BlobCache:
     """The blobs of one node, the small ones of them in memory."""
 
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: Node) -> None:
         self._node = node
         self._held: OrderedDict[bytes, bytes] = OrderedDict()
         self._seen: OrderedDict[bytes, None] = OrderedDict()

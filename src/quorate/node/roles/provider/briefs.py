@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from quorate.messaging.fair_share_cache import Shares
+from quorate.messaging.fair_share_cache import FairShareCache
 from quorate.model.signature import Stamp
 from quorate.model.units import MIB, Digest, Millis, NodeId
 
@@ -31,7 +31,9 @@ class Briefs:
     """By sender and agreement. Who sends many loses its own first."""
 
     def __init__(self) -> None:
-        self._held: Shares[NodeId, tuple[NodeId, Digest], HeldBrief] = Shares(BRIEF_BYTES_MAX, _bytes_of)
+        self._held: FairShareCache[NodeId, tuple[NodeId, Digest], HeldBrief] = FairShareCache(
+            BRIEF_BYTES_MAX, _bytes_of
+        )
 
     @property
     def size(self) -> int:

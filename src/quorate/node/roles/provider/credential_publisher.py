@@ -11,15 +11,15 @@ from quorate.errors import QuorateError
 from quorate.model.grant import did_of
 from quorate.model.offer import CREDENTIALS_MAX
 from quorate.model.units import Digest
-from quorate.node.node import Shell
-from quorate.node.roles.provider.offer_publisher import Promise
-from quorate.node.trust_store import TrustFolder
+from quorate.node.node import Node
+from quorate.node.roles.provider.offer_publisher import OfferPublisher
+from quorate.node.trust_store import TrustStore
 
 LOOK_S = 1.0
 
 
-class Showing:
-    def __init__(self, node: Shell, folder: TrustFolder) -> None:
+class CredentialPublisher:
+    def __init__(self, node: Node, folder: TrustStore) -> None:
         self._node = node
         self._folder = folder
         self._stored: tuple[tuple[Digest, ...], int] = (), 0
@@ -34,7 +34,7 @@ class Showing:
             self._stored = digests, offer_ms
         return self._stored[0]
 
-    async def watch(self, promise: Promise) -> None:
+    async def watch(self, promise: OfferPublisher) -> None:
         while True:
             await asyncio.sleep(LOOK_S)
             if (digests := await self.digests(promise.offer.issued_ms)) != promise.offer.credentials:

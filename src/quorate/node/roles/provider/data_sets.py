@@ -24,7 +24,7 @@ from quorate.model.dataset import (
 )
 from quorate.model.units import Digest, NodeId
 from quorate.node.bandwidth import Bandwidth, pay
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.range_requests import PAUSE_S, PLACES, DownloadPlaces
 
 RANGE_BYTES = 4 * SEALED_BLOCK_BYTES
@@ -58,7 +58,7 @@ def wanted_set(data: DataSet, source: NodeId, is_wanted: Callable[[], bool], cap
 class MemberData:
     """The data sets of one provider. At most `PLACES` chunks are in its memory. Its methods raise DataUnavailable."""
 
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: Node) -> None:
         self._shelf = node.data
         self._fetcher, self._ranges = node.fetcher, node.fetcher.ranges
         self._places = DownloadPlaces(PLACES)

@@ -13,12 +13,12 @@ from msgspec.structs import replace
 
 from quorate.enclave import messages
 from quorate.errors import WorldError
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.codec import decode
 from quorate.model.enclave import EnclaveChallenge, MemberEvidence
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 
 if TYPE_CHECKING:
     from quorate.enclave.launcher import Launcher
@@ -35,7 +35,7 @@ LOOK_S, UNUSED_LOOK_S = 0.08, 60.0
 class EnclaveHost:
     """`running` has the agreements whose guests have a slot in the enclave."""
 
-    def __init__(self, node: Shell, launcher: Launcher) -> None:
+    def __init__(self, node: Node, launcher: Launcher) -> None:
         self.launcher = launcher
         self.running: set[bytes] = set()
         self._node = node
@@ -47,9 +47,9 @@ class EnclaveHost:
         if failed := await self.launcher.self_test():
             log.error("self-test of the simulated enclave failed, so it is not offered: %s", failed)
 
-    def challenged(self, letter: Letter, turn: Turn) -> None:
-        asked = decode(letter.body, EnclaveChallenge)
-        waiting = self._waiting.setdefault(letter.sender, {})
+    def challenged(self, message: Message, turn: Turn) -> None:
+        asked = decode(message.body, EnclaveChallenge)
+        waiting = self._waiting.setdefault(message.sender, {})
         if len(waiting) < WAITING_MAX:
             waiting[asked] = None
         self._news.set()
@@ -77,7 +77,7 @@ class EnclaveHost:
         try:
             found = await self.launcher.answer(node.node_id, replace(asked, until_ms=Millis(until_ms)))
         except (WorldError, OSError) as fault:
-            node.complaints.tell(logging.WARNING, "enclave", f"no evidence: {fault!r}", kind="evidence")
+            node.fault_log.tell(logging.WARNING, "enclave", f"no evidence: {fault!r}", kind="evidence")
         else:
             node.put(partial(_send, sender, found))
 

@@ -24,7 +24,7 @@ log = logging.getLogger("quorate.node")
 
 LOOK_S = 0.5
 LOOKS_PER_SURVEY = 120
-"""Packages are upgraded seldom, and to list them takes much longer than to read the shelf."""
+"""Packages are upgraded seldom, and to list them takes much longer than to read the store."""
 
 
 def tested_function(name: str, prices: Prices, settings: PoolSettings) -> FunctionOffer:
@@ -34,7 +34,7 @@ def tested_function(name: str, prices: Prices, settings: PoolSettings) -> Functi
     return FunctionOffer(name, program.digest, Digest(loaded.build), loaded.exact, prices)
 
 
-class FunctionShelf:
+class FunctionStore:
     """What the providers under `home` are to sell."""
 
     def __init__(self, home: Path) -> None:
@@ -76,9 +76,9 @@ class FunctionShelf:
 
 
 class SoldFunctions:
-    """Those of the shelf that load on this machine now."""
+    """Those of the store that load on this machine now."""
 
-    def __init__(self, shelf: FunctionShelf, settings: PoolSettings) -> None:
+    def __init__(self, shelf: FunctionStore, settings: PoolSettings) -> None:
         self.offered: tuple[FunctionOffer, ...] = ()
         self._shelf = shelf
         self._settings = settings

@@ -8,12 +8,12 @@ from itertools import islice
 from quorate.execute.engine import Glimpse
 from quorate.jobs.member import lease
 from quorate.jobs.member.lease import LeaseState
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.codec import decode
 from quorate.model.live_log import PULSE_MS, STREAMS, AskLog, LogPart, Pulse, StreamName, WorkStage
 from quorate.model.units import Millis, NodeId
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.roles.provider.unpaid_work import UnpaidWork
 from quorate.privacy.tiers import tier_of
 
@@ -25,12 +25,12 @@ PULSES_MAX = 32
 """Only so many of the oldest leases have a pulse. The others wait in the queue behind them."""
 
 
-class Pulses:
+class JobHeartbeats:
     """`leases` are those under way, the oldest first. `glimpse` looks at the guest of one."""
 
     def __init__(
         self,
-        node: Shell,
+        node: Node,
         leases: Mapping[bytes, LeaseState],
         glimpse: Callable[[bytes], Glimpse | None],
         awaits_data: Callable[[bytes], bool],
@@ -94,11 +94,11 @@ class Pulses:
             stderr_bytes=seen.stderr.end,
         )
 
-    def asked(self, letter: Letter, turn: Turn) -> None:
+    def asked(self, message: Message, turn: Turn) -> None:
         """Answers only the job's own node, and only once for each pulse and stream."""
-        ask = decode(letter.body, AskLog)
+        ask = decode(message.body, AskLog)
         state = self._leases.get(ask.agreement)
-        if state is None or letter.sender != state.node or (ask.agreement, ask.stream) not in self._may_ask:
+        if state is None or message.sender != state.node or (ask.agreement, ask.stream) not in self._may_ask:
             return
         self._may_ask.remove((ask.agreement, ask.stream))
         seen = self._glimpse(ask.agreement) or Glimpse()

@@ -10,7 +10,7 @@ from quorate.jobs.events import Abandoned
 from quorate.jobs.member import lease
 from quorate.jobs.member.lease import LeaseEvent, LeaseState
 from quorate.model.effects import Effect
-from quorate.node.roles.provider.retention import LEASE_AGEING
+from quorate.node.roles.provider.retention import LEASE_RETENTION
 from quorate.node.rows import pack
 from quorate.node.state_machines import MachineKind
 from quorate.ports import Row
@@ -24,7 +24,7 @@ LEASE: MachineKind[LeaseState, LeaseEvent, Effect] = MachineKind(
     is_over=lambda state: state.stage == "done",
     tick=lease.LeaseTick,
     restarted=lease.Restarted(),
-    ageing=LEASE_AGEING,
+    retention_rule=LEASE_RETENTION,
     abandoned=Abandoned(),
 )
 

@@ -6,12 +6,12 @@ from functools import partial
 
 from quorate.jobs.member.state import LeaseState
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.telemetry.spans import Span
 
 
 class LeaseSpans:
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: Node) -> None:
         self._node = node
         self._entered: dict[bytes, LeaseState] = {}
 

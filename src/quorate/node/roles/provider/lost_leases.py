@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterator
 
-from quorate.crypto.sealed_backups import open_keepsake
+from quorate.crypto.sealed_backups import open_sealed_backup
 from quorate.crypto.wrapping import SealKey
 from quorate.model.claim import Opening
 from quorate.model.codec import decode
@@ -17,5 +17,5 @@ def lost_reveals(found: Obligations, live: Container[bytes], key: SealKey, now_m
     for due in found.due:
         is_time = now_ms > due.commit_by_ms  # an earlier vote could be copied
         if due.sealed_opening and is_time and due.agreement not in live:
-            opening = decode(open_keepsake(key, due.sealed_opening, due.agreement), Opening)
+            opening = decode(open_sealed_backup(key, due.sealed_opening, due.agreement), Opening)
             yield ForceReveal(opening.network, due.agreement, opening.round, opening, result=b"")

@@ -12,7 +12,7 @@ import msgspec
 from quorate.crypto.digests import value_digest
 from quorate.jobs.ledger_refusals import refusal_line
 from quorate.market.discovery import card_of, subjects_of
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.agreement import Roster
 from quorate.model.codec import Value, decode, encode
 from quorate.model.effects import Post
@@ -23,12 +23,12 @@ from quorate.model.transaction import Answer, AskOffer, PostOffer, WithdrawOffer
 from quorate.model.units import DIGEST_BYTES, Digest, Millis, NodeId
 from quorate.model.views import NO_STAKE
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.roles.provider.selftest import same_but_dates, still_true
 from quorate.privacy.tiers import tier_prices
 
 UNSTAKED_PAUSE_MS = 120_000
-"""How often a provider without a stake offers again. It does so at once if the stake came through its own door."""
+"""How often a provider without a stake offers again. It does so at once if the stake came through its own API."""
 WITHDRAWN_PAUSE_MS = 1_000
 """How long to wait if the ledger refuses an offer because a later one was withdrawn. It accepts a new one then."""
 ASKERS_MAX = 64
@@ -48,10 +48,10 @@ def _able_to(offer: Offer, capabilities: tuple[str, ...]) -> Offer:
     return msgspec.structs.replace(offer, capabilities=capabilities, tiers=tiers, enclave=enclave)
 
 
-class Promise:
+class OfferPublisher:
     """`offer` is the present offer. Its capabilities are the measured ones and the installed `runtimes`."""
 
-    def __init__(self, node: Shell, measured: Offer, runtimes: tuple[str, ...]) -> None:
+    def __init__(self, node: Node, measured: Offer, runtimes: tuple[str, ...]) -> None:
         self._node = node
         self._measured, self.runtimes = measured.capabilities, runtimes
         measured = self._as_offered(measured)
@@ -126,7 +126,7 @@ class Promise:
         if (key := value_digest(self.offer)) not in self._made:
             self._made = [*self._made, key][-MADE_MAX:]
         turn.save("own_offer", b"made", b"".join(self._made))
-        signed = self._node.postbox.sign([self.offer])[0]
+        signed = self._node.envelope_codec.sign([self.offer])[0]
         self._ask(PostOffer(network=self._node.network, offer=signed), turn)
         self.publish()
         half_ms = (self.offer.expires_ms - self.offer.issued_ms) // 2
@@ -195,11 +195,11 @@ class Promise:
         subjects = () if self._is_off else subjects_of(self.offer)
         self._node.board.show("offer", subjects, card_of(self.offer), self.offer.region)
 
-    def asked(self, letter: Letter, turn: Turn) -> None:
+    def asked(self, message: Message, turn: Turn) -> None:
         """Shows the offer to a node that lacks it."""
-        if decode(letter.body, AskOffer).offer == value_digest(self.offer) and not self._is_off:
-            turn.send(letter.sender, self.offer, after_save=False)
-            self._askers = dict.fromkeys([*self._askers, letter.sender][-ASKERS_MAX:])
+        if decode(message.body, AskOffer).offer == value_digest(self.offer) and not self._is_off:
+            turn.send(message.sender, self.offer, after_save=False)
+            self._askers = dict.fromkeys([*self._askers, message.sender][-ASKERS_MAX:])
 
     # The ledger
 

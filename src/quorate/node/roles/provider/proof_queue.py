@@ -16,8 +16,8 @@ from quorate.model.transaction import CheckProof, ProofFiles
 from quorate.model.units import Digest, NodeId
 from quorate.node.fault_log import ends_node
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
-from quorate.node.roles.provider.blob_cache import HeldBlobs
+from quorate.node.node import Node
+from quorate.node.roles.provider.blob_cache import BlobCache
 
 if TYPE_CHECKING:
     from quorate.verify.proved_claims import ProvedClaim
@@ -42,11 +42,11 @@ class Prover(Protocol):
         """The claim with its proof, or why there is none. Cancelling ends the work."""
 
 
-class Proving:
+class ProofQueue:
     """`step` passes an event to a lease."""
 
     def __init__(
-        self, node: Shell, held: HeldBlobs, prover: Prover | None, step: Callable[[bytes, LeaseEvent, Turn], object]
+        self, node: Node, held: BlobCache, prover: Prover | None, step: Callable[[bytes, LeaseEvent, Turn], object]
     ) -> None:
         self.prover = prover
         self._node = node
@@ -68,7 +68,7 @@ class Proving:
         job = state.job
         turn.blobs.extend(filter(None, map(self._held.in_memory, (job.core.program.digest, job.input_digest))))
         work = self._works[state.agreement_id] = asyncio.ensure_future(self._prove(state, ran))
-        self._node.errand(state.agreement_id, self._report(state.agreement_id, work))
+        self._node.spawn_contained(state.agreement_id, self._report(state.agreement_id, work))
 
     async def cancel(self, key: bytes) -> None:
         """Returns when no process of this lease is left."""
@@ -96,7 +96,7 @@ class Proving:
         except Exception as fault:
             if ends_node(fault):
                 raise
-            self._node.complaints.note(key, fault)
+            self._node.fault_log.note(key, fault)
             found = PROVER_DIED
         self._node.put(lambda turn: self._ended(key, found, turn))
 

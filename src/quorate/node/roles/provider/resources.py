@@ -9,19 +9,19 @@ from quorate.crypto.wrapping import SealKey
 from quorate.execute.engine import Engine
 from quorate.execute.native.engine import OfferedScripts
 from quorate.execute.parties.task import PartyWorkers
-from quorate.execute.runtimes.store import RuntimeShelf
+from quorate.execute.runtimes.store import RuntimeStore
 from quorate.model.offer import Offer
 from quorate.node.config import HOSTING_MICRO
 from quorate.node.roles.provider.functions import SoldFunctions
 from quorate.node.roles.provider.proof_queue import Prover
-from quorate.node.trust_store import TrustFolder
+from quorate.node.trust_store import TrustStore
 from quorate.products.services.runtime.runner import AppRunner
 
 if TYPE_CHECKING:
     from quorate.enclave.launcher import Launcher
 
 
-class Duty(NamedTuple):
+class ProviderResources(NamedTuple):
     """An engine for guests, the private key that opens their inputs, and `measure`, which makes the offer from a
     self-test. `runtimes` has those that the operator installs. `parties` compute on shares.
     With `apps`, it keeps services, at the `hosting_micro` of a `HostingOffer`."""
@@ -29,11 +29,11 @@ class Duty(NamedTuple):
     engine: Engine
     seal_key: SealKey
     measure: Callable[[Engine], Awaitable[Offer]]
-    runtimes: RuntimeShelf | None = None
+    runtimes: RuntimeStore | None = None
     parties: PartyWorkers | None = None
     enclave: Launcher | None = None
     functions: SoldFunctions | None = None
-    credentials: TrustFolder | None = None
+    credentials: TrustStore | None = None
     prover: Prover | None = None
     apps: Callable[[], AppRunner] | None = None
     hosting_micro: tuple[int, int, int] = HOSTING_MICRO

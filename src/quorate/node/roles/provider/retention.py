@@ -9,7 +9,7 @@ from __future__ import annotations
 from quorate.execute.kinds import blobs_of
 from quorate.jobs.member.lease import LeaseState
 from quorate.model.units import Digest
-from quorate.node.state_machines import Ageing, Needs
+from quorate.node.state_machines import Needs, RetentionRule
 from quorate.verify.claims import needs_proof
 
 
@@ -29,4 +29,4 @@ def _remains(state: LeaseState) -> bytes:
     return state.settlement.event if state.settlement else b""
 
 
-LEASE_AGEING = Ageing(days=2, needs=_needs, remains=_remains)
+LEASE_RETENTION = RetentionRule(days=2, needs=_needs, remains=_remains)

@@ -15,7 +15,7 @@ from typing import Any
 import msgspec
 
 from quorate.crypto.digests import blob_digest, body_digest
-from quorate.crypto.sealed_backups import seal_keepsake
+from quorate.crypto.sealed_backups import seal_backup
 from quorate.errors import WorldError
 from quorate.execute.arrays import Arrays
 from quorate.execute.parties.task import RUNS_PLANS
@@ -24,7 +24,7 @@ from quorate.jobs.member.lease import LeaseEvent, LeaseState
 from quorate.jobs.member.state import LeaseStage, brief_of
 from quorate.jobs.member.statements import claim, nothing_runs
 from quorate.market.asks.answers import Seller
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.messaging.registry import EVENTS, VALUES
 from quorate.model.assignment import Assignment, Brief, CancelOrder
 from quorate.model.claim import (
@@ -36,7 +36,7 @@ from quorate.model.claim import (
     RoundAbort,
     RoundClose,
 )
-from quorate.model.codec import Value, decode, encode, noun
+from quorate.model.codec import Value, decode, encode, type_tag
 from quorate.model.dataset import DataUse
 from quorate.model.departure import Obligations
 from quorate.model.effects import Bill, Check, Effect, Fetch, Post, Prove, Run, Send, Stop
@@ -63,32 +63,32 @@ from quorate.node.bandwidth import bandwidth_of
 from quorate.node.blob_fetcher import Allowance
 from quorate.node.fault_log import ends_node
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
-from quorate.node.role import LetterReader, Role, RoleCondition
+from quorate.node.node import Node
+from quorate.node.role import MessageHandler, Role, RoleCondition
 from quorate.node.roles.provider.assignment_checks import policy_refusal, refusal_of
-from quorate.node.roles.provider.blob_cache import HeldBlobs
+from quorate.node.roles.provider.blob_cache import BlobCache
 from quorate.node.roles.provider.briefs import Briefs, HeldBrief
-from quorate.node.roles.provider.credential_publisher import Showing
+from quorate.node.roles.provider.credential_publisher import CredentialPublisher
 from quorate.node.roles.provider.enclave import EnclaveHost
-from quorate.node.roles.provider.job_heartbeats import Pulses
+from quorate.node.roles.provider.job_heartbeats import JobHeartbeats
 from quorate.node.roles.provider.lease_kind import LEASE, uncounted_rows
 from quorate.node.roles.provider.lease_spans import LeaseSpans
 from quorate.node.roles.provider.lost_leases import lost_reveals
-from quorate.node.roles.provider.offer_publisher import Promise
-from quorate.node.roles.provider.proof_queue import Proving
-from quorate.node.roles.provider.resources import Duty
+from quorate.node.roles.provider.offer_publisher import OfferPublisher
+from quorate.node.roles.provider.proof_queue import ProofQueue
+from quorate.node.roles.provider.resources import ProviderResources
 from quorate.node.roles.provider.runs import Ended, Runs, named
 from quorate.node.roles.provider.runtime_recompiler import prepare_again
 from quorate.node.roles.provider.selling.bids import Answers
-from quorate.node.roles.provider.selling.channels import Earning
+from quorate.node.roles.provider.selling.channels import PayeeChannels
 from quorate.node.roles.provider.selling.prices import OwnPrices
 from quorate.node.roles.provider.selling.wiring import Ways
-from quorate.node.roles.provider.stale_leases import QuietLeases
+from quorate.node.roles.provider.stale_leases import StaleLeases
 from quorate.node.roles.provider.wheels import MemberWheels
 from quorate.node.state_machines import Machines
 from quorate.node.telemetry.meters import by_stage
 from quorate.products.contracts.node.state_retention import hold_head_after, hold_until_newer_head
-from quorate.products.services.node.host.service_host import ServiceKeeper
+from quorate.products.services.node.host.service_host import ServiceHost
 from quorate.products.shares.node.engine import WithSessions
 
 log = logging.getLogger("quorate.node")
@@ -101,22 +101,28 @@ class Provider(Role):
 
     name = "provider"
 
-    def __init__(self, node: Shell, duty: Duty) -> None:
+    def __init__(self, node: Node, provider_resources: ProviderResources) -> None:
         self.node = node
-        self.engine, self._seal_key, self._measure, self._runtimes, self._parties = duty[:5]
-        self._duty = duty
-        self._sold = duty.functions
-        self._showing = Showing(node, duty.credentials) if duty.credentials else None
-        self.enclave = EnclaveHost(node, duty.enclave) if duty.enclave else None
-        self.keeper = ServiceKeeper(node, duty.seal_key, duty.apps, duty.hosting_micro) if duty.apps else None
-        self.promise: Promise
+        self.engine, self._seal_key, self._measure, self._runtimes, self._parties = provider_resources[:5]
+        self._provider_resources = provider_resources
+        self._sold = provider_resources.functions
+        self._showing = (
+            CredentialPublisher(node, provider_resources.credentials) if provider_resources.credentials else None
+        )
+        self.enclave = EnclaveHost(node, provider_resources.enclave) if provider_resources.enclave else None
+        self.keeper = (
+            ServiceHost(node, provider_resources.seal_key, provider_resources.apps, provider_resources.hosting_micro)
+            if provider_resources.apps
+            else None
+        )
+        self.promise: OfferPublisher
         self.runs: Runs
-        self.held = HeldBlobs(node)
-        self.earning = Earning(node, lambda: self.leases, self._closed, lambda state: self.pulses.paid(state))
+        self.held = BlobCache(node)
+        self.earning = PayeeChannels(node, lambda: self.leases, self._closed, lambda state: self.pulses.paid(state))
         self._spans = LeaseSpans(node)
         self.leases = Machines(node, LEASE, self._carry_out, self._changed)
-        self._quiet = QuietLeases(node, self.leases.live, self._post)
-        self.proving = Proving(node, self.held, duty.prover, self.leases.step)
+        self._quiet = StaleLeases(node, self.leases.live, self._post)
+        self.proving = ProofQueue(node, self.held, provider_resources.prover, self.leases.step)
         node.telemetry.read["quorate_leases_open"] = lambda: by_stage(LeaseStage, self.leases.live.values())
         node.telemetry.read["quorate_workers"] = lambda: self.promise.offer.slots
         self.prices = OwnPrices(node, self._busy, lambda prices, turn: self.promise.offer_prices(prices, turn))
@@ -124,7 +130,7 @@ class Provider(Role):
         self.briefs = Briefs()
         self.ways = Ways(node, self.leases.live, self.earning, self.answers, lambda: self.promise.offer)
         self.friends = self.ways.favours.friends
-        self.pulses = Pulses(
+        self.pulses = JobHeartbeats(
             node, self.leases.live, lambda key: self.runs.glimpse(key), lambda key: self.runs.is_fetching(key)
         )
         node.data.needs.append(self._data_in_use)
@@ -145,13 +151,15 @@ class Provider(Role):
             measured = msgspec.structs.replace(measured, credentials=await self._showing.digests())
         if self.keeper is not None:
             measured = msgspec.structs.replace(measured, hosting=self.keeper.offer)
-        self.promise = Promise(
+        self.promise = OfferPublisher(
             self.node, self.prices.open(measured, self.proving.known_prices()), self._installed(measured)
         )
         arrays = Arrays(self.engine, self.promise.offer.slots)
         self.runs = Runs(self.node, self.held, arrays, self._seal_key, self._tell)
         self.runs.enclave = self.enclave
-        self.runs.wheels = MemberWheels(self.node, self._duty.native) if self._duty.native else None
+        self.runs.wheels = (
+            MemberWheels(self.node, self._provider_resources.native) if self._provider_resources.native else None
+        )
         self.ways.open(self.runs.holds)
 
     def restore(self, turn: Turn) -> None:
@@ -174,7 +182,7 @@ class Provider(Role):
         plans: tuple[str, ...] = (RUNS_PLANS,) if self._parties and not self._parties.lack else ()
         enclave = self.enclave and self.enclave.launcher.offer
         plans += (enclave.family,) if enclave else ()
-        return plans + self._duty.installed(offer.memory_bytes_max)
+        return plans + self._provider_resources.installed(offer.memory_bytes_max)
 
     async def _watch_runtimes(self) -> None:
         """The operator adds and removes runtimes while the provider runs. A party's worker may turn out unfit."""
@@ -230,7 +238,7 @@ class Provider(Role):
     def members_changed(self, turn: Turn) -> None:
         self.promise.publish()  # a newcomer learns its neighbourhood with its admission
 
-    def lends(self, peer: NodeId, digest: Digest) -> bool:
+    def may_download(self, peer: NodeId, digest: Digest) -> bool:
         """A refusal would keep nothing secret: any member can name the digest in a job, and have it printed here."""
         return True
 
@@ -248,14 +256,14 @@ class Provider(Role):
     def _data_in_use(self) -> list[DataUse]:
         return [use for state in self.leases.live.values() if lease.is_at_work(state) for use in state.job.core.data]
 
-    # Letters
+    # Messages
 
-    def letters(self) -> Mapping[type[Value], LetterReader]:
+    def message_handlers(self) -> Mapping[type[Value], MessageHandler]:
         return {
-            AskOffer: lambda letter, turn: self.promise.asked(letter, turn),
+            AskOffer: lambda message, turn: self.promise.asked(message, turn),
             AskLog: self.pulses.asked,
             **({EnclaveChallenge: self.enclave.challenged} if self.enclave else {}),
-            **self.answers.letters(),
+            **self.answers.message_handlers(),
             Brief: self._remember,
             Assignment: self._assigned,
             CancelOrder: self._ordered_to_stop,
@@ -265,56 +273,56 @@ class Provider(Role):
             DeliveryAck: self._heard,
         }
 
-    def parcel(self, data: bytes) -> None:
+    def inline_blob(self, data: bytes) -> None:
         self.held.hold(blob_digest(data), data)
 
-    def _remember(self, letter: Letter, turn: Turn) -> None:
+    def _remember(self, message: Message, turn: Turn) -> None:
         """Keeps a brief until its assignment arrives, usually in the same envelope."""
-        brief = brief_of(letter.body)
+        brief = brief_of(message.body)
         stamps = self.node.stamps.known_of((brief.job, brief.agreement, *brief.escrow.checkpoints))
         agreement = body_digest("agreement", brief.agreement.body)
-        self.briefs.hold(letter.sender, agreement, HeldBrief(letter.body, stamps, self.node.now()))
+        self.briefs.hold(message.sender, agreement, HeldBrief(message.body, stamps, self.node.now()))
         self._forget_old_briefs(b"", turn)
 
     def _forget_old_briefs(self, key: bytes, turn: Turn) -> None:
         self._forget_briefs.set(self.briefs.forget_old(self.node.now()))
 
-    def _assigned(self, letter: Letter, turn: Turn) -> None:
-        value = decode(letter.body, Assignment)
+    def _assigned(self, message: Message, turn: Turn) -> None:
+        value = decode(message.body, Assignment)
         if value.member != self.node.node_id or value.network != self.node.network:
             return
         if self.leases.knows(value.agreement):
-            self._received(value.agreement, letter, value, turn)
+            self._received(value.agreement, message, value, turn)
             return
-        brief = self.briefs.take(letter.sender, value.agreement)
+        brief = self.briefs.take(message.sender, value.agreement)
         if brief is None:
             return
-        self.node.stamps.bring(brief.stamps, letter.sender)
-        self.leases.begin(value.agreement, *lease.begin(letter.evidence, brief.body, self.node.now()), turn)
+        self.node.stamps.bring(brief.stamps, message.sender)
+        self.leases.begin(value.agreement, *lease.begin(message.evidence, brief.body, self.node.now()), turn)
         after = self.leases.get(value.agreement)
         if after is not None and after.refusal:
             # A stranger must neither fill the disk nor shut out the true assignment. The next one is checked again.
             self.leases.forget(value.agreement, turn)
 
-    def _ordered_to_stop(self, letter: Letter, turn: Turn) -> None:
-        order = decode(letter.body, CancelOrder)
+    def _ordered_to_stop(self, message: Message, turn: Turn) -> None:
+        order = decode(message.body, CancelOrder)
         if not self.leases.knows(order.agreement):
-            turn.send(letter.sender, nothing_runs(order, self.node.node_id), after_save=False)
-        self._received(order.agreement, letter, order, turn)
+            turn.send(message.sender, nothing_runs(order, self.node.node_id), after_save=False)
+        self._received(order.agreement, message, order, turn)
 
-    def _heard(self, letter: Letter, turn: Turn) -> None:
-        value: Any = decode(letter.body, VALUES[letter.noun])
-        self._received(value.agreement, letter, value, turn)
+    def _heard(self, message: Message, turn: Turn) -> None:
+        value: Any = decode(message.body, VALUES[message.noun])
+        self._received(value.agreement, message, value, turn)
 
-    def _closed(self, letter: Letter, turn: Turn) -> None:
-        if not self.earning.withholds(decode(letter.body, RoundClose).agreement, letter, turn):
-            self._heard(letter, turn)
+    def _closed(self, message: Message, turn: Turn) -> None:
+        if not self.earning.withholds(decode(message.body, RoundClose).agreement, message, turn):
+            self._heard(message, turn)
 
-    def _received(self, key: bytes, letter: Letter, value: Value, turn: Turn) -> None:
-        self.leases.step(key, lease.Received(letter.sender, value, letter.signed), turn)
+    def _received(self, key: bytes, message: Message, value: Value, turn: Turn) -> None:
+        self.leases.step(key, lease.Received(message.sender, value, message.signed), turn)
         state = self.leases.live.get(key)
-        if state is not None and letter.signed is not None and letter.signed in (state.close, state.delivery_ack):
-            self.node.kept.keep((letter.signed,))
+        if state is not None and message.signed is not None and message.signed in (state.close, state.delivery_ack):
+            self.node.kept.keep((message.signed,))
 
     # Effects
 
@@ -345,7 +353,7 @@ class Provider(Role):
     def _send(self, key: bytes, effect: Send, turn: Turn) -> None:
         value = effect.value
         if isinstance(value, Delivery):
-            self.node.errand(key, self._deliver_result(effect.to, value))
+            self.node.spawn_contained(key, self._deliver_result(effect.to, value))
             return
         if isinstance(value, Commit) and effect.after_save:
             turn.signed.append(lambda signed: self._own_commit(key, signed[id(value)]))
@@ -378,7 +386,7 @@ class Provider(Role):
         elif isinstance(transaction, CheckProof):
             turn.after.append(partial(self.proving.show, self.leases.live[key], transaction, self._post_later))
         elif isinstance(transaction, ForceRound | ForceCommit):
-            sealed = seal_keepsake(self._seal_key, encode(claim(self.leases.live[key]).opening), key)
+            sealed = seal_backup(self._seal_key, encode(claim(self.leases.live[key]).opening), key)
             self.node.transactions.post(
                 self, key, Post(msgspec.structs.replace(transaction, sealed_opening=sealed)), turn
             )
@@ -408,13 +416,13 @@ class Provider(Role):
         state, node = self.leases.live[key], self.node
         now_ms = node.ports.clock.now_ms()
         refusal = "disk full" if node.disk.lack else ""
-        refusal = refusal or refusal_of(state, self.promise.offer, node.lineage, node.postbox, now_ms)
+        refusal = refusal or refusal_of(state, self.promise.offer, node.lineage, node.envelope_codec, now_ms)
         if not refusal and not (self.promise.is_in(state.context.roster) or self.answers.is_in(state.context.roster)):
             refusal = "its offer is from before a restore, or of a lost store"
         refusal = refusal or policy_refusal(state, node)
         refusal = refusal or self.earning.refusal(state, turn) or self.ways.refusal(state)
         if refusal:
-            node.complaints.tell(logging.INFO, state.node.hex()[:8], f"assignment refused: {refusal}", kind=refusal)
+            node.fault_log.tell(logging.INFO, state.node.hex()[:8], f"assignment refused: {refusal}", kind=refusal)
         else:
             context = state.context
             node.kept.keep((state.assignment, context.job, context.agreement, *context.escrow.checkpoints))
@@ -445,7 +453,7 @@ class Provider(Role):
         if self.leases.live[key].runs > 1:
             turn.after.append(lambda: self._run(key))
         else:
-            self.node.errand(key, self._run(key))
+            self.node.spawn_contained(key, self._run(key))
 
     async def _run(self, key: bytes) -> None:
         def is_wanted() -> bool:
@@ -459,7 +467,7 @@ class Provider(Role):
             if ends_node(fault):
                 raise
             # An unforeseen failure: tell the requester's side, so that it asks another member.
-            self.node.complaints.note(key, fault)
+            self.node.fault_log.note(key, fault)
             event, blobs = Ended(lease.Unopenable(named(fault)))
         if event is None:
             return
@@ -473,7 +481,7 @@ class Provider(Role):
                 # A jury needs the arguments even if the caller hides them. They may have come only into memory.
                 turn.blobs.extend(filter(None, [self.held.in_memory(after.job.input_digest)]))
                 # The lease does not name the new state, which may be the head long before this node hears of it.
-                self.node.calendar.hold(key, map(blob_digest, blobs))
+                self.node.expiry_index.hold(key, map(blob_digest, blobs))
 
         self.node.put(ran)
 
@@ -486,10 +494,10 @@ class Provider(Role):
 
     def answered(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
         if answer.status == "unknown_agreement" and (state := self.leases.live.get(key)):
-            hold_until_newer_head(self.node.calendar, state.job, key)
+            hold_until_newer_head(self.node.expiry_index, state.job, key)
         if answer.status != "ok" and not (isinstance(transaction, Expire) and answer.status == "too_early"):
             log.info("ledger on %s: %s %s", key.hex()[:8], answer.status, answer.detail)
-            self.leases.step(key, lease.TransactionRefused(noun(transaction), answer.status, answer.detail), turn)
+            self.leases.step(key, lease.TransactionRefused(type_tag(transaction), answer.status, answer.detail), turn)
 
     def happened(self, event: bytes, proven: Proven, turn: Turn) -> None:
         self.earning.happened(event, proven, turn)
@@ -503,8 +511,8 @@ class Provider(Role):
                     self.pulses.paid(state)
                 self.leases.step(settlement.agreement, lease.Settled(settlement, proven), turn)
                 if state.job.core.effective_call:
-                    hold_head_after(self.node.calendar, state.job, settlement)
-                    self.node.calendar.hold(settlement.agreement, ())
+                    hold_head_after(self.node.expiry_index, state.job, settlement)
+                    self.node.expiry_index.hold(settlement.agreement, ())
         elif kind is WindowsOpened:
             opened = decode(event, WindowsOpened)
             if opened.cause == "roll":

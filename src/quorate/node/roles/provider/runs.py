@@ -25,11 +25,11 @@ from quorate.model.program import Program
 from quorate.model.units import Digest
 from quorate.mpc.frames import Trio
 from quorate.node.bandwidth import bandwidth_of
-from quorate.node.node import Shell
-from quorate.node.roles.provider.blob_cache import HeldBlobs
+from quorate.node.node import Node
+from quorate.node.roles.provider.blob_cache import BlobCache
 from quorate.node.roles.provider.data_sets import DataUnavailable, MemberData, wanted_set
 from quorate.node.roles.provider.enclave import EnclaveHost
-from quorate.node.roles.provider.selling.slot_scheduler import Holds, NoSlot
+from quorate.node.roles.provider.selling.slot_scheduler import NoSlot, SlotScheduler
 from quorate.node.roles.provider.wheels import MemberWheels, WheelsUnavailable
 from quorate.privacy.enclave_evidence import vouched_body
 from quorate.privacy.tier import Place
@@ -62,14 +62,14 @@ class Runs:
 
     def __init__(
         self,
-        node: Shell,
-        held: HeldBlobs,
+        node: Node,
+        held: BlobCache,
         arrays: Arrays,
         seal_key: SealKey,
         tell: Callable[[bytes, lease.LeaseEvent], None],
     ) -> None:
         self.arrays = arrays
-        self.holds = Holds(node, arrays)
+        self.holds = SlotScheduler(node, arrays)
         self.enclave: EnclaveHost | None = None
         self.wheels: MemberWheels | None = None
         self._awaiting_data: set[bytes] = set()

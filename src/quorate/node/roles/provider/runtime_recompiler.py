@@ -13,7 +13,7 @@ from pathlib import Path
 
 from quorate.errors import QuorateError
 from quorate.execute.runtimes.published import published, runtime_named
-from quorate.execute.runtimes.store import RuntimeShelf
+from quorate.execute.runtimes.store import RuntimeStore
 from quorate.node.roles.provider.memory import memory_available
 
 log = logging.getLogger("quorate.node")
@@ -21,7 +21,7 @@ log = logging.getLogger("quorate.node")
 COMMAND = (sys.executable, "-I", "-B", "-m", "quorate.node.roles.provider.runtime_recompiler")
 
 
-async def prepare_again(shelf: RuntimeShelf, guest_memory_bytes: int) -> None:
+async def prepare_again(shelf: RuntimeStore, guest_memory_bytes: int) -> None:
     """Tries once for each runtime that a guest with this memory could use. A failure is only logged."""
     for known in published():
         if known.runtime.memory_bytes_min > guest_memory_bytes or not shelf.is_for_another_build(known):
@@ -52,7 +52,7 @@ def main(folder: str, name: str) -> None:
     from quorate.execute.runtimes.install import Installer
 
     try:
-        installer = Installer(RuntimeShelf(Path(folder)), runtime_named(name), lambda line: None)
+        installer = Installer(RuntimeStore(Path(folder)), runtime_named(name), lambda line: None)
         asyncio.run(installer.add(None, memory_available()))
     except QuorateError as fault:
         print(fault)

@@ -14,7 +14,7 @@ from quorate.model.effects import Post
 from quorate.model.transaction import Expire
 from quorate.model.units import Millis
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 
 QUIET_MS = 60_000
 """A lease is asked about when it has not moved for so long, and then again after each such time."""
@@ -22,10 +22,8 @@ ASKED_MAX = 64
 """So many are asked about at once. They take turns."""
 
 
-class QuietLeases:
-    def __init__(
-        self, node: Shell, live: Mapping[bytes, LeaseState], post: Callable[[bytes, Post, Turn], None]
-    ) -> None:
+class StaleLeases:
+    def __init__(self, node: Node, live: Mapping[bytes, LeaseState], post: Callable[[bytes, Post, Turn], None]) -> None:
         self._node, self._live, self._post = node, live, post
         self._last = b""
         self._look = node.alarm("quiet leases", self._ask)

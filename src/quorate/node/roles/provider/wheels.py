@@ -23,7 +23,7 @@ from quorate.execute.native.program import NO_WHEELS, lock_of
 from quorate.execute.packages.cache import in_thread
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.model.wheel_lock import Wheel, WheelLock
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.packages import download, file_range, patience_s, wait_while
 from quorate.node.range_requests import PAUSE_S
 
@@ -41,7 +41,7 @@ class WheelsUnavailable(Exception):
 
 
 class MemberWheels:
-    def __init__(self, node: Shell, native: OfferedScripts) -> None:
+    def __init__(self, node: Node, native: OfferedScripts) -> None:
         self._node = node
         self._native = native
         self._files = native.store.files
@@ -58,7 +58,7 @@ class MemberWheels:
         await wait_while(is_wanted, task)
         if task.done():
             return task.result()
-        self._node.errand(key, self._finish_unpaid(modules[0].digest, task))
+        self._node.spawn_contained(key, self._finish_unpaid(modules[0].digest, task))
         return AsyncExitStack()
 
     async def _finish_unpaid(self, lock: Digest, task: asyncio.Future[AsyncExitStack]) -> None:
@@ -80,7 +80,7 @@ class MemberWheels:
             async with self._turns.setdefault((modules[0].digest, source), asyncio.Lock()):
                 for sent in modules[1:]:
                     await self._keep(sent.code, lock)
-                ready = store.environment(lock, self._native.wardens, partial(self._from_mesh, source))
+                ready = store.environment(lock, self._native.supervisors, partial(self._from_mesh, source))
                 await held.enter_async_context(ready)
         except QuorateError as fault:
             log.info("no wheels for %s: %s", key.hex()[:8], fault)

@@ -10,23 +10,23 @@ from quorate.execute.kinds import blobs_of, kind_of
 from quorate.jobs.requester.state import JobState
 from quorate.model.units import Digest, NodeId
 from quorate.node.loop_turn import Turn
-from quorate.node.retention.expiry_index import Calendar
+from quorate.node.retention.expiry_index import ExpiryIndex
 
 
-class Lending:
+class BlobAccess:
     """A member gets what its job needs, while that job is open. Everybody gets programs and states of contracts."""
 
-    def __init__(self, live: Mapping[bytes, JobState], calendar: Calendar, began_ms: int) -> None:
+    def __init__(self, live: Mapping[bytes, JobState], expiry_index: ExpiryIndex, began_ms: int) -> None:
         self._began_ms = began_ms
         self._live = live
-        self._calendar = calendar
+        self._expiry_index = expiry_index
         self._needs: dict[bytes, set[Digest]] = {}
         self._jobs = defaultdict[Digest, set[bytes]](set)
         self.locks: set[Digest] = set()
         """The programs of open jobs that are lists of wheels."""
 
     def allows(self, peer: NodeId, digest: Digest) -> bool:
-        return any(self.jobs_needing(peer, digest)) or self._calendar.is_held(digest)
+        return any(self.jobs_needing(peer, digest)) or self._expiry_index.is_held(digest)
 
     def jobs_needing(self, peer: NodeId, digest: Digest) -> Iterator[bytes]:
         states = (self._live.get(job) for job in self._jobs.get(digest, ()))

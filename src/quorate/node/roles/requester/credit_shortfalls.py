@@ -23,9 +23,9 @@ from quorate.market.pricing import escrow_micro
 from quorate.model.money import Holdings
 from quorate.model.transaction import Answer, OpenEscrow
 from quorate.model.units import NodeId
-from quorate.node.ledger_client import Purse
+from quorate.node.ledger_client import LedgerClient
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 
 LOOK_S = 0.25
 MARGIN_MS = 2_000
@@ -34,10 +34,10 @@ MARGIN_MS = 2_000
 
 class Shortfalls:
     def __init__(
-        self, node: Shell, live: Mapping[bytes, JobState], step: Callable[[bytes, TransactionRefused, Turn], None]
+        self, node: Node, live: Mapping[bytes, JobState], step: Callable[[bytes, TransactionRefused, Turn], None]
     ) -> None:
         self._node, self._live, self._step = node, live, step
-        self._purse = node.part(Purse)
+        self._ledger_client = node.part(LedgerClient)
         self._needs: dict[NodeId, dict[bytes, int]] = {}
 
     def refused(self, job: bytes, opening: OpenEscrow, answer: Answer) -> None:
@@ -45,7 +45,7 @@ class Shortfalls:
         account = opening.agreement.requester
         needed_micro = int(answer.detail) if answer.detail.isdecimal() else escrow_micro(opening.agreement)
         if account not in self._needs:
-            self._node.errand(job, self._attend(account))
+            self._node.spawn_contained(job, self._attend(account))
         self._needs.setdefault(account, {}).setdefault(job, needed_micro)
 
     async def _attend(self, account: NodeId) -> None:
@@ -57,7 +57,7 @@ class Shortfalls:
                     key not in needs and one.value.core.requester == account for key, one in self._live.items()
                 )
                 with contextlib.suppress(QuorateError):
-                    self._decide(needs, await self._purse.holdings(account), others)
+                    self._decide(needs, await self._ledger_client.holdings(account), others)
                 for job in [job for job in needs if job not in self._live or self._live[job].stage != "escrow"]:
                     del needs[job]
                 await asyncio.sleep(LOOK_S)

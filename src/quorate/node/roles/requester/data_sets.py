@@ -16,17 +16,17 @@ from quorate.errors import AboveCap, InvalidField, UnknownData
 from quorate.model.dataset import CHUNK_BLOCKS, SEALED_BLOCK_BYTES, DataOrder, DataUse, sealed_chunk_bytes
 from quorate.model.units import Digest
 from quorate.model.views import HeldData
-from quorate.node.data_store import SETS_MAX, DataShelf
+from quorate.node.data_store import SETS_MAX, DataStore
 
 TENANT_SETS_MAX = SETS_MAX // 8
 """So that one tenant does not take all places of the node."""
 ADD_AGAIN = "add it again with `quorate data add PATH`, which sends only what is missing"
 
 
-class DataDesk:
-    """What the verbs about data sets do. `granted` names the tenants who have granted a set to a caller."""
+class DataHandler:
+    """What the endpoints about data sets do. `granted` names the tenants who have granted a set to a caller."""
 
-    def __init__(self, shelf: DataShelf) -> None:
+    def __init__(self, shelf: DataStore) -> None:
         self.granted: Callable[[Caller, bytes], list[bytes]] = lambda caller, data: []
         self._shelf = shelf
 

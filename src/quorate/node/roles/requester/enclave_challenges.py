@@ -15,7 +15,7 @@ from quorate.jobs.requester.state import JobState
 from quorate.model.enclave import EvidenceOrder, GatheredEvidence, MemberEvidence
 from quorate.model.units import Digest, NodeId
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.verify.methods import method_of
 
 AGAIN_MS = 1_000
@@ -31,8 +31,8 @@ class _Gathering(NamedTuple):
     news: asyncio.Event
 
 
-class EvidenceDesk:
-    def __init__(self, node: Shell, jobs: Mapping[bytes, JobState]) -> None:
+class EvidenceHandler:
+    def __init__(self, node: Node, jobs: Mapping[bytes, JobState]) -> None:
         self._node = node
         self._jobs = jobs
         self._open: dict[object, _Gathering] = {}

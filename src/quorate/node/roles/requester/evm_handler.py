@@ -9,7 +9,7 @@ from functools import partial
 from quorate import errors
 from quorate.jobs.requester.state import JobState
 from quorate.ledger.evm import Unsigned, unfit_for_evm
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.codec import decode
 from quorate.model.evm import (
     EVM_RESULT_BYTES_MAX,
@@ -24,7 +24,7 @@ from quorate.model.trap import RunStatus
 from quorate.model.units import DIGEST_BYTES, Digest, JobId, NodeId
 from quorate.model.validators import ValidatorSet
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.receipt.evm import evm_digest, evm_receipt_of, is_of_seat
 
 ROUNDS, ROUND_S = 10, 1.0
@@ -66,10 +66,10 @@ class _Gathering:
         return next((given.refusal for given in refused if signers.vouched_by(self.alike(given))), "")
 
 
-class EvmDesk:
+class EvmHandler:
     """Belongs to one node. Both questions raise why the signers refuse, and NoNetwork if too few answer."""
 
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: Node) -> None:
         self._node = node
         self._open: dict[bytes, _Gathering] = {}
         node.read(EvmSignatureGiven, self._given)
@@ -122,17 +122,17 @@ class EvmDesk:
             if signer not in gathering.answers or gathering.answers[signer].refusal:
                 turn.send(signer, gathering.ask, after_save=False)
 
-    def _given(self, letter: Letter, turn: Turn) -> None:
-        given, signers = decode(letter.body, EvmSignatureGiven), self._node.lineage.newest
+    def _given(self, message: Message, turn: Turn) -> None:
+        given, signers = decode(message.body, EvmSignatureGiven), self._node.lineage.newest
         gathering = self._open.get(given.nonce)
-        if gathering is None or letter.sender not in signers.accounts:
+        if gathering is None or message.sender not in signers.accounts:
             return
         digest = evm_digest(self._node.network, gathering.ask.job, given.statement)
         fits = not given.refusal and (given.statement is None) == (gathering.ask.exhibit is None)
-        signed = EvmSignature(letter.sender, given.signature)
+        signed = EvmSignature(message.sender, given.signature)
         if given.refusal not in _REFUSALS and not (fits and is_of_seat(signers, digest, signed)):
             raise errors.BadSignature("does not verify", field="evm signature")
-        gathering.answers[letter.sender] = given
+        gathering.answers[message.sender] = given
         if set(gathering.alike(given)) >= set(signers.accounts):
             gathering.all_agree.set()
 

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from quorate.jobs.requester.receipt import drawn_members
 from quorate.jobs.requester.state import JobState
 from quorate.model.effects import Send
-from quorate.model.evidence import PARCEL_BYTES_MAX
+from quorate.model.evidence import INLINE_BLOB_BYTES_MAX
 from quorate.model.units import Digest, NodeId
 from quorate.node.loop_turn import Turn
 from quorate.ports import Blobs
@@ -15,7 +15,7 @@ from quorate.ports import Blobs
 SENT_MAX = 4096
 
 
-class Parcels:
+class InlineBlobs:
     """An input goes along each time, and a program the first time. A member that lacks a blob still asks for it."""
 
     def __init__(self, blobs: Blobs) -> None:
@@ -40,6 +40,6 @@ class Parcels:
 
     def _send(self, digest: Digest, briefs: Sequence[Send], turn: Turn) -> None:
         data = self._blobs.small(digest)
-        if data is not None and len(data) <= PARCEL_BYTES_MAX:
+        if data is not None and len(data) <= INLINE_BLOB_BYTES_MAX:
             for brief in briefs:
                 turn.send_along(brief.to, data, after_save=brief.after_save)

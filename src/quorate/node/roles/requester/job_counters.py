@@ -12,7 +12,7 @@ from quorate.jobs.requester.state import JobState
 from quorate.jobs.timeline import vote_state
 from quorate.model.monitoring_views import PERIODS_KEPT, Period, PeriodCount
 from quorate.model.units import HOUR_MS, MicroCredits
-from quorate.node.retention.expiry_index import Calendar
+from quorate.node.retention.expiry_index import ExpiryIndex
 from quorate.node.roles.requester.job_history import Accounts
 from quorate.node.rows import pack, unpack
 
@@ -49,27 +49,27 @@ def sums_of(state: JobState) -> Sums:
     return Sums(counted, {round(took_ms, 2 - len(str(took_ms))): 1} if state.state == "completed" else {})
 
 
-def add_to_counts(calendar: Calendar, account: bytes, more: Sums, now_ms: int) -> None:
+def add_to_counts(expiry_index: ExpiryIndex, account: bytes, more: Sums, now_ms: int) -> None:
     """The rows go into the save that settles the job, so a crash counts it once."""
     for per, period_ms in PERIOD_MS.items():
         for whose in (account, _ALL):
             name = f"count_{per}", whose + (now_ms // period_ms).to_bytes(4)
-            row = calendar.rows.load(*name)
+            row = expiry_index.rows.load(*name)
             if row is None:
-                calendar.plan([name], PERIODS_KEPT[per] * period_ms // (24 * HOUR_MS), calendar.hour())
+                expiry_index.plan([name], PERIODS_KEPT[per] * period_ms // (24 * HOUR_MS), expiry_index.hour())
             sums = unpack(row, Sums) if row else Sums()
             sums.add(more)
-            calendar.rows.put(*name, pack(sums))
+            expiry_index.rows.put(*name, pack(sums))
 
 
 async def counted(
-    calendar: Calendar, accounts: Accounts, per: Period, last: int, now_ms: int
+    expiry_index: ExpiryIndex, accounts: Accounts, per: Period, last: int, now_ms: int
 ) -> tuple[tuple[PeriodCount, ...], PeriodCount]:
     """The `last` periods, and their total."""
     period_ms, total, found = PERIOD_MS[per], Sums(), defaultdict[int, Sums](Sums)
     first = now_ms // period_ms - last + 1
     for whose in (_ALL,) if accounts is None else tuple(accounts):
-        rows = calendar.rows.store.scan(f"count_{per}", after=whose + (first - 1).to_bytes(4), limit=last)
+        rows = expiry_index.rows.store.scan(f"count_{per}", after=whose + (first - 1).to_bytes(4), limit=last)
         end = whose + (first + last).to_bytes(4)
         for read, (key, row) in enumerate(rows):
             if key >= end:

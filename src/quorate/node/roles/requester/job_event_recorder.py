@@ -11,18 +11,18 @@ from quorate.jobs.timeline import steps_of, vote_state
 from quorate.model.monitoring_views import StepView
 from quorate.model.outcome import ENDINGS
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.roles.requester.job_counters import add_to_counts, sums_of
 from quorate.node.roles.requester.job_feed import Feed
 from quorate.node.roles.requester.job_history import final_listing
 from quorate.node.telemetry.spans import ROOT, Span
 
 
-class Chronicle:
-    def __init__(self, node: Shell) -> None:
+class JobEventRecorder:
+    def __init__(self, node: Node) -> None:
         self._node = node
         self._outlines: dict[bytes, tuple[object, ...]] = {}
-        self.feed = Feed(node.calendar, node.ports.clock)
+        self.feed = Feed(node.expiry_index, node.ports.clock)
         # Prometheus sees no rise in a series that begins with its first count.
         node.telemetry.count("quorate_streams", by=0)
         for ending in ENDINGS:
@@ -38,7 +38,11 @@ class Chronicle:
             turn.drop(self._outlines, state.job_id)
             turn.save(*final_listing(state))
             turn.ended["counts", state.job_id] = partial(
-                add_to_counts, self._node.calendar, state.job.signer, sums_of(state), self._node.ports.clock.now_ms()
+                add_to_counts,
+                self._node.expiry_index,
+                state.job.signer,
+                sums_of(state),
+                self._node.ports.clock.now_ms(),
             )
             turn.after.append(partial(self._measure, state, steps_of(state)))
 

@@ -17,7 +17,7 @@ from itertools import takewhile
 from quorate.jobs.requester.state import JobState
 from quorate.model.units import DAY_MS, DIGEST_BYTES, JobId
 from quorate.node.loop_turn import Turn
-from quorate.node.retention.expiry_index import Calendar
+from quorate.node.retention.expiry_index import ExpiryIndex
 from quorate.node.roles.requester.job_history import Accounts
 from quorate.ports import Clock
 
@@ -30,10 +30,10 @@ _HIGHEST = ("feed", b"mark")
 
 
 class Feed:
-    def __init__(self, calendar: Calendar, clock: Clock) -> None:
-        self._calendar = calendar
+    def __init__(self, expiry_index: ExpiryIndex, clock: Clock) -> None:
+        self._expiry_index = expiry_index
         self._clock = clock
-        self._given = max(self._by_clock(), int.from_bytes(calendar.rows.load(*_HIGHEST) or b""))
+        self._given = max(self._by_clock(), int.from_bytes(expiry_index.rows.load(*_HIGHEST) or b""))
         self._shown = self._given
         self._unsaved: OrderedDict[int, JobState] = OrderedDict()
         self._open: OrderedDict[JobId, tuple[int, JobState]] = OrderedDict()
@@ -47,8 +47,8 @@ class Feed:
         if state.stage == "done":
             turn.save(_SETTLED, mark.to_bytes(8), state.job_id + state.job.signer)
             turn.save(*_HIGHEST, mark.to_bytes(8))
-            self._calendar.plan([(_SETTLED, mark.to_bytes(8))], FEED_DAYS, self._calendar.hour())
-            self._calendar.use([_HIGHEST], FEED_DAYS)
+            self._expiry_index.plan([(_SETTLED, mark.to_bytes(8))], FEED_DAYS, self._expiry_index.hour())
+            self._expiry_index.use([_HIGHEST], FEED_DAYS)
         turn.put(self._unsaved, mark, state)
         turn.after.append(partial(self._saved, mark))
 
@@ -74,7 +74,7 @@ class Feed:
 
     def after(self, cursor: int, accounts: Accounts) -> tuple[list[tuple[int, JobId]], int]:
         """A portion of the changes that follow `cursor`, and the mark up to which it is complete."""
-        rows = self._calendar.rows.store.scan(_SETTLED, after=cursor.to_bytes(8), limit=PORTION)
+        rows = self._expiry_index.rows.store.scan(_SETTLED, after=cursor.to_bytes(8), limit=PORTION)
         found = [(int.from_bytes(key), JobId(row[:DIGEST_BYTES]), row[DIGEST_BYTES:]) for key, row in rows]
         newer = takewhile(lambda entry: entry[0] > cursor, reversed(self._open.values()))
         found = sorted((*found, *((mark, state.job_id, state.job.signer) for mark, state in newer)))[:PORTION]

@@ -1,4 +1,5 @@
-"""Does what users ask of a requester's node. The verbs in `api/endpoints/` call it, once they have checked who asks."""
+"""Does what users ask of a requester's node. The endpoints in `api/endpoints/` call it, once they have checked who
+asks."""
 
 from __future__ import annotations
 
@@ -33,17 +34,17 @@ from quorate.model.submission import Accepted, Await, DeployOrder, Draws, JobIds
 from quorate.model.transaction import AskContract, ContractHead
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, JobId
 from quorate.model.views import Explanation, JobList, JobView, LiveView, NetworkView, Quote
-from quorate.node.blob_fetcher import Shelf
+from quorate.node.blob_fetcher import BlobStore
 from quorate.node.enclave_rules import require_family
-from quorate.node.key_handler import KeyDesk
+from quorate.node.key_handler import KeyHandler
 from quorate.node.loop_turn import Turn, in_steps, in_turn
 from quorate.node.retention.expiry_index import YEAR_DAYS
 from quorate.node.roles.requester import views
-from quorate.node.roles.requester.data_sets import DataDesk
-from quorate.node.roles.requester.evm_handler import EvmDesk
+from quorate.node.roles.requester.data_sets import DataHandler
+from quorate.node.roles.requester.evm_handler import EvmHandler
 from quorate.node.roles.requester.job_history import Accounts
 from quorate.node.roles.requester.market import market, ranking
-from quorate.node.roles.requester.monitoring import WatchDesk
+from quorate.node.roles.requester.monitoring import MonitoringHandler
 from quorate.node.roles.requester.retention import RESULT_DAYS, outputs_of
 from quorate.node.roles.requester.role import Requester
 from quorate.privacy.tiers import tier_of
@@ -56,8 +57,8 @@ CHECKED_AT_ONCE = 32
 may have thousands."""
 
 
-class JobDesk:
-    """The desk of one requester's role. When it acknowledges something, that is already on disk."""
+class JobHandler:
+    """The handler of one requester's role. When it acknowledges something, that is already on disk."""
 
     def __init__(self, requester: Requester, granted: Callable[[Caller, bytes], tuple[bytes, ...]]) -> None:
         self.granted = granted
@@ -66,16 +67,16 @@ class JobDesk:
         self._jobs = requester.jobs
         self._unsaved_keys: dict[bytes, bytes] = {}
         self._unsaved_jobs: dict[JobId, bool] = {}
-        self.data = DataDesk(self._node.data)
-        self.watch = WatchDesk(requester)
+        self.data = DataHandler(self._node.data)
+        self.watch = MonitoringHandler(requester)
         self.juries = requester.juries
-        self.evm = EvmDesk(self._node)
-        self.policing = requester.policing
+        self.evm = EvmHandler(self._node)
+        self.policy_enforcement = requester.policy_enforcement
         self.genesis = self._node.genesis
         self.node_id = self._node.node_id
 
     @property
-    def blobs(self) -> Shelf:
+    def blobs(self) -> BlobStore:
         return self._node.ports.blobs
 
     def require_room(self) -> None:
@@ -93,7 +94,7 @@ class JobDesk:
             self._require_true_clock()
             self._node.require_room(ledger=False)
         for bundle in submission.bundles:
-            self._node.postbox.directory.bring(bundle)
+            self._node.envelope_codec.directory.bring(bundle)
         jobs = await self._all_admitted(submission)
         self._requester.paying.require_ledger(self._new(submission.orders))
         self.data.require_whole(use for job in jobs for use in job.core.data)
@@ -142,7 +143,7 @@ class JobDesk:
 
     def _admitted(self, order: Order) -> Job:
         checked_name(order.name)
-        self._node.postbox.verify(order.job)
+        self._node.envelope_codec.verify(order.job)
         job = job_of(order.job.body)
         if order.job.noun != "job" or order.job.signer != job.core.requester:
             raise InvalidField("not signed by the requester it names", field="requester")
@@ -183,7 +184,7 @@ class JobDesk:
 
     def _begin_all(self, orders: Sequence[Order], turn: Turn) -> Generator[None, None, list[JobId]]:
         self._node.service.require_serving()  # it may have been drained while the orders were checked
-        judge, said = self.policing.batch(), dict[bytes, tuple[str, ...]]()
+        judge, said = self.policy_enforcement.batch(), dict[bytes, tuple[str, ...]]()
         for order in orders:  # check all orders first, so that a conflict or a refusal starts no job
             if not self._already(order) and judge and order.job.body not in said:
                 said[order.job.body] = judge(job_of(order.job.body).core, body_digest("job", order.job.body))
@@ -235,7 +236,7 @@ class JobDesk:
         turn.save("client_key", key, job_id)
         turn.put(self._unsaved_keys, key, job_id)
         turn.after.append(saved)
-        self._node.calendar.use([("client_key", key)], YEAR_DAYS)
+        self._node.expiry_index.use([("client_key", key)], YEAR_DAYS)
 
     async def draws(self, ask: JobIds) -> Draws:
         """The draws of jobs that wait for wrapped keys. Waits until there is at least one."""
@@ -341,7 +342,7 @@ class JobDesk:
         shown = await (self._requester.contracts.agreed_output(state) if core.effective_call else self._plan(core))
         if state.proved:
             shown = await self.blobs.get(core.program.digest) or b""
-        keys = await self._node.part(KeyDesk).signers_keys(state.job)
+        keys = await self._node.part(KeyHandler).signers_keys(state.job)
         return views.receipt(state, self._node, self._requester.trade, shown, keys)
 
     async def _plan(self, core: JobCore) -> bytes:
@@ -359,7 +360,7 @@ class JobDesk:
 
     async def quote(self, request: QuoteRequest) -> Quote:
         self._require_welcome(request.core)
-        self.policing.require_quotable(request.core)
+        self.policy_enforcement.require_quotable(request.core)
         if _is_here(request.core):
             return quoted_here(request.core)
         await self._requester.finder.find(request.core)
@@ -376,11 +377,11 @@ class JobDesk:
     # Contracts
 
     async def contract(self, ask: AskContract) -> ContractHead:
-        """See `ContractDesk.head`."""
+        """See `ContractHandler.head`."""
         return await self._requester.contracts.head(ask)
 
     async def deploy(self, order: DeployOrder) -> ContractHead:
-        """See `ContractDesk.deploy`."""
+        """See `ContractHandler.deploy`."""
         return await self._requester.contracts.deploy(order)
 
 

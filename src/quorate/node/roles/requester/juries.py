@@ -22,7 +22,7 @@ from quorate.ledger.state import RETAIN_MS
 from quorate.ledger.status import Status
 from quorate.market.matching import term_ms
 from quorate.market.pricing import spend_at_most
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.agreement import Agreement
 from quorate.model.codec import Value, decode
 from quorate.model.dispute import JOB_BYTES_MAX, AskCase, AskExhibits, Case, CaseNews, Refuted
@@ -30,14 +30,14 @@ from quorate.model.job import Job
 from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.views import JobView
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.retention.expiry_index import YEAR_DAYS
-from quorate.node.role import LetterReader
+from quorate.node.role import MessageHandler
 
 ASK_AGAIN_S, ANSWER_S = 1.0, 10.0
 HOLDER_ABSENCE_S = 3.0
 EXHIBIT_PAUSES_S = (0.2, 2.0)
-"""How long a holder has to hear that its blobs will be asked for. The second try is for a slow or lost letter."""
+"""How long a holder has to hear that its blobs will be asked for. The second try is for a slow or lost message."""
 REMEMBERED_MAX = 256
 REFUTATION = "refutation"
 BEYOND = {
@@ -53,7 +53,7 @@ CHANNEL = "it was paid through a channel, so the ledger never saw its result and
 class Juries:
     """`known` finds a job of this node, also one that has ended."""
 
-    def __init__(self, node: Shell, known: Callable[[JobId], JobState | None]) -> None:
+    def __init__(self, node: Node, known: Callable[[JobId], JobState | None]) -> None:
         self._node = node
         self._known = known
         self._news: OrderedDict[JobId, CaseNews] = OrderedDict()
@@ -64,7 +64,7 @@ class Juries:
     def restore(self) -> None:
         self._refuted = {key: decode(row, Refuted) for key, row in self._node.ports.store.scan(REFUTATION)}
 
-    def letters(self) -> Mapping[type[Value], LetterReader]:
+    def message_handlers(self) -> Mapping[type[Value], MessageHandler]:
         return {CaseNews: self._told, AskExhibits: self._asked_exhibits}
 
     # The accuser's side
@@ -111,10 +111,10 @@ class Juries:
     def _send_question(self, job: JobId, turn: Turn) -> None:
         turn.send(self._node.ports.chain.address, AskCase(self._node.network, job), after_save=False)
 
-    def _told(self, letter: Letter, turn: Turn) -> None:
-        if not self._node.ports.chain.speaks(letter.sender):
+    def _told(self, message: Message, turn: Turn) -> None:
+        if not self._node.ports.chain.speaks(message.sender):
             return
-        news = decode(letter.body, CaseNews)
+        news = decode(message.body, CaseNews)
         self._news[news.job] = news
         if len(self._news) > REMEMBERED_MAX:
             self._news.popitem(last=False)
@@ -186,9 +186,9 @@ class Juries:
 
     # The side of the disputed job
 
-    def _asked_exhibits(self, letter: Letter, turn: Turn) -> None:
+    def _asked_exhibits(self, message: Message, turn: Turn) -> None:
         """Anybody may read a public job. Its node lends the blobs only while the job can be disputed."""
-        job = decode(letter.body, AskExhibits).job
+        job = decode(message.body, AskExhibits).job
         state = self._known(job)
         if state is None or state.settled is None or beyond_juries(state.value.core, state.job.body):
             return
@@ -197,7 +197,7 @@ class Juries:
             if len(self._exhibits) > REMEMBERED_MAX:
                 self._exhibits.popitem(last=False)
 
-    def lends(self, peer: NodeId, blob: Digest) -> bool:
+    def may_download(self, peer: NodeId, blob: Digest) -> bool:
         return any(blob in blobs for blobs in self._exhibits.values())
 
     def refuted(self, event: bytes, turn: Turn) -> None:
@@ -206,7 +206,7 @@ class Juries:
         if said.job not in self._refuted and self._known(said.job):
             turn.save(REFUTATION, said.job, event)
             turn.put(self._refuted, said.job, said)
-            self._node.calendar.use([(REFUTATION, said.job)], YEAR_DAYS)
+            self._node.expiry_index.use([(REFUTATION, said.job)], YEAR_DAYS)
 
     def shown(self, view: JobView) -> JobView:
         """The view of a job, with the jury that has refuted it."""

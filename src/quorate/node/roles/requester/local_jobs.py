@@ -26,9 +26,9 @@ from quorate.model.own_machine import OwnMachine
 from quorate.model.units import HOUR_MS, Digest
 from quorate.model.views import LivePart, LiveView, MemberPulse
 from quorate.node.fault_log import ends_node
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.roles.provider.data_sets import DataUnavailable, MemberData, wanted_set
-from quorate.node.roles.provider.resources import Duty
+from quorate.node.roles.provider.resources import ProviderResources
 from quorate.node.roles.provider.role import Provider
 from quorate.node.roles.provider.runs import named
 from quorate.node.roles.provider.selling.slot_scheduler import NoSlot
@@ -43,8 +43,8 @@ FIRST_USUAL_MS = 500
 class OwnWorkers:
     """Give it a `duty` before the start if the node is to run jobs without being a provider."""
 
-    def __init__(self, node: Shell, jobs: Machines[JobState, JobEvent, Effect], device_class: DeviceClass) -> None:
-        self.duty: Duty | None = None
+    def __init__(self, node: Node, jobs: Machines[JobState, JobEvent, Effect], device_class: DeviceClass) -> None:
+        self.provider_resources: ProviderResources | None = None
         self._node = node
         self._jobs = jobs
         self._device_class = device_class
@@ -52,19 +52,19 @@ class OwnWorkers:
         self._usual_ms = FIRST_USUAL_MS
 
     async def open(self) -> None:
-        if self.duty is not None:
-            await self.duty.engine.start()
-            offer = await self.duty.measure(self.duty.engine)
-            if self.duty.functions is not None:
-                offer = msgspec.structs.replace(offer, functions=await self.duty.functions.survey())
-            self._own = offer, Arrays(self.duty.engine, offer.slots)
-            if self.duty.functions is not None:
-                await self.duty.functions.survey()
-                self._node.spawn(self.duty.functions.watch(lambda sold: None))
+        if self.provider_resources is not None:
+            await self.provider_resources.engine.start()
+            offer = await self.provider_resources.measure(self.provider_resources.engine)
+            if self.provider_resources.functions is not None:
+                offer = msgspec.structs.replace(offer, functions=await self.provider_resources.functions.survey())
+            self._own = offer, Arrays(self.provider_resources.engine, offer.slots)
+            if self.provider_resources.functions is not None:
+                await self.provider_resources.functions.survey()
+                self._node.spawn(self.provider_resources.functions.watch(lambda sold: None))
 
     async def close(self) -> None:
-        if self.duty is not None:
-            await self.duty.engine.close()
+        if self.provider_resources is not None:
+            await self.provider_resources.engine.close()
 
     @cached_property
     def _provider(self) -> Provider | None:
@@ -103,11 +103,11 @@ class OwnWorkers:
     def _offer(self) -> Offer | None:
         if self._provider:
             return self._provider.promise.offer
-        if self._own is None or self.duty is None:
+        if self._own is None or self.provider_resources is None:
             return None
         offer = self._own[0]
-        installed = self.duty.installed(offer.memory_bytes_max)
-        functions = self.duty.functions.offered if self.duty.functions else ()
+        installed = self.provider_resources.installed(offer.memory_bytes_max)
+        functions = self.provider_resources.functions.offered if self.provider_resources.functions else ()
         installed += tuple(function.capability for function in functions)
         return msgspec.structs.replace(offer, capabilities=offer.capabilities + installed, functions=functions)
 
@@ -115,7 +115,7 @@ class OwnWorkers:
 
     def carry_out(self, key: bytes, effect: Effect) -> None:
         """A run need not wait for the save, because nobody else hears of it."""
-        self._node.errand(key, self._run(key) if isinstance(effect, Run) else self._stop(key))
+        self._node.spawn_contained(key, self._run(key) if isinstance(effect, Run) else self._stop(key))
 
     def _is_wanted(self, key: bytes) -> bool:
         state = self._jobs.live.get(key)

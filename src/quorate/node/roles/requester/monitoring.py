@@ -46,11 +46,11 @@ GATHER_S = 0.05
 _NOTHING = MicroCredits(0)
 
 
-class WatchDesk:
+class MonitoringHandler:
     def __init__(self, requester: Requester) -> None:
         self._requester = requester
         self._node = requester.node
-        self._feed = requester.chronicle.feed
+        self._feed = requester.event_recorder.feed
         self._now_ms = self._node.ports.clock.now_ms
 
     # Streams
@@ -164,7 +164,7 @@ class WatchDesk:
     # All jobs
 
     async def counts(self, accounts: Accounts, per: Period, last: int) -> Counts:
-        periods, total = await counted(self._node.calendar, accounts, per, last, self._now_ms())
+        periods, total = await counted(self._node.expiry_index, accounts, per, last, self._now_ms())
         unsettled = self._requester.history.unsettled(accounts)
         return Counts(
             per=per,

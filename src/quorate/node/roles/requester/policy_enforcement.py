@@ -11,17 +11,17 @@ from quorate.market.offer_book import Listing
 from quorate.model.job import JobCore
 from quorate.model.policy_views import FactsWanted, PolicyFacts, ShownOffer
 from quorate.model.units import NodeId
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.roles.requester.buying.credentials import Presentations
-from quorate.node.roles.requester.buying.market_state import Trade
+from quorate.node.roles.requester.buying.market_state import MarketState
 from quorate.policy.facts import Fields, JobQuestion, job_facts, offer_facts
 from quorate.policy.job_start import judged, shadow_lines
 from quorate.policy.rules import decide_each
 
 
-class Policing:
+class PolicyEnforcement:
     def __init__(
-        self, node: Shell, trade: Trade, presentations: Presentations, jobs: Callable[[], Iterable[JobState]]
+        self, node: Node, trade: MarketState, presentations: Presentations, jobs: Callable[[], Iterable[JobState]]
     ) -> None:
         self._node = node
         self._trade = trade

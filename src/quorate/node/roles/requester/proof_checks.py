@@ -13,17 +13,17 @@ from quorate.model.transaction import JOB_PROOF_BYTES_MAX, ProofFiles
 from quorate.model.units import Digest
 from quorate.node.blob_fetcher import Allowance
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 
 AT_ONCE = 2
 """The other threads of the node stay free for its disk."""
 
 
-class Verifying:
+class ProofChecks:
     """`step` passes an event to a job. `is_open` says whether a job is still under way."""
 
     def __init__(
-        self, node: Shell, step: Callable[[bytes, JobEvent, Turn], None], is_open: Callable[[bytes], bool]
+        self, node: Node, step: Callable[[bytes, JobEvent, Turn], None], is_open: Callable[[bytes], bool]
     ) -> None:
         self._node = node
         self._step = step
@@ -35,13 +35,13 @@ class Verifying:
         """A member repeats its opening while it waits."""
         if (key := (state.job_id, wish.opening.member)) not in self._under_way:
             self._under_way.add(key)
-            self._node.errand(wish.opening.member, self._verify(state, wish))
+            self._node.spawn_contained(wish.opening.member, self._verify(state, wish))
 
     async def _verify(self, state: JobState, wish: VerifyProof) -> None:
         try:
             event = await self._judged(state, wish)
         except UnsupportedMachine as fault:  # this says nothing about the proof
-            self._node.complaints.note(state.job_id, fault)
+            self._node.fault_log.note(state.job_id, fault)
             return
         finally:
             self._under_way.discard((state.job_id, wish.opening.member))

@@ -13,16 +13,16 @@ from quorate.execute.kinds import blobs_of
 from quorate.jobs.requester.state import JobState
 from quorate.model.units import Digest
 from quorate.node.roles.requester.buying.asks import ANSWER_ROWS
-from quorate.node.roles.requester.buying.market_state import Trade
+from quorate.node.roles.requester.buying.market_state import MarketState
 from quorate.node.roles.requester.views import quoted_by
 from quorate.node.rows import pack
-from quorate.node.state_machines import Ageing, Needs
+from quorate.node.state_machines import Needs, RetentionRule
 
 RESULT_DAYS = 30
 
 
-def job_ageing(trade: Trade) -> Ageing[JobState]:
-    return Ageing(days=RESULT_DAYS, needs=_needs, remains=_remains, remains_need=partial(_receipt_needs, trade))
+def job_retention(trade: MarketState) -> RetentionRule[JobState]:
+    return RetentionRule(days=RESULT_DAYS, needs=_needs, remains=_remains, remains_need=partial(_receipt_needs, trade))
 
 
 def delivered(state: JobState) -> tuple[Digest, ...]:
@@ -48,7 +48,7 @@ def _needs(state: JobState) -> Needs:
     return Needs((*given, *named, *outputs_of(state), *map(Digest, filter(None, unchecked))), state.cancel_acks)
 
 
-def _receipt_needs(trade: Trade, state: JobState) -> Needs:
+def _receipt_needs(trade: MarketState, state: JobState) -> Needs:
     offers = [Digest(entry.offer) for entry in state.roster.entries] if state.roster else []
     statements = quoted_by(state)
     for offer in offers:

@@ -27,12 +27,12 @@ from quorate.jobs.requester.state import (
     quotes,
     slot_of,
 )
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.messaging.registry import EVENTS, VALUES
 from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack, Brief, CancelAck, CancelOrder, Started
 from quorate.model.claim import Commit, Delivery, Opening
-from quorate.model.codec import Value, decode, noun
+from quorate.model.codec import Value, decode, type_tag
 from quorate.model.departure import Obligations
 from quorate.model.dispute import Refuted
 from quorate.model.effects import Bill, Cover, Effect, Fetch, FindOffers, Keep, Post, Run, Send, Stop, VerifyProof
@@ -47,36 +47,36 @@ from quorate.model.units import Digest, JobId, NodeId
 from quorate.node.bandwidth import cap_of_results
 from quorate.node.blob_fetcher import Allowance
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
-from quorate.node.role import LetterReader, Role, RoleCondition
-from quorate.node.roles.requester.blob_access import Lending
+from quorate.node.node import Node
+from quorate.node.role import MessageHandler, Role, RoleCondition
+from quorate.node.roles.requester.blob_access import BlobAccess
 from quorate.node.roles.requester.buying.asks import Asks
 from quorate.node.roles.requester.buying.auctions import Auctions
-from quorate.node.roles.requester.buying.channels import Paying
+from quorate.node.roles.requester.buying.channels import PayerChannels
 from quorate.node.roles.requester.buying.credentials import Presentations
 from quorate.node.roles.requester.buying.experience import OwnExperience
-from quorate.node.roles.requester.buying.market_state import Trade
+from quorate.node.roles.requester.buying.market_state import MarketState
 from quorate.node.roles.requester.buying.offers import Offers
 from quorate.node.roles.requester.buying.provider_search import Finder
-from quorate.node.roles.requester.buying.reservations import ReservationDesk
+from quorate.node.roles.requester.buying.reservations import ReservationHandler
 from quorate.node.roles.requester.buying.sellers import sellers
 from quorate.node.roles.requester.buying.spot_checks import SpotMarks
 from quorate.node.roles.requester.credit_shortfalls import Shortfalls
-from quorate.node.roles.requester.enclave_challenges import EvidenceDesk
-from quorate.node.roles.requester.inline_blobs import Parcels
-from quorate.node.roles.requester.job_event_recorder import Chronicle
+from quorate.node.roles.requester.enclave_challenges import EvidenceHandler
+from quorate.node.roles.requester.inline_blobs import InlineBlobs
+from quorate.node.roles.requester.job_event_recorder import JobEventRecorder
 from quorate.node.roles.requester.job_history import JobHistory, listing
 from quorate.node.roles.requester.job_waiters import Waiting
 from quorate.node.roles.requester.juries import Juries
 from quorate.node.roles.requester.live_logs import LiveJobs
 from quorate.node.roles.requester.local_jobs import OwnWorkers
-from quorate.node.roles.requester.policy_enforcement import Policing
-from quorate.node.roles.requester.proof_checks import Verifying
-from quorate.node.roles.requester.retention import delivered, job_ageing
+from quorate.node.roles.requester.policy_enforcement import PolicyEnforcement
+from quorate.node.roles.requester.proof_checks import ProofChecks
+from quorate.node.roles.requester.retention import delivered, job_retention
 from quorate.node.state_machines import MachineKind, Machines
 from quorate.node.telemetry.meters import by_stage
-from quorate.node.trust_store import TrustFolder
-from quorate.products.contracts.node.handler import ContractDesk
+from quorate.node.trust_store import TrustStore
+from quorate.products.contracts.node.handler import ContractHandler
 from quorate.products.contracts.node.state_retention import hold_head_after
 
 log = logging.getLogger("quorate.node")
@@ -91,50 +91,52 @@ class Requester(Role):
     gives_way = True
 
     def __init__(
-        self, node: Shell, device_class: DeviceClass = "Gateway", home: Path | None = None, region: str = ""
+        self, node: Node, device_class: DeviceClass = "Gateway", home: Path | None = None, region: str = ""
     ) -> None:
         self.node = node
         self.device_class = device_class
         self.home = home
         """Where its operator's rules for enclaves are."""
-        self.trade = Trade(
+        self.trade = MarketState(
             node.genesis,
             node.network,
             node.node_id,
             node.ports.chain.speaks,
             lambda offer: self.offers.kept(offer),
-            node.postbox.directory,
+            node.envelope_codec.directory,
         )
         self.trade.absence = node.presence.absence
         self.trade.is_withdrawing = node.presence.is_withdrawing
         self.experience = OwnExperience(node)
         self.trade.experience = self.experience.score
-        self.presentations = Presentations(node, TrustFolder(home) if home else None)
+        self.presentations = Presentations(node, TrustStore(home) if home else None)
         self.trade.on_offer = self.presentations.fetch
-        self.policing = Policing(node, self.trade, self.presentations, lambda: self.jobs.live.values())
-        self.trade.refused = self.policing.refused
+        self.policy_enforcement = PolicyEnforcement(
+            node, self.trade, self.presentations, lambda: self.jobs.live.values()
+        )
+        self.trade.refused = self.policy_enforcement.refused
         self.offers = Offers(node, self.trade)
         self.finder = Finder(node, self.trade, self.offers, region)
         self.auctions = Auctions(node, lambda: self.asks.published(), region)
-        self.contracts = ContractDesk(node)
+        self.contracts = ContractHandler(node)
         self.waiting = Waiting()
-        self.chronicle = Chronicle(node)
+        self.event_recorder = JobEventRecorder(node)
         self.live = LiveJobs()
         self.is_of_tenant: Callable[[bytes], bool] = lambda job: False
         self._proving: set[tuple[JobId, NodeId]] = set()
-        self._parcels = Parcels(node.ports.blobs)
-        self.paying = Paying(node, self.trade, lambda: self.jobs, self.offers.follow)
+        self._inline_blobs = InlineBlobs(node.ports.blobs)
+        self.paying = PayerChannels(node, self.trade, lambda: self.jobs, self.offers.follow)
         self.asks = Asks(node, self._match_again)  # before the jobs, so that it is restored before them
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
         self._shortfalls = Shortfalls(node, self.jobs.live, self.jobs.step)
         self.here = OwnWorkers(node, self.jobs, device_class)
-        self.verifying = Verifying(node, self.jobs.step, self.jobs.live.__contains__)
+        self.verifying = ProofChecks(node, self.jobs.step, self.jobs.live.__contains__)
         self.marks = SpotMarks(node, self.experience)
-        self.reservations = ReservationDesk(node, self.paying, self.trade, self.finder, self.offers, self.asks)
+        self.reservations = ReservationHandler(node, self.paying, self.trade, self.finder, self.offers, self.asks)
         self.paying.is_taken = self.reservations.uses
         self.friends: Collection[NodeId] = ()
-        self.challenges = EvidenceDesk(node, self.jobs.live)
-        self.lending = Lending(self.jobs.live, node.calendar, node.now())
+        self.challenges = EvidenceHandler(node, self.jobs.live)
+        self.blob_access = BlobAccess(self.jobs.live, node.expiry_index, node.now())
         self.history = JobHistory(self.jobs, node.ports.store)
         self.juries = Juries(node, self.history.get)
         self.by_agreement: dict[bytes, JobId] = {}
@@ -152,7 +154,7 @@ class Requester(Role):
             is_over=lambda state: state.stage == "done",
             tick=lambda: Tick(self.node.heard, self.node.presence.departed),
             restarted=Restarted(),
-            ageing=job_ageing(self.trade),
+            retention_rule=job_retention(self.trade),
             listings=listing,
             abandoned=Abandoned(),
         )
@@ -172,8 +174,8 @@ class Requester(Role):
     def members_changed(self, turn: Turn) -> None:
         self.offers.ask_soon()
 
-    def lends(self, peer: NodeId, digest: Digest) -> bool:
-        return self.lending.allows(peer, digest) or self.juries.lends(peer, digest)
+    def may_download(self, peer: NodeId, digest: Digest) -> bool:
+        return self.blob_access.allows(peer, digest) or self.juries.may_download(peer, digest)
 
     def end_of_turn(self, turn: Turn) -> None:
         self.paying.end_of_turn(turn)
@@ -212,55 +214,57 @@ class Requester(Role):
                 cancel = Cancel(network=self.node.network, agreement=due.agreement, evidence=())
                 self.node.transactions.post(self, due.agreement, Post(cancel), turn)
 
-    # Letters
+    # Messages
 
-    def letters(self) -> Mapping[type[Value], LetterReader]:
+    def message_handlers(self) -> Mapping[type[Value], MessageHandler]:
         return {
             Hello: self.finder.greeted,
             Offer: self.offers.heard,
             Standing: self.offers.standing,
             ContractHead: self.contracts.answered_head,
-            **self.juries.letters(),
+            **self.juries.message_handlers(),
             Pulse: self._pulse,
             MemberEvidence: self._evidence,
             LogPart: self._log_part,
-            **self.asks.letters(),
+            **self.asks.message_handlers(),
             **dict.fromkeys(FROM_MEMBERS, self._heard),
         }
 
-    def _heard(self, letter: Letter, turn: Turn) -> None:
+    def _heard(self, message: Message, turn: Turn) -> None:
         """Passes on what a member of one of its jobs says."""
-        value: Any = decode(letter.body, VALUES[letter.noun])
+        value: Any = decode(message.body, VALUES[message.noun])
         job_id = self.by_agreement.get(value.agreement)
         if job_id is None:
             return
-        self.jobs.step(job_id, Received(letter.sender, value, letter.signed), turn)
+        self.jobs.step(job_id, Received(message.sender, value, message.signed), turn)
         state = self.jobs.get(job_id)
-        if state is not None and letter.signed is not None and quotes(state, letter.signed):
-            self.node.kept.keep((letter.signed,))
+        if state is not None and message.signed is not None and quotes(state, message.signed):
+            self.node.kept.keep((message.signed,))
         departed = self.node.presence.departed
         if state and state.stage == "opening" and any(slot.member in departed for slot in state.current.live):
             self.jobs.tick(job_id, turn)  # this may have been the last opening that can come
 
-    def _evidence(self, letter: Letter, turn: Turn) -> None:
-        self.challenges.take(letter.sender, decode(letter.body, MemberEvidence))
-        self._heard(letter, turn)
+    def _evidence(self, message: Message, turn: Turn) -> None:
+        self.challenges.take(message.sender, decode(message.body, MemberEvidence))
+        self._heard(message, turn)
 
-    def _pulse(self, letter: Letter, turn: Turn) -> None:
+    def _pulse(self, message: Message, turn: Turn) -> None:
         """A member that works without a place has missed its order to stop. It might go on for a day, so it is told
         again."""
-        pulse = decode(letter.body, Pulse)
+        pulse = decode(message.body, Pulse)
         state = self.jobs.live.get(self.by_agreement.get(pulse.agreement, b""))
-        if state is None or has_no_use_for(state, letter.sender):
-            turn.send(letter.sender, CancelOrder(network=self.node.network, agreement=pulse.agreement), after_save=True)
-        elif state.stage == "round" and slot_of(state.current, letter.sender):
-            questions = self.live.pulse(state, letter.sender, pulse, self.node.now())
+        if state is None or has_no_use_for(state, message.sender):
+            turn.send(
+                message.sender, CancelOrder(network=self.node.network, agreement=pulse.agreement), after_save=True
+            )
+        elif state.stage == "round" and slot_of(state.current, message.sender):
+            questions = self.live.pulse(state, message.sender, pulse, self.node.now())
             self._carry_out(state.job_id, tuple(questions), turn)
 
-    def _log_part(self, letter: Letter, turn: Turn) -> None:
-        part = decode(letter.body, LogPart)
+    def _log_part(self, message: Message, turn: Turn) -> None:
+        part = decode(message.body, LogPart)
         if job_id := self.by_agreement.get(part.agreement):
-            self.live.part(job_id, letter.sender, part)
+            self.live.part(job_id, message.sender, part)
 
     # Machines
 
@@ -275,15 +279,15 @@ class Requester(Role):
                 turn.after.append(partial(self.contracts.keep_state, state))
         elif state.agreement:
             turn.put(self.by_agreement, state.agreement_id, state.job_id)
-        self.lending.changed(state, turn)
-        self.chronicle.changed(state, turn)
+        self.blob_access.changed(state, turn)
+        self.event_recorder.changed(state, turn)
         turn.after.append(partial(self.waiting.changed, state))
 
     def _carry_out(self, key: bytes, effects: tuple[Effect, ...], turn: Turn) -> None:
         job_id, kept = JobId(key), {EMPTY_BLOB}
         briefs = [effect for effect in effects if isinstance(effect, Send) and isinstance(effect.value, Brief)]
         if briefs:
-            self._parcels.send_along(self.jobs.live[key], briefs, turn)
+            self._inline_blobs.send_along(self.jobs.live[key], briefs, turn)
             if not self.node.presence.departed.isdisjoint(brief.to for brief in briefs):
                 self.node.put(partial(self.jobs.tick, key))  # it said goodbye after the roster was made
         for effect in effects:
@@ -392,7 +396,7 @@ class Requester(Role):
             self.contracts.note_prices(answer)
             self.asks.refused(JobId(key), answer, turn)
             self.offers.ask_soon()
-            self.jobs.step(key, TransactionRefused(noun(transaction), answer.status, answer.detail), turn)
+            self.jobs.step(key, TransactionRefused(type_tag(transaction), answer.status, answer.detail), turn)
 
     def happened(self, event: bytes, proven: Proven, turn: Turn) -> None:
         self.paying.happened(event, proven, turn)
@@ -406,7 +410,7 @@ class Requester(Role):
             job_id = self.by_agreement.get(settlement.agreement)
             if job_id is not None:
                 self.node.kept.keep(proven.checkpoints)
-                hold_head_after(self.node.calendar, self.jobs.live[job_id].value, settlement)
+                hold_head_after(self.node.expiry_index, self.jobs.live[job_id].value, settlement)
                 self.jobs.step(job_id, Settled(settlement, proven), turn)
 
     def _escrow_opened(self, event: EscrowOpened, proven: Proven, turn: Turn) -> None:
@@ -415,7 +419,7 @@ class Requester(Role):
         if job_id is None or state is None or state.stage != "escrow":
             return
         # After a restart, the agreement is signed again. Its body is the same, so it stays the same agreement.
-        signed = turn.drop(self._agreements, job_id) or self.node.postbox.sign([state.terms])[0]
+        signed = turn.drop(self._agreements, job_id) or self.node.envelope_codec.sign([state.terms])[0]
         self.node.kept.keep((*proven.checkpoints, signed))
         self.offers.follow(entry.provider for entry in (event.panel.roster.entries if event.panel else ()))
         self.offers.keep_for_job(event.panel.roster if event.panel else state.roster)

@@ -1,4 +1,4 @@
-"""What a requester's node shows through its door: draws, results, receipts, and views of jobs and of the network. This
+"""What a requester's node shows through its API: draws, results, receipts, and views of jobs and of the network. This
 code only reads."""
 
 from __future__ import annotations
@@ -28,18 +28,18 @@ from quorate.model.recovery import KeysProof
 from quorate.model.submission import Draw, Draws
 from quorate.model.units import Digest, MicroCredits, Millis
 from quorate.model.views import VERIFYING, JobView, NetworkView, NoteView, SpotMark
-from quorate.node.node import Shell
-from quorate.node.roles.requester.buying.market_state import Trade
+from quorate.node.node import Node
+from quorate.node.roles.requester.buying.market_state import MarketState
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 
 NO_DRAWS = Draws(draws=(), handovers=(), rosters=(), offers=(), bundles=(), stamps=())
 
 
-def draws(states: Sequence[JobState], node: Shell, trade: Trade) -> Draws:
+def draws(states: Sequence[JobState], node: Node, trade: MarketState) -> Draws:
     """The draws of jobs that wait for wrapped keys, with their evidence. Each roster, offer, key bundle and stamp is
     included once."""
-    postbox, drawn, rosters = node.postbox, [], {}
+    envelope_codec, drawn, rosters = node.envelope_codec, [], {}
     for state in states:
         assert state.agreement_signed is not None
         assert state.escrow is not None
@@ -55,8 +55,8 @@ def draws(states: Sequence[JobState], node: Shell, trade: Trade) -> Draws:
         handovers=tuple(node.lineage.handovers),
         rosters=tuple(rosters.values()),
         offers=offers,
-        bundles=tuple(postbox.directory[signer] for signer in dict.fromkeys(item.signer for item in evidence)),
-        stamps=postbox.stamps.of(evidence),
+        bundles=tuple(envelope_codec.directory[signer] for signer in dict.fromkeys(item.signer for item in evidence)),
+        stamps=envelope_codec.stamps.of(evidence),
     )
 
 
@@ -112,7 +112,7 @@ def error_of(state: JobState) -> QuorateError:
 
 
 def receipt(
-    state: JobState, node: Shell, trade: Trade, shown: bytes, keys: tuple[KeyBundle, KeysProof | None]
+    state: JobState, node: Node, trade: MarketState, shown: bytes, keys: tuple[KeyBundle, KeysProof | None]
 ) -> Receipt:
     """The receipt of the job: all signed statements, the keys and stamps to verify them, and the bytes `shown`.
     `keys` have signed the job, and come with their proof if they are not the first ones of its requester."""
@@ -122,10 +122,10 @@ def receipt(
             field="job",
             fix=f"quorate status {state.job_id.hex()[:12]} --watch",
         )
-    postbox = node.postbox
+    envelope_codec = node.envelope_codec
     if state.detail == ABANDONED:
         raise ResultGone("its evidence was lost when this node was restored", field="job", fix="run the job again")
-    own = tuple(postbox.sign(own_statements(state)))
+    own = tuple(envelope_codec.sign(own_statements(state)))
     offers = tuple(trade.signed_offer(entry.offer) for entry in state.roster.entries)
     quoted = (*quoted_by(state), *own, *offers)
     bundle, proof = keys
@@ -136,8 +136,8 @@ def receipt(
         offers=offers,
         own=own,
         keys=KeptKeys(
-            (bundle, *(postbox.directory[signer] for signer in sorted(others))),
-            (*postbox.stamps.of(quoted), *(proof.stamps if proof else ())),
+            (bundle, *(envelope_codec.directory[signer] for signer in sorted(others))),
+            (*envelope_codec.stamps.of(quoted), *(proof.stamps if proof else ())),
             node.lineage.handovers,
             proof.replaced if proof else None,
         ),
@@ -145,7 +145,7 @@ def receipt(
     )
 
 
-def receipt_here(state: JobState, node: Shell) -> Receipt:
+def receipt_here(state: JobState, node: Node) -> Receipt:
     """The receipt of a job that this node has run. It has no agreement and no escrow, so the job stands in their
     places. No reader takes it for a proof."""
     if not state.ended_ms:
@@ -164,8 +164,8 @@ def receipt_here(state: JobState, node: Shell) -> Receipt:
         proved=None,
         outcome=b"",
         settlement=None,
-        bundles=(node.postbox.directory[state.job.signer],),
-        stamps=node.postbox.stamps.of((state.job,)),
+        bundles=(node.envelope_codec.directory[state.job.signer],),
+        stamps=node.envelope_codec.stamps.of((state.job,)),
         voucher=None,
         replaced=None,
         simulated=(),
@@ -188,7 +188,7 @@ def quoted_by(state: JobState) -> list[Signed]:
     return found
 
 
-def overview(node: Shell, trade: Trade, jobs_open: int) -> NetworkView:
+def overview(node: Node, trade: MarketState, jobs_open: int) -> NetworkView:
     """The network as this node sees it."""
     return NetworkView(
         network=node.network.hex(),

@@ -30,14 +30,14 @@ class WheelRelay:
     def __init__(self, requester: Requester, files: PackageFiles) -> None:
         self._requester = requester
         self._node = requester.node
-        self._lending = requester.lending
+        self._blob_access = requester.blob_access
         self._files = files
         self._is_coming: dict[Wheel, bool] = {}
         self._places = asyncio.Semaphore(DOWNLOADS_MAX)
 
     async def read_range(self, peer: NodeId, sha256: Digest, offset: int, size: int) -> bytes | None:
-        for lock in list(self._lending.locks):
-            jobs = list(self._lending.jobs_needing(peer, lock))
+        for lock in list(self._blob_access.locks):
+            jobs = list(self._blob_access.jobs_needing(peer, lock))
             if jobs and (wheel := await self._wheel_in(lock, sha256)):
                 # A tenant must not get a local wheel of the owner by naming its hash.
                 is_lent = self._files.is_public(sha256) or not all(map(self._requester.is_of_tenant, jobs))
@@ -57,14 +57,14 @@ class WheelRelay:
         """Begins the download if it is due. Returns whether it is under way."""
         if wheel not in self._is_coming:
             self._is_coming[wheel] = True
-            self._node.errand(lock, self._download(lock, wheel))
+            self._node.spawn_contained(lock, self._download(lock, wheel))
         return self._is_coming[wheel]
 
     async def _download(self, lock: Digest, wheel: Wheel) -> None:
         try:
             async with self._places:
                 task = asyncio.ensure_future(self._files.fetch(wheel))
-                await wait_while(lambda: lock in self._lending.locks, task)
+                await wait_while(lambda: lock in self._blob_access.locks, task)
             if not task.cancel():
                 task.result()
         except (QuorateError, OSError) as fault:
@@ -72,5 +72,5 @@ class WheelRelay:
         finally:
             self._is_coming[wheel] = False
             # If the job has only ended, another one may still need the wheel.
-            pause_s = FAILURE_S if lock in self._lending.locks else 0
+            pause_s = FAILURE_S if lock in self._blob_access.locks else 0
             asyncio.get_running_loop().call_later(pause_s, self._is_coming.pop, wheel)

@@ -1,7 +1,7 @@
 """The ledger as the application of a consensus engine (`ports.Application`).
 
 The ledger counts its own blocks: one of the engine in which nothing happens makes none. `finalize` changes the state in
-memory and collects rows and letters in a turn, and `commit` gives that turn to the node.
+memory and collects rows and messages in a turn, and `commit` gives that turn to the node.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from quorate.model.transaction import Register
 from quorate.model.units import CLOCK_SKEW_MS_MAX, DAY_MS, MIB, NodeId
 from quorate.node.fault_log import ends_node
 from quorate.node.loop_turn import Turn
-from quorate.node.roles.ledger.replica import Brought, LedgerKeeper
+from quorate.node.roles.ledger.replica import LedgerReplica, Submissions
 from quorate.node.roles.validator.app_hash import Offered, Standpoint, agreed_hash, saved_standpoint
 from quorate.node.roles.validator.state_sync import ArrivingSnapshot, OfferedSnapshots
 from quorate.node.rows import pack, unpack
@@ -43,7 +43,7 @@ ENTRY_FRAME_BYTES = 8
 class LedgerApplication:
     """`height` is the engine's last committed block. `committed` is called in the turn that saves a block."""
 
-    def __init__(self, keeper: LedgerKeeper, draw_seed: bytes, committed: Callable[[Turn], None]) -> None:
+    def __init__(self, keeper: LedgerReplica, draw_seed: bytes, committed: Callable[[Turn], None]) -> None:
         self._keeper = keeper
         self._node = keeper.node
         self._seed = draw_seed
@@ -162,20 +162,20 @@ class LedgerApplication:
         accused = {*filter(None, map(council.account_at, decided.offenders)), *tossed.cheats, *self._point.accused}
         return tuple(sorted(accused.difference(council.banned)))
 
-    def _brought(self, entries: Sequence[bytes]) -> Brought:
-        brought = Brought([], {}, defaultdict(set))
+    def _brought(self, entries: Sequence[bytes]) -> Submissions:
+        brought = Submissions([], {}, defaultdict(set))
         for data in entries:
             try:
                 entry = self._reader.take(self._keeper.state, data)
             except Exception as fault:
-                self._node.complaints.tell(logging.INFO, "proposer", _reason(fault), kind="bad entry")
+                self._node.fault_log.tell(logging.INFO, "proposer", _reason(fault), kind="bad entry")
                 continue
             brought.stamps.update(entry.stamps)
             for tx in entry.transactions:
                 brought.add(tx, entry.courier)
         return brought
 
-    def _produce(self, brought: Brought, context: BlockContext, turn: Turn) -> Produced:
+    def _produce(self, brought: Submissions, context: BlockContext, turn: Turn) -> Produced:
         state, journal = self._keeper.state, self._keeper.journal
         verify = partial(self._reader.signers.check_quoted, state, brought.stamps)
         with contextlib.suppress(Exception):  # the search for its cause meets the error again
@@ -184,7 +184,9 @@ class LedgerApplication:
         brought.transactions[:] = self._harmless(brought, context, verify, turn)
         return produce(state, journal, brought.transactions, context, verify)
 
-    def _harmless(self, brought: Brought, context: BlockContext, verify: Verify, turn: Turn) -> list[AuthenticatedTx]:
+    def _harmless(
+        self, brought: Submissions, context: BlockContext, verify: Verify, turn: Turn
+    ) -> list[AuthenticatedTx]:
         """Refuses the transactions that cause an unforeseen error, which would otherwise end all validators."""
         begun, harmless = begin(self._keeper.state, context), []
         state = begun.applied.state if begun else self._keeper.state
@@ -195,7 +197,7 @@ class LedgerApplication:
             except OtherVersion:
                 raise  # this release is too old for the block, and must not decide it
             except Exception as fault:
-                self._node.complaints.tell(logging.ERROR, tx.signer.hex()[:8], _reason(fault), kind="unforeseen")
+                self._node.fault_log.tell(logging.ERROR, tx.signer.hex()[:8], _reason(fault), kind="unforeseen")
                 self._keeper.refuse_unforeseen(tx, brought, turn)
         return harmless
 
@@ -254,7 +256,7 @@ def _standpoint_in(offer: SnapshotOffer, signed_hash: bytes) -> Standpoint | Non
     return point if (point.offered.height, point.offered.chunks, point.offered.index) == offer[:3] else None
 
 
-def _admits_validator(produced: Produced, brought: Brought) -> bool:
+def _admits_validator(produced: Produced, brought: Submissions) -> bool:
     pairs = zip(brought.transactions, produced.replies, strict=True)
     done = (tx.value for tx, reply in pairs if reply.fresh and reply.events)
     return any(isinstance(value, Register) and value.role == VALIDATOR for value in done)

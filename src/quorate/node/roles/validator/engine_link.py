@@ -8,12 +8,12 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 
 from quorate.ledger.validator_set import VALIDATOR
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.codec import Value, decode
 from quorate.model.units import NodeId
 from quorate.model.validators import AskEngine, EngineAnswer
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 
 ANSWER_S = 3.0
 """The engine waits 5 s for a header, and one silent colleague must not use them up."""
@@ -23,7 +23,7 @@ Answering = Callable[[NodeId, bytes], Awaitable[bytes]]
 
 
 class EngineLink:
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: Node) -> None:
         self._node = node
         self._asked: dict[tuple[NodeId, bytes], asyncio.Future[bytes]] = {}
         self._answering: Counter[NodeId] = Counter()
@@ -53,11 +53,11 @@ class EngineLink:
         self._node.read(AskEngine, partial(self._was_asked, answering))
         self._node.read(EngineAnswer, self._was_answered)
 
-    def _was_asked(self, answering: Answering, letter: Letter, turn: Turn) -> None:
-        ask, sender = decode(letter.body, AskEngine), letter.sender
+    def _was_asked(self, answering: Answering, message: Message, turn: Turn) -> None:
+        ask, sender = decode(message.body, AskEngine), message.sender
         if sender in self.known() and self._answering[sender] < QUESTIONS_AT_ONCE:
             self._answering[sender] += 1
-            self._node.errand(sender, self._answer(answering, sender, ask))
+            self._node.spawn_contained(sender, self._answer(answering, sender, ask))
 
     async def _answer(self, answering: Answering, colleague: NodeId, ask: AskEngine) -> None:
         try:
@@ -65,9 +65,9 @@ class EngineLink:
         finally:
             self._answering[colleague] -= 1
 
-    def _was_answered(self, letter: Letter, turn: Turn) -> None:
-        said = decode(letter.body, EngineAnswer)
-        waiting = self._asked.get((letter.sender, said.nonce))
+    def _was_answered(self, message: Message, turn: Turn) -> None:
+        said = decode(message.body, EngineAnswer)
+        waiting = self._asked.get((message.sender, said.nonce))
         if waiting and not waiting.done():
             waiting.set_result(said.answer)
 

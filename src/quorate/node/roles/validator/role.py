@@ -29,11 +29,11 @@ from quorate.model.units import Millis, NodeId
 from quorate.model.upgrade import Upgrade
 from quorate.model.validators import ENTRY_TRANSACTIONS_MAX, Endorse, SeatKeys, TakeSeat, ValidatorPulse
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.role import RoleCondition
-from quorate.node.roles.ledger.clock_guard import LeapWatch, silent_kernel
-from quorate.node.roles.ledger.history_settings import USUAL_PACE, HistoryPace
-from quorate.node.roles.ledger.replica import ROLL_AGAIN_MS, Brought, LedgerKeeper, answer_to
+from quorate.node.roles.ledger.clock_guard import ClockGuard, silent_kernel
+from quorate.node.roles.ledger.history_settings import USUAL_PACE, HistorySettings
+from quorate.node.roles.ledger.replica import ROLL_AGAIN_MS, LedgerReplica, Submissions, answer_to
 from quorate.node.roles.validator.application import LedgerApplication
 from quorate.node.roles.validator.spam_limit import WasteBudget
 from quorate.ports import Consensus, KernelTime
@@ -52,27 +52,27 @@ UNDER_WAY_BLOCKS, UNDER_WAY_MAX = 4, 65_536
 """A transaction that is in none of so many blocks counts as lost."""
 
 
-class Validator(LedgerKeeper):
+class Validator(LedgerReplica):
     """`draw_seed` is the secret of its shares of draws. `refusal` says why the ledger gives it no seat."""
 
     name = "validator"
 
     def __init__(
         self,
-        node: Shell,
+        node: Node,
         consensus: Consensus,
         draw_seed: bytes,
-        pace: HistoryPace = USUAL_PACE,
+        pace: HistorySettings = USUAL_PACE,
         kernel: Callable[[], KernelTime] = silent_kernel,
     ) -> None:
         if not node.genesis.validators:
             raise InvalidField("validator", field="roles", fix="a sequencer orders this ledger: take another role")
         super().__init__(node, pace)
         self.consensus = consensus
-        self.leaps = LeapWatch(node, lambda: self.state.time_ms, kernel)
+        self.clock_guard = ClockGuard(node, lambda: self.state.time_ms, kernel)
         # The time of a block is the median of over two thirds of the votes. A third of them cannot choose it.
         seats = {seat.account: seat.power for seat in node.lineage.newest.seats}
-        self.leaps.holds = 3 * seats.get(node.node_id, 0) > sum(seats.values())
+        self.clock_guard.holds = 3 * seats.get(node.node_id, 0) > sum(seats.values())
         self.application = LedgerApplication(self, draw_seed, self._committed)
         self.refusal = ""
         self.has_caught_up = False
@@ -90,65 +90,65 @@ class Validator(LedgerKeeper):
     def restore(self, turn: Turn) -> None:
         super().restore(turn)
         self._next_pulse.set(self.node.now())
-        self.leaps.look(turn)
+        self.clock_guard.look(turn)
         self.node.spawn(self._run_engine())
 
     async def _run_engine(self) -> None:
         """The engine reads the clock itself, so only its start can be held."""
-        while self.leaps.leap_ms:
+        while self.clock_guard.leap_ms:
             await asyncio.sleep(CAUGHT_UP_S)
-        self.leaps.holds = False
+        self.clock_guard.holds = False
         self.node.spawn(self.consensus.run(self.application))
         self.node.spawn(self._catch_up())
 
     # Transactions
 
-    def _order(self, tx: AuthenticatedTx, courier: NodeId, turn: Turn) -> None:
+    def _order(self, tx: AuthenticatedTx, submitter: NodeId, turn: Turn) -> None:
         """Transactions under one stamp make one entry, so all validators make the same entry of an envelope.
 
         A repetition has a new stamp. If the engine got each one, slow blocks would make ever more work."""
-        if self.leaps.leap_ms:
-            turn.send(courier, answer_to(tx, NOT_NOW, self.leaps.trouble), after_save=False)
+        if self.clock_guard.leap_ms:
+            turn.send(submitter, answer_to(tx, NOT_NOW, self.clock_guard.trouble), after_save=False)
             return
-        if (key := courier + tx.signer + tx.id) in self._under_way:
+        if (key := submitter + tx.signer + tx.id) in self._under_way:
             return
-        if courier != self.node.node_id and self._budget.is_spent(courier):
+        if submitter != self.node.node_id and self._budget.is_spent(submitter):
             text = "too many of its transactions were refused or repeated, so the next ones must wait"
-            self.node.complaints.tell(logging.WARNING, courier.hex()[:8], text, kind="waste")
+            self.node.fault_log.tell(logging.WARNING, submitter.hex()[:8], text, kind="waste")
             return  # without an answer, the courier repeats it
         if all(self.node.stamps.find(signed.stamp) for signed in quoted(tx.value)):
-            self._waiting[courier, tx.signed.stamp].append(tx)
+            self._waiting[submitter, tx.signed.stamp].append(tx)
             if len(self._under_way) < UNDER_WAY_MAX:
                 self._under_way[key] = self.application.height + UNDER_WAY_BLOCKS
         else:
-            turn.send(courier, answer_to(tx, Status.BAD_SIGNATURE, "a stamp is missing"), after_save=False)
+            turn.send(submitter, answer_to(tx, Status.BAD_SIGNATURE, "a stamp is missing"), after_save=False)
 
     def end_of_turn(self, turn: Turn) -> None:
-        self.leaps.look(turn)
+        self.clock_guard.look(turn)
         waiting, self._waiting = self._waiting, defaultdict(list)
-        for (courier, _), batch in waiting.items():
-            self.node.attempt(courier, partial(self._broadcast, courier, batch), turn)
+        for (submitter, _), batch in waiting.items():
+            self.node.attempt(submitter, partial(self._broadcast, submitter, batch), turn)
         if self.application.is_saved:
             super().end_of_turn(turn)
 
-    def _broadcast(self, courier: NodeId, batch: list[AuthenticatedTx], turn: Turn) -> None:
+    def _broadcast(self, submitter: NodeId, batch: list[AuthenticatedTx], turn: Turn) -> None:
         stamps = self.node.stamps.of(signed for tx in batch for signed in (tx.signed, *quoted(tx.value)))
         room = 1 if any(isinstance(tx.value, Upgrade) for tx in batch) else ENTRY_TRANSACTIONS_MAX
         with contextlib.suppress(MalformedBytes):
             if len(batch) <= room:
-                entry = entry_of(courier, (tx.signed for tx in batch), stamps)
-                self._budget.charge(courier, batch, len(entry))
+                entry = entry_of(submitter, (tx.signed for tx in batch), stamps)
+                self._budget.charge(submitter, batch, len(entry))
                 self.consensus.broadcast(entry)
                 return
         if len(batch) == 1:
-            turn.send(courier, answer_to(batch[0], Status.MALFORMED, "too large for a block"), after_save=False)
+            turn.send(submitter, answer_to(batch[0], Status.MALFORMED, "too large for a block"), after_save=False)
         else:
-            self._broadcast(courier, batch[: len(batch) // 2], turn)
-            self._broadcast(courier, batch[len(batch) // 2 :], turn)
+            self._broadcast(submitter, batch[: len(batch) // 2], turn)
+            self._broadcast(submitter, batch[len(batch) // 2 :], turn)
 
     def _close(self, due: Sequence[Value], turn: Turn) -> None:
         """The engine may lose these, or date their block too early. So the validator looks again later."""
-        for signed in self.node.postbox.sign(due):
+        for signed in self.node.envelope_codec.sign(due):
             self._order(read_transaction(signed), self.node.node_id, turn)
         if due and not self._next_close.is_set:
             self._next_close.set(Millis(self.node.now() + CLOSE_AGAIN_MS))
@@ -163,22 +163,22 @@ class Validator(LedgerKeeper):
 
     # Blocks
 
-    def record(self, produced: Produced, batch: Sequence[AuthenticatedTx], brought: Brought, turn: Turn) -> None:
+    def record(self, produced: Produced, batch: Sequence[AuthenticatedTx], brought: Submissions, turn: Turn) -> None:
         super().record(produced, batch, brought, turn)
-        for key, couriers in brought.couriers.items():
-            for courier in couriers:
-                self._under_way.pop(courier + key, None)
+        for key, submitters in brought.submitters.items():
+            for submitter in submitters:
+                self._under_way.pop(submitter + key, None)
         for tx, reply in zip(batch, produced.replies, strict=True):
             if reply.fresh and reply.answer.status == Status.OK:
-                for courier in brought.couriers[tx.signer + tx.id]:
-                    self._budget.accepted(courier, tx)
+                for submitter in brought.submitters[tx.signer + tx.id]:
+                    self._budget.accepted(submitter, tx)
 
     def _committed(self, turn: Turn) -> None:
         node, council = self.node, self.state.council
         self._under_way = {key: lost for key, lost in self._under_way.items() if lost > self.application.height}
         self._block_ms = self._company_ms = node.now()
         for handover in council.handovers[self._era_told :]:
-            node.voices.hand_over(handover, turn)
+            node.quorum_reads.hand_over(handover, turn)
             for peer in sorted(node.peers()):
                 turn.send(peer, handover, after_save=False)
         self._era_told = council.era
@@ -214,8 +214,8 @@ class Validator(LedgerKeeper):
     def _awaited(self) -> str:
         if self.node.node_id in self.state.council.banned:
             return "its removal: it has voted twice or dealt a wrong share, and has lost its seat and its stake"
-        if self.leaps.trouble:
-            return f"the ledger: {self.leaps.trouble}"
+        if self.clock_guard.trouble:
+            return f"the ledger: {self.clock_guard.trouble}"
         if not self.has_caught_up:
             return "the newest blocks" if self.application.height else "a snapshot or the first block"
         if self.node.node_id not in self.node.lineage.newest.accounts:

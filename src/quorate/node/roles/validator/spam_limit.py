@@ -1,7 +1,7 @@
-"""Limits the bytes that a courier puts into the engine's blocks in vain (docs/adr/0074).
+"""Limits the bytes that a submitter puts into the engine's blocks in vain (docs/adr/0074).
 
 A validator charges what it passes on itself, and gives it back when the ledger accepts it. It never charges for what it
-finds in a block, because another validator can name any courier there.
+finds in a block, because another validator can name any submitter there.
 """
 
 from __future__ import annotations
@@ -25,25 +25,25 @@ class WasteBudget:
         self._debts: dict[NodeId, tuple[int, int]] = {}
         self._charges: OrderedDict[bytes, int] = OrderedDict()
 
-    def is_spent(self, courier: NodeId) -> bool:
-        return self._debt(courier) >= WASTE_BYTES_MAX
+    def is_spent(self, submitter: NodeId) -> bool:
+        return self._debt(submitter) >= WASTE_BYTES_MAX
 
-    def charge(self, courier: NodeId, batch: Sequence[AuthenticatedTx], entry_bytes: int) -> None:
+    def charge(self, submitter: NodeId, batch: Sequence[AuthenticatedTx], entry_bytes: int) -> None:
         """The transactions share the bytes of their entry by their sizes."""
-        self._add(courier, entry_bytes)
+        self._add(submitter, entry_bytes)
         bodies = sum(len(tx.signed.body) for tx in batch)
         for tx in batch:
-            self._charges[courier + tx.signer + tx.id] = entry_bytes * len(tx.signed.body) // bodies
+            self._charges[submitter + tx.signer + tx.id] = entry_bytes * len(tx.signed.body) // bodies
         while len(self._charges) > CHARGES_MAX:
             self._charges.popitem(last=False)
 
-    def accepted(self, courier: NodeId, tx: AuthenticatedTx) -> None:
-        if charged := self._charges.pop(courier + tx.signer + tx.id, 0):
-            self._add(courier, -COPIES_FORGIVEN * charged)
+    def accepted(self, submitter: NodeId, tx: AuthenticatedTx) -> None:
+        if charged := self._charges.pop(submitter + tx.signer + tx.id, 0):
+            self._add(submitter, -COPIES_FORGIVEN * charged)
 
-    def _debt(self, courier: NodeId) -> int:
-        debt, since_ms = self._debts.get(courier, (0, self._now_ms()))
+    def _debt(self, submitter: NodeId) -> int:
+        debt, since_ms = self._debts.get(submitter, (0, self._now_ms()))
         return max(0, debt - (self._now_ms() - since_ms) * FORGIVEN_BYTES_PER_S // 1000)
 
-    def _add(self, courier: NodeId, size_bytes: int) -> None:
-        self._debts[courier] = self._debt(courier) + size_bytes, self._now_ms()
+    def _add(self, submitter: NodeId, size_bytes: int) -> None:
+        self._debts[submitter] = self._debt(submitter) + size_bytes, self._now_ms()

@@ -1,32 +1,32 @@
-"""The verbs of notes. Their owner asks the public ones without a session, so that nothing names the owner."""
+"""The endpoints of notes. Their owner asks the public ones without a session, so that nothing names the owner."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from quorate.api.endpoints.registry import NOTES, Caller, Scope, verb
+from quorate.api.endpoints.registry import NOTES, Caller, Scope, endpoint
 from quorate.model.money import MoneyOrder
 from quorate.model.note import NotePage, NoteQuestion, NoteSpending
 from quorate.model.service_receipt import RecordProof
 
 if TYPE_CHECKING:
-    from quorate.products.anonymity.node.note_handler import NoteDesk
+    from quorate.products.anonymity.node.note_handler import NoteHandler
 
 
-@verb("POST", "/v1/note-pages", Scope.PUBLIC, role=NOTES, weight=20)
-async def note_page(desk: NoteDesk, caller: Caller, ask: NoteQuestion) -> NotePage:
+@endpoint("POST", "/v1/note-pages", Scope.PUBLIC, role=NOTES, weight=20)
+async def note_page(handler: NoteHandler, caller: Caller, request: NoteQuestion) -> NotePage:
     """The root and the crowd of one kind of notes, and a page of its leaves. Check the proof first."""
-    return await desk.page(ask, caller)
+    return await handler.page(request, caller)
 
 
-@verb("POST", "/v1/notes", Scope.JOBS_SUBMIT, status=204, role=NOTES, weight=20)
-async def add_note(desk: NoteDesk, caller: Caller, ask: MoneyOrder) -> None:
+@endpoint("POST", "/v1/notes", Scope.JOBS_SUBMIT, status=204, role=NOTES, weight=20)
+async def add_note(handler: NoteHandler, caller: Caller, request: MoneyOrder) -> None:
     """Brings an `add_note` to the ledger. The same order again adds nothing."""
-    await desk.add(ask)
+    await handler.add(request)
 
 
-@verb("POST", "/v1/note-spends", Scope.PUBLIC, role=NOTES, weight=50)
-async def spend_note(desk: NoteDesk, caller: Caller, ask: NoteSpending) -> RecordProof:
+@endpoint("POST", "/v1/note-spends", Scope.PUBLIC, role=NOTES, weight=50)
+async def spend_note(handler: NoteHandler, caller: Caller, request: NoteSpending) -> RecordProof:
     """Gives a note to the receiver that its proof names. The answer proves the ledger's `note_spent`. Check its
     receiver: a note that was spent before has the event of that spend."""
-    return await desk.spend(ask, caller)
+    return await handler.spend(request, caller)

@@ -1,10 +1,10 @@
-"""The verbs of tickets. A holder asks the public ones without a session, so that nothing names its buyer."""
+"""The endpoints of tickets. A holder asks the public ones without a session, so that nothing names its buyer."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from quorate.api.endpoints.registry import ISSUER, Caller, Scope, verb
+from quorate.api.endpoints.registry import ISSUER, Caller, Scope, endpoint
 from quorate.model.money import MoneyOrder
 from quorate.model.ticket import Redemption, SignTicket, TicketAmount, TicketSales, TicketTerms
 
@@ -12,39 +12,39 @@ if TYPE_CHECKING:
     from quorate.products.anonymity.node.ticket_issuer import Issuer
 
 
-@verb("GET", "/v1/tickets", Scope.PUBLIC, role=ISSUER, weight=50)
-async def ticket_sales(desk: Issuer, caller: Caller, ask: None) -> TicketSales:
+@endpoint("GET", "/v1/tickets", Scope.PUBLIC, role=ISSUER, weight=50)
+async def ticket_sales(handler: Issuer, caller: Caller, request: None) -> TicketSales:
     """The node's keys for tickets, and how many accounts have bought under each. Check the proofs first."""
-    return await desk.sales()
+    return await handler.sales()
 
 
-@verb("POST", "/v1/ticket-keys", Scope.JOBS_SUBMIT, role=ISSUER, weight=50)
-async def open_ticket_sale(desk: Issuer, caller: Caller, ask: TicketAmount) -> TicketSales:
+@endpoint("POST", "/v1/ticket-keys", Scope.JOBS_SUBMIT, role=ISSUER, weight=50)
+async def open_ticket_sale(handler: Issuer, caller: Caller, request: TicketAmount) -> TicketSales:
     """Puts the node's key for this epoch and amount on the ledger, unless it is there."""
-    return await desk.open_sale(ask.amount_micro)
+    return await handler.open_sale(request.amount_micro)
 
 
-@verb("POST", "/v1/tickets", Scope.JOBS_SUBMIT, role=ISSUER, weight=50)
-async def buy_ticket(desk: Issuer, caller: Caller, ask: MoneyOrder) -> SignTicket:
+@endpoint("POST", "/v1/tickets", Scope.JOBS_SUBMIT, role=ISSUER, weight=50)
+async def buy_ticket(handler: Issuer, caller: Caller, request: MoneyOrder) -> SignTicket:
     """Pays for a ticket with a `buy_ticket`, and gets its blind signature. The same order again pays nothing, and gets
     the same signature."""
-    return await desk.sell(ask)
+    return await handler.sell(request)
 
 
-@verb("POST", "/v1/redemptions", Scope.PUBLIC, status=204, role=ISSUER, weight=50)
-async def redeem_ticket(desk: Issuer, caller: Caller, ask: Redemption) -> None:
+@endpoint("POST", "/v1/redemptions", Scope.PUBLIC, status=204, role=ISSUER, weight=50)
+async def redeem_ticket(handler: Issuer, caller: Caller, request: Redemption) -> None:
     """Gives a fresh key an account with the amount of its ticket. The key can then sign in, and sees only its own
     jobs."""
-    await desk.redeem(ask)
+    await handler.redeem(request)
 
 
-@verb("GET", "/v1/ticket-terms", Scope.SIGNED_IN, role=ISSUER)
-async def ticket_terms(desk: Issuer, caller: Caller, ask: None) -> TicketTerms:
+@endpoint("GET", "/v1/ticket-terms", Scope.SIGNED_IN, role=ISSUER)
+async def ticket_terms(handler: Issuer, caller: Caller, request: None) -> TicketTerms:
     """Whether the node sells tickets and takes notes, and how hard its puzzle is."""
-    return desk.holders.terms
+    return handler.holders.terms
 
 
-@verb("POST", "/v1/ticket-terms", Scope.OWNER, role=ISSUER)
-async def set_ticket_terms(desk: Issuer, caller: Caller, ask: TicketTerms) -> TicketTerms:
+@endpoint("POST", "/v1/ticket-terms", Scope.OWNER, role=ISSUER)
+async def set_ticket_terms(handler: Issuer, caller: Caller, request: TicketTerms) -> TicketTerms:
     """Changes whether the node sells tickets and takes notes, and how hard its puzzle is."""
-    return await desk.holders.set_terms(ask)
+    return await handler.holders.set_terms(request)

@@ -9,11 +9,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from quorate.client.address import courier_for
+from quorate.client.address import api_client_for
 from quorate.client.client import Client, Home
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
-from quorate.client.draw_verifier import Notary
+from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keyring import USER, keyring_of
 from quorate.client.sealing import Parties
 from quorate.errors import ContradictoryOptions, NoCrowd, NoTicket, PolicyRefused
@@ -43,10 +43,10 @@ class AnonymousClient(Client):
         home: Path | None = None,
     ) -> None:
         holder = folder.holder
-        notary = Notary(holder.identity, genesis, secrets.token_bytes)
-        parties = Parties(notary.network, notary.identity.node_id, holder.node)
-        self.courier = holding.courier_of(holder)
-        super().__init__(parties, notary, folder.keyring, self.courier, home)
+        draw_verifier = DrawVerifier(holder.identity, genesis, secrets.token_bytes)
+        parties = Parties(draw_verifier.network, draw_verifier.identity.node_id, holder.node)
+        self.courier = holding.api_client_of(holder)
+        super().__init__(parties, draw_verifier, folder.keyring, self.courier, home)
         self.buyers, self.bought_ms, self.amount_micro = folder.buyers, holder.bought_ms, holder.amount_micro
         self.paper = folder.paper
         self._release = release
@@ -108,8 +108,8 @@ async def aconnect_anonymously(
 
     site = home_folder("" if home is None else str(home))
     genesis, keyring = load_genesis(site), keyring_of(site, user)
-    async with courier_for(site, user) as named:
-        tools = Notary(keyring.identity(), genesis, secrets.token_bytes), keyring, named, secrets.token_bytes
+    async with api_client_for(site, user) as named:
+        tools = DrawVerifier(keyring.identity(), genesis, secrets.token_bytes), keyring, named, secrets.token_bytes
         tickets, least_micro = Tickets(*tools), budget_micro and budget_micro + genesis.bond_micro
         taken = await paid_identity(Notes(*tools), tickets, least_micro, buy=buy)
     return AnonymousClient(tickets.holding, genesis, *taken, site)
@@ -122,7 +122,7 @@ def client_of_job(job: str | None, home: Home = None, user: str = USER) -> Anony
     if (path := folder_of_job(keyring.folder, job)) is None:
         return None
     genesis = load_genesis(site)
-    notary = Notary(keyring.identity(), genesis, secrets.token_bytes)
-    holding = Holding(notary, courier_for(site, user), secrets.token_bytes)
+    draw_verifier = DrawVerifier(keyring.identity(), genesis, secrets.token_bytes)
+    holding = Holding(draw_verifier, api_client_for(site, user), secrets.token_bytes)
     folder = NoteFolder(path) if path.parent.name == FOLDER else TicketFolder(path)
     return AnonymousClient(holding, genesis, folder, home=site)

@@ -23,8 +23,8 @@ import msgspec
 
 from quorate import errors
 from quorate.api import endpoints
-from quorate.client.api_client import Courier, DoorKey
-from quorate.client.draw_verifier import Notary
+from quorate.client.api_client import ApiClient, SignInKey
+from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keyring import Keyring
 from quorate.client.money import VALID_MS
 from quorate.crypto.digests import KEY_BYTES
@@ -115,26 +115,26 @@ class TakenHolder(NamedTuple):
 class Holding:
     """Acts for the fresh identities of one user."""
 
-    def __init__(self, notary: Notary, courier: Courier, draw: RandomBytes) -> None:
-        self._notary, self._courier, self._draw = notary, courier, draw
+    def __init__(self, draw_verifier: DrawVerifier, api: ApiClient, draw: RandomBytes) -> None:
+        self._draw_verifier, self._api, self._draw = draw_verifier, api, draw
 
     @property
     def suite(self) -> Suite:
         """The user's own could link the two."""
-        suites = self._notary.genesis.suites
+        suites = self._draw_verifier.genesis.suites
         return DEFAULT_SUITE if DEFAULT_SUITE in suites else Suite(suites[0])
 
-    def courier_of(self, holder: Holder) -> Courier:
-        key = DoorKey(holder.identity, self._notary.network, holder.node.hex(), self._courier.url)
-        return self._courier.apart(key)
+    def api_client_of(self, holder: Holder) -> ApiClient:
+        key = SignInKey(holder.identity, self._draw_verifier.network, holder.node.hex(), self._api.url)
+        return self._api.apart(key)
 
     @contextlib.asynccontextmanager
-    async def acting(self, folder: HolderFolder | None) -> AsyncIterator[tuple[Identity, Courier]]:
-        """The keys and the courier of this holder, or the user's own."""
+    async def acting(self, folder: HolderFolder | None) -> AsyncIterator[tuple[Identity, ApiClient]]:
+        """The keys and the API client of this holder, or the user's own."""
         if folder is None:
-            yield self._notary.identity, self._courier
+            yield self._draw_verifier.identity, self._api
             return
-        async with self.courier_of(holder := folder.holder) as own:
+        async with self.api_client_of(holder := folder.holder) as own:
             yield holder.identity, own
 
     async def gathered(self, folders: Sequence[HolderFolder]) -> tuple[HolderFolder | None, int]:
@@ -144,8 +144,8 @@ class Holding:
         if not settled:
             return None, 0
         *others, newest = settled
-        async with self.acting(newest) as (identity, courier):
-            had = await _balance_micro(identity, courier)  # afterwards, a validator that is behind could answer
+        async with self.acting(newest) as (identity, api):
+            had = await _balance_micro(identity, api)  # afterwards, a validator that is behind could answer
         return newest, had + sum([await self.emptied(folder, identity.node_id) for folder in others])
 
     async def _is_settled(self, folder: HolderFolder) -> bool:
@@ -154,8 +154,8 @@ class Holding:
         except errors.WorldError:  # another process is still sending its job
             return False
         try:
-            async with self.acting(folder) as (_, courier):
-                views = (await courier.ask(endpoints.listing, endpoints.Newest())).jobs
+            async with self.acting(folder) as (_, api):
+                views = (await api.ask(endpoints.listing, endpoints.Newest())).jobs
         except _LOCKED_OUT:
             return False
         return all(view.settled for view in views)
@@ -165,31 +165,31 @@ class Holding:
         it, and the transfer would show everybody whose job it was. If its node does not let the holder in, the user
         brings the order. A tenant may not, and gets nothing for now."""
         try:
-            async with self.acting(folder) as (_, courier):
-                has_jobs = bool((await courier.ask(endpoints.listing, endpoints.Newest())).jobs)
-                return await self._unless_used(folder, courier, has_jobs)
+            async with self.acting(folder) as (_, api):
+                has_jobs = bool((await api.ask(endpoints.listing, endpoints.Newest())).jobs)
+                return await self._unless_used(folder, api, has_jobs)
         except _LOCKED_OUT:
             with contextlib.suppress(errors.NotAllowed):
-                return await self._unless_used(folder, self._courier, has_jobs=False)
+                return await self._unless_used(folder, self._api, has_jobs=False)
         return 0
 
-    async def _unless_used(self, folder: HolderFolder, courier: Courier, has_jobs: bool) -> int:
-        if has_jobs or 0 < await _balance_micro(folder.holder.identity, courier) < folder.holder.amount_micro:
+    async def _unless_used(self, folder: HolderFolder, api: ApiClient, has_jobs: bool) -> int:
+        if has_jobs or 0 < await _balance_micro(folder.holder.identity, api) < folder.holder.amount_micro:
             folder.mark("used")
             return 0
-        return await self._sent_all(folder, courier, self._notary.identity.node_id)
+        return await self._sent_all(folder, api, self._draw_verifier.identity.node_id)
 
     async def emptied(self, folder: HolderFolder, to: NodeId) -> int:
         """Sends all that a holder has, and returns the amount."""
-        async with self.acting(folder) as (_, courier):
-            return await self._sent_all(folder, courier, to)
+        async with self.acting(folder) as (_, api):
+            return await self._sent_all(folder, api, to)
 
-    async def _sent_all(self, folder: HolderFolder, courier: Courier, to: NodeId) -> int:
+    async def _sent_all(self, folder: HolderFolder, api: ApiClient, to: NodeId) -> int:
         identity = folder.holder.identity
-        if left := await _balance_micro(identity, courier):
-            network, until = self._notary.network, Millis(now_ms() + VALID_MS)
+        if left := await _balance_micro(identity, api):
+            network, until = self._draw_verifier.network, Millis(now_ms() + VALID_MS)
             move = TransferCredits(network, to, MicroCredits(left), until, self._draw(KEY_BYTES))
-            if (await courier.ask(endpoints.move, signed_order(identity, network, move, self._draw))).balance_micro:
+            if (await api.ask(endpoints.move, signed_order(identity, network, move, self._draw))).balance_micro:
                 return left  # the first answer came from a validator that was behind
         folder.mark("closed")
         return left
@@ -208,8 +208,8 @@ def folder_of_job(user: Path, beginning: str | None) -> Path | None:
     return newest.parent.parent if newest else None
 
 
-async def _balance_micro(identity: Identity, courier: Courier) -> int:
-    return (await courier.ask(endpoints.account, endpoints.AccountName(identity.node_id.hex()))).balance_micro
+async def _balance_micro(identity: Identity, api: ApiClient) -> int:
+    return (await api.ask(endpoints.account, endpoints.AccountName(identity.node_id.hex()))).balance_micro
 
 
 def now_ms() -> int:

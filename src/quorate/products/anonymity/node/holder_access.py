@@ -8,9 +8,9 @@ from quorate.model.money import MoneyOrder
 from quorate.model.ticket import TicketTerms
 from quorate.model.units import HOUR_MS, NodeId
 from quorate.node.access.tenant_registry import Registry
-from quorate.node.access.tenant_usage import Belongings
-from quorate.node.ledger_client import Purse
-from quorate.node.node import Shell
+from quorate.node.access.tenant_usage import TenantUsage
+from quorate.node.ledger_client import LedgerClient
+from quorate.node.node import Node
 from quorate.node.rows import pack, unpack
 
 HOLDERS_AN_HOUR = REGISTRATIONS.most // 2
@@ -38,18 +38,18 @@ class Hourly:
 
 
 class HolderGate:
-    def __init__(self, node: Shell, purse: Purse, registry: Registry, belongings: Belongings) -> None:
-        self._node, self._purse, self._registry, self._belongings = node, purse, registry, belongings
+    def __init__(self, node: Node, ledger: LedgerClient, registry: Registry, tenant_usage: TenantUsage) -> None:
+        self._node, self._ledger_client, self._registry, self._tenant_usage = node, ledger, registry, tenant_usage
         self._lately = Hourly(HOLDERS_AN_HOUR, "redemptions")
-        self.has, self.signer_of = registry.is_holder, belongings.signer_of
+        self.has, self.signer_of = registry.is_holder, tenant_usage.signer_of
 
     @property
     def terms(self) -> TicketTerms:
-        row = self._node.calendar.rows.load(*_TERMS)
+        row = self._node.expiry_index.rows.load(*_TERMS)
         return unpack(row, TicketTerms) if row else TicketTerms()
 
     async def set_terms(self, terms: TicketTerms) -> TicketTerms:
-        self._node.calendar.rows.put(*_TERMS, pack(terms))
+        self._node.expiry_index.rows.put(*_TERMS, pack(terms))
         await self._registry.saved()
         return terms
 
@@ -59,10 +59,10 @@ class HolderGate:
         if not self.has(account):  # anybody can repeat a redemption that the ledger shows
             self._lately.take(account, self._node.now())
         try:
-            await self._purse.register(registration)
+            await self._ledger_client.register(registration)
         except errors.QuorateError:
             if not self.has(account):  # nothing was spent, so one note could take all places, again and again
                 self._lately.give_back(account)
             raise
-        self._belongings.forget_holders()
+        self._tenant_usage.forget_holders()
         await self._registry.add_holder(account)

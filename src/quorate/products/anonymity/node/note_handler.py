@@ -1,4 +1,4 @@
-"""The desk for notes, which every node has. It shows their trees, and brings notes and spends to the ledger
+"""The handler for notes, which every node has. It shows their trees, and brings notes and spends to the ledger
 (docs/adr/0146). It saves nothing, so every question may be repeated.
 """
 
@@ -17,9 +17,9 @@ from quorate.crypto.digests import body_digest, value_digest
 from quorate.jobs.ledger_refusals import SET_CLOCK, refusal_error
 from quorate.ledger.rule import read_transaction
 from quorate.ledger.status import Status
-from quorate.messaging.envelopes import Letter, Outgoing
+from quorate.messaging.envelopes import Message, Outgoing
 from quorate.messaging.signed_transactions import signed_order
-from quorate.model.codec import decode, noun, noun_in
+from quorate.model.codec import decode, type_tag, type_tag_in
 from quorate.model.evidence import Proven
 from quorate.model.money import MoneyOrder
 from quorate.model.note import (
@@ -39,22 +39,22 @@ from quorate.model.service_receipt import RecordProof
 from quorate.model.ticket import TicketTerms
 from quorate.model.units import DIGEST_BYTES, NodeId
 from quorate.node.admission.proof_of_work import solves, ticket_puzzle
-from quorate.node.ledger_client import Purse
+from quorate.node.ledger_client import LedgerClient
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.products.anonymity.node.holder_access import HolderGate
 from quorate.verify.stark import notes
 
 PROOFS_MAX, VERDICTS_MAX = 256, 16_384
 PROOF_TRIES, PROOF_WAIT_S = 40, 0.05
-_EVENTS = (noun(NoteAdded), noun(NoteSpent))
+_EVENTS = (type_tag(NoteAdded), type_tag(NoteSpent))
 
 
-class NoteDesk:
+class NoteHandler:
     """Only a requester's node has `holders`."""
 
-    def __init__(self, node: Shell, purse: Purse, holders: HolderGate | None) -> None:
-        self._node, self._purse, self._holders = node, purse, holders
+    def __init__(self, node: Node, ledger: LedgerClient, holders: HolderGate | None) -> None:
+        self._node, self._ledger_client, self._holders = node, ledger, holders
         self._proofs: OrderedDict[bytes, RecordProof] = OrderedDict()
         self._checking = asyncio.Lock()
         self._spending = WeakValueDictionary[bytes, asyncio.Lock]()
@@ -69,7 +69,7 @@ class NoteDesk:
     async def add(self, order: MoneyOrder) -> None:
         tx = read_transaction(order.transaction)
         if not isinstance(tx.value, AddNote):
-            raise errors.InvalidField(tx.signed.noun, field="transaction", limit=noun(AddNote))
+            raise errors.InvalidField(tx.signed.noun, field="transaction", limit=type_tag(AddNote))
         # The validators stop hearing a node that brings them many bytes in vain.
         job, holders = tx.value.job, self._holders
         if job and not (holders and holders.signer_of(body_digest("job", job)) == tx.signer):
@@ -116,7 +116,7 @@ class NoteDesk:
         spend, registration = asked.spend, asked.registration
         if registration is None:
             if spend.kind.amount_micro:
-                await self._purse.holdings(spend.receiver)  # raises UnknownAccount
+                await self._ledger_client.holdings(spend.receiver)  # raises UnknownAccount
         elif registration.transaction.signer != spend.receiver or not spend.kind.amount_micro:
             raise errors.InvalidField("is not that of somebody who gets money", field="registration")
         elif self._holders and self._lets_in(caller):
@@ -130,7 +130,7 @@ class NoteDesk:
         return self._holders.terms if self._holders else TicketTerms()
 
     def _lets_in(self, caller: Caller) -> bool:
-        """Anybody with credits can have a note, so a door that strangers reach stays shut unless its owner opens it."""
+        """Anybody with credits can have a note, so an API that strangers reach stays shut unless its owner opens it."""
         return self._holders is not None and (caller is OWNER or self._terms.takes_notes)
 
     # The ledger
@@ -140,13 +140,13 @@ class NoteDesk:
 
     async def _news(self, question: AskNotes) -> NoteNews:
         ask = replace(question, nonce=self._node.ports.entropy.draw(DIGEST_BYTES))
-        news = await self._purse.ask(Outgoing(self._node.ports.chain.address, ask), ask.nonce, NoteNews)
+        news = await self._ledger_client.ask(Outgoing(self._node.ports.chain.address, ask), ask.nonce, NoteNews)
         if news is None:
             raise _no_ledger()
         return news
 
     async def _proven(self, question: AskNotes, *, is_there: bool = False) -> tuple[NoteNews, RecordProof | None]:
-        """Proofs travel in letters of their own, which may be late or lost. Validators may be behind."""
+        """Proofs travel in messages of their own, which may be late or lost. Validators may be behind."""
         for _ in range(PROOF_TRIES):
             news = await self._news(question)
             if news.event in self._proofs or not (news.event or is_there):
@@ -154,15 +154,15 @@ class NoteDesk:
             await asyncio.sleep(PROOF_WAIT_S)
         raise _no_ledger()
 
-    def _told(self, letter: Letter, turn: Turn) -> None:
-        news = decode(letter.body, NoteNews)
-        self._purse.heard(letter.sender, news.nonce, news)
+    def _told(self, message: Message, turn: Turn) -> None:
+        news = decode(message.body, NoteNews)
+        self._ledger_client.heard(message.sender, news.nonce, news)
 
-    def _proved(self, letter: Letter, turn: Turn) -> None:
+    def _proved(self, message: Message, turn: Turn) -> None:
         node = self._node
         # Most events are of jobs. Their proofs need no second check here.
-        proven = node.transactions.proven(letter) if any(name.encode() in letter.body for name in _EVENTS) else None
-        if proven and noun_in(proven.event) in _EVENTS:
+        proven = node.transactions.proven(message) if any(name.encode() in message.body for name in _EVENTS) else None
+        if proven and type_tag_in(proven.event) in _EVENTS:
             handovers = tuple(node.lineage.handovers[: last_era([proven])])
             self._proofs[proven.event] = RecordProof(proven, handovers, node.stamps.of(proven.checkpoints))
             self._proofs.move_to_end(proven.event)
@@ -171,11 +171,11 @@ class NoteDesk:
 
     async def _post(self, order: MoneyOrder, price_micro: int = 0) -> None:
         """Another node may have been faster with the same spend. Its event says who has got the note."""
-        answer = await self._purse.post(order)
+        answer = await self._ledger_client.post(order)
         if answer is None:
             raise _no_ledger()
         if answer.status == Status.BALANCE_TOO_LOW:
-            raise await self._purse.too_few_credits(answer.account, price_micro, "note")
+            raise await self._ledger_client.too_few_credits(answer.account, price_micro, "note")
         if answer.status not in (Status.OK, Status.NOTE_SPENT):
             raise _refusal(answer.status, answer.detail)
 

@@ -1,5 +1,5 @@
-"""The desk for tickets, which every requester's node has. It signs tickets blindly for those who have paid, and lets in
-the fresh identities that bring one (docs/adr/0105).
+"""The handler for tickets, which every requester's node has. It signs tickets blindly for those who have paid, and lets
+in the fresh identities that bring one (docs/adr/0105).
 
 The ledger has the keys and the purchases, so every question may be repeated, also after a restart.
 """
@@ -16,9 +16,9 @@ from quorate.jobs.ledger_refusals import SET_CLOCK, refusal_error
 from quorate.ledger.rule import read_transaction
 from quorate.ledger.status import Status
 from quorate.ledger.tickets import ticket_message
-from quorate.messaging.envelopes import Letter, Outgoing
+from quorate.messaging.envelopes import Message, Outgoing
 from quorate.messaging.signed_transactions import signed_order
-from quorate.model.codec import decode, noun, noun_in
+from quorate.model.codec import decode, type_tag, type_tag_in
 from quorate.model.evidence import Proven
 from quorate.model.money import MoneyOrder
 from quorate.model.signature import Stamp
@@ -39,9 +39,9 @@ from quorate.model.ticket import (
 )
 from quorate.model.units import CLOCK_SKEW_MS_MAX, DIGEST_BYTES, Digest, MicroCredits
 from quorate.node.admission.proof_of_work import solves, ticket_puzzle
-from quorate.node.ledger_client import Purse
+from quorate.node.ledger_client import LedgerClient
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.products.anonymity.node.holder_access import HOLDERS_AN_HOUR, HolderGate, Hourly
 
 PROOF_TRIES, PROOF_WAIT_S = 40, 0.05
@@ -53,9 +53,9 @@ others expire, and would get a share of those."""
 
 
 class Issuer:
-    def __init__(self, node: Shell, purse: Purse, holders: HolderGate) -> None:
+    def __init__(self, node: Node, ledger: LedgerClient, holders: HolderGate) -> None:
         self._node = node
-        self._purse = purse
+        self._ledger_client = ledger
         self.holders = holders
         self._draw = node.ports.entropy.draw
         self._making = asyncio.Lock()
@@ -73,7 +73,7 @@ class Issuer:
     # Keys
 
     async def sales(self) -> TicketSales:
-        """Proofs travel in letters of their own, which may be late or lost."""
+        """Proofs travel in messages of their own, which may be late or lost."""
         for _ in range(PROOF_TRIES):
             news = await self._news()
             known = [self._proofs.get(one.key) for one in news]
@@ -88,19 +88,21 @@ class Issuer:
     async def _news(self) -> tuple[TicketsSold, ...]:
         after, until_ms = self._posted
         ask = AskTickets(self._node.network, after if self._node.now() < until_ms else None, self._draw(DIGEST_BYTES))
-        news = await self._purse.ask(Outgoing(self._node.ports.chain.address, ask), ask.nonce, TicketNews)
+        news = await self._ledger_client.ask(Outgoing(self._node.ports.chain.address, ask), ask.nonce, TicketNews)
         if news is None:
             raise _no_ledger()
         return news.sales
 
-    def _told(self, letter: Letter, turn: Turn) -> None:
-        news = decode(letter.body, TicketNews)
-        self._purse.heard(letter.sender, news.nonce, news)
+    def _told(self, message: Message, turn: Turn) -> None:
+        news = decode(message.body, TicketNews)
+        self._ledger_client.heard(message.sender, news.nonce, news)
 
-    def _proved(self, letter: Letter, turn: Turn) -> None:
-        if noun(TicketsSold).encode() not in letter.body or not (proven := self._node.transactions.proven(letter)):
+    def _proved(self, message: Message, turn: Turn) -> None:
+        if type_tag(TicketsSold).encode() not in message.body or not (
+            proven := self._node.transactions.proven(message)
+        ):
             return
-        if noun_in(proven.event) != noun(TicketsSold):
+        if type_tag_in(proven.event) != type_tag(TicketsSold):
             return
         sales, now_ms = decode(proven.event, TicketsSold), self._node.ports.clock.now_ms()
         if sales.key.issuer == self._node.node_id and sales.sold >= self._proofs.get(sales.key, (0,))[0]:
@@ -139,7 +141,7 @@ class Issuer:
         """Signs only after the ledger holds the money, and answers only after the ledger has the signature."""
         node, tx = self._node, read_transaction(order.transaction)
         if not isinstance(tx.value, BuyTicket):
-            raise errors.InvalidField(tx.signed.noun, field="transaction", limit=noun(BuyTicket))
+            raise errors.InvalidField(tx.signed.noun, field="transaction", limit=type_tag(BuyTicket))
         # An older order can only finish a purchase. The ledger's clock decides that, and it may be behind.
         if tx.value.expires_ms + CLOCK_SKEW_MS_MAX > node.ports.clock.now_ms():
             self._require_selling()
@@ -167,11 +169,11 @@ class Issuer:
         await self._post(MoneyOrder(asked.ticket, asked.stamp, asked.bundle))
 
     async def _post(self, order: MoneyOrder, also_good: str = Status.OK, price_micro: int = 0) -> None:
-        answer = await self._purse.post(order)
+        answer = await self._ledger_client.post(order)
         if answer is None:
             raise _no_ledger()
         if answer.status == Status.BALANCE_TOO_LOW:
-            raise await self._purse.too_few_credits(answer.account, price_micro, "ticket")
+            raise await self._ledger_client.too_few_credits(answer.account, price_micro, "ticket")
         if answer.status not in (Status.OK, also_good):
             raise _refusal(answer.status, answer.detail)
         if answer.status == Status.OK and answer.account == self._node.node_id:

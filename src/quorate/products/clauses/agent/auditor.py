@@ -11,9 +11,9 @@ import msgspec
 
 from quorate.errors import BrokenLog, Gone, InvalidField, LogForked, UnknownCase, WorldError
 from quorate.model.audit_views import CaseLineage, FoundEntries, FoundEntry, IndexView, LogReport
-from quorate.products.clauses.agent.context import AgentTools
-from quorate.products.clauses.agent.log_writer import Logbook
-from quorate.products.clauses.agent.text_store import TextShelf
+from quorate.products.clauses.agent.context import AgentContext
+from quorate.products.clauses.agent.log_writer import LogWriter
+from quorate.products.clauses.agent.text_store import TextStore
 from quorate.products.clauses.api.audits import EntryFilter
 from quorate.products.clauses.audit import tiles
 from quorate.products.clauses.audit.entry_files import date_of, kind_of, line_of
@@ -26,8 +26,8 @@ SHOWN_MAX = 100
 
 
 class Auditor:
-    def __init__(self, tools: AgentTools, logbook: Logbook, shelf: TextShelf) -> None:
-        self._tools, self._logbook, self._shelf, self._log = tools, logbook, shelf, logbook.log
+    def __init__(self, tools: AgentContext, log_writer: LogWriter, shelf: TextStore) -> None:
+        self._tools, self._logbook, self._shelf, self._log = tools, log_writer, shelf, log_writer.log
         self._index: LogIndex | None = None
         self._using = asyncio.Lock()
 
@@ -138,7 +138,7 @@ class Auditor:
 _LOST = "is lost, and no entry says that it was deleted"
 
 
-def files_of(shelf: TextShelf, digest: FileName) -> set[FileName]:
+def files_of(shelf: TextStore, digest: FileName) -> set[FileName]:
     """The programs and inputs that came with a clause. Other texts have none."""
     text = shelf.by_digest[digest]
     return {*shelf.clause(digest).files.values(), *text.sealed.values()} if text.facts.kind == "clause" else set()

@@ -6,7 +6,7 @@ from functools import cached_property
 from typing import Any
 
 from quorate.errors import Gone
-from quorate.products.clauses.agent.context import AgentTools
+from quorate.products.clauses.agent.context import AgentContext
 from quorate.products.clauses.audit.files import unsalted
 from quorate.products.clauses.rules.case_state import CaseState
 from quorate.products.clauses.rules.clause import Clause, Input
@@ -19,7 +19,7 @@ from quorate.products.clauses.rules.step_files import KeptOutput
 class CaseFiles:
     """Everything raises Gone if a file was deleted."""
 
-    def __init__(self, tools: AgentTools, clause: Clause, case: CaseState) -> None:
+    def __init__(self, tools: AgentContext, clause: Clause, case: CaseState) -> None:
         self._files, self._clause, self._case = tools.files, clause, case
 
     def file(self, name: FileName) -> bytes:

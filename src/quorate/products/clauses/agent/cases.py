@@ -11,7 +11,7 @@ import msgspec
 
 from quorate.errors import InvalidField, QueueFull, UnknownCase
 from quorate.ports import Row
-from quorate.products.clauses.agent.context import AgentTools
+from quorate.products.clauses.agent.context import AgentContext
 from quorate.products.clauses.rules import case as machine
 from quorate.products.clauses.rules.case_state import CaseEvent, CaseOpened, CaseState, CaseTick
 from quorate.products.clauses.rules.log_entries import Entry, entry_of
@@ -27,7 +27,7 @@ class Cases:
     before they are saved: what it adds to the journal is in the same transaction. A case that is owed money takes no
     place of an open one."""
 
-    def __init__(self, tools: AgentTools) -> None:
+    def __init__(self, tools: AgentContext) -> None:
         self._tools = tools
         self.open_max, self.waiting_max = OPEN_MAX, WAITING_MAX
         self.watchers: list[Callable[[CaseState, Sequence[Entry]], None]] = []

@@ -9,7 +9,7 @@ from quorate.client.client import Client
 from quorate.crypto.signing import Identity
 from quorate.model.anchor import Anchored
 from quorate.model.identity import KeyBundle
-from quorate.node.trust_store import TrustFolder
+from quorate.node.trust_store import TrustStore
 from quorate.ports import Clock, Folder, Store
 from quorate.products.clauses.agent.journal import AgentJournal
 from quorate.products.clauses.audit.files import LogFiles
@@ -20,7 +20,7 @@ LEAP_MS = 300_000
 """Clocks that differ by more do not just drift."""
 
 
-class AgentTools:
+class AgentContext:
     """`folder` is the agent's own. `client` has the keys of `owner`, and is the only way to jobs and ledger. Write to
     `store` through `journal` only."""
 
@@ -31,12 +31,12 @@ class AgentTools:
         self.client = client
         self.store = store
         self.clock = clock
-        self.owner: Identity = client.proposer.notary.identity
+        self.owner: Identity = client.proposer.draw_verifier.identity
         self.network = client.parties.network
         self.journal = AgentJournal(store)
         self.draw = client.proposer.draw
         self.resolve: Resolver = self._keys_of
-        self.trust_folder = TrustFolder(folder.parents[1])
+        self.trust_folder = TrustStore(folder.parents[1])
         self._latest_ms = self._last_entry_ms()
         self._offset_ms = clock.now_ms() - clock.monotonic_ms()
         self.files = LogFiles(opened(folder / "files"))

@@ -15,7 +15,7 @@ from quorate.node.config import check_socket_path
 from quorate.node.deployment import processes
 from quorate.node.deployment.agents import agent_folder, in_charge_of, running_agents, spawn_agent
 from quorate.node.deployment.processes import Process
-from quorate.node.home import AGENT_SOCKET, MAIN_AGENT, has_door, start_command
+from quorate.node.home import AGENT_SOCKET, MAIN_AGENT, has_listener, start_command
 
 START_S = 60.0
 
@@ -31,7 +31,7 @@ def start_agent(home: Path, name: str = MAIN_AGENT, user: str = "") -> bool:
     those of `user`, or else those that QUORATE_AS names."""
     folder = agent_folder(home, name)
     check_socket_path(folder / AGENT_SOCKET)
-    if not has_door(str(home)):
+    if not has_listener(str(home)):
         raise NoNetwork(f"no node runs under {home}", field="QUORATE_HOME", fix=start_command(home))
     for each in (folder.parent, folder):
         each.mkdir(mode=0o700, exist_ok=True)

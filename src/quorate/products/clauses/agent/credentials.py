@@ -1,10 +1,10 @@
-"""Answers the verbs for credentials, with the keys of the agent's owner."""
+"""Answers the endpoints for credentials, with the keys of the agent's owner."""
 
 from __future__ import annotations
 
 from asyncio import to_thread
 
-from quorate.client.credentials.store import Cabinet
+from quorate.client.credentials.store import CredentialStore
 from quorate.credentials.tokens import read_credential
 from quorate.model.credential_views import (
     CredentialCheck,
@@ -16,37 +16,38 @@ from quorate.model.credential_views import (
     PresentationOrder,
     StatusOrder,
 )
-from quorate.products.clauses.agent.context import AgentTools
+from quorate.products.clauses.agent.context import AgentContext
 
 
-class CredentialDesk:
-    """Each answer has a thread and a cabinet of its own, because it may wait for the disk or for the issuer's lock."""
+class CredentialHandler:
+    """Each answer has a thread and a credential store of its own, because it may wait for the disk or for the issuer's
+    lock."""
 
-    def __init__(self, tools: AgentTools) -> None:
+    def __init__(self, tools: AgentContext) -> None:
         self._tools = tools
 
-    def _cabinet(self) -> Cabinet:
+    def _credential_store(self) -> CredentialStore:
         keys = self._tools.client.proposer.keyring.folder
-        return Cabinet(self._tools.folder.parents[1], str(keys.absolute()), self._tools.now_ms)
+        return CredentialStore(self._tools.folder.parents[1], str(keys.absolute()), self._tools.now_ms)
 
     async def held(self) -> CredentialList:
-        return CredentialList(tuple(await to_thread(self._cabinet().held)))
+        return CredentialList(tuple(await to_thread(self._credential_store().held)))
 
     async def papers(self) -> IssuerPapers:
-        return await to_thread(self._cabinet().issuer)
+        return await to_thread(self._credential_store().issuer)
 
     async def issue(self, order: CredentialOrder) -> CredentialView:
-        return await to_thread(self._cabinet().issue, order.kind, order.subject, order.claims, order.days)
+        return await to_thread(self._credential_store().issue, order.kind, order.subject, order.claims, order.days)
 
     async def present(self, order: PresentationOrder) -> CredentialView:
-        return await to_thread(self._cabinet().present, order.credential, order.claims)
+        return await to_thread(self._credential_store().present, order.credential, order.claims)
 
     async def set_status(self, order: StatusOrder) -> IssuerPapers:
-        return await to_thread(self._cabinet().set_status, order.credential, order.status)
+        return await to_thread(self._credential_store().set_status, order.credential, order.status)
 
     async def add(self, content: bytes) -> CredentialFile:
-        return CredentialFile(await to_thread(self._cabinet().add, content))
+        return CredentialFile(await to_thread(self._credential_store().add, content))
 
     async def check(self, ask: CredentialCheck) -> CredentialView:
         read_credential(ask.presentation)  # an id would show this caller the claims of a held credential
-        return await to_thread(self._cabinet().check, ask.presentation, ask.issuers, ask.at_ms or None)
+        return await to_thread(self._credential_store().check, ask.presentation, ask.issuers, ask.at_ms or None)

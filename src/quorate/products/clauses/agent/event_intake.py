@@ -13,8 +13,8 @@ from quorate.model.case_views import EventAnswer, EventEffect
 from quorate.ports import Row
 from quorate.products.clauses.agent.case_files import CaseFiles
 from quorate.products.clauses.agent.cases import Cases
-from quorate.products.clauses.agent.context import AgentTools
-from quorate.products.clauses.agent.text_store import TextShelf
+from quorate.products.clauses.agent.context import AgentContext
+from quorate.products.clauses.agent.text_store import TextStore
 from quorate.products.clauses.rules import triggers
 from quorate.products.clauses.rules.case import begin, case_id_of
 from quorate.products.clauses.rules.case_state import CaseState
@@ -42,7 +42,7 @@ class SeenEvent(msgspec.Struct, frozen=True):
 class Intake:
     """An event is known by the name of the clause, so a new version does not start its case again."""
 
-    def __init__(self, tools: AgentTools, shelf: TextShelf, cases: Cases) -> None:
+    def __init__(self, tools: AgentContext, shelf: TextStore, cases: Cases) -> None:
         self._tools, self._shelf, self._cases = tools, shelf, cases
         self._next_run_ms: dict[FileName, int] = {}
         cases.watchers.append(self._follow)

@@ -8,10 +8,10 @@ from quorate.access.caller import Caller
 from quorate.errors import Gone, MissingKey, NotAllowed
 from quorate.products.clauses.agent.auditor import Auditor
 from quorate.products.clauses.agent.cases import Cases
-from quorate.products.clauses.agent.context import AgentTools
-from quorate.products.clauses.agent.log_writer import Logbook
+from quorate.products.clauses.agent.context import AgentContext
+from quorate.products.clauses.agent.log_writer import LogWriter
 from quorate.products.clauses.agent.read_access import withheld_from
-from quorate.products.clauses.agent.witness_handler import Witnessing
+from quorate.products.clauses.agent.witness_handler import WitnessRequests
 from quorate.products.clauses.api.exports import ExportWish
 from quorate.products.clauses.audit import long_term_signature
 from quorate.products.clauses.audit.case_check import CaseRecords
@@ -25,10 +25,10 @@ ENTRIES_IN_A_TURN = 2_000
 
 class Exporter:
     def __init__(
-        self, tools: AgentTools, cases: Cases, logbook: Logbook, witnessing: Witnessing, auditor: Auditor
+        self, tools: AgentContext, cases: Cases, log_writer: LogWriter, witnessing: WitnessRequests, auditor: Auditor
     ) -> None:
         self._auditor = auditor
-        self._tools, self._cases, self._logbook, self._witnessing = tools, cases, logbook, witnessing
+        self._tools, self._cases, self._logbook, self._witnessing = tools, cases, log_writer, witnessing
         self._texts: dict[int, TextPublished | TextWithdrawn] = {}
         self._scanned = 0
 

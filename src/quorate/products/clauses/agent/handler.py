@@ -1,4 +1,4 @@
-"""Answers the verbs for signed texts, events and cases. No answer tells of anything that is not saved."""
+"""Answers the endpoints for signed texts, events and cases. No answer tells of anything that is not saved."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ from quorate.model.case_views import (
 from quorate.products.clauses.agent.case_files import CaseFiles
 from quorate.products.clauses.agent.case_report import CaseStory, case_view, standing_of
 from quorate.products.clauses.agent.cases import Cases
-from quorate.products.clauses.agent.context import AgentTools
+from quorate.products.clauses.agent.context import AgentContext
 from quorate.products.clauses.agent.event_intake import Intake
 from quorate.products.clauses.agent.payments import Payer
 from quorate.products.clauses.agent.read_access import withheld_from
-from quorate.products.clauses.agent.text_store import KeptText, TextShelf
+from quorate.products.clauses.agent.text_store import KeptText, TextStore
 from quorate.products.clauses.api.clauses import CaseFilter, CaseName, TextName
 from quorate.products.clauses.rules.case_state import CaseState, Rewind
 from quorate.products.clauses.rules.clause import Trigger
@@ -35,8 +35,8 @@ from quorate.texts.signed import CLAUSE_TYPE, read_signed
 CASES_IN_A_TURN = 500
 
 
-class AgentDesk:
-    def __init__(self, tools: AgentTools, shelf: TextShelf, cases: Cases, intake: Intake, payer: Payer) -> None:
+class AgentHandler:
+    def __init__(self, tools: AgentContext, shelf: TextStore, cases: Cases, intake: Intake, payer: Payer) -> None:
         self._tools, self._shelf, self._cases, self._intake = tools, shelf, cases, intake
         self._payer = payer
 

@@ -20,7 +20,7 @@ from quorate.model.audit_views import LogView
 from quorate.model.codec import decode, encode
 from quorate.model.grant import did_of
 from quorate.model.units import Digest
-from quorate.products.clauses.agent.context import AgentTools
+from quorate.products.clauses.agent.context import AgentContext
 from quorate.products.clauses.api import logs
 from quorate.products.clauses.audit.log import AuditLog
 from quorate.products.clauses.audit.ownership import anchored_head, checked_opening, log_id, opening
@@ -39,10 +39,10 @@ _RESTORE = "put the newest copy of the agent's folder back, or start an agent wi
 T = TypeVar("T")
 
 
-class Logbook:
+class LogWriter:
     """`log` may lag behind the journal: call `flush` to close the gap."""
 
-    def __init__(self, tools: AgentTools) -> None:
+    def __init__(self, tools: AgentContext) -> None:
         self._tools = tools
         self._folder = tools.own_files
         try:

@@ -12,8 +12,8 @@ from quorate.model.units import DAY_MS
 from quorate.ports import Row
 from quorate.products.clauses.agent.case_files import CaseFiles
 from quorate.products.clauses.agent.cases import Cases
-from quorate.products.clauses.agent.context import AgentTools
-from quorate.products.clauses.agent.text_store import TextShelf
+from quorate.products.clauses.agent.context import AgentContext
+from quorate.products.clauses.agent.text_store import TextStore
 from quorate.products.clauses.client.covers import read_cover
 from quorate.products.clauses.rules.approvals import Approval, approval_in
 from quorate.products.clauses.rules.case_state import (
@@ -82,9 +82,9 @@ def news_of_cover(case: CaseState, run: StepRun, cover: CoverState) -> StepHeld 
 
 
 class Payer:
-    """Does the work of the stages `asking` and `owed`. Approvals reach the case from the desk for witnesses."""
+    """Does the work of the stages `asking` and `owed`. Approvals reach the case from the handler for witnesses."""
 
-    def __init__(self, tools: AgentTools, shelf: TextShelf, cases: Cases) -> None:
+    def __init__(self, tools: AgentContext, shelf: TextStore, cases: Cases) -> None:
         self._tools, self._shelf, self._cases = tools, shelf, cases
         self._terms: dict[str, CoverTerms] = {}
         self._paid_since_ms: dict[bytes, int] = {}

@@ -16,15 +16,15 @@ from quorate.client.draft import Draft
 from quorate.client.policies import ProvenQuestion
 from quorate.credentials.evidence_bundle import dossier_of
 from quorate.model.policy_views import PolicyChange, PolicyComparison, PolicyVerdict, TriedPlace, TriedPolicy
-from quorate.node.trust_store import TrustFolder
+from quorate.node.trust_store import TrustStore
 from quorate.policy.facts import JobQuestion, job_facts
 from quorate.policy.job_start import JobRuling, judged, shadow_lines
 from quorate.policy.read import Policy, read_policy
 from quorate.policy.review import differs, facts_given, reviewed, supposed, tried, under, warnings_of
 from quorate.policy.rulebook import Rulebook
 from quorate.policy.rules import NO_POLICY
-from quorate.products.clauses.agent.context import AgentTools
-from quorate.products.clauses.agent.text_store import TextShelf
+from quorate.products.clauses.agent.context import AgentContext
+from quorate.products.clauses.agent.text_store import TextStore
 from quorate.products.clauses.rules.case_state import CaseState, Judged, StepPermit, StepRun
 from quorate.products.clauses.rules.log_entries import StepJudged, TextPublished, entry_of
 from quorate.products.clauses.rules.required_credentials import demands_at, presentations_for
@@ -37,12 +37,12 @@ CHANGES_SHOWN = 1_000
 
 
 class Judge:
-    def __init__(self, tools: AgentTools, shelf: TextShelf) -> None:
+    def __init__(self, tools: AgentContext, shelf: TextStore) -> None:
         self._tools = tools
         self._policies = tools.client.policies
         self._shelf = shelf
         self._one_check = asyncio.Lock()
-        self._papers = TrustFolder(tools.folder.parents[1])
+        self._papers = TrustStore(tools.folder.parents[1])
 
     async def judge(self, case: CaseState, run: StepRun, draft: Draft | None) -> Judged:
         """A payment has no draft. It is no job of the agent: the witnesses judge it by their own policies."""
@@ -70,7 +70,8 @@ class Judge:
         return Judged(entry, StepPermit(found.start.policy, found.start.rule), waits_for)
 
     def _demanded(self, case: CaseState, run: StepRun, at_ms: int) -> list[bytes]:
-        """The dossiers of what the clause demands of its programs. Raises BadCredential or RevokedCredential."""
+        """The evidence bundles of what the clause demands of its programs. Raises BadCredential or
+        RevokedCredential."""
         clause = self._shelf.clause(case.start.clause)
         if not any(demands_at(clause, step := clause.step(run.step.name))):
             return []

@@ -1,4 +1,5 @@
-"""Runs one agent: `python -m quorate.products.clauses.agent.process HOME/agents/NAME/config.json`. SIGTERM and SIGINT stop it."""
+"""Runs one agent: `python -m quorate.products.clauses.agent.process HOME/agents/NAME/config.json`. SIGTERM and SIGINT
+stop it."""
 
 from __future__ import annotations
 
@@ -23,7 +24,7 @@ from quorate.client.client import aconnect
 from quorate.errors import QuorateError
 from quorate.node.deployment.processes import LastError, leave_error
 from quorate.node.home import AGENT_SOCKET
-from quorate.products.clauses.agent.context import AgentTools
+from quorate.products.clauses.agent.context import AgentContext
 from quorate.products.clauses.agent.control import AgentConfig
 from quorate.products.clauses.agent.step_runner import JOBS_AT_ONCE
 from quorate.products.clauses.agent.wiring import Agent
@@ -39,7 +40,7 @@ async def serve(folder: Path) -> None:
         held.push_async_callback(store.close)
         client = await held.enter_async_context(await aconnect(folder.parents[1], config.user))
         client.proposer.courier.allow_at_once(JOBS_AT_ONCE + CONNECTIONS_MAX)  # each job that runs keeps one waiting
-        agent, is_ready = Agent(AgentTools(folder, client, store, SystemClock(), DiskFolder)), asyncio.Event()
+        agent, is_ready = Agent(AgentContext(folder, client, store, SystemClock(), DiskFolder)), asyncio.Event()
         gc.freeze()
         working = asyncio.create_task(agent.run(is_ready.set))
         door = asyncio.create_task(_listen(agent, is_ready))
@@ -57,7 +58,7 @@ async def _listen(agent: Agent, is_ready: asyncio.Event) -> None:
     await is_ready.wait()
     path = agent.tools.folder / AGENT_SOCKET
     path.unlink(missing_ok=True)
-    server = await asyncio.start_unix_server(partial(answer_relayed, agent.desks), path, backlog=BACKLOG)
+    server = await asyncio.start_unix_server(partial(answer_relayed, agent.handlers), path, backlog=BACKLOG)
     try:
         await asyncio.Event().wait()
     finally:

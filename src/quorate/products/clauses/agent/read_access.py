@@ -14,12 +14,12 @@ from quorate.model.outcome import Receipt
 from quorate.node.policies import reader_facts
 from quorate.policy.facts import Question, job_facts
 from quorate.policy.rules import decide
-from quorate.products.clauses.agent.context import AgentTools
+from quorate.products.clauses.agent.context import AgentContext
 from quorate.products.clauses.rules.log_entries import Entry, StepSubmitted, StepVoted
-from quorate.receipt.parsed_receipt import Exam
+from quorate.receipt.parsed_receipt import ParsedReceipt
 
 
-def withheld_from(caller: Caller, tools: AgentTools, entries: Iterable[Entry]) -> dict[str, str]:
+def withheld_from(caller: Caller, tools: AgentContext, entries: Iterable[Entry]) -> dict[str, str]:
     """The sealed jobs among these entries whose results the caller may not read, each with the reason."""
     if caller.via == "socket" or not (book := tools.client.policies.book()).enforced:
         return {}
@@ -32,7 +32,7 @@ def withheld_from(caller: Caller, tools: AgentTools, entries: Iterable[Entry]) -
             if (receipt := tools.files.get(entry.receipt) if entry.receipt else None) is None:
                 found[entry.job] = "refused, because the policy needs its receipt, which is deleted"
                 continue
-            job = job_facts(Exam(decode(receipt, Receipt)).job.core)
+            job = job_facts(ParsedReceipt(decode(receipt, Receipt)).job.core)
             if not (decision := decide(book.enforced, Question("read", job, reader))).allowed:
                 found[entry.job] = decision.line
     return found

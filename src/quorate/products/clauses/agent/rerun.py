@@ -23,10 +23,10 @@ from quorate.model.outcome import Receipt
 from quorate.model.output import Output
 from quorate.model.workspace import RunFile
 from quorate.products.clauses.agent.auditor import Auditor, gone
-from quorate.products.clauses.agent.context import AgentTools
+from quorate.products.clauses.agent.context import AgentContext
 from quorate.products.clauses.agent.drafts import run_builder
 from quorate.products.clauses.agent.read_access import withheld_from
-from quorate.products.clauses.agent.text_store import TextShelf
+from quorate.products.clauses.agent.text_store import TextStore
 from quorate.products.clauses.audit.differences import first_difference
 from quorate.products.clauses.audit.export_check import ExportPins, check_export
 from quorate.products.clauses.audit.files import unsalted
@@ -49,7 +49,7 @@ from quorate.products.clauses.rules.log_entries import (
 )
 from quorate.products.clauses.rules.parser import read_clause
 from quorate.products.clauses.rules.step_files import KeptOutput
-from quorate.receipt.parsed_receipt import Exam
+from quorate.receipt.parsed_receipt import ParsedReceipt
 from quorate.receipt.verify import check_result
 from quorate.texts.signed import CLAUSE_TYPE, read_signed
 
@@ -108,10 +108,10 @@ async def repeated_step(
     wheels = await read(clause.files[step.wheels]) if step.wheels else b""
     inputs = {each.name: await _content(clause, each, start, read) for each in submitted.inputs}
     kept = KeptOutput.of(await read(vote.output), private=submitted.private)
-    exam = Exam(decode(await read(vote.receipt), Receipt))
-    check_result(exam.receipt, kept.canonical, kept.out_key)
+    parsed = ParsedReceipt(decode(await read(vote.receipt), Receipt))
+    check_result(parsed.receipt, kept.canonical, kept.out_key)
     draft = run_builder(step, program, inputs, wheels).name(f"rerun of {vote.job[:8]}").build()
-    return RepeatedStep(vote, _like(draft, exam.job.core), kept.canonical, exam.agreement.engine)
+    return RepeatedStep(vote, _like(draft, parsed.job.core), kept.canonical, parsed.agreement.engine)
 
 
 async def rerun_export(data: bytes, step_name: str = "", attempt: int = 0) -> RerunView:
@@ -141,9 +141,9 @@ async def rerun_export(data: bytes, step_name: str = "", attempt: int = 0) -> Re
 
 
 class Reruns:
-    """The desk for reruns. It saves nothing, because the client key finds the job again."""
+    """The handler for reruns. It saves nothing, because the client key finds the job again."""
 
-    def __init__(self, tools: AgentTools, auditor: Auditor, shelf: TextShelf) -> None:
+    def __init__(self, tools: AgentContext, auditor: Auditor, shelf: TextStore) -> None:
         self._tools, self._client, self._auditor, self._shelf = tools, tools.client, auditor, shelf
 
     async def rerun(self, caller: Caller, order: RerunOrder) -> RerunView:
@@ -159,7 +159,7 @@ class Reruns:
                 result = await self._client.wait(job)
         except TimeoutError:
             return step.view(job)
-        engine = Exam(await self._client.receipt(job)).agreement.engine
+        engine = ParsedReceipt(await self._client.receipt(job)).agreement.engine
         return step.compared(decode(result.canonical(), Output), job, engine)
 
 

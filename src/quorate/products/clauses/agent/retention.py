@@ -17,8 +17,8 @@ from quorate.errors import ContradictoryOptions, InvalidField, NotFinished, Quor
 from quorate.model.audit_views import DeletionOrder, Deletions
 from quorate.products.clauses.agent.auditor import Auditor, files_of
 from quorate.products.clauses.agent.cases import Cases
-from quorate.products.clauses.agent.context import AgentTools
-from quorate.products.clauses.agent.text_store import TextShelf
+from quorate.products.clauses.agent.context import AgentContext
+from quorate.products.clauses.agent.text_store import TextStore
 from quorate.products.clauses.audit.index import FileUse, LogIndex
 from quorate.products.clauses.audit.retention import FOR_EVER, due_files, since_deletion
 from quorate.products.clauses.rules.log_entries import NO_LABELS, EntryLabels, FileDeleted, FileName
@@ -30,7 +30,7 @@ TIME_OVER = "its clause keeps it no longer"
 
 
 class Retention:
-    def __init__(self, tools: AgentTools, auditor: Auditor, shelf: TextShelf, cases: Cases) -> None:
+    def __init__(self, tools: AgentContext, auditor: Auditor, shelf: TextStore, cases: Cases) -> None:
         self._tools, self._auditor, self._shelf, self._cases = tools, auditor, shelf, cases
 
     async def run(self) -> None:

@@ -29,9 +29,9 @@ from quorate.model.codec import encode
 from quorate.model.outcome import Receipt
 from quorate.model.units import JobId
 from quorate.products.clauses.agent.case_files import CaseFiles
-from quorate.products.clauses.agent.context import AgentTools
+from quorate.products.clauses.agent.context import AgentContext
 from quorate.products.clauses.agent.drafts import proved_builder, run_builder, step_draft
-from quorate.products.clauses.agent.text_store import TextShelf
+from quorate.products.clauses.agent.text_store import TextStore
 from quorate.products.clauses.rules.case_state import CaseState, StepHeld, StepRun, Voted
 from quorate.products.clauses.rules.clause import Step
 from quorate.products.clauses.rules.conditions import arguments_of, goes_on, step_output
@@ -55,7 +55,7 @@ def _arguments(step: Step, files: CaseFiles) -> list[int | bytes]:
 
 
 class StepJobs:
-    def __init__(self, tools: AgentTools, shelf: TextShelf) -> None:
+    def __init__(self, tools: AgentContext, shelf: TextStore) -> None:
         self._tools, self._shelf, self._client = tools, shelf, tools.client
 
     async def prepared(self, case: CaseState, run: StepRun) -> PreparedStep:

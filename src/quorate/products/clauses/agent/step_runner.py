@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 from quorate.errors import BadCredential, PolicyRefused, QuorateError, RevokedCredential, TooFast, WorldError
 from quorate.products.clauses.agent.cases import Cases
-from quorate.products.clauses.agent.context import AgentTools
+from quorate.products.clauses.agent.context import AgentContext
 from quorate.products.clauses.agent.payments import Payer
 from quorate.products.clauses.agent.policy_check import Judge
 from quorate.products.clauses.agent.step_jobs import PreparedStep, StepJobs
@@ -64,7 +64,7 @@ class JobPlaces:
 class StepWorkers:
     """Each step in progress has one task. It acts only on a state that is saved."""
 
-    def __init__(self, tools: AgentTools, cases: Cases, jobs: StepJobs, judge: Judge, payer: Payer) -> None:
+    def __init__(self, tools: AgentContext, cases: Cases, jobs: StepJobs, judge: Judge, payer: Payer) -> None:
         self._tools, self._cases, self._jobs, self._judge, self._payer = tools, cases, jobs, judge, payer
         self.places = JobPlaces(JOBS_AT_ONCE)
         self._callers = defaultdict[str, JobPlaces](lambda: JobPlaces(1))

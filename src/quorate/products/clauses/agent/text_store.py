@@ -12,7 +12,7 @@ from quorate.model.case_views import TextKind, TextState
 from quorate.policy.read import EmergencyOrder
 from quorate.policy.rulebook import content_of
 from quorate.ports import Row
-from quorate.products.clauses.agent.context import AgentTools
+from quorate.products.clauses.agent.context import AgentContext
 from quorate.products.clauses.agent.drafts import require_runnable
 from quorate.products.clauses.audit.files import SALT_BYTES, salted
 from quorate.products.clauses.rules.clause import SALT, Clause
@@ -52,10 +52,10 @@ class KeptText(msgspec.Struct, frozen=True):
         return f"{self.facts.name}@{self.facts.version}"
 
 
-class TextShelf:
+class TextStore:
     """Which policies and orders stand is kept by the client, for all commands of this machine."""
 
-    def __init__(self, tools: AgentTools) -> None:
+    def __init__(self, tools: AgentContext) -> None:
         self._tools = tools
         self.by_digest: dict[FileName, KeptText] = {}
         self.newest: dict[tuple[TextKind, str], KeptText] = {}

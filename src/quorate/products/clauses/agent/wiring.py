@@ -1,8 +1,8 @@
 """Puts an agent together.
 
-To add a part, write its class in a file of this folder, and make it in `Agent.__init__`. If it answers verbs, give it a
-role in `api/endpoints/registry.py` whose name begins with `agent`, and add it to `desks`. The node relays each such role. If
-it works in the background, add that to `run`.
+To add a part, write its class in a file of this folder, and make it in `Agent.__init__`. If it answers endpoints, give
+it a role in `api/endpoints/registry.py` whose name begins with `agent`, and add it to `desks`. The node relays each
+such role. If it works in the background, add that to `run`.
 """
 
 from __future__ import annotations
@@ -21,25 +21,25 @@ from quorate.api.endpoints.registry import (
     RERUN,
     RETENTION,
     WITNESSES,
-    Desks,
+    Handlers,
 )
 from quorate.errors import WorldError
 from quorate.products.clauses.agent.auditor import Auditor
 from quorate.products.clauses.agent.cases import Cases
-from quorate.products.clauses.agent.context import AgentTools
-from quorate.products.clauses.agent.credentials import CredentialDesk
+from quorate.products.clauses.agent.context import AgentContext
+from quorate.products.clauses.agent.credentials import CredentialHandler
 from quorate.products.clauses.agent.event_intake import Intake
 from quorate.products.clauses.agent.exporter import Exporter
-from quorate.products.clauses.agent.handler import AgentDesk
-from quorate.products.clauses.agent.log_writer import Logbook
+from quorate.products.clauses.agent.handler import AgentHandler
+from quorate.products.clauses.agent.log_writer import LogWriter
 from quorate.products.clauses.agent.payments import Payer
 from quorate.products.clauses.agent.policy_check import Judge
 from quorate.products.clauses.agent.rerun import Reruns
 from quorate.products.clauses.agent.retention import Retention
 from quorate.products.clauses.agent.step_jobs import StepJobs
 from quorate.products.clauses.agent.step_runner import StepWorkers
-from quorate.products.clauses.agent.text_store import TextShelf
-from quorate.products.clauses.agent.witness_handler import Witnessing
+from quorate.products.clauses.agent.text_store import TextStore
+from quorate.products.clauses.agent.witness_handler import WitnessRequests
 
 log = logging.getLogger("quorate.agent")
 
@@ -47,22 +47,22 @@ TICK_S = 1.0
 
 
 class Agent:
-    def __init__(self, tools: AgentTools) -> None:
+    def __init__(self, tools: AgentContext) -> None:
         self.tools = tools
-        self.logbook = Logbook(tools)
-        self.shelf, self.cases = TextShelf(tools), Cases(tools)
+        self.log_writer = LogWriter(tools)
+        self.shelf, self.cases = TextStore(tools), Cases(tools)
         self.intake = Intake(tools, self.shelf, self.cases)
         judge, payer = Judge(tools, self.shelf), Payer(tools, self.shelf, self.cases)
         self.workers = StepWorkers(tools, self.cases, StepJobs(tools, self.shelf), judge, payer)
-        self.auditor = Auditor(tools, self.logbook, self.shelf)
+        self.auditor = Auditor(tools, self.log_writer, self.shelf)
         self.retention = Retention(tools, self.auditor, self.shelf, self.cases)
-        witnessing = Witnessing(tools, self.shelf, self.cases, self.logbook, payer)
-        self.desks: Desks = {
-            AGENT_CREDENTIALS: CredentialDesk(tools),
-            AGENT: AgentDesk(tools, self.shelf, self.cases, self.intake, payer),
-            AGENT_EXPORT: Exporter(tools, self.cases, self.logbook, witnessing, self.auditor),
+        witnessing = WitnessRequests(tools, self.shelf, self.cases, self.log_writer, payer)
+        self.handlers: Handlers = {
+            AGENT_CREDENTIALS: CredentialHandler(tools),
+            AGENT: AgentHandler(tools, self.shelf, self.cases, self.intake, payer),
+            AGENT_EXPORT: Exporter(tools, self.cases, self.log_writer, witnessing, self.auditor),
             AGENT_POLICY: judge,
-            LOG: self.logbook,
+            LOG: self.log_writer,
             WITNESSES: witnessing,
             AUDIT: self.auditor,
             RETENTION: self.retention,
@@ -70,11 +70,11 @@ class Agent:
         }
 
     async def run(self, ready: Callable[[], None]) -> None:
-        """Works until it is cancelled. Calls `ready` when the desks may be asked."""
+        """Works until it is cancelled. Calls `ready` when the handlers may be asked."""
         async with asyncio.TaskGroup() as duties:
             duties.create_task(self.tools.journal.keep_saving())
-            await self.logbook.open()  # first: it writes entry 0, and refuses a folder from an old copy
-            duties.create_task(self.logbook.run())
+            await self.log_writer.open()  # first: it writes entry 0, and refuses a folder from an old copy
+            duties.create_task(self.log_writer.run())
             duties.create_task(self.retention.run())
             self.workers.start(duties)
             duties.create_task(self._keep_time())
@@ -82,7 +82,7 @@ class Agent:
 
     async def _keep_time(self) -> None:
         while True:
-            if self.tools.undo_leap(self.logbook.anchored_at):
+            if self.tools.undo_leap(self.log_writer.anchored_at):
                 log.warning("the clock was far ahead; the agent follows it again")
                 self.intake.forget_next_runs()
             try:

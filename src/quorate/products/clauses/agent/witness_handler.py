@@ -14,10 +14,10 @@ from quorate.model.outcome import Receipt
 from quorate.model.witness_views import CosignedNote, CosignedNotes, Heard
 from quorate.ports import Row
 from quorate.products.clauses.agent.cases import Cases
-from quorate.products.clauses.agent.context import AgentTools
-from quorate.products.clauses.agent.log_writer import Logbook
+from quorate.products.clauses.agent.context import AgentContext
+from quorate.products.clauses.agent.log_writer import LogWriter
 from quorate.products.clauses.agent.payments import Payer
-from quorate.products.clauses.agent.text_store import TextShelf
+from quorate.products.clauses.agent.text_store import TextStore
 from quorate.products.clauses.audit.signed_checkpoints import checked_head, cosigned_at_s
 from quorate.products.clauses.rules.case_state import CaseState, Objected, StepRun
 from quorate.products.clauses.rules.clause import Clause
@@ -37,9 +37,11 @@ COSIGNED = "cosigned"
 _Said = TypeVar("_Said", bound=AboutStep)
 
 
-class Witnessing:
-    def __init__(self, tools: AgentTools, shelf: TextShelf, cases: Cases, logbook: Logbook, payer: Payer) -> None:
-        self._tools, self._shelf, self._cases, self._logbook, self._payer = tools, shelf, cases, logbook, payer
+class WitnessRequests:
+    def __init__(
+        self, tools: AgentContext, shelf: TextStore, cases: Cases, log_writer: LogWriter, payer: Payer
+    ) -> None:
+        self._tools, self._shelf, self._cases, self._logbook, self._payer = tools, shelf, cases, log_writer, payer
         saved = (msgspec.msgpack.decode(row, type=CosignedNote) for _, row in tools.store.scan(COSIGNED))
         self._notes = {one.witness: one for one in saved}
 

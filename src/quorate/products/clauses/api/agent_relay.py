@@ -1,4 +1,4 @@
-"""Carries the verbs of the role `agent` from the node's door to the agent's Unix socket, and their answers back.
+"""Carries the endpoints of the role `agent` from the node's API to the agent's Unix socket, and their answers back.
 
 The node has checked scope and rate by then. It keeps nothing of what passes. One connection carries one question.
 """
@@ -13,8 +13,8 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from quorate.api.endpoints import VERBS, Caller, Verb
-from quorate.api.endpoints.registry import Desks
+from quorate.api.endpoints import ENDPOINTS, Caller, Endpoint
+from quorate.api.endpoints.registry import Handlers
 from quorate.api.error_codes import error_of, problem_of
 from quorate.api.socket_frames import read_message, write_message
 from quorate.errors import InvalidField, NoNetwork, QuorateError, WorldError
@@ -44,10 +44,10 @@ class AgentRelay:
     def __init__(self, socket_path: Path) -> None:
         self._path = socket_path
 
-    async def relay(self, verb: Verb[Q, A], caller: Caller, ask: Q) -> A:
-        """Raises the verb's error, or NoNetwork if no agent answers."""
+    async def relay(self, endpoint: Endpoint[Q, A], caller: Caller, request: Q) -> A:
+        """Raises the endpoint's error, or NoNetwork if no agent answers."""
         known = caller.identities if caller.identities is None else frozenset(caller.identities)
-        sent = _Relayed(verb.name, msgspec.structs.replace(caller, identities=known), _raw(ask))
+        sent = _Relayed(endpoint.name, msgspec.structs.replace(caller, identities=known), _raw(request))
         try:
             async with asyncio.timeout(ANSWER_S):
                 reader, writer = await asyncio.open_unix_connection(self._path)
@@ -60,15 +60,15 @@ class AgentRelay:
             raise NoNetwork("no agent answers at this node", field="agent", fix="quorate agent up") from None
         if returned.problem:
             raise error_of(returned.problem, 500)
-        answer: A = msgspec.msgpack.decode(returned.answer, type=verb.gives)
+        answer: A = msgspec.msgpack.decode(returned.answer, type=endpoint.gives)
         return answer
 
 
-async def answer_relayed(desks: Desks, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def answer_relayed(handlers: Handlers, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     """The agent's end of one connection. Only the owner can open its socket, so the caller is believed."""
     with contextlib.closing(writer), contextlib.suppress(OSError, asyncio.IncompleteReadError):
         try:
-            returned = _Returned(b"", _raw(await _answer(desks, await read_message(reader))))
+            returned = _Returned(b"", _raw(await _answer(handlers, await read_message(reader))))
         except asyncio.IncompleteReadError:
             raise
         except Exception as fault:
@@ -78,12 +78,16 @@ async def answer_relayed(desks: Desks, reader: asyncio.StreamReader, writer: asy
         await write_message(writer, returned)
 
 
-async def _answer(desks: Desks, message: bytes) -> Any:
+async def _answer(handlers: Handlers, message: bytes) -> Any:
     sent = msgspec.msgpack.decode(message, type=_Relayed)
-    verb = next((verb for verb in VERBS if verb.name == sent.verb and verb.role in desks), None)
-    if verb is None:
+    endpoint = next(
+        (endpoint for endpoint in ENDPOINTS if endpoint.name == sent.verb and endpoint.role in handlers), None
+    )
+    if endpoint is None:
         raise InvalidField(f"the agent has no {sent.verb[:40]!a}", field="verb", fix="restart agent and node")
-    return await verb.at_desk(desks, sent.caller, msgspec.msgpack.decode(sent.question, type=verb.takes))
+    return await endpoint.call_relayed(
+        handlers, sent.caller, msgspec.msgpack.decode(sent.question, type=endpoint.takes)
+    )
 
 
 def _raw(item: Any) -> msgspec.Raw:

@@ -1,4 +1,4 @@
-"""The verbs with which the owner of a log searches and checks it, repeats a step, and deletes files."""
+"""The endpoints with which the owner of a log searches and checks it, repeats a step, and deletes files."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Annotated, Protocol, TypeAlias
 import msgspec
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import AUDIT, RERUN, RETENTION, Caller, Scope, verb
+from quorate.api.endpoints.registry import AUDIT, RERUN, RETENTION, Caller, Scope, endpoint
 from quorate.model.audit_views import (
     CaseLineage,
     DeletionOrder,
@@ -51,7 +51,7 @@ class TracedName(Parameters, frozen=True):
     name: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{4,64}$")]
 
 
-class AuditDesk(Protocol):
+class AuditHandler(Protocol):
     async def search(self, wanted: EntryFilter) -> FoundEntries: ...
 
     async def lineage(self, beginning: str) -> CaseLineage: ...
@@ -61,45 +61,45 @@ class AuditDesk(Protocol):
     async def check(self) -> LogReport: ...
 
 
-class RetentionDesk(Protocol):
+class RetentionHandler(Protocol):
     async def delete(self, order: DeletionOrder) -> Deletions: ...
 
 
-class RerunDesk(Protocol):
+class RerunHandler(Protocol):
     async def rerun(self, caller: Caller, order: RerunOrder) -> RerunView: ...
 
 
-@verb("GET", "/v1/audit/entries", Scope.CLAUSES_READ, role=AUDIT, weight=5)
-async def search_log(desk: AuditDesk, caller: Caller, ask: EntryFilter) -> FoundEntries:
+@endpoint("GET", "/v1/audit/entries", Scope.CLAUSES_READ, role=AUDIT, weight=5)
+async def search_log(handler: AuditHandler, caller: Caller, request: EntryFilter) -> FoundEntries:
     """The newest entries of the log with these labels."""
-    return await desk.search(ask)
+    return await handler.search(request)
 
 
-@verb("GET", "/v1/audit/lineage/{name}", Scope.CLAUSES_READ, role=AUDIT, weight=5)
-async def show_lineage(desk: AuditDesk, caller: Caller, ask: TracedName) -> CaseLineage:
+@endpoint("GET", "/v1/audit/lineage/{name}", Scope.CLAUSES_READ, role=AUDIT, weight=5)
+async def show_lineage(handler: AuditHandler, caller: Caller, request: TracedName) -> CaseLineage:
     """What a case, a job or a file comes from, and what came of it."""
-    return await desk.lineage(ask.name)
+    return await handler.lineage(request.name)
 
 
-@verb("POST", "/v1/audit/index", Scope.CLAUSES_WRITE, role=AUDIT, weight=100)
-async def reindex_log(desk: AuditDesk, caller: Caller, ask: None) -> IndexView:
+@endpoint("POST", "/v1/audit/index", Scope.CLAUSES_WRITE, role=AUDIT, weight=100)
+async def reindex_log(handler: AuditHandler, caller: Caller, request: None) -> IndexView:
     """Throws the index away, and makes it again from the log alone."""
-    return await desk.reindex()
+    return await handler.reindex()
 
 
-@verb("GET", "/v1/audit/check", Scope.CLAUSES_READ, role=AUDIT, weight=100)
-async def check_log(desk: AuditDesk, caller: Caller, ask: None) -> LogReport:
+@endpoint("GET", "/v1/audit/check", Scope.CLAUSES_READ, role=AUDIT, weight=100)
+async def check_log(handler: AuditHandler, caller: Caller, request: None) -> LogReport:
     """Reads the whole log and its files from the disk, and asks the ledger. Lists damage, orphans and lost files."""
-    return await desk.check()
+    return await handler.check()
 
 
-@verb("POST", "/v1/audit/deletions", Scope.CLAUSES_WRITE, role=RETENTION, weight=10)
-async def delete_files(desk: RetentionDesk, caller: Caller, ask: DeletionOrder) -> Deletions:
+@endpoint("POST", "/v1/audit/deletions", Scope.CLAUSES_WRITE, role=RETENTION, weight=10)
+async def delete_files(handler: RetentionHandler, caller: Caller, request: DeletionOrder) -> Deletions:
     """Deletes files of ended cases before their time. Each deletion is an entry of the log."""
-    return await desk.delete(ask)
+    return await handler.delete(request)
 
 
-@verb("POST", "/v1/reruns", Scope.CLAUSES_WRITE, role=RERUN, weight=10)
-async def rerun_step(desk: RerunDesk, caller: Caller, ask: RerunOrder) -> RerunView:
+@endpoint("POST", "/v1/reruns", Scope.CLAUSES_WRITE, role=RERUN, weight=10)
+async def rerun_step(handler: RerunHandler, caller: Caller, request: RerunOrder) -> RerunView:
     """Repeats a step as a new job, which the agent's owner pays. It waits up to 30 seconds for the result."""
-    return await desk.rerun(caller, ask)
+    return await handler.rerun(caller, request)

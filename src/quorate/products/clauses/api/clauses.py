@@ -1,4 +1,4 @@
-"""The verbs for signed texts, events and cases. The agent answers them, and the node relays them."""
+"""The endpoints for signed texts, events and cases. The agent answers them, and the node relays them."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Annotated, Literal, Protocol, TypeAlias
 import msgspec
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import AGENT, Caller, Scope, verb
+from quorate.api.endpoints.registry import AGENT, Caller, Scope, endpoint
 from quorate.model.case_views import (
     AgentView,
     CaseList,
@@ -50,76 +50,76 @@ class CaseFilter(Parameters, frozen=True):
     limit: Annotated[int, msgspec.Meta(ge=1, le=10_000)] = 50
 
 
-class ClauseDesk(Protocol):
+class ClauseHandler(Protocol):
     def state(self) -> AgentView: ...
 
     async def publish(self, caller: Caller, order: TextOrder) -> TextView: ...
 
     def texts(self) -> TextList: ...
 
-    def text(self, ask: TextName) -> TextView: ...
+    def text(self, request: TextName) -> TextView: ...
 
-    async def withdraw(self, ask: TextName) -> TextView: ...
+    async def withdraw(self, request: TextName) -> TextView: ...
 
     async def take_event(self, envelope: bytes) -> EventAnswer: ...
 
-    async def cases(self, ask: CaseFilter) -> CaseList: ...
+    async def cases(self, request: CaseFilter) -> CaseList: ...
 
-    async def case(self, caller: Caller, ask: CaseName) -> CaseView: ...
+    async def case(self, caller: Caller, request: CaseName) -> CaseView: ...
 
     async def rewind(self, caller: Caller, order: RewindOrder) -> CaseView: ...
 
 
-@verb("GET", "/v1/agent", Scope.CLAUSES_READ, role=AGENT)
-async def agent_state(desk: ClauseDesk, caller: Caller, ask: None) -> AgentView:
+@endpoint("GET", "/v1/agent", Scope.CLAUSES_READ, role=AGENT)
+async def agent_state(handler: ClauseHandler, caller: Caller, request: None) -> AgentView:
     """Whose the agent is, and how many cases it has in hand."""
-    return desk.state()
+    return handler.state()
 
 
-@verb("POST", "/v1/texts", Scope.CLAUSES_WRITE, role=AGENT, weight=10)
-async def publish_text(desk: ClauseDesk, caller: Caller, ask: TextOrder) -> TextView:
+@endpoint("POST", "/v1/texts", Scope.CLAUSES_WRITE, role=AGENT, weight=10)
+async def publish_text(handler: ClauseHandler, caller: Caller, request: TextOrder) -> TextView:
     """Lets a signed clause, policy or emergency order stand. A higher version replaces a lower one. A policy or
     an order binds the whole node, so it needs the scope node:operate too."""
-    return await desk.publish(caller, ask)
+    return await handler.publish(caller, request)
 
 
-@verb("GET", "/v1/texts", Scope.CLAUSES_READ, role=AGENT)
-async def list_texts(desk: ClauseDesk, caller: Caller, ask: None) -> TextList:
+@endpoint("GET", "/v1/texts", Scope.CLAUSES_READ, role=AGENT)
+async def list_texts(handler: ClauseHandler, caller: Caller, request: None) -> TextList:
     """The newest version of each clause, policy and order."""
-    return desk.texts()
+    return handler.texts()
 
 
-@verb("GET", "/v1/texts/{name}", Scope.CLAUSES_READ, role=AGENT)
-async def show_text(desk: ClauseDesk, caller: Caller, ask: TextName) -> TextView:
+@endpoint("GET", "/v1/texts/{name}", Scope.CLAUSES_READ, role=AGENT)
+async def show_text(handler: ClauseHandler, caller: Caller, request: TextName) -> TextView:
     """One text as it was signed."""
-    return desk.text(ask)
+    return handler.text(request)
 
 
-@verb("DELETE", "/v1/texts/{name}", Scope.CLAUSES_WRITE, role=AGENT)
-async def withdraw_text(desk: ClauseDesk, caller: Caller, ask: TextName) -> TextView:
+@endpoint("DELETE", "/v1/texts/{name}", Scope.CLAUSES_WRITE, role=AGENT)
+async def withdraw_text(handler: ClauseHandler, caller: Caller, request: TextName) -> TextView:
     """Ends a clause. Its open cases go on to their end. A policy or an order ends only by a higher version."""
-    return await desk.withdraw(ask)
+    return await handler.withdraw(request)
 
 
-@verb("POST", "/v1/clause-events", Scope.PUBLIC, role=AGENT)
-async def send_event(desk: ClauseDesk, caller: Caller, ask: bytes) -> EventAnswer:
+@endpoint("POST", "/v1/clause-events", Scope.PUBLIC, role=AGENT)
+async def send_event(handler: ClauseHandler, caller: Caller, request: bytes) -> EventAnswer:
     """Takes a CloudEvent in a DSSE envelope. Its signature is its permit. The same event never starts a second case."""
-    return await desk.take_event(ask)
+    return await handler.take_event(request)
 
 
-@verb("GET", "/v1/cases", Scope.CLAUSES_READ, role=AGENT, weight=5)
-async def list_cases(desk: ClauseDesk, caller: Caller, ask: CaseFilter) -> CaseList:
+@endpoint("GET", "/v1/cases", Scope.CLAUSES_READ, role=AGENT, weight=5)
+async def list_cases(handler: ClauseHandler, caller: Caller, request: CaseFilter) -> CaseList:
     """The cases that owe money, then the newest."""
-    return await desk.cases(ask)
+    return await handler.cases(request)
 
 
-@verb("GET", "/v1/cases/{case}", Scope.CLAUSES_READ, role=AGENT)
-async def show_case(desk: ClauseDesk, caller: Caller, ask: CaseName) -> CaseView:
+@endpoint("GET", "/v1/cases/{case}", Scope.CLAUSES_READ, role=AGENT)
+async def show_case(handler: ClauseHandler, caller: Caller, request: CaseName) -> CaseView:
     """The story of one case. It shows what sealed steps have found, if the policy lets the caller read that."""
-    return await desk.case(caller, ask)
+    return await handler.case(caller, request)
 
 
-@verb("POST", "/v1/rewinds", Scope.CLAUSES_WRITE, role=AGENT)
-async def rewind_case(desk: ClauseDesk, caller: Caller, ask: RewindOrder) -> CaseView:
+@endpoint("POST", "/v1/rewinds", Scope.CLAUSES_WRITE, role=AGENT)
+async def rewind_case(handler: ClauseHandler, caller: Caller, request: RewindOrder) -> CaseView:
     """Goes on from an earlier step as a new attempt. What was paid stays paid, and only a shortfall is paid again."""
-    return await desk.rewind(caller, ask)
+    return await handler.rewind(caller, request)

@@ -1,10 +1,10 @@
-"""The verbs for credentials. The agent answers them, because a node must not hold the key of an issuer."""
+"""The endpoints for credentials. The agent answers them, because a node must not hold the key of an issuer."""
 
 from __future__ import annotations
 
 from typing import Protocol
 
-from quorate.api.endpoints.registry import AGENT_CREDENTIALS, Caller, Scope, verb
+from quorate.api.endpoints.registry import AGENT_CREDENTIALS, Caller, Scope, endpoint
 from quorate.model.credential_views import (
     CredentialCheck,
     CredentialFile,
@@ -30,49 +30,49 @@ class CredentialAnswers(Protocol):
 
     async def add(self, content: bytes) -> CredentialFile: ...
 
-    async def check(self, ask: CredentialCheck) -> CredentialView: ...
+    async def check(self, request: CredentialCheck) -> CredentialView: ...
 
 
-@verb("GET", "/v1/credentials", Scope.NODE_OPERATE, role=AGENT_CREDENTIALS, weight=5)
-async def list_credentials(desk: CredentialAnswers, caller: Caller, ask: None) -> CredentialList:
+@endpoint("GET", "/v1/credentials", Scope.NODE_OPERATE, role=AGENT_CREDENTIALS, weight=5)
+async def list_credentials(handler: CredentialAnswers, caller: Caller, request: None) -> CredentialList:
     """The credentials that this machine holds, with all their claims."""
-    return await desk.held()
+    return await handler.held()
 
 
-@verb("POST", "/v1/credentials", Scope.NODE_OPERATE, role=AGENT_CREDENTIALS, weight=5)
-async def issue_credential(desk: CredentialAnswers, caller: Caller, ask: CredentialOrder) -> CredentialView:
+@endpoint("POST", "/v1/credentials", Scope.NODE_OPERATE, role=AGENT_CREDENTIALS, weight=5)
+async def issue_credential(handler: CredentialAnswers, caller: Caller, request: CredentialOrder) -> CredentialView:
     """Issues a credential in the name of the agent's owner."""
-    return await desk.issue(ask)
+    return await handler.issue(request)
 
 
-@verb("GET", "/v1/credential-issuer", Scope.NODE_OPERATE, role=AGENT_CREDENTIALS)
-async def issuer_papers(desk: CredentialAnswers, caller: Caller, ask: None) -> IssuerPapers:
+@endpoint("GET", "/v1/credential-issuer", Scope.NODE_OPERATE, role=AGENT_CREDENTIALS)
+async def issuer_papers(handler: CredentialAnswers, caller: Caller, request: None) -> IssuerPapers:
     """The owner's name as an issuer, with its DID document and its newest status list."""
-    return await desk.papers()
+    return await handler.papers()
 
 
-@verb("POST", "/v1/presentations", Scope.NODE_OPERATE, role=AGENT_CREDENTIALS)
-async def present_credential(desk: CredentialAnswers, caller: Caller, ask: PresentationOrder) -> CredentialView:
+@endpoint("POST", "/v1/presentations", Scope.NODE_OPERATE, role=AGENT_CREDENTIALS)
+async def present_credential(handler: CredentialAnswers, caller: Caller, request: PresentationOrder) -> CredentialView:
     """A credential with some of its claims only. A provider of this machine names its own in its offers."""
-    return await desk.present(ask)
+    return await handler.present(request)
 
 
-@verb("POST", "/v1/credential-statuses", Scope.NODE_OPERATE, role=AGENT_CREDENTIALS, weight=5)
-async def set_credential_status(desk: CredentialAnswers, caller: Caller, ask: StatusOrder) -> IssuerPapers:
+@endpoint("POST", "/v1/credential-statuses", Scope.NODE_OPERATE, role=AGENT_CREDENTIALS, weight=5)
+async def set_credential_status(handler: CredentialAnswers, caller: Caller, request: StatusOrder) -> IssuerPapers:
     """Revokes or suspends a credential of the agent's owner, or lifts a suspension."""
-    return await desk.set_status(ask)
+    return await handler.set_status(request)
 
 
-@verb("POST", "/v1/credential-files", Scope.NODE_OPERATE, role=AGENT_CREDENTIALS, weight=5)
-async def add_credential_file(desk: CredentialAnswers, caller: Caller, ask: bytes) -> CredentialFile:
+@endpoint("POST", "/v1/credential-files", Scope.NODE_OPERATE, role=AGENT_CREDENTIALS, weight=5)
+async def add_credential_file(handler: CredentialAnswers, caller: Caller, request: bytes) -> CredentialFile:
     """Gives this machine a credential, a status list or a DID document. Only the owner gives a DID document,
     because it has no signature and names the keys of an authority."""
-    if b"{" in ask:
+    if b"{" in request:
         caller.require(Scope.OWNER, "say which keys a did:web has")
-    return await desk.add(ask)
+    return await handler.add(request)
 
 
-@verb("POST", "/v1/credential-checks", Scope.CLAUSES_READ, role=AGENT_CREDENTIALS, weight=5)
-async def check_credential(desk: CredentialAnswers, caller: Caller, ask: CredentialCheck) -> CredentialView:
+@endpoint("POST", "/v1/credential-checks", Scope.CLAUSES_READ, role=AGENT_CREDENTIALS, weight=5)
+async def check_credential(handler: CredentialAnswers, caller: Caller, request: CredentialCheck) -> CredentialView:
     """What a presentation proves, by the documents and status lists of this machine. It fails if it does not hold."""
-    return await desk.check(ask)
+    return await handler.check(request)

@@ -1,4 +1,4 @@
-"""The verb that puts a case into a zip."""
+"""The endpoint that puts a case into a zip."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Annotated, Protocol
 import msgspec
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import AGENT_EXPORT, Caller, Scope, verb
+from quorate.api.endpoints.registry import AGENT_EXPORT, Caller, Scope, endpoint
 from quorate.products.clauses.api.clauses import CaseWord
 
 
@@ -19,13 +19,13 @@ class ExportWish(Parameters, frozen=True):
     archive: bool = False
 
 
-class ExportDesk(Protocol):
+class ExportHandler(Protocol):
     async def export(self, caller: Caller, wish: ExportWish) -> bytes: ...
 
 
-@verb("GET", "/v1/cases/{case}/export", Scope.CLAUSES_READ, role=AGENT_EXPORT, weight=20)
-async def export_case(desk: ExportDesk, caller: Caller, ask: ExportWish) -> bytes:
+@endpoint("GET", "/v1/cases/{case}/export", Scope.CLAUSES_READ, role=AGENT_EXPORT, weight=20)
+async def export_case(handler: ExportHandler, caller: Caller, request: ExportWish) -> bytes:
     """One zip with which an outsider checks the case offline. `disclose` and `archive` need the scope clauses:write."""
-    if ask.disclose or ask.archive:
+    if request.disclose or request.archive:
         caller.require(Scope.CLAUSES_WRITE, "disclose private files or seal an export")
-    return await desk.export(caller, ask)
+    return await handler.export(caller, request)

@@ -1,4 +1,4 @@
-"""The verbs of an agent's log. `/v1/log/` is a log in the format tlog-tiles, so standard tools read it.
+"""The endpoints of an agent's log. `/v1/log/` is a log in the format tlog-tiles, so standard tools read it.
 
 Anybody may read the log and its public files. Entries hold only labels and digests, and private files are never served.
 """
@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING, Annotated, Protocol, TypeAlias
 import msgspec
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import ANCHORS, LOG, Caller, Scope, digest_named, verb
+from quorate.api.endpoints.registry import ANCHORS, LOG, Caller, Scope, digest_named, endpoint
 from quorate.model.anchor import AnchorProof
 from quorate.model.audit_views import LogView
 from quorate.model.money import MoneyOrder
 from quorate.model.units import NodeId
 
 if TYPE_CHECKING:
-    from quorate.products.clauses.node.anchor_handler import AnchorDesk
+    from quorate.products.clauses.node.anchor_handler import AnchorHandler
 
 HexDigest: TypeAlias = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{64}$")]
 
@@ -41,7 +41,7 @@ class LogName(Parameters, frozen=True):
     log: HexDigest
 
 
-class LogDesk(Protocol):
+class LogHandler(Protocol):
     def view(self) -> LogView: ...
 
     def checkpoint(self) -> bytes: ...
@@ -51,37 +51,37 @@ class LogDesk(Protocol):
     def public_file(self, name: str) -> bytes: ...
 
 
-@verb("GET", "/v1/log", Scope.PUBLIC, role=LOG)
-async def log_state(desk: LogDesk, caller: Caller, ask: None) -> LogView:
+@endpoint("GET", "/v1/log", Scope.PUBLIC, role=LOG)
+async def log_state(handler: LogHandler, caller: Caller, request: None) -> LogView:
     """The key, the owner and the size of the agent's log."""
-    return desk.view()
+    return handler.view()
 
 
-@verb("GET", "/v1/log/checkpoint", Scope.PUBLIC, role=LOG)
-async def log_checkpoint(desk: LogDesk, caller: Caller, ask: None) -> str:
+@endpoint("GET", "/v1/log/checkpoint", Scope.PUBLIC, role=LOG)
+async def log_checkpoint(handler: LogHandler, caller: Caller, request: None) -> str:
     """The newest size and root of the log, as a signed note."""
-    return desk.checkpoint().decode()
+    return handler.checkpoint().decode()
 
 
-@verb("GET", "/v1/log/tile/{tile}", Scope.PUBLIC, role=LOG)
-async def log_tile(desk: LogDesk, caller: Caller, ask: TileName) -> bytes:
+@endpoint("GET", "/v1/log/tile/{tile}", Scope.PUBLIC, role=LOG)
+async def log_tile(handler: LogHandler, caller: Caller, request: TileName) -> bytes:
     """A tile of hashes, or a bundle of entries. The name may contain slashes."""
-    return desk.tile(f"tile/{ask.tile}")
+    return handler.tile(f"tile/{request.tile}")
 
 
-@verb("GET", "/v1/log/files/{digest}", Scope.PUBLIC, role=LOG)
-async def log_file(desk: LogDesk, caller: Caller, ask: LogFileName) -> bytes:
+@endpoint("GET", "/v1/log/files/{digest}", Scope.PUBLIC, role=LOG)
+async def log_file(handler: LogHandler, caller: Caller, request: LogFileName) -> bytes:
     """A public file that an entry names."""
-    return desk.public_file(ask.digest)
+    return handler.public_file(request.digest)
 
 
-@verb("POST", "/v1/anchors", Scope.JOBS_SUBMIT, role=ANCHORS, weight=10)
-async def post_anchor(desk: AnchorDesk, caller: Caller, ask: MoneyOrder) -> AnchorProof:
+@endpoint("POST", "/v1/anchors", Scope.JOBS_SUBMIT, role=ANCHORS, weight=10)
+async def post_anchor(handler: AnchorHandler, caller: Caller, request: MoneyOrder) -> AnchorProof:
     """Brings a signed `anchor` to the ledger. The ledger refuses one that does not continue the last one."""
-    return await desk.post(ask)
+    return await handler.post(request)
 
 
-@verb("GET", "/v1/anchors/{account}/{log}", Scope.SIGNED_IN, role=ANCHORS, weight=5)
-async def last_anchor(desk: AnchorDesk, caller: Caller, ask: LogName) -> AnchorProof:
+@endpoint("GET", "/v1/anchors/{account}/{log}", Scope.SIGNED_IN, role=ANCHORS, weight=5)
+async def last_anchor(handler: AnchorHandler, caller: Caller, request: LogName) -> AnchorProof:
     """The last anchor of a log, with the ledger's proof."""
-    return await desk.last(NodeId(digest_named(ask.account)), digest_named(ask.log))
+    return await handler.last(NodeId(digest_named(request.account)), digest_named(request.log))

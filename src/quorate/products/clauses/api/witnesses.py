@@ -1,15 +1,15 @@
-"""The verbs for witnesses. They need no account at the node: each statement is signed, and the agent takes it only from
-a witness of a cover that one of its clauses names."""
+"""The endpoints for witnesses. They need no account at the node: each statement is signed, and the agent takes it only
+from a witness of a cover that one of its clauses names."""
 
 from __future__ import annotations
 
 from typing import Protocol
 
-from quorate.api.endpoints.registry import WITNESSES, Caller, Scope, verb
+from quorate.api.endpoints.registry import WITNESSES, Caller, Scope, endpoint
 from quorate.model.witness_views import CosignedNotes, Heard
 
 
-class WitnessDesk(Protocol):
+class WitnessHandler(Protocol):
     def cosigned(self) -> CosignedNotes: ...
 
     async def cosign(self, envelope: bytes) -> Heard: ...
@@ -21,31 +21,31 @@ class WitnessDesk(Protocol):
     async def take_approval(self, envelope: bytes) -> Heard: ...
 
 
-@verb("GET", "/v1/cosignatures", Scope.PUBLIC, role=WITNESSES)
-async def cosignatures(desk: WitnessDesk, caller: Caller, ask: None) -> CosignedNotes:
+@endpoint("GET", "/v1/cosignatures", Scope.PUBLIC, role=WITNESSES)
+async def cosignatures(handler: WitnessHandler, caller: Caller, request: None) -> CosignedNotes:
     """The newest checkpoint of the log that each witness has cosigned."""
-    return desk.cosigned()
+    return handler.cosigned()
 
 
-@verb("POST", "/v1/cosignatures", Scope.PUBLIC, role=WITNESSES)
-async def cosign(desk: WitnessDesk, caller: Caller, ask: bytes) -> Heard:
+@endpoint("POST", "/v1/cosignatures", Scope.PUBLIC, role=WITNESSES)
+async def cosign(handler: WitnessHandler, caller: Caller, request: bytes) -> Heard:
     """Takes a witness's cosignature of a checkpoint."""
-    return await desk.cosign(ask)
+    return await handler.cosign(request)
 
 
-@verb("POST", "/v1/objections", Scope.PUBLIC, role=WITNESSES)
-async def object_to_step(desk: WitnessDesk, caller: Caller, ask: bytes) -> Heard:
+@endpoint("POST", "/v1/objections", Scope.PUBLIC, role=WITNESSES)
+async def object_to_step(handler: WitnessHandler, caller: Caller, request: bytes) -> Heard:
     """Takes a witness's objection to a step. When too few witnesses are left to approve, the job is cancelled."""
-    return await desk.take_objection(ask)
+    return await handler.take_objection(request)
 
 
-@verb("POST", "/v1/disclosures", Scope.PUBLIC, role=WITNESSES, weight=2)
-async def disclose(desk: WitnessDesk, caller: Caller, ask: bytes) -> bytes:
+@endpoint("POST", "/v1/disclosures", Scope.PUBLIC, role=WITNESSES, weight=2)
+async def disclose(handler: WitnessHandler, caller: Caller, request: bytes) -> bytes:
     """The private outputs that an owed payment rests on, sealed to the witness that asks."""
-    return await desk.disclose(ask)
+    return await handler.disclose(request)
 
 
-@verb("POST", "/v1/approvals", Scope.PUBLIC, role=WITNESSES, weight=2)
-async def hand_in_approval(desk: WitnessDesk, caller: Caller, ask: bytes) -> Heard:
+@endpoint("POST", "/v1/approvals", Scope.PUBLIC, role=WITNESSES, weight=2)
+async def hand_in_approval(handler: WitnessHandler, caller: Caller, request: bytes) -> Heard:
     """Takes the receipt of a witness's approval. The agent checks it against the network's id."""
-    return await desk.take_approval(ask)
+    return await handler.take_approval(request)

@@ -32,7 +32,7 @@ from quorate.products.clauses.audit.links.steps import CaseWalk
 from quorate.products.clauses.rules.events import Event
 from quorate.products.clauses.rules.log_entries import CaseStarted, PaymentAsked, entry_of
 from quorate.products.clauses.rules.triggers import after_event
-from quorate.receipt.parsed_receipt import Exam, StepFailed, require
+from quorate.receipt.parsed_receipt import ParsedReceipt, StepFailed, require
 from quorate.receipt.verify import Finding
 from quorate.texts.strict_parsers import time_text
 
@@ -162,7 +162,7 @@ def _trust(story: Story, walk: CaseWalk) -> tuple[str, ...]:
         return ", ".join(did if clause.name_of(did) == did else f"{clause.name_of(did)} ({did})" for did in dids)
 
     senders = [did for did in story.event.signers if did in clause.on.senders]
-    dated = min((Exam(receipt).opened.time_ms for receipt in story.receipts), default=None)
+    dated = min((ParsedReceipt(receipt).opened.time_ms for receipt in story.receipts), default=None)
     lines = (
         f"The authorities: {named(story.signers)}. The clause names them itself, so compare these ids with yours.",
         senders and f"The feed: {named(senders)} has measured what it signed.",

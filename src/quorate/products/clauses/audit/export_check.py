@@ -1,8 +1,8 @@
 """Checks the zip of a case offline, with the id of a network and the key of a log and nothing else.
 
 First the files are compared with the manifest. Then the entries are proven: by their paths to the checkpoint, and that
-by the ledger's anchor. `products/clauses/audit/case_check.py` then checks what the entries say. Without both pins, a zip is at best
-`unauthenticated`: anybody can make a network and a log of their own.
+by the ledger's anchor. `products/clauses/audit/case_check.py` then checks what the entries say. Without both pins, a
+zip is at best `unauthenticated`: anybody can make a network and a log of their own.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from quorate.credentials.verify import TrustFiles
 from quorate.crypto.digests import value_digest
 from quorate.errors import BadExport, MalformedBytes, MissingExtra, OtherVersion, QuorateError
 from quorate.model.anchor import AnchorProof
-from quorate.model.codec import decode, entry_in, noun_in
+from quorate.model.codec import decode, entry_in, type_tag_in
 from quorate.model.network import read_genesis
 from quorate.model.units import Digest
 from quorate.products.clauses.audit import long_term_signature
@@ -99,7 +99,7 @@ class _Reading:
             refuse_newer(entry_in(self._files.get(ANCHOR, b""), "anchored"))
         for content in self._files.values():
             with suppress(MalformedBytes):
-                if noun_in(content) == "receipt":
+                if type_tag_in(content) == "receipt":
                     refuse_newer([entry_in(content, name) for name in ("escrow", "settlement")])
 
     def _take(self, path: str) -> bytes:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hashlib
 
-from quorate.crypto.checkpoints import Lineage, last_era
+from quorate.crypto.checkpoints import ValidatorHistory, last_era
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, BrokenLog, QuorateError
@@ -69,7 +69,7 @@ def checked_anchor(proof: AnchorProof, genesis: Genesis, opened: LogOpened) -> A
     needed = {signed.stamp for signed in proven.checkpoints}
     if (stamps, len(proof.stamps), len(proof.handovers)) != (needed, len(needed), last_era((proven,))):
         raise BadSignature("has other stamps or handovers than it needs", field="anchor")
-    event = event_in(proven, Anchored, Lineage(genesis, proof.handovers), proof.stamps)
+    event = event_in(proven, Anchored, ValidatorHistory(genesis, proof.handovers), proof.stamps)
     if (event.network.hex(), did_of(event.account), event.log) != (opened.network, opened.owner, log_id(opened.key)):
         raise BrokenLog("is of another log, owner or network", field="anchor")
     return event

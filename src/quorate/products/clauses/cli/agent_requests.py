@@ -19,13 +19,13 @@ AgentName = Annotated[str, Parameter(help="A further agent of this machine (defa
 
 
 def with_agent(agent: str, work: Callable[[Clauses], Awaitable[T]]) -> T:
-    from quorate.client.address import courier_for
+    from quorate.client.address import api_client_for
     from quorate.node.config import home_folder
     from quorate.products.clauses.client.clauses import Clauses
 
     async def inside() -> T:
-        async with courier_for(home := home_folder()) as courier:
-            return await work(Clauses(courier).of_agent(home, agent) if agent else Clauses(courier))
+        async with api_client_for(home := home_folder()) as api:
+            return await work(Clauses(api).of_agent(home, agent) if agent else Clauses(api))
 
     try:
         return foreground.run(inside)

@@ -241,13 +241,13 @@ def sign(file: ClauseFile, /, *, pin: bool = False, output: OutputOptions = PLAI
     from quorate.client.keyring import keyring_of
     from quorate.client.signed_text_files import kept_signatures, own_name, signatures_path, text_at, with_signatures
     from quorate.node.config import home_folder
-    from quorate.node.trust_store import TrustFolder
+    from quorate.node.trust_store import TrustStore
     from quorate.products.clauses.rules.parser import read_clause
     from quorate.texts.signed import CLAUSE_TYPE, signers_of
 
     home, before = home_folder(), text_at(file)
     identity, data = keyring_of(home).identity(), _completed(file, before, home, pin=pin)
-    clause, resolve = read_clause(data, str(file)), TrustFolder(home).trust().resolver(time.time_ns() // 1_000_000)
+    clause, resolve = read_clause(data, str(file)), TrustStore(home).trust().resolver(time.time_ns() // 1_000_000)
     dids, needed = clause.authorities
     me = own_name(identity, dids, resolve)
     if me not in dids and clause.version == 1:

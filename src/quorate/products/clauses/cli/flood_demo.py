@@ -102,10 +102,10 @@ def _credentials(prompt: Prompt) -> None:
 
 def _texts(prompt: Prompt) -> None:
     prompt.tell.step("Two of three authorities sign the clause and the policy")
-    for noun, file in (("clause", "flood.toml"), ("policy", "policy.toml")):
+    for type_tag, file in (("clause", "flood.toml"), ("policy", "policy.toml")):
         for authority in ("office", "insurer"):
-            prompt.show(f"{noun} sign {file} --as {authority}")
-        prompt.show(f"{noun} publish {file}", expect="stands")
+            prompt.show(f"{type_tag} sign {file} --as {authority}")
+        prompt.show(f"{type_tag} publish {file}", expect="stands")
 
 
 @contextlib.contextmanager

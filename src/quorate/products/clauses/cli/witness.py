@@ -16,7 +16,7 @@ from quorate.cli.help_pages import WORLD, epilogue
 if TYPE_CHECKING:
     from quorate.client.client import Client
     from quorate.products.clauses.witness.log_follower import Deed
-    from quorate.products.clauses.witness.policy import Charter
+    from quorate.products.clauses.witness.policy import WitnessPolicy
 
 EXAMPLE = (
     "quorate witness follow --clause flood.toml --as auditor\n"
@@ -102,44 +102,46 @@ def _office(url: str, log_key: str) -> tuple[str, str]:
     return f"unix:{home / DOOR}", log_key or with_audits("", lambda audits: audits.log()).key
 
 
-def _charter(options: FollowOptions, log_key: str) -> Charter:
+def _charter(options: FollowOptions, log_key: str) -> WitnessPolicy:
     from quorate.client.signed_text_files import text_at
     from quorate.policy.read import read_policy
     from quorate.products.clauses.audit.signed_checkpoints import log_point
     from quorate.products.clauses.rules.parser import read_clause
-    from quorate.products.clauses.witness.policy import Charter
+    from quorate.products.clauses.witness.policy import WitnessPolicy
 
     log_point(log_key)
     clauses = [read_clause(text_at(path), str(path)) for path in options.clause]
     policies = tuple(read_policy(text_at(path), str(path)) for path in options.policy)
     accepted = {one.digest: one for one in clauses}
-    return Charter(log_key, accepted, policies, not options.no_corrections, trusts_sealed=options.trust_sealed)
+    return WitnessPolicy(log_key, accepted, policies, not options.no_corrections, trusts_sealed=options.trust_sealed)
 
 
-async def _follow(client: Client, url: str, charter: Charter, options: FollowOptions, output: OutputOptions) -> int:
+async def _follow(
+    client: Client, url: str, charter: WitnessPolicy, options: FollowOptions, output: OutputOptions
+) -> int:
     import dataclasses
 
-    from quorate.client.api_client import Courier
+    from quorate.client.api_client import ApiClient
     from quorate.client.drafting.sources import content_of
     from quorate.model.access import DoorAddress
     from quorate.products.clauses.witness.process import run_witness, witness_folder
     from quorate.texts.strict_parsers import time_ms
 
     pem = content_of(options.authority, "authority", AUTHORITY_BYTES_MAX) if options.authority else b""
-    courier = Courier(DoorAddress(url, authority=pem.decode(errors="replace")))
+    api = ApiClient(DoorAddress(url, authority=pem.decode(errors="replace")))
     since_ms = time_ms(options.since, "since", errors.InvalidField) if options.since else None
     await _require_seats(client, charter)
     charter = dataclasses.replace(charter, trust=client.policies.trust)
     if not output.json:
         render.note(f"your checkpoint and any evidence are kept in {witness_folder(client, charter.log_key)}")
-    async with courier:
+    async with api:
         await run_witness(
-            client, courier, charter, lambda deed: _say(deed, output), lambda: _peers(options.compare), since_ms
+            client, api, charter, lambda deed: _say(deed, output), lambda: _peers(options.compare), since_ms
         )
     return 0
 
 
-async def _require_seats(client: Client, charter: Charter) -> None:
+async def _require_seats(client: Client, charter: WitnessPolicy) -> None:
     from quorate.products.clauses.client.covers import read_cover
 
     for clause in charter.clauses.values():

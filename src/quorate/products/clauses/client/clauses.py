@@ -6,8 +6,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Itera
 from pathlib import Path
 from typing import Any, Literal, TypeVar
 
-from quorate.api.endpoints import OWNER, Verb, policies
-from quorate.client.api_client import Courier
+from quorate.api.endpoints import OWNER, Endpoint, policies
+from quorate.client.api_client import ApiClient
 from quorate.errors import InvalidField
 from quorate.model.case_views import (
     AgentView,
@@ -38,17 +38,17 @@ WAIT_MS = 10_000
 class Clauses:
     """Name a case by its id, or by the beginning of it. Without `socket_path`, the node's own agent answers."""
 
-    def __init__(self, courier: Courier, socket_path: Path | None = None) -> None:
-        self._courier = courier
+    def __init__(self, api: ApiClient, socket_path: Path | None = None) -> None:
+        self._api = api
         self._relay = socket_path and AgentRelay(socket_path)
 
     def of_agent(self, home: Path, name: str) -> Clauses:
         """The same for a further agent on this machine."""
-        return Clauses(self._courier, agent_folder(home, name) / AGENT_SOCKET)
+        return Clauses(self._api, agent_folder(home, name) / AGENT_SOCKET)
 
-    def ask(self, verb: Verb[Q, A], question: Q) -> Awaitable[A]:
-        """Asks any verb of this agent."""
-        return self._relay.relay(verb, OWNER, question) if self._relay else self._courier.ask(verb, question)
+    def ask(self, verb: Endpoint[Q, A], question: Q) -> Awaitable[A]:
+        """Asks any endpoint of this agent."""
+        return self._relay.relay(verb, OWNER, question) if self._relay else self._api.ask(verb, question)
 
     async def agent(self) -> AgentView:
         return await self.ask(verbs.agent_state, None)

@@ -7,7 +7,7 @@ import os
 from quorate.errors import UnreadableFile
 from quorate.model.units import digest_named
 from quorate.node.config import home_folder
-from quorate.node.trust_store import TrustFolder
+from quorate.node.trust_store import TrustStore
 from quorate.products.clauses.audit.case_check import CaseCheck
 from quorate.products.clauses.audit.export_check import ExportPins, check_export
 from quorate.products.clauses.audit.zips import EXPORT_BYTES_MAX
@@ -20,7 +20,7 @@ def verify_case(
     nothing. DID documents and status lists under QUORATE_HOME count before those in the zip. Raises BadExport."""
     network = digest_named(network_id.strip().lower(), "network-id") if network_id else None
     sealer = digest_named(archive_key.strip().lower(), "archive-key").hex() if archive_key else ""
-    pins = ExportPins(network, log_key.strip(), sealer, TrustFolder(home_folder()).trust())
+    pins = ExportPins(network, log_key.strip(), sealer, TrustStore(home_folder()).trust())
     return check_export(export if isinstance(export, bytes) else _read(export), pins)
 
 

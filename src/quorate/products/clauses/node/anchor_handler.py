@@ -1,4 +1,4 @@
-"""The desk for anchors, which every node has. It brings anchors to the ledger, and fetches their proofs."""
+"""The handler for anchors, which every node has. It brings anchors to the ledger, and fetches their proofs."""
 
 from __future__ import annotations
 
@@ -7,26 +7,26 @@ from quorate.crypto.checkpoints import last_era
 from quorate.jobs.ledger_refusals import refusal_error
 from quorate.ledger.rule import read_transaction
 from quorate.ledger.status import Status
-from quorate.messaging.envelopes import Letter, Outgoing
+from quorate.messaging.envelopes import Message, Outgoing
 from quorate.model.anchor import LOGS_MAX, Anchor, Anchored, AnchorNews, AnchorProof, AskAnchor
-from quorate.model.codec import decode, encode, noun, noun_in
+from quorate.model.codec import decode, encode, type_tag, type_tag_in
 from quorate.model.evidence import Proven
 from quorate.model.money import MoneyOrder
 from quorate.model.transaction import Answer
 from quorate.model.units import DIGEST_BYTES, Digest, NodeId
-from quorate.node.ledger_client import Purse
+from quorate.node.ledger_client import LedgerClient
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 
 TRIES = 3
 
 
-class AnchorDesk:
+class AnchorHandler:
     """Belongs to one node. It asks through the node's `purse`."""
 
-    def __init__(self, node: Shell, purse: Purse) -> None:
+    def __init__(self, node: Node, ledger: LedgerClient) -> None:
         self._node = node
-        self._purse = purse
+        self._ledger_client = ledger
         self._proofs: dict[AskAnchor, dict[bytes, AnchorProof]] = {}
         """For each open question, the proofs that have come meanwhile, by their events."""
         node.read(Proven, self._proven)
@@ -37,7 +37,7 @@ class AnchorDesk:
         tx = read_transaction(order.transaction)
         if not isinstance(tx.value, Anchor):
             raise errors.InvalidField(tx.signed.noun, field="transaction", limit="anchor")
-        answer = await self._purse.post(order)
+        answer = await self._ledger_client.post(order)
         if answer is None:
             raise _silent()
         if answer.status != Status.OK:
@@ -51,7 +51,7 @@ class AnchorDesk:
         proofs = self._proofs[ask] = {}
         try:
             for _ in range(TRIES):
-                news = await self._purse.ask(Outgoing(node.ports.chain.address, ask), ask.nonce, AnchorNews)
+                news = await self._ledger_client.ask(Outgoing(node.ports.chain.address, ask), ask.nonce, AnchorNews)
                 if news is None:
                     break
                 if news.anchored is None:
@@ -62,19 +62,19 @@ class AnchorDesk:
             del self._proofs[ask]
         raise _silent()
 
-    def _proven(self, letter: Letter, turn: Turn) -> None:
-        proven = self._node.transactions.proven(letter) if self._proofs else None
-        if proven is None or noun_in(proven.event) != noun(Anchored):
+    def _proven(self, message: Message, turn: Turn) -> None:
+        proven = self._node.transactions.proven(message) if self._proofs else None
+        if proven is None or type_tag_in(proven.event) != type_tag(Anchored):
             return
         node, event = self._node, decode(proven.event, Anchored)
         handovers = tuple(node.lineage.handovers[: last_era((proven,))])
         for ask, proofs in self._proofs.items():
             if (ask.account, ask.log) == (event.account, event.log):
-                proofs[proven.event] = AnchorProof(proven, handovers, node.postbox.stamps.of(proven.checkpoints))
+                proofs[proven.event] = AnchorProof(proven, handovers, node.envelope_codec.stamps.of(proven.checkpoints))
 
-    def _told(self, letter: Letter, turn: Turn) -> None:
-        news = decode(letter.body, AnchorNews)
-        self._purse.heard(letter.sender, news.nonce, news)
+    def _told(self, message: Message, turn: Turn) -> None:
+        news = decode(message.body, AnchorNews)
+        self._ledger_client.heard(message.sender, news.nonce, news)
 
 
 def _silent() -> errors.NoNetwork:

@@ -13,7 +13,7 @@ from quorate.model.outcome import Receipt
 from quorate.model.units import Digest
 from quorate.products.clauses.rules.cover import payout_of
 from quorate.products.clauses.rules.log_entries import PaymentAsked
-from quorate.receipt.parsed_receipt import Exam
+from quorate.receipt.parsed_receipt import ParsedReceipt
 from quorate.receipt.verify import check
 
 APPROVE = "approve"
@@ -32,12 +32,12 @@ def approval_in(receipt: Receipt, asked: PaymentAsked, network: Digest) -> Appro
     report = check(receipt, network=network)
     if report.outcome not in ("valid", "valid_simulated"):
         raise BadCommitment(report.line, field="approval")
-    exam = Exam(receipt)
-    core, settlement = exam.job.core, exam.settlement
+    parsed = ParsedReceipt(receipt)
+    core, settlement = parsed.job.core, parsed.settlement
     call = core.effective_call
     if call is None or (call.contract.hex(), core.program.entry) != (asked.contract, APPROVE):
         raise BadCommitment("is no call of this cover's approve", field="approval")
-    if exam.job.input_digest != blob_digest(encode(arguments_value(tuple(payout_of(asked))))):
+    if parsed.job.input_digest != blob_digest(encode(arguments_value(tuple(payout_of(asked))))):
         raise BadCommitment("is of another event, receiver, amount or trail", field="approval")
     # A call that only reads has found the same vote there already.
     if settlement is None or settlement.call is None or settlement.call.result not in ("applied", "read"):

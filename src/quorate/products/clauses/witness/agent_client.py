@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import TypeVar
 
-from quorate.api.endpoints import Verb
-from quorate.client.api_client import Courier
+from quorate.api.endpoints import Endpoint
+from quorate.client.api_client import ApiClient
 from quorate.errors import BrokenLog, QuorateError, UnknownBlob, WorldError
 from quorate.model.units import MIB
 from quorate.products.clauses.api import logs, witnesses
@@ -20,23 +20,23 @@ Q = TypeVar("Q")
 A = TypeVar("A")
 
 
-class OfficeLine:
-    def __init__(self, courier: Courier) -> None:
-        self._courier = courier
-        courier.answer_bytes_max = ANSWER_BYTES_MAX
+class AgentClient:
+    def __init__(self, api: ApiClient) -> None:
+        self._api = api
+        api.answer_bytes_max = ANSWER_BYTES_MAX
 
-    async def ask(self, verb: Verb[Q, A], question: Q) -> A:
+    async def ask(self, endpoint: Endpoint[Q, A], question: Q) -> A:
         """Every refusal but UnknownBlob becomes a WorldError. So an office cannot end the witness by answering with an
         error such as LogForked."""
         try:
             async with asyncio.timeout(ANSWER_S_MAX):
-                return await self._courier.ask(verb, question)
+                return await self._api.ask(endpoint, question)
         except TimeoutError:
             raise WorldError("answers too slowly", field="office", limit=f"{ANSWER_S_MAX:.0f} s") from None
         except UnknownBlob:
             raise
         except QuorateError as fault:
-            raise WorldError(f"{verb.name}: {str(fault)[:300]}", field="office") from None
+            raise WorldError(f"{endpoint.name}: {str(fault)[:300]}", field="office") from None
 
     async def checkpoint(self) -> bytes:
         return (await self.ask(logs.log_checkpoint, None)).encode(errors="replace")

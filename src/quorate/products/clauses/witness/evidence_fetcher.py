@@ -24,11 +24,11 @@ from quorate.products.clauses.rules.cover import steps_behind
 from quorate.products.clauses.rules.events import kept_event
 from quorate.products.clauses.rules.log_entries import PaymentAsked, StepJudged, StepVoted, file_name
 from quorate.products.clauses.rules.witness_statements import DisclosureWish, disclosure_context, signed_testimony
-from quorate.products.clauses.witness.agent_client import OfficeLine
+from quorate.products.clauses.witness.agent_client import AgentClient
 from quorate.products.clauses.witness.case_index import CaseIndex, SeenCase
 from quorate.products.clauses.witness.log_mirror import History
-from quorate.products.clauses.witness.policy import Charter, objection_to, objection_to_run, refusal_of_time
-from quorate.receipt.parsed_receipt import Exam
+from quorate.products.clauses.witness.policy import WitnessPolicy, objection_to, objection_to_run, refusal_of_time
+from quorate.receipt.parsed_receipt import ParsedReceipt
 from quorate.texts.signed import POLICY_TYPE, read_signed
 
 FILES_BYTES_MAX = 512 * MIB
@@ -48,7 +48,13 @@ def _unseen_step(clause: Clause, report: CaseCheck) -> str:
 
 class Examiner:
     def __init__(
-        self, charter: Charter, client: Client, office: OfficeLine, history: History, docket: CaseIndex, since_ms: int
+        self,
+        charter: WitnessPolicy,
+        client: Client,
+        office: AgentClient,
+        history: History,
+        docket: CaseIndex,
+        since_ms: int,
     ) -> None:
         self._charter, self._client, self._office = charter, client, office
         self._history, self._docket, self._since_ms = history, docket, since_ms
@@ -89,8 +95,8 @@ class Examiner:
             if isinstance(entry, StepJudged):
                 decisions[entry.step] = entry
             elif isinstance(entry, StepVoted) and entry.verified:
-                exam = Exam(decode(files[entry.receipt or ""] or b"", Receipt))
-                if rule := objection_to_run(self._charter, exam, await self._question(decisions[entry.step])):
+                parsed = ParsedReceipt(decode(files[entry.receipt or ""] or b"", Receipt))
+                if rule := objection_to_run(self._charter, parsed, await self._question(decisions[entry.step])):
                     return f"step {entry.step} as it ran: {rule}"
         return ""
 
@@ -113,7 +119,7 @@ class Examiner:
         wish = DisclosureWish(
             log=self._charter.log_key, case=asked.case, attempt=asked.attempt, step=asked.step, seal_key=key.public
         )
-        sealed = await self._office.ask(witnesses.disclose, signed_testimony(wish, tools.notary.identity))
+        sealed = await self._office.ask(witnesses.disclose, signed_testimony(wish, tools.draw_verifier.identity))
         contents = msgspec.msgpack.decode(open_from(key, sealed, disclosure_context(wish)), type=list[bytes])
         return {file_name(content): content for content in contents}
 

@@ -13,7 +13,7 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
-from quorate.api.endpoints import Verb
+from quorate.api.endpoints import Endpoint
 from quorate.client.client import Client
 from quorate.crypto.digests import KEY_BYTES
 from quorate.errors import BrokenLog, JobError, QuorateError, StateConflict, UnknownBlob
@@ -34,12 +34,12 @@ from quorate.products.clauses.rules.witness_statements import (
     Testimony,
     signed_testimony,
 )
-from quorate.products.clauses.witness.agent_client import OfficeLine
+from quorate.products.clauses.witness.agent_client import AgentClient
 from quorate.products.clauses.witness.approver import Approver
 from quorate.products.clauses.witness.case_index import CaseIndex, SeenCase
 from quorate.products.clauses.witness.evidence_fetcher import Examiner
 from quorate.products.clauses.witness.log_mirror import History
-from quorate.products.clauses.witness.policy import Charter, refusal_of_money
+from quorate.products.clauses.witness.policy import WitnessPolicy, refusal_of_money
 
 LOOK_S = 0.5
 AGAIN_MS, AGAIN_MS_MAX = 500, 30_000
@@ -61,12 +61,12 @@ class Deed(msgspec.Struct, frozen=True):
 
 
 @dataclass(frozen=True)
-class WitnessTools:
+class WitnessContext:
     """`client` has the witness's own keys, at a node that it trusts. `peers` gives checkpoints that other witnesses
     have handed over, by the name of each. A `since_ms` replaces the time of the first start."""
 
     client: Client
-    office: OfficeLine
+    office: AgentClient
     store: Store
     folder: Folder
     clock: Clock
@@ -91,9 +91,9 @@ class _NotNow(Exception):
 class Witness:
     """`is_sound` says that the last look has found one history, and nobody who has seen more of it."""
 
-    def __init__(self, charter: Charter, tools: WitnessTools) -> None:
+    def __init__(self, charter: WitnessPolicy, tools: WitnessContext) -> None:
         self._charter, self._tools, self._office = charter, tools, tools.office
-        self._identity = tools.client.proposer.notary.identity
+        self._identity = tools.client.proposer.draw_verifier.identity
         self.did = did_of(self._identity.node_id)
         seed = self._kept(KEY_FILE, tools.client.proposer.draw(KEY_BYTES))
         self.signer = NoteSigner(f"quorate/witness/{self._identity.node_id.hex()[:16]}", seed, witness=True)
@@ -127,9 +127,9 @@ class Witness:
                 sides = {"fork/ours": fork.ours.encode(), "fork/theirs": fork.theirs.encode()}
                 self._tools.folder.write({**sides, "fork/proof.json": msgspec.json.encode(fork)})
 
-    async def _repeat(self, duty: Callable[[], Awaitable[None]]) -> None:
+    async def _repeat(self, provider_resources: Callable[[], Awaitable[None]]) -> None:
         while True:
-            await duty()
+            await provider_resources()
             await asyncio.sleep(LOOK_S)
 
     # The log
@@ -269,8 +269,8 @@ class Witness:
         assert isinstance(start, CaseStarted)
         return SeenCase(start, entries)
 
-    async def _testify(self, verb: Verb[bytes, Heard], said: Testimony) -> None:
-        await self._office.ask(verb, signed_testimony(said, self._identity))
+    async def _testify(self, endpoint: Endpoint[bytes, Heard], said: Testimony) -> None:
+        await self._office.ask(endpoint, signed_testimony(said, self._identity))
 
     # Patience
 

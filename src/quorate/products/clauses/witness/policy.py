@@ -23,12 +23,12 @@ from quorate.products.clauses.rules.events import AHEAD_MS_MAX, Event
 from quorate.products.clauses.rules.log_entries import Entry, PaymentAsked
 from quorate.products.clauses.rules.triggers import start_ms
 from quorate.products.clauses.rules.witness_statements import RULE_CHARACTERS_MAX
-from quorate.receipt.parsed_receipt import Exam
+from quorate.receipt.parsed_receipt import ParsedReceipt
 from quorate.texts.strict_parsers import time_text
 
 
 @dataclass(frozen=True)
-class Charter:
+class WitnessPolicy:
     """`clauses` are by their digests. `trust` gives the witness's own DID documents and status lists. Only a
     witness that `trusts_sealed` serves a clause whose amount the office could steer through a private step."""
 
@@ -54,7 +54,7 @@ class Charter:
 
 
 def objection_to(
-    charter: Charter, clause: Clause, step: Step, asked: JobQuestion | None, theirs: Sequence[Policy]
+    charter: WitnessPolicy, clause: Clause, step: Step, asked: JobQuestion | None, theirs: Sequence[Policy]
 ) -> str:
     """The rule by which the witness refuses a step, or nothing. `asked` is the office's question to its own policies,
     which are `theirs`. What the clause says of the job counts more than what the office says."""
@@ -71,15 +71,17 @@ def objection_to(
     return _refusing_rule(charter, question, theirs)
 
 
-def objection_to_run(charter: Charter, exam: Exam, asked: JobQuestion | None) -> str:
+def objection_to_run(charter: WitnessPolicy, parsed: ParsedReceipt, asked: JobQuestion | None) -> str:
     """The same for a job that has run. Its receipt shows the job and its members, whatever the office has asked. Only
     the claims of their credentials come from the question, which the check of the case has proven."""
     claims = {offer.get("provider"): offer.get("claims", {}) for offer in (asked.offers if asked else ())}
-    members = (offer_facts(exam.offers[one], exam.operators[one], claims.get(did_of(one), {})) for one in exam.asked)
-    return _refusing_rule(charter, JobQuestion(job_facts(exam.job.core), 0, tuple(members)), ())
+    members = (
+        offer_facts(parsed.offers[one], parsed.operators[one], claims.get(did_of(one), {})) for one in parsed.asked
+    )
+    return _refusing_rule(charter, JobQuestion(job_facts(parsed.job.core), 0, tuple(members)), ())
 
 
-def _refusing_rule(charter: Charter, question: JobQuestion, theirs: Sequence[Policy]) -> str:
+def _refusing_rule(charter: WitnessPolicy, question: JobQuestion, theirs: Sequence[Policy]) -> str:
     own = judged(Rulebook(charter.policies), question, 0)
     refusals = [] if own.start.allowed else [own.start]
     if own.offers:
@@ -101,7 +103,7 @@ def refusal_of_time(clause: Clause, event: Event, since_ms: int, now_ms: int) ->
     return ""
 
 
-def refusal_of_money(charter: Charter, cover: CoverState, asked: PaymentAsked, entries: Sequence[Entry]) -> str:
+def refusal_of_money(charter: WitnessPolicy, cover: CoverState, asked: PaymentAsked, entries: Sequence[Entry]) -> str:
     """An event that has been paid gets more only as a correction: by a later attempt of the very case that paid it."""
     payout = payout_of(asked)
     if refusal := cover.refusal(payout):

@@ -8,13 +8,13 @@ from pathlib import Path
 from quorate.adapters.clock import SystemClock
 from quorate.adapters.disk_folder import DiskFolder
 from quorate.adapters.storage.sqlite import SqliteStore
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.client.client import Client
 from quorate.files.private import make_private_folder
 from quorate.products.clauses.audit.ownership import log_id
-from quorate.products.clauses.witness.agent_client import OfficeLine
-from quorate.products.clauses.witness.log_follower import Deed, Witness, WitnessTools
-from quorate.products.clauses.witness.policy import Charter
+from quorate.products.clauses.witness.agent_client import AgentClient
+from quorate.products.clauses.witness.log_follower import Deed, Witness, WitnessContext
+from quorate.products.clauses.witness.policy import WitnessPolicy
 
 
 def witness_folder(client: Client, log_key: str) -> Path:
@@ -23,8 +23,8 @@ def witness_folder(client: Client, log_key: str) -> Path:
 
 async def run_witness(
     client: Client,
-    office: Courier,
-    charter: Charter,
+    office: ApiClient,
+    charter: WitnessPolicy,
     tell: Callable[[Deed], None],
     peers: Callable[[], dict[str, bytes]],
     since_ms: int | None,
@@ -33,8 +33,8 @@ async def run_witness(
     make_private_folder(folder := witness_folder(client, charter.log_key))
     store = SqliteStore(folder / "store.db")  # its lock keeps a second process out of this folder
     try:
-        tools = WitnessTools(
-            client, OfficeLine(office), store, DiskFolder(folder), SystemClock(), tell, peers, since_ms
+        tools = WitnessContext(
+            client, AgentClient(office), store, DiskFolder(folder), SystemClock(), tell, peers, since_ms
         )
         await Witness(charter, tools).run()
     finally:

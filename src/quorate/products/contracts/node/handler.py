@@ -23,7 +23,7 @@ from quorate.language.state import EMPTY_STATE, ContractState
 from quorate.ledger.contracts import succeeded
 from quorate.ledger.status import Status
 from quorate.market.pricing import storage_price
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.codec import Value, decode
 from quorate.model.contract import Deployment
 from quorate.model.effects import Post
@@ -32,9 +32,9 @@ from quorate.model.offer import Prices
 from quorate.model.submission import DeployOrder
 from quorate.model.transaction import Answer, AskContract, ContractHead, Deploy, DrawPanel, Panel, Settle
 from quorate.model.units import Digest
-from quorate.node.ledger_client import Purse
+from quorate.node.ledger_client import LedgerClient
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.products.contracts.node.state_retention import hold_head
 
 log = logging.getLogger("quorate.node")
@@ -46,19 +46,19 @@ PANELS_MAX = 1_000
 DEPLOYING = b"deploying "
 DEPLOYED = ("ok", "already_deployed")
 HOLDER_ABSENCE_S = 5.0
-"""A user waits at the door for a contract, and its last holders may be gone for ever."""
+"""A user waits at the API for a contract, and its last holders may be gone for ever."""
 
 
-class ContractDesk:
+class ContractHandler:
     """Belongs to one requester's node, `shell`."""
 
-    def __init__(self, shell: Shell) -> None:
+    def __init__(self, shell: Node) -> None:
         self._shell = shell
         self._asking: defaultdict[Digest, list[asyncio.Future[ContractHead]]] = defaultdict(list)
         self._posting: dict[bytes, asyncio.Future[Answer]] = {}
         self._prices: OrderedDict[Digest, tuple[Prices, ...]] = OrderedDict()
         for one in shell.genesis.contracts:  # no other node has their bytes yet
-            hold_head(shell.calendar, one.contract, one.version, one.deployment.contract.program, one.state)
+            hold_head(shell.expiry_index, one.contract, one.version, one.deployment.contract.program, one.state)
 
     async def head(self, ask: AskContract) -> ContractHead:
         """The head of a contract. Its program and state are in the local store when this returns. Raises
@@ -72,7 +72,7 @@ class ContractDesk:
             )
         await self._shell.ports.blobs.put(EMPTY_STATE)
         contract, head = answer.head.deployment.contract, answer.head
-        hold_head(self._shell.calendar, ask.contract, head.version, contract.program, head.state)
+        hold_head(self._shell.expiry_index, ask.contract, head.version, contract.program, head.state)
         others = (*head.holders, head.deployment.deployer, *sorted(self._shell.peers()))
         sources = tuple(dict.fromkeys(peer for peer in others if peer != self._shell.node_id))
         for field, digest in (("program", contract.program), ("state", head.state)):
@@ -110,11 +110,11 @@ class ContractDesk:
             if not self._asking[ask.contract]:
                 del self._asking[ask.contract]
 
-    def answered_head(self, letter: Letter, turn: Turn) -> None:
+    def answered_head(self, message: Message, turn: Turn) -> None:
         """Ignored unless the ledger sent it."""
-        if not self._shell.ports.chain.speaks(letter.sender):
+        if not self._shell.ports.chain.speaks(message.sender):
             return
-        head = decode(letter.body, ContractHead)
+        head = decode(message.body, ContractHead)
         self._prices[head.contract] = head.head.panel.prices if head.head else ()
         self._prices.move_to_end(head.contract)
         if len(self._prices) > PANELS_MAX:
@@ -134,9 +134,9 @@ class ContractDesk:
         shell = self._shell
         shell.require_room()
         for bundle in order.bundles:
-            shell.postbox.directory.bring(bundle)
+            shell.envelope_codec.directory.bring(bundle)
         shell.stamps.bring(order.stamps, shell.node_id)
-        shell.postbox.verify(order.deployment)
+        shell.envelope_codec.verify(order.deployment)
         shell.kept.keep((order.deployment,))
         contract = decode(order.deployment.body, Deployment).contract
         for field, data, digest in (
@@ -148,7 +148,7 @@ class ContractDesk:
         await shell.ports.blobs.put_many((order.program, order.state))
         key = body_digest("deployment", order.deployment.body)
         # If this node never hears the answer, the contract may still exist, and nobody else has its bytes.
-        shell.calendar.hold(DEPLOYING + key, (contract.program, contract.state))
+        shell.expiry_index.hold(DEPLOYING + key, (contract.program, contract.state))
         await self._post(key, order.deployment)
         return await self.head(AskContract(network=shell.network, contract=key, accounts=()))
 
@@ -157,8 +157,8 @@ class ContractDesk:
         transaction = Deploy(network=self._shell.network, deployment=signed)
         answer = await self._answer_to(key, transaction)
         if answer.status == Status.BALANCE_TOO_LOW:
-            price_micro, purse = storage_price(self._shell.genesis, len(signed.body)), self._shell.part(Purse)
-            raise await purse.too_few_credits(signed.signer, price_micro, "contract", PolicyRefused)
+            price_micro, ledger = storage_price(self._shell.genesis, len(signed.body)), self._shell.part(LedgerClient)
+            raise await ledger.too_few_credits(signed.signer, price_micro, "contract", PolicyRefused)
         if answer.status not in DEPLOYED:
             raise refusal_error(answer.status, answer.detail, "contract")
 
@@ -190,8 +190,8 @@ class ContractDesk:
         """Ends the hold of a deployment, also if nobody waits for the answer any more."""
         if answer.status in DEPLOYED:
             contract = decode(transaction.deployment.body, Deployment).contract
-            hold_head(self._shell.calendar, key, 0, contract.program, contract.state)
-        self._shell.calendar.hold(DEPLOYING + key, ())
+            hold_head(self._shell.expiry_index, key, 0, contract.program, contract.state)
+        self._shell.expiry_index.hold(DEPLOYING + key, ())
         turn.saves_side_rows = True
 
     def spoke(self, key: bytes, beside: Signed) -> None:

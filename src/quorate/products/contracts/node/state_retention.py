@@ -10,7 +10,7 @@ import msgspec
 from quorate.model.job import Job
 from quorate.model.settlement import Settlement
 from quorate.model.units import Digest
-from quorate.node.retention.expiry_index import Calendar
+from quorate.node.retention.expiry_index import ExpiryIndex
 from quorate.node.rows import pack, unpack
 
 
@@ -20,36 +20,36 @@ class PossibleHeads(msgspec.Struct, array_like=True):
     versions: dict[bytes, int] = {}
 
 
-def hold_head(calendar: Calendar, contract: Digest, version: int, program: Digest, state: Digest) -> None:
+def hold_head(expiry_index: ExpiryIndex, contract: Digest, version: int, program: Digest, state: Digest) -> None:
     """Notes a head that the ledger has stated. The state before it may go. An older head changes nothing."""
-    known = calendar.rows.load("held_version", contract)
+    known = expiry_index.rows.load("held_version", contract)
     if known is None or int.from_bytes(known) < version:
-        calendar.rows.put("held_version", contract, version.to_bytes(8))
-        calendar.hold(contract, (program, state))
-        _release_outdated(calendar, contract, {})
+        expiry_index.rows.put("held_version", contract, version.to_bytes(8))
+        expiry_index.hold(contract, (program, state))
+        _release_outdated(expiry_index, contract, {})
 
 
-def hold_head_after(calendar: Calendar, job: Job, settlement: Settlement) -> None:
+def hold_head_after(expiry_index: ExpiryIndex, job: Job, settlement: Settlement) -> None:
     """Notes the head after a job, if it was a call."""
     if call := settlement.call:
-        hold_head(calendar, call.contract, call.version, job.core.program.digest, call.state)
+        hold_head(expiry_index, call.contract, call.version, job.core.program.digest, call.state)
 
 
-def hold_until_newer_head(calendar: Calendar, job: Job, holder: bytes) -> None:
+def hold_until_newer_head(expiry_index: ExpiryIndex, job: Job, holder: bytes) -> None:
     """For a call whose settlement this node has missed. Either the state before it or the one that `holder` keeps may
     be the head. Both stay until this node learns of a newer head than the call ran on."""
     if call := job.core.effective_call:
-        hold_head(calendar, call.contract, call.version, job.core.program.digest, call.state)
-        _release_outdated(calendar, call.contract, {holder: call.version + 1})
+        hold_head(expiry_index, call.contract, call.version, job.core.program.digest, call.state)
+        _release_outdated(expiry_index, call.contract, {holder: call.version + 1})
 
 
-def _release_outdated(calendar: Calendar, contract: Digest, added: dict[bytes, int]) -> None:
+def _release_outdated(expiry_index: ExpiryIndex, contract: Digest, added: dict[bytes, int]) -> None:
     """Ends the holds for versions up to the known head, which has a hold of its own. Remembers the others."""
-    row = calendar.rows.load("possible_heads", contract)
+    row = expiry_index.rows.load("possible_heads", contract)
     versions = (unpack(row, PossibleHeads).versions if row else {}) | added
     if versions:
-        known = int.from_bytes(calendar.rows.load("held_version", contract) or b"")
+        known = int.from_bytes(expiry_index.rows.load("held_version", contract) or b"")
         left = {holder: version for holder, version in versions.items() if version > known}
         for holder in sorted(versions.keys() - left.keys()):
-            calendar.hold(holder, ())
-        calendar.rows.put("possible_heads", contract, pack(PossibleHeads(left)) if left else None)
+            expiry_index.hold(holder, ())
+        expiry_index.rows.put("possible_heads", contract, pack(PossibleHeads(left)) if left else None)

@@ -11,7 +11,7 @@ from quorate.api.rest import listen_unix
 from quorate.errors import InvalidField, QuorateError
 from quorate.model.addresses import PORT_MAX
 from quorate.node.config import GATEWAY_SOCKET, NodeConfig
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.products.services.api.gateway_endpoints import GatewayAddress
 
 log = logging.getLogger("quorate.gateway")
@@ -20,8 +20,8 @@ PORT_VARIABLE = "QUORATE_GATEWAY_PORT"
 PORT_FILE = "gateway.port"
 
 
-class OwnGateway:
-    def __init__(self, config: NodeConfig, node: Shell) -> None:
+class EmbeddedGateway:
+    def __init__(self, config: NodeConfig, node: Node) -> None:
         self._config, self._node = config, node
         self._address: GatewayAddress | None = None
         self._serving: list[asyncio.Task[None]] = []
@@ -40,8 +40,8 @@ class OwnGateway:
             return self._address
         from quorate.node.deployment.tcp_listener import listen_near, note_port
         from quorate.products.services.api.gateway.app import serve_gateway
-        from quorate.products.services.api.gateway.relay import serve_front
-        from quorate.products.services.node.proxy.backend import NetworkFront
+        from quorate.products.services.api.gateway.relay import serve_backend
+        from quorate.products.services.node.proxy.backend import NetworkBackend
 
         folder, wished = self._config.folder, self._wished_port()
         with contextlib.ExitStack() as held:
@@ -52,9 +52,9 @@ class OwnGateway:
             if port != self._last_port():
                 note_port(folder / PORT_FILE, port)
             self._held = held.pop_all()
-        front = self._node.part(NetworkFront)
+        front = self._node.part(NetworkBackend)
         self._serving = [
-            asyncio.create_task(one) for one in (serve_gateway(listener, front), serve_front(inner, front))
+            asyncio.create_task(one) for one in (serve_gateway(listener, front), serve_backend(inner, front))
         ]
         note = "" if wished in (0, port) else f"port {wished} is in use, so the gateway has port {port}"
         self._address = GatewayAddress(port, note)

@@ -1,11 +1,12 @@
-"""The verbs of services. Their records are public. Only the tenant of its owner reaches the members of a service."""
+"""The endpoints of services. Their records are public. Only the tenant of its owner reaches the members of a
+service."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import SERVICES, Caller, Scope, verb
+from quorate.api.endpoints.registry import SERVICES, Caller, Scope, endpoint
 from quorate.model.money import MoneyOrder
 from quorate.model.service_admin_calls import SealedCall, SealedReply
 from quorate.model.service_api import KeyForMember, ServiceListing, ServiceVisit
@@ -14,7 +15,7 @@ from quorate.model.units import NodeId, digest_named
 from quorate.model.web import WebReply
 
 if TYPE_CHECKING:
-    from quorate.products.services.node.handler import ServiceDesk
+    from quorate.products.services.node.handler import ServiceHandler
 
 
 class ServiceName(Parameters, frozen=True):
@@ -29,42 +30,42 @@ class ServiceAccount(Parameters, frozen=True):
     account: str
 
 
-@verb("POST", "/v1/services", Scope.JOBS_SUBMIT, role=SERVICES, weight=10)
-async def post_service(desk: ServiceDesk, caller: Caller, ask: MoneyOrder) -> ServiceListing:
+@endpoint("POST", "/v1/services", Scope.JOBS_SUBMIT, role=SERVICES, weight=10)
+async def post_service(handler: ServiceHandler, caller: Caller, request: MoneyOrder) -> ServiceListing:
     """Brings a signed `open_service` or `change_service` to the ledger, and gives the record after it. The same order
     again changes nothing."""
-    return await desk.post(ask)
+    return await handler.post(request)
 
 
-@verb("GET", "/v1/accounts/{account}/services", Scope.JOBS_READ, role=SERVICES, weight=5)
-async def services_of(desk: ServiceDesk, caller: Caller, ask: ServiceAccount) -> ServiceListing:
+@endpoint("GET", "/v1/accounts/{account}/services", Scope.JOBS_READ, role=SERVICES, weight=5)
+async def services_of(handler: ServiceHandler, caller: Caller, request: ServiceAccount) -> ServiceListing:
     """The services that an account owns or runs."""
-    return await desk.listing(NodeId(digest_named(ask.account, "account")))
+    return await handler.listing(NodeId(digest_named(request.account, "account")))
 
 
-@verb("GET", "/v1/services/{name}", Scope.JOBS_READ, role=SERVICES, weight=5)
-async def service_record(desk: ServiceDesk, caller: Caller, ask: ServiceName) -> RecordProof:
+@endpoint("GET", "/v1/services/{name}", Scope.JOBS_READ, role=SERVICES, weight=5)
+async def service_record(handler: ServiceHandler, caller: Caller, request: ServiceName) -> RecordProof:
     """The record of a service, with the ledger's proof. Check it before you wrap a key for its members."""
-    return await desk.proof(ask.name)
+    return await handler.proof(request.name)
 
 
-@verb("POST", "/v1/service-keys", Scope.JOBS_SUBMIT, 204, role=SERVICES)
-async def give_service_key(desk: ServiceDesk, caller: Caller, ask: KeyForMember) -> None:
+@endpoint("POST", "/v1/service-keys", Scope.JOBS_SUBMIT, 204, role=SERVICES)
+async def give_service_key(handler: ServiceHandler, caller: Caller, request: KeyForMember) -> None:
     """Sends the wrapped key of a service to one member, once. A call shows whether it has arrived."""
-    await desk.give(caller, ask)
+    await handler.give(caller, request)
 
 
-@verb("POST", "/v1/service-calls", Scope.JOBS_SUBMIT, role=SERVICES)
-async def call_member(desk: ServiceDesk, caller: Caller, ask: SealedCall) -> SealedReply:
+@endpoint("POST", "/v1/service-calls", Scope.JOBS_SUBMIT, role=SERVICES)
+async def call_member(handler: ServiceHandler, caller: Caller, request: SealedCall) -> SealedReply:
     """Brings a sealed question to one member of a service, and its sealed answer back."""
-    return await desk.call(caller, ask)
+    return await handler.call(caller, request)
 
 
-@verb("POST", "/v1/service-visits", Scope.JOBS_SUBMIT, role=SERVICES)
-async def visit_service(desk: ServiceDesk, caller: Caller, ask: ServiceVisit) -> WebReply:
+@endpoint("POST", "/v1/service-visits", Scope.JOBS_SUBMIT, role=SERVICES)
+async def visit_service(handler: ServiceHandler, caller: Caller, request: ServiceVisit) -> WebReply:
     """Sends a request to any service, as a gateway does. The node reads request and reply."""
     from quorate.products.services.api.gateway.api_requests import (
         reply_to,  # the client imports this file, and needs none of that
     )
 
-    return await reply_to(desk.front, ask)
+    return await reply_to(handler.front, request)

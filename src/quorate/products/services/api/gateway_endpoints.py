@@ -1,4 +1,4 @@
-"""The verb that opens the node's own gateway."""
+"""The endpoint that opens the node's own gateway."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Protocol
 
 import msgspec
 
-from quorate.api.endpoints.registry import GATEWAY, Caller, Scope, verb
+from quorate.api.endpoints.registry import GATEWAY, Caller, Scope, endpoint
 
 
 class GatewayAddress(msgspec.Struct, frozen=True):
@@ -20,11 +20,11 @@ class GatewayAddress(msgspec.Struct, frozen=True):
         return f"http://{name}.localhost:{self.port}/"
 
 
-class GatewayDesk(Protocol):
+class GatewayHandler(Protocol):
     def open(self) -> GatewayAddress: ...
 
 
-@verb("POST", "/v1/gateway", Scope.NODE_OPERATE, role=GATEWAY)
-async def open_gateway(desk: GatewayDesk, caller: Caller, ask: None) -> GatewayAddress:
+@endpoint("POST", "/v1/gateway", Scope.NODE_OPERATE, role=GATEWAY)
+async def open_gateway(handler: GatewayHandler, caller: Caller, request: None) -> GatewayAddress:
     """From now on the node shows all services to the browsers of its machine, also after a restart."""
-    return desk.open()
+    return handler.open()

@@ -128,11 +128,11 @@ def _public(
     from quorate.node.deployment.tcp_listener import listen_tcp
     from quorate.products.services.api.gateway.app import serve_gateway
     from quorate.products.services.api.gateway.domains import OwnDomains
-    from quorate.products.services.api.gateway.relay import RelayedFront
+    from quorate.products.services.api.gateway.relay import RelayedBackend
     from quorate.products.services.api.gateway_endpoints import open_gateway
 
     address = f"0.0.0.0{listen}" if listen.startswith(":") else listen
-    tls, front = _tls(address, domain, list(allowed), pairs), RelayedFront(home_folder() / "node" / GATEWAY_SOCKET)
+    tls, front = _tls(address, domain, list(allowed), pairs), RelayedBackend(home_folder() / "node" / GATEWAY_SOCKET)
     with listen_tcp(address, "listen") as listener:
         foreground.ask(open_gateway, None)
         port = listener.getsockname()[1]

@@ -27,7 +27,7 @@ from quorate.products.services.runtime.runner import AppRunner
 
 
 class HereService:
-    """The `Front` of one service. `tell` gets a line for each request."""
+    """The `Backend` of one service. `tell` gets a line for each request."""
 
     def __init__(self, name: str, store: HereStore, runner: AppRunner, tell: Callable[[MessageLine], None]) -> None:
         self._name, self._store, self._tell = name, store, tell

@@ -12,7 +12,7 @@ from typing import NamedTuple, TypeVar
 from msgspec.structs import replace
 
 from quorate.api import endpoints
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.errors import BadSignature, NoNetwork, NotServing, QuorateError, UnknownBlob, UserError, WrongResult
 from quorate.hosting.chain import first_head, is_entry_of, message_id
@@ -48,7 +48,7 @@ T = TypeVar("T")
 class CallingTools(NamedTuple):
     """`permit` lets the owner's node call now."""
 
-    courier: Courier
+    courier: ApiClient
     genesis: Genesis
     permit: Callable[[], OwnerPermit]
     draw: Callable[[int], bytes]

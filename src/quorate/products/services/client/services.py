@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.api import endpoints
 from quorate.client.access import Blocking
-from quorate.client.api_client import CONNECTIONS_MAX, Courier
-from quorate.client.draw_verifier import Notary
+from quorate.client.api_client import CONNECTIONS_MAX, ApiClient
+from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keyring import Keyring
 from quorate.client.money import VALID_MS, checked_amount, order_of
 from quorate.errors import (
@@ -91,13 +91,13 @@ class Services:
     def __init__(
         self,
         node: NodeId,
-        notary: Notary,
+        draw_verifier: DrawVerifier,
         keyring: Keyring,
-        courier: Courier,
+        api: ApiClient,
         draw: Callable[[int], bytes],
         now_ms: Callable[[], int],
     ) -> None:
-        self._node, self._notary, self._keyring, self._courier = node, notary, keyring, courier
+        self._node, self._draw_verifier, self._keyring, self._api = node, draw_verifier, keyring, api
         self._draw, self._now_ms = draw, now_ms
         self.runner: Callable[[], AppRunner] = _local_runner
 
@@ -112,7 +112,7 @@ class Services:
             record = await self.record(name)
         except UnknownContract:
             record = await self._drawn(name, app, wish, progress)
-        if record.owner != self._notary.identity.node_id:
+        if record.owner != self._draw_verifier.identity.node_id:
             raise NameTaken(f"{name} is the service of another account", field="name", fix="choose another")
         wish.require_fit(record, app.needs)
         members, release = self._members(record), put_release(app.pieces, app.release)
@@ -177,17 +177,19 @@ class Services:
 
     async def _opened(self, name: str, app: PackedRelease, wish: HostingWish, nonce: bytes) -> ServiceRecord:
         """With one micro-credit: the prices are known only when the ledger has drawn the members."""
-        network = self._notary.network
+        network = self._draw_verifier.network
         key = ServiceKey(self._keyring.vault(self._draw).service_secret(network, nonce))
         terms, until = wish.first_terms(), Millis(self._now_ms() + VALID_MS)
         opening = OpenService(network, name, wish.seats, app.needs, terms, key.check, OPENING_MICRO, until, nonce)
         with contextlib.suppress(NameTaken):  # perhaps by an earlier try of this user, which was interrupted
-            await self._courier.ask(endpoints.services.post_service, order_of(self._notary, opening))
+            await self._api.ask(endpoints.services.post_service, order_of(self._draw_verifier, opening))
         return await self.record(name)
 
     async def _ordered(self, members: ServiceMembers, head: ServiceHead, release: Digest) -> ServiceHead:
         order = ReleaseOrder(head.service, head.version + 1, release)
-        message = order_message(self._notary.identity, self._notary.network, order, self._draw(DIGEST_BYTES))
+        message = order_message(
+            self._draw_verifier.identity, self._draw_verifier.network, order, self._draw(DIGEST_BYTES)
+        )
         return await rollout.ordered(members, message, release)
 
     async def rollback(self, name: str) -> Serving:
@@ -203,8 +205,8 @@ class Services:
     async def list(self) -> tuple[ServiceRecord, ...]:
         """Your services by name, as your node tells them. One that has ended is there until its money is back,
         unless that is only the micro-credit of a draw."""
-        account = endpoints.services.ServiceAccount(self._notary.identity.node_id.hex())
-        records = (await self._courier.ask(endpoints.services.services_of, account)).records
+        account = endpoints.services.ServiceAccount(self._draw_verifier.identity.node_id.hex())
+        records = (await self._api.ask(endpoints.services.services_of, account)).records
         return tuple(record for record in records if record.status != "ended" or record.balance_micro > OPENING_MICRO)
 
     async def standings(self) -> tuple[ServiceStanding, ...]:
@@ -231,7 +233,7 @@ class Services:
     async def gateway(self) -> GatewayAddress | None:
         """Opens the gateway of your node. None for a tenant, whose node is on another machine."""
         try:
-            return await self._courier.ask(open_gateway, None)
+            return await self._api.ask(open_gateway, None)
         except (NotAllowed, PortTaken):
             return None
 
@@ -241,8 +243,8 @@ class Services:
 
     async def _proved(self, name: str) -> tuple[ServiceRecord, RecordProof]:
         require_service_name(name)
-        proof = await self._courier.ask(endpoints.services.service_record, endpoints.services.ServiceName(name))
-        if (record := proven_record(self._notary.genesis, proof)).name != name:
+        proof = await self._api.ask(endpoints.services.service_record, endpoints.services.ServiceName(name))
+        if (record := proven_record(self._draw_verifier.genesis, proof)).name != name:
             raise BadSignature("the node shows the record of another service", field="service")
         return record, proof
 
@@ -271,11 +273,11 @@ class Services:
         terms: ServiceTerms | None = None,
         status: ServiceStatus | None = None,
     ) -> ServiceRecord:
-        network, until = self._notary.network, Millis(self._now_ms() + VALID_MS)
+        network, until = self._draw_verifier.network, Millis(self._now_ms() + VALID_MS)
         change = ChangeService(
             network, record.service, MicroCredits(amount), terms, status, until, self._draw(DIGEST_BYTES)
         )
-        listing = await self._courier.ask(endpoints.services.post_service, order_of(self._notary, change))
+        listing = await self._api.ask(endpoints.services.post_service, order_of(self._draw_verifier, change))
         return next(iter(listing.records), record)
 
     async def send(
@@ -285,7 +287,7 @@ class Services:
         require_service_name(name)
         given = tuple(WebHeader(header.lower(), text) for header, text in (headers or {}).items())
         visit = ServiceVisit(name, checked_request(WebRequest(method, path, given, body)), self._draw(DIGEST_BYTES))
-        return await self._courier.ask(endpoints.services.visit_service, visit)
+        return await self._api.ask(endpoints.services.visit_service, visit)
 
     async def logs(self, name: str, last: int = 20) -> tuple[MessageLine, ...]:
         """The last messages, with what the app has printed. Then the reads that have failed or tried to write."""
@@ -316,7 +318,7 @@ class Services:
     async def receipt(self, name: str, number: int) -> ServiceReceipt:
         """What proves the answer to one message. It shows the whole request, also its cookies."""
         record, proof = await self._proved(name)
-        members, genesis = self._members(record), self._notary.genesis
+        members, genesis = self._members(record), self._draw_verifier.genesis
         await _require_message(members, number)
         confirmed = await members.confirmed(number, record.needed)
         (entry,) = await members.entries(number, confirmed)
@@ -348,13 +350,13 @@ class Services:
         return record
 
     def _require_owner(self, record: ServiceRecord) -> None:
-        if record.owner != self._notary.identity.node_id:
+        if record.owner != self._draw_verifier.identity.node_id:
             said = f"{record.name} is the service of another account"
             raise NotAllowed(said, field="service", fix="quorate service list shows yours")
 
     def _members(self, record: ServiceRecord) -> ServiceMembers:
         self._require_owner(record)
-        identity, network, permits = self._notary.identity, self._notary.network, list[OwnerPermit]()
+        identity, network, permits = self._draw_verifier.identity, self._draw_verifier.network, list[OwnerPermit]()
 
         def permit() -> OwnerPermit:
             if not permits or permits[0].expires_ms < self._now_ms() + PERMIT_MS // 2:
@@ -365,7 +367,7 @@ class Services:
         for vault in self._keyring.vaults():
             if compare_digest((key := ServiceKey(vault.service_secret(network, record.nonce))).check, record.key_check):
                 return ServiceMembers(
-                    record, key, CallingTools(self._courier, self._notary.genesis, permit, self._draw)
+                    record, key, CallingTools(self._api, self._draw_verifier.genesis, permit, self._draw)
                 )
         fix = f"restore the vault file with which you opened it to {self._keyring.folder}"
         raise MissingKey(f"no vault here gives the key of {record.name}", field="key", fix=fix)

@@ -1,4 +1,5 @@
-"""The desk for the owners of services, which every node has. It saves nothing, and never has the key of a service."""
+"""The handler for the owners of services, which every node has. It saves nothing, and never has the key of a
+service."""
 
 from __future__ import annotations
 
@@ -16,18 +17,18 @@ from quorate.model.service_api import KeyForMember, ServiceListing
 from quorate.model.service_receipt import RecordProof
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest, NodeId
-from quorate.node.ledger_client import Purse, refusal_of_move
-from quorate.node.node import Shell
+from quorate.node.ledger_client import LedgerClient, refusal_of_move
+from quorate.node.node import Node
 from quorate.products.services.node.member_calls import MemberCalls
-from quorate.products.services.node.proxy.backend import NetworkFront
+from quorate.products.services.node.proxy.backend import NetworkBackend
 from quorate.products.services.node.records import ASK_AGAIN_S, TRIES, ServiceRecords
 
 
-class ServiceDesk:
+class ServiceHandler:
     """Belongs to one node."""
 
-    def __init__(self, node: Shell, purse: Purse) -> None:
-        self._node, self._purse = node, purse
+    def __init__(self, node: Node, ledger: LedgerClient) -> None:
+        self._node, self._ledger_client = node, ledger
         self._records, self._calls = node.part(ServiceRecords), node.part(MemberCalls)
 
     async def post(self, order: MoneyOrder) -> ServiceListing:
@@ -35,14 +36,14 @@ class ServiceDesk:
         tx = read_transaction(order.transaction)
         if not isinstance(wish := tx.value, OpenService | ChangeService):
             raise errors.InvalidField(tx.signed.noun, field="transaction", limit="open_service or change_service")
-        self._purse.verify(order)
-        before = await self._purse.holdings(tx.signer)  # so that nothing is left in doubt if the ledger is away
-        if (answer := await self._purse.post(order)) is None:
+        self._ledger_client.verify(order)
+        before = await self._ledger_client.holdings(tx.signer)  # so that nothing is left in doubt if the ledger is away
+        if (answer := await self._ledger_client.post(order)) is None:
             said, fix = "the ledger does not answer; it may still take the order", "look at quorate service list first"
             raise errors.NoNetwork(said, field="ledger", fix=fix)
         if answer.status != Status.OK:
             raise self._refusal(answer, wish, before)
-        await self._purse.holdings(tx.signer, tx.id)  # a validator that answers may be a block behind
+        await self._ledger_client.holdings(tx.signer, tx.id)  # a validator that answers may be a block behind
         service = wish.service if isinstance(wish, ChangeService) else service_id(tx.signer, tx.id)
         return ServiceListing(await self._records.ask(service=service))
 
@@ -86,7 +87,7 @@ class ServiceDesk:
         return await self._calls.call(call)
 
     async def _require_member(self, caller: Caller, service: Digest, member: NodeId) -> None:
-        """Nobody reaches other nodes through this desk, or the members of another tenant's service."""
+        """Nobody reaches other nodes through this handler, or the members of another tenant's service."""
 
         def fits(record: ServiceRecord | None) -> bool:
             return record is not None and caller.sees(record.owner) and member in record.members
@@ -96,8 +97,8 @@ class ServiceDesk:
             raise errors.UnknownContract(said, field="service", fix="quorate service list")
 
     @property
-    def front(self) -> NetworkFront:
-        return self._node.part(NetworkFront)
+    def front(self) -> NetworkBackend:
+        return self._node.part(NetworkBackend)
 
 
 def _unknown() -> errors.UnknownContract:

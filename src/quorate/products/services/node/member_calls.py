@@ -1,14 +1,14 @@
-"""Brings sealed calls to the members of services, for the owner at the door and for other members."""
+"""Brings sealed calls to the members of services, for the owner at the API and for other members."""
 
 from __future__ import annotations
 
 from quorate.errors import NoNetwork
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.codec import decode
 from quorate.model.service_admin_calls import SealedCall, SealedReply
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
-from quorate.node.peer_requests import OpenQuestions
+from quorate.node.node import Node
+from quorate.node.peer_requests import PeerRequests
 
 ASK_AGAIN_S = 2.0
 CALL_S = 10.0
@@ -17,8 +17,8 @@ CALL_S = 10.0
 class MemberCalls:
     """Get it with `node.part`."""
 
-    def __init__(self, node: Shell) -> None:
-        self._open = OpenQuestions[SealedReply](node, ASK_AGAIN_S)
+    def __init__(self, node: Node) -> None:
+        self._open = PeerRequests[SealedReply](node, ASK_AGAIN_S)
         node.read(SealedReply, self._replied)
 
     async def call(self, call: SealedCall, seconds: float = CALL_S) -> SealedReply:
@@ -27,6 +27,6 @@ class MemberCalls:
             return reply
         raise NoNetwork(f"member {call.member.hex()[:8]} does not answer", field="member", fix="quorate service list")
 
-    def _replied(self, letter: Letter, turn: Turn) -> None:
-        reply = decode(letter.body, SealedReply)
-        self._open.answered((letter.sender, reply.nonce), reply)
+    def _replied(self, message: Message, turn: Turn) -> None:
+        reply = decode(message.body, SealedReply)
+        self._open.answered((message.sender, reply.nonce), reply)

@@ -9,18 +9,18 @@ from contextlib import suppress
 
 from quorate.crypto.checkpoints import last_era
 from quorate.errors import NoNetwork
-from quorate.messaging.envelopes import Letter
-from quorate.model.codec import decode, noun, noun_in
+from quorate.messaging.envelopes import Message
+from quorate.model.codec import decode, type_tag, type_tag_in
 from quorate.model.evidence import Proven
 from quorate.model.service import AskServices, ServiceChanged, ServiceNews, ServiceRecord
 from quorate.model.service_receipt import RecordProof
 from quorate.model.units import DIGEST_BYTES, Digest, NodeId
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
-from quorate.node.peer_requests import OpenQuestions
+from quorate.node.node import Node
+from quorate.node.peer_requests import PeerRequests
 
 RECORDS_MAX = 1024
-_EVENT = noun(ServiceChanged).encode()
+_EVENT = type_tag(ServiceChanged).encode()
 REFRESH_S = 0.25
 ASK_AGAIN_S, TRIES = 0.5, 10
 
@@ -28,12 +28,12 @@ ASK_AGAIN_S, TRIES = 0.5, 10
 class ServiceRecords:
     """Get it with `node.part`. The `listeners` get every record that arrives, also an old one again."""
 
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: Node) -> None:
         self.listeners: list[Callable[[ServiceRecord, Turn], None]] = []
         self._node = node
         self._known: OrderedDict[Digest, ServiceRecord] = OrderedDict()
         self._proofs: dict[Digest, tuple[int, RecordProof]] = {}
-        self._open = OpenQuestions[ServiceNews](node, ASK_AGAIN_S)
+        self._open = PeerRequests[ServiceNews](node, ASK_AGAIN_S)
         self._refreshing: set[bytes] = set()
         self._denied: set[Digest] = set()
         node.read(Proven, self._proven)
@@ -65,7 +65,7 @@ class ServiceRecords:
         """Asks without waiting. Each `source` causes at most one question at a time, whatever services it names."""
         if (source := source or service) not in self._refreshing:
             self._refreshing.add(source)
-            self._node.errand(source, self._refresh(service, source))
+            self._node.spawn_contained(source, self._refresh(service, source))
 
     async def _refresh(self, service: Digest, source: bytes) -> None:
         try:
@@ -78,18 +78,18 @@ class ServiceRecords:
         finally:
             self._refreshing.discard(source)
 
-    def _told(self, letter: Letter, turn: Turn) -> None:
-        if not self._node.ports.chain.speaks(letter.sender):
+    def _told(self, message: Message, turn: Turn) -> None:
+        if not self._node.ports.chain.speaks(message.sender):
             return
-        news = decode(letter.body, ServiceNews)
+        news = decode(message.body, ServiceNews)
         if self._open.answered(news.nonce, news):  # whoever asked goes on only after this reader
             for record in news.records:
                 self._learn(record, turn)
 
-    def _proven(self, letter: Letter, turn: Turn) -> None:
+    def _proven(self, message: Message, turn: Turn) -> None:
         # Most events are of jobs. Their proofs need no second check here.
-        proven = self._node.transactions.proven(letter) if _EVENT in letter.body else None
-        if proven and noun_in(proven.event) == noun(ServiceChanged):
+        proven = self._node.transactions.proven(message) if _EVENT in message.body else None
+        if proven and type_tag_in(proven.event) == type_tag(ServiceChanged):
             record, node = decode(proven.event, ServiceChanged).record, self._node
             if self.proof_of(record) is None:
                 handovers = tuple(node.lineage.handovers[: last_era([proven])])

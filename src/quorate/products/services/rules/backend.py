@@ -23,7 +23,7 @@ class Served(NamedTuple):
     rest: AsyncGenerator[bytes, None] | None = None
 
 
-class Front(Protocol):
+class Backend(Protocol):
     """`name` names a service. A refusal is a reply like any other. The gateway has checked and cleaned each request."""
 
     async def read(self, name: str, request: WebRequest, mark: str) -> Served:

@@ -7,7 +7,7 @@ from typing import TypeAlias
 
 from quorate.errors import MalformedBytes, NotServing
 from quorate.hosting.keys import ServiceKey
-from quorate.model.codec import V, Value, decode, encode, noun, noun_in
+from quorate.model.codec import V, Value, decode, encode, type_tag, type_tag_in
 from quorate.model.service_admin_calls import (
     CALL_BYTES_MAX,
     AskHistory,
@@ -43,9 +43,9 @@ def answer_in(key: ServiceKey, call: SealedCall, reply: SealedReply, kind: type[
     if not reply.sealed:
         raise NotServing("the member does not have the key of the service yet", field="member")
     body = key.open(b"reply" + call.member + call.nonce, reply.sealed)
-    if noun_in(body) == noun(CallDeclined):
+    if type_tag_in(body) == type_tag(CallDeclined):
         raise NotServing(decode(body, CallDeclined).reason, field="member")
-    return decode(body, next((other for other in others if noun(other) == noun_in(body)), kind))
+    return decode(body, next((other for other in others if type_tag(other) == type_tag_in(body)), kind))
 
 
 async def entries_from(ask: AskMember, number: int, *, backwards: bool = False) -> AsyncIterator[SlotEntry]:

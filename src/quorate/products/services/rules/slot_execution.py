@@ -1,7 +1,7 @@
 """Runs a slot on a head. Members, `serve --here` and `replay` all do it here, and all reach the same entry.
 
-Whether a message may be in a slot is decided before (`products/services/rules/admission.py`). From here on, every message gets its
-number and a reply.
+Whether a message may be in a slot is decided before (`products/services/rules/admission.py`). From here on, every
+message gets its number and a reply.
 """
 
 from __future__ import annotations

@@ -19,7 +19,7 @@ from quorate.execute.pool.compiler import CompileFailed
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.prepare import Preparations
 from quorate.execute.runtimes.published import IMAGE, PublishedRuntime, runtime_of
-from quorate.execute.runtimes.store import RuntimeShelf, opened, parts_of
+from quorate.execute.runtimes.store import RuntimeStore, opened, parts_of
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.hosting.merkle_dag import Pieces
 from quorate.model.service_release import Release
@@ -55,10 +55,10 @@ class ShelvedApp:
             raise OSError("no memory is left for the image")
 
 
-class AppShelf:
+class AppStore:
     """The prepared releases of one machine. Those that were unused for longest go first."""
 
-    def __init__(self, settings: PoolSettings, runtimes: RuntimeShelf, artefacts: ArtefactStore | None) -> None:
+    def __init__(self, settings: PoolSettings, runtimes: RuntimeStore, artefacts: ArtefactStore | None) -> None:
         self.settings, self._runtimes = settings, runtimes
         self.forker = AppForker(dict(settings.environment))
         self._modules = Preparations(settings, artefacts, None)

@@ -15,7 +15,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import QuorateError
 from quorate.execute import frames
 from quorate.execute.runtimes.published import published
-from quorate.execute.warm_workers.process import ResidentSetup, ToParent, live, locked_in
+from quorate.execute.warm_workers.process import ToParent, WarmWorkerSetup, live, locked_in
 from quorate.execute.wasm.settings import ensure_stack
 from quorate.model.units import KIB, MIB, Digest
 from quorate.products.services.runtime import messages
@@ -97,7 +97,7 @@ def _serve(forker: int, files: list[int], parent: ToParent) -> None:
         machine = AppMachine(setup.release, dict(zip(setup.files, files, strict=True)), pieces)
         gc.freeze()
         gc.enable()
-        limits = ResidentSetup(forker, setup.release.memory_bytes + HOST_BYTES, setup.niceness)
+        limits = WarmWorkerSetup(forker, setup.release.memory_bytes + HOST_BYTES, setup.niceness)
         parent.say(frames.WorkerReady(locked_in(limits), "", ""))
     except (QuorateError, OSError, ValueError) as fault:
         return parent.say(frames.Unfit(str(fault)))

@@ -14,7 +14,7 @@ from quorate.errors import QuorateError, UnsupportedMachine, WorldError
 from quorate.execute import frames, jail
 from quorate.execute.engine import MEMORY_BYTES_MAX
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.runtimes.store import KEY_FILE, RuntimeShelf
+from quorate.execute.runtimes.store import KEY_FILE, RuntimeStore
 from quorate.execute.wasm.artefacts import KEY_BYTES, ArtefactStore, cache_folder
 from quorate.hosting.merkle_dag import EMPTY_FOLDER, Pieces
 from quorate.model.service_release import Release
@@ -22,7 +22,7 @@ from quorate.model.units import MIB
 from quorate.model.web import OWN_PATHS, WebHeader, WebRequest, sentence
 from quorate.products.services.runtime import messages
 from quorate.products.services.runtime.fork_server import AppForker, kill
-from quorate.products.services.runtime.images import AppShelf, ShelvedApp
+from quorate.products.services.runtime.images import AppStore, ShelvedApp
 from quorate.products.services.runtime.runner import AppCall, AppEnd, AppRunner, AppState
 
 SLOWEST_FUEL_PER_S = 10**8
@@ -156,9 +156,9 @@ class AppWorker:
 
 class JailedApps:
     """An `AppRunner`. Each release has workers of its own, so the trial of a new one does not hold up the old one. A
-    worker ends after `settings.idle_s` without a call. A runner that `is_alone` on its shelf also ends the forker."""
+    worker ends after `settings.idle_s` without a call. A runner that `is_alone` on its store also ends the forker."""
 
-    def __init__(self, shelf: AppShelf, is_alone: bool = False) -> None:
+    def __init__(self, shelf: AppStore, is_alone: bool = False) -> None:
         self._shelf, self._is_alone = shelf, is_alone
         self.workers: dict[tuple[Release, bool], AppWorker] = {}
         """By their release, and by whether they serve reads."""
@@ -257,10 +257,10 @@ class JailedApps:
 
 
 def app_runners(
-    settings: PoolSettings, runtimes: RuntimeShelf, artefacts: ArtefactStore | None = None
+    settings: PoolSettings, runtimes: RuntimeStore, artefacts: ArtefactStore | None = None
 ) -> Callable[[], AppRunner]:
     """Makes a runner for each service of one event loop. They share machine code and images."""
-    shelf = AppShelf(settings, runtimes, artefacts)
+    shelf = AppStore(settings, runtimes, artefacts)
     return lambda: JailedApps(shelf)
 
 
@@ -275,4 +275,4 @@ def local_runner() -> AppRunner:
                 file.truncate(file.write(key := os.urandom(KEY_BYTES)))
         artefacts = ArtefactStore(folder / "artefacts", key)
     settings = PoolSettings(memory_bytes_max=MEMORY_BYTES_MAX, niceness=0)
-    return JailedApps(AppShelf(settings, RuntimeShelf(), artefacts), is_alone=True)
+    return JailedApps(AppStore(settings, RuntimeStore(), artefacts), is_alone=True)

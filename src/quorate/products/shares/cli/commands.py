@@ -1,4 +1,5 @@
-"""`quorate shares`: the functions of `products/shares/client/library.py`, and `blame`. Help and `list` need no numpy."""
+"""`quorate shares`: the functions of `products/shares/client/library.py`, and `blame`. Help and `list` need no
+numpy."""
 
 from __future__ import annotations
 

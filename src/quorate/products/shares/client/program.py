@@ -95,7 +95,7 @@ class SharesProgram:
         return finished(traced.finish, evaluate(check(traced.plan), traced.arrays))
 
     def draft(self, /, *arguments: Any, **keywords: Any) -> Draft:
-        """The job, for `submit` and the other verbs of a client. Its result has a `value()`."""
+        """The job, for `submit` and the other endpoints of a client. Its result has a `value()`."""
         traced, options = self.trace(*arguments, **keywords), {"name": self._name} | self._split(keywords)[0]
         of_job: Any = {name: options[name] for name in options.keys() & PlanOptions.__optional_keys__}
         return draft_of(traced.plan, traced.arrays, traced.finish, **of_job)

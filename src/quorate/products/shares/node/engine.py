@@ -18,7 +18,7 @@ from quorate.mpc.faults import SENTENCES
 from quorate.mpc.session import TICK_MS, SlotHeld, Worked
 from quorate.node.ports import Ports
 from quorate.products.shares.node.memory_budget import OfferedMemory
-from quorate.products.shares.node.session import Conversation
+from quorate.products.shares.node.session import PartySession
 
 log = logging.getLogger("quorate.node")
 
@@ -34,8 +34,8 @@ class WithSessions:
         self._slots = asyncio.Semaphore(offer.slots)
         self._memory = OfferedMemory(offer.slots, offer.memory_bytes_max)
         self._runs: dict[bytes, asyncio.Task[PartyEnded]] = {}
-        self._talks: dict[bytes, Conversation] = {}
-        self._ended: OrderedDict[bytes, Conversation] = OrderedDict()
+        self._talks: dict[bytes, PartySession] = {}
+        self._ended: OrderedDict[bytes, PartySession] = OrderedDict()
         self._begun: set[bytes] = set()
         ports.transport.hear_frames(self._arrived)
 
@@ -75,7 +75,7 @@ class WithSessions:
     async def _session(self, task: PartyTask) -> Execution:
         if task.id in self._runs:
             raise InvalidField("a party with this id is already running", field="id")
-        talk = self._talks[task.trio.agreement] = Conversation(
+        talk = self._talks[task.trio.agreement] = PartySession(
             task, self._ports.transport, self._ports.entropy.draw(32)
         )
         running = self._runs[task.id] = asyncio.create_task(self._take_part(task, talk))
@@ -100,7 +100,7 @@ class WithSessions:
         if len(self._ended) > ENDED_MAX:
             self._ended.popitem(last=False)
 
-    async def _take_part(self, task: PartyTask, talk: Conversation) -> PartyEnded:
+    async def _take_part(self, task: PartyTask, talk: PartySession) -> PartyEnded:
         if not await talk.until(lambda: talk.state.slot):
             return PartyEnded()
         async with self._slots, self._memory.for_party(task):
@@ -122,7 +122,7 @@ class WithSessions:
             return PartyEnded()
 
 
-async def _attempts(task: PartyTask, talk: Conversation, ask: AskParty) -> PartyEnded:
+async def _attempts(task: PartyTask, talk: PartySession, ask: AskParty) -> PartyEnded:
     """Only an interrupted attempt is followed by another. A failed check ends the session."""
     ended, now_s = PartyEnded(), asyncio.get_running_loop().time
     while await talk.until(lambda: talk.state.stage == "working"):
@@ -140,7 +140,7 @@ async def _attempts(task: PartyTask, talk: Conversation, ask: AskParty) -> Party
     return ended
 
 
-async def _without_rounds(task: PartyTask, talk: Conversation, ask: AskParty) -> PartyEnded:
+async def _without_rounds(task: PartyTask, talk: PartySession, ask: AskParty) -> PartyEnded:
     """A peer can finish as soon as this party has said that it is ready. So the party makes its share even if its own
     session never began. Such a plan uses no masks."""
     ended = await ask(RunParty(task.module, task.trio.place, task.stdin, dict.fromkeys(task.trio.peers, bytes(32))))
@@ -151,7 +151,7 @@ async def _without_rounds(task: PartyTask, talk: Conversation, ask: AskParty) ->
     return ended if talk.nonces else PartyEnded()
 
 
-def _execution(task: PartyTask, talk: Conversation, ended: PartyEnded) -> Execution:
+def _execution(task: PartyTask, talk: PartySession, ended: PartyEnded) -> Execution:
     record = talk.record(bool(ended.opened))
     if record.fault:
         detail = SENTENCES[ended.aborted] if ended.aborted else f"place {record.peer}"

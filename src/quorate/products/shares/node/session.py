@@ -29,7 +29,7 @@ class _Inbox:
     opened_bytes: int = 0
 
 
-class Conversation:
+class PartySession:
     """`seed` is fresh randomness. `awaited` has the peers whose pieces the present round still needs. `unchecked` is
     the newest share of the result. The owner needs it if a liar lets only the other peer finish."""
 

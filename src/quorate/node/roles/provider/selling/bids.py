@@ -11,7 +11,7 @@ from quorate.crypto.digests import body_digest, value_digest
 from quorate.market.asks import answers, bidder
 from quorate.market.asks.answers import Seller
 from quorate.market.asks.bidder import Bidding, BidEvent, Show
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.agreement import Roster
 from quorate.model.ask import Ask, AskReply, BidsClosed
 from quorate.model.buying import Way
@@ -20,10 +20,10 @@ from quorate.model.effects import Send
 from quorate.model.offer import Offer
 from quorate.model.units import DAY_MS, Digest
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
-from quorate.node.role import LetterReader
+from quorate.node.node import Node
+from quorate.node.role import MessageHandler
 from quorate.node.rows import pack, unpack
-from quorate.node.state_machines import Ageing, MachineKind, Machines
+from quorate.node.state_machines import MachineKind, Machines, RetentionRule
 
 OPEN_MAX, OPEN_OF_ONE_MAX = 4096, 512
 """How many answers may be valid at a time: in all, and for one buyer's node."""
@@ -45,7 +45,7 @@ BIDDING: MachineKind[Bidding, BidEvent, Send | Show] = MachineKind(
     is_over=lambda state: state.stage == "done",
     tick=lambda: "ended",
     restarted="restarted",
-    ageing=Ageing(days=1, has_blobs=False),
+    retention_rule=RetentionRule(days=1, has_blobs=False),
     abandoned="ended",
 )
 
@@ -62,7 +62,7 @@ class Answers:
     """`rules` has the ways in which this provider sells. `seller` gives None while it has no standing offer. `has_made`
     says whether this store has made a standing offer."""
 
-    def __init__(self, node: Shell, seller: Callable[[], Seller | None], has_made: Callable[[Digest], bool]) -> None:
+    def __init__(self, node: Node, seller: Callable[[], Seller | None], has_made: Callable[[Digest], bool]) -> None:
         self._node = node
         self._seller = seller
         self._has_made = has_made
@@ -72,7 +72,7 @@ class Answers:
             "auction": lambda ask, seller, turn: answers.bid(ask, seller),
         }
 
-    def letters(self) -> Mapping[type[Value], LetterReader]:
+    def message_handlers(self) -> Mapping[type[Value], MessageHandler]:
         return {Ask: self._asked, BidsClosed: self._closed}
 
     def given(self, offer: Digest) -> Offer | None:
@@ -84,9 +84,9 @@ class Answers:
     def is_in(self, roster: Roster) -> bool:
         return any(self.given(entry.offer) for entry in roster.entries if entry.provider == self._node.node_id)
 
-    def _asked(self, letter: Letter, turn: Turn) -> None:
-        node, ask, key = self._node, decode(letter.body, Ask), body_digest("ask", letter.body)
-        if (ask.node, ask.network) != (letter.sender, node.network):
+    def _asked(self, message: Message, turn: Turn) -> None:
+        node, ask, key = self._node, decode(message.body, Ask), body_digest("ask", message.body)
+        if (ask.node, ask.network) != (message.sender, node.network):
             return
         if self.machines.get(key) is not None:
             self.machines.step(key, "asked", turn)
@@ -101,7 +101,7 @@ class Answers:
         offer = answers.answer_to(ask, key, terms, node.ports.clock.now_ms())
         row = (ROWS, value_digest(offer))
         turn.save(*row, pack(_Kept(offer, value_digest(seller.offer))))
-        node.calendar.use([row], ANSWER_DAYS + (offer.expires_ms - offer.issued_ms) // DAY_MS)
+        node.expiry_index.use([row], ANSWER_DAYS + (offer.expires_ms - offer.issued_ms) // DAY_MS)
         self.machines.begin(key, *bidder.begin(ask, offer, node.ports.entropy.draw(32)), turn)
 
     def _terms(self, ask: Ask, seller: Seller, turn: Turn) -> Offer | str:
@@ -114,10 +114,10 @@ class Answers:
         rule = self.rules.get(ask.way)
         return rule(ask, seller, turn) if rule else f"it does not sell by buy {ask.way}"
 
-    def _closed(self, letter: Letter, turn: Turn) -> None:
-        closing = decode(letter.body, BidsClosed)
+    def _closed(self, message: Message, turn: Turn) -> None:
+        closing = decode(message.body, BidsClosed)
         state = self.machines.live.get(closing.ask)
-        if state is not None and state.ask.node == letter.sender:
+        if state is not None and state.ask.node == message.sender:
             self.machines.step(closing.ask, closing, turn)
 
     def _carry_out(self, key: bytes, effects: tuple[Send | Show, ...], turn: Turn) -> None:
@@ -126,7 +126,7 @@ class Answers:
                 turn.send(effect.to, effect.value, after_save=True)
             else:
                 state = self.machines.live[key]
-                (signed,) = self._node.postbox.sign([state.offer])
+                (signed,) = self._node.envelope_codec.sign([state.offer])
                 turn.send(
                     state.ask.node, AskReply(state.ask.network, Digest(key), signed, state.salt, ""), after_save=True
                 )

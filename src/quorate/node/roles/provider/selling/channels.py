@@ -12,15 +12,15 @@ from quorate.jobs.requester.timeouts import PROBE_MS
 from quorate.market.channel import ChannelState, Earned, Proved, VoucherCame, is_in_default, refusal_of_payee
 from quorate.market.channel_dues import slice_micro
 from quorate.market.pricing import spend_at_most
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.channel import ChannelOpened, Voucher
 from quorate.model.codec import decode
 from quorate.model.effects import Effect
 from quorate.model.units import NodeId
 from quorate.node.channels import ChannelSide
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
-from quorate.node.role import LetterReader
+from quorate.node.node import Node
+from quorate.node.role import MessageHandler
 from quorate.node.rows import pack, unpack
 from quorate.node.state_machines import Machines
 
@@ -38,22 +38,22 @@ class EndedDebt(msgspec.Struct, frozen=True):
     until_ms: int
 
 
-class Earning(ChannelSide):
+class PayeeChannels(ChannelSide):
     """`closed` reads a RoundClose. `paid` is called with each lease whose result has got its voucher. Make it
     before the `leases`, so that it is restored before them."""
 
     def __init__(
         self,
-        node: Shell,
+        node: Node,
         leases: Callable[[], Machines[LeaseState, LeaseEvent, Effect]],
-        closed: LetterReader,
+        closed: MessageHandler,
         paid: Callable[[LeaseState], None],
     ) -> None:
         super().__init__(node, "payee")
         self._leases = leases
         self._closed = closed
         self._paid = paid
-        self._withheld: dict[bytes, tuple[Letter, int]] = {}
+        self._withheld: dict[bytes, tuple[Message, int]] = {}
         """The closings that wait for a voucher, by agreement, with the time at which each came last."""
         self._debts = {key: unpack(row, EndedDebt) for key, row in node.ports.store.scan(DEBT_ROWS)}
         node.read(Voucher, self._shown)
@@ -115,7 +115,7 @@ class Earning(ChannelSide):
             or "the payer owes in another channel" * owes_elsewhere
         )
 
-    def withholds(self, key: bytes, closing: Letter, turn: Turn) -> bool:
+    def withholds(self, key: bytes, closing: Message, turn: Turn) -> bool:
         """Whether a lease has to wait with its opening. Whoever has that can fetch the result."""
         state = self._leases().live.get(key)
         if state is None or state.stage != "committed" or not state.terms.channel or closing.sender != state.node:
@@ -133,17 +133,17 @@ class Earning(ChannelSide):
             state.terms.channel, Earned(amount_micro, slice_micro(state.job.core, state.context.offer)), turn
         )
 
-    def _shown(self, letter: Letter, turn: Turn) -> None:
-        voucher = decode(letter.body, Voucher)
+    def _shown(self, message: Message, turn: Turn) -> None:
+        voucher = decode(message.body, Voucher)
         key = voucher.channel
         if voucher.last:
             self.ask_for(key, turn)
-        self.machines.step(key, VoucherCame(voucher, letter.evidence), turn)
+        self.machines.step(key, VoucherCame(voucher, message.evidence), turn)
         own = self.machines.live.get(key)
-        if own is not None and own.voucher is letter.signed:
-            self.node.kept.keep((letter.evidence,))
+        if own is not None and own.voucher is message.signed:
+            self.node.kept.keep((message.evidence,))
         state = self._leases().live.get(voucher.agreement)
-        if state is not None and (state.node, state.terms.channel) == (letter.sender, key):
+        if state is not None and (state.node, state.terms.channel) == (message.sender, key):
             if state.stage == "delivered":
                 self._paid(state)
             self._leases().step(voucher.agreement, Vouchered(), turn)

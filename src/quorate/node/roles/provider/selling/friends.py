@@ -15,7 +15,7 @@ from quorate.model.trap import is_votable
 from quorate.model.units import NodeId
 from quorate.node.friends import Friends
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 
 
 class _OnCredit(NamedTuple):
@@ -24,10 +24,10 @@ class _OnCredit(NamedTuple):
     most_micro: int
 
 
-class Favours:
+class FriendSales:
     """`standing` gives the provider's standing offer."""
 
-    def __init__(self, node: Shell, leases: Mapping[bytes, LeaseState], standing: Callable[[], Offer]) -> None:
+    def __init__(self, node: Node, leases: Mapping[bytes, LeaseState], standing: Callable[[], Offer]) -> None:
         self.friends = Friends(node)
         self.friends.under_way = self._under_way
         self._node, self._leases, self._standing = node, leases, standing

@@ -16,7 +16,7 @@ from quorate.model.offer import Offer, Prices
 from quorate.model.price_views import PriceOrder, PriceView
 from quorate.model.units import AMOUNT_MAX, HOUR_MS, Millis
 from quorate.node.loop_turn import Turn, in_turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.rows import pack, unpack
 
 ROW = ("own_offer", b"tariff")
@@ -37,7 +37,7 @@ class _Saved(msgspec.Struct, frozen=True):
 class OwnPrices:
     """`busy` is the share of the slots in use now, in thousandths. `offer` makes a standing offer with new prices."""
 
-    def __init__(self, node: Shell, busy: Callable[[], int], offer: Callable[[Prices, Turn], None]) -> None:
+    def __init__(self, node: Node, busy: Callable[[], int], offer: Callable[[Prices, Turn], None]) -> None:
         self._node = node
         self._busy = busy
         self._offer = offer

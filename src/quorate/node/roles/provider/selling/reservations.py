@@ -11,7 +11,7 @@ from quorate.errors import UserError
 from quorate.jobs.member.lease import LeaseState
 from quorate.market import reservations
 from quorate.market.reservations import NO_ROOM
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.ask import Ask
 from quorate.model.buying import Hold
 from quorate.model.codec import decode
@@ -20,7 +20,7 @@ from quorate.model.preemption import KeepMachines, MachinesKept
 from quorate.model.units import Digest, MicroCredits, NodeId
 from quorate.node.channels import ChannelSide
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.rows import pack, unpack
 
 ROWS = "booking"
@@ -28,7 +28,7 @@ UNPAID_MS = 30_000
 """How long machines are kept before the first payment."""
 LAPSES_MAX, LAPSE_COUNTS_MS = 3, 3_600_000
 """A node that has left so many bookings unpaid within this time cannot book. Otherwise it could keep machines idle for
-ever. One lost letter must not bar an honest node."""
+ever. One lost message must not bar an honest node."""
 BOOKINGS_MAX = 256
 
 
@@ -47,7 +47,7 @@ class Bookings:
 
     def __init__(
         self,
-        node: Shell,
+        node: Node,
         channels: ChannelSide,
         given: Callable[[Digest], Offer | None],
         free_for: Callable[[Hold], int],
@@ -141,19 +141,19 @@ class Bookings:
         free = self._free_for(hold) if len(self._bookings) < BOOKINGS_MAX else 0
         return f"{NO_ROOM}{free}" if free < hold.machines else ""
 
-    def _asked_to_keep(self, letter: Letter, turn: Turn) -> None:
-        wish = decode(letter.body, KeepMachines)
+    def _asked_to_keep(self, message: Message, turn: Turn) -> None:
+        wish = decode(message.body, KeepMachines)
         if not self._channels.machines.knows(wish.channel):
             self._channels.ask_for(wish.channel, turn)
             return
-        refusal = "" if wish.offer in self.kept() else self._book(letter.sender, wish, turn)
+        refusal = "" if wish.offer in self.kept() else self._book(message.sender, wish, turn)
         booking = self._bookings.get(wish.offer)
-        if booking and (booking.node, booking.channel) != (letter.sender, wish.channel):
+        if booking and (booking.node, booking.channel) != (message.sender, wish.channel):
             refusal = "the offer is taken"
         elif not self._node.service.takes_work:
             refusal = "it is out of service"
         paid_micro = MicroCredits(self._paid_micro(booking) if booking and not refusal else 0)
-        turn.send(letter.sender, MachinesKept(wish.offer, refusal, paid_micro), after_save=True)
+        turn.send(message.sender, MachinesKept(wish.offer, refusal, paid_micro), after_save=True)
 
     def _book(self, node: NodeId, wish: KeepMachines, turn: Turn) -> str:
         offer, channel = self._given(wish.offer), self._channels.machines.live.get(wish.channel)

@@ -17,7 +17,7 @@ from quorate.model.job import JobCore
 from quorate.model.preemption import NOTICE_MS, STOPPED_UNSAVED, StopCause, Stopping
 from quorate.model.trap import RunStatus
 from quorate.model.units import Digest
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.verify.methods import method_of
 
 LOOK_S = 0.5
@@ -28,10 +28,10 @@ class NoSlot(Exception):
     """The job gives up its place here, and pays nothing. The text goes to the requester's side."""
 
 
-class Holds:
+class SlotScheduler:
     """`kept` has the reservations of this provider, each for as long as it is paid."""
 
-    def __init__(self, node: Shell, arrays: Arrays) -> None:
+    def __init__(self, node: Node, arrays: Arrays) -> None:
         self.kept: Callable[[], Mapping[bytes, Hold]] = dict
         self.reservation_of: Callable[[LeaseState], bytes] = lambda state: b""
         self._node, self._arrays = node, arrays

@@ -12,31 +12,31 @@ from quorate.model.ask import Ask
 from quorate.model.offer import Offer
 from quorate.node.channels import ChannelSide
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.roles.provider.selling.bids import Answers
-from quorate.node.roles.provider.selling.friends import Favours
+from quorate.node.roles.provider.selling.friends import FriendSales
 from quorate.node.roles.provider.selling.reservations import Bookings
-from quorate.node.roles.provider.selling.slot_scheduler import Holds
+from quorate.node.roles.provider.selling.slot_scheduler import SlotScheduler
 
 
 class Ways:
     """Call `open` when the provider has its slots. `standing` gives its standing offer."""
 
-    _holds: Holds
+    _holds: SlotScheduler
 
     def __init__(
         self,
-        node: Shell,
+        node: Node,
         leases: Mapping[bytes, LeaseState],
         channels: ChannelSide,
         answers: Answers,
         standing: Callable[[], Offer],
     ) -> None:
-        self.favours = Favours(node, leases, standing)
+        self.favours = FriendSales(node, leases, standing)
         self.bookings = Bookings(node, channels, answers.given, lambda hold: self._holds.free_for(hold))
         answers.rules |= {"stoppable": self._stoppable, "reserved": self._reserved, "friend": self._friend}
 
-    def open(self, holds: Holds) -> None:
+    def open(self, holds: SlotScheduler) -> None:
         self._holds = holds
         holds.kept, holds.reservation_of = self.bookings.kept, self.bookings.of_job
 

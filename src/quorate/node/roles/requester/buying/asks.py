@@ -21,7 +21,7 @@ from quorate.market.asks.buyer import AskEvent, AskState, Bidder, Invited, Seate
 from quorate.market.matching import OPENING_MARGIN_MS, Match, MatchRequest, NoMatch, Removal, Scores, match
 from quorate.market.offer_book import Listing
 from quorate.market.pricing import job_price_at_most, prices_for
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.ask import Ask, AskReply, Bid
 from quorate.model.buying import Buy
 from quorate.model.codec import Value, decode
@@ -31,10 +31,10 @@ from quorate.model.offer import Offer
 from quorate.model.transaction import Answer
 from quorate.model.units import JobId, MicroCredits, Millis
 from quorate.node.loop_turn import Turn, in_turn
-from quorate.node.node import Shell
-from quorate.node.role import LetterReader
+from quorate.node.node import Node
+from quorate.node.role import MessageHandler
 from quorate.node.rows import pack
-from quorate.node.state_machines import Ageing, MachineKind, Machines, Needs
+from quorate.node.state_machines import MachineKind, Machines, Needs, RetentionRule
 from quorate.verify.methods import method_of
 
 HOLDS_MS, BATCH_HOLDS_MS = 120_000, 600_000
@@ -52,7 +52,7 @@ ASKING: MachineKind[AskState, AskEvent, Send] = MachineKind(
     is_over=lambda state: state.stage == "done",
     tick=lambda: "tick",
     restarted="restarted",
-    ageing=Ageing(
+    retention_rule=RetentionRule(
         days=1, needs=lambda state: Needs(statements=[one.offer for one in state.bidders if one.offer]), has_blobs=False
     ),
     abandoned="abandoned",
@@ -62,7 +62,7 @@ ASKING: MachineKind[AskState, AskEvent, Send] = MachineKind(
 class Asks:
     """`wake` has a job matched again."""
 
-    def __init__(self, node: Shell, wake: Callable[[JobId, Turn], None]) -> None:
+    def __init__(self, node: Node, wake: Callable[[JobId, Turn], None]) -> None:
         self._node = node
         self._wake = wake
         self._of_job: dict[JobId, bytes] = {}
@@ -71,7 +71,7 @@ class Asks:
         """What the dearest winner of the last auction has bid, compared with the dearest standing price."""
         self.machines = Machines(node, ASKING, self._carry_out, self._changed)
 
-    def letters(self) -> Mapping[type[Value], LetterReader]:
+    def message_handlers(self) -> Mapping[type[Value], MessageHandler]:
         return {Bid: self._bid, AskReply: self._reply}
 
     def published(self) -> list[Ask]:
@@ -180,7 +180,7 @@ class Asks:
         offers = [of_provider[entry.provider] for entry in found.roster.entries]
         for entry, signed in zip(found.roster.entries, offers, strict=True):
             turn.save(ANSWER_ROWS, entry.offer, pack(signed))
-            self._node.calendar.use([(ANSWER_ROWS, entry.offer), *self._node.kept.things((signed,))], KEPT_DAYS)
+            self._node.expiry_index.use([(ANSWER_ROWS, entry.offer), *self._node.kept.things((signed,))], KEPT_DAYS)
         ask, asked = state.ask, len(state.bidders)
         seat = f", one of {ask.jobs} jobs" if ask.jobs > 1 else ""
         told = (
@@ -188,19 +188,19 @@ class Asks:
         )
         return Matched(found.agreement, found.roster, (*notes, Note(now, told)), ask, tuple(offers))
 
-    def _bid(self, letter: Letter, turn: Turn) -> None:
-        bid = decode(letter.body, Bid)
-        if bid.ask in self.machines.live and (bid.provider, bid.network) == (letter.sender, self._node.network):
-            self.machines.step(bid.ask, Spoken(letter.sender, bid), turn)
+    def _bid(self, message: Message, turn: Turn) -> None:
+        bid = decode(message.body, Bid)
+        if bid.ask in self.machines.live and (bid.provider, bid.network) == (message.sender, self._node.network):
+            self.machines.step(bid.ask, Spoken(message.sender, bid), turn)
 
-    def _reply(self, letter: Letter, turn: Turn) -> None:
-        reply = decode(letter.body, AskReply)
+    def _reply(self, message: Message, turn: Turn) -> None:
+        reply = decode(message.body, AskReply)
         if reply.ask not in self.machines.live:
             return
         if reply.offer is not None:
-            self._node.postbox.verify(reply.offer)
+            self._node.envelope_codec.verify(reply.offer)
             check_seal_public(decode(reply.offer.body, Offer).seal_key)
-        self.machines.step(reply.ask, Spoken(letter.sender, reply), turn)
+        self.machines.step(reply.ask, Spoken(message.sender, reply), turn)
         state = self.machines.live.get(reply.ask)
         if reply.offer and state and any(one.offer is reply.offer for one in state.bidders):
             self._node.kept.keep((reply.offer,))

@@ -13,8 +13,8 @@ from quorate.model.ask import Ask
 from quorate.model.codec import decode, encode
 from quorate.model.discovery import REPLY_BYTES_MAX
 from quorate.model.market_views import OpenAuction
-from quorate.node.discovery import BoardReply
-from quorate.node.node import Shell
+from quorate.node.discovery import DiscoveryReply
+from quorate.node.node import Node
 
 AUCTION = "auction"
 SHOWN_MAX = 16
@@ -25,7 +25,7 @@ LISTED_MAX = 256
 class Auctions:
     """`published` returns the node's own. `region` is what its operator has stated."""
 
-    def __init__(self, node: Shell, published: Callable[[], Sequence[Ask]], region: str) -> None:
+    def __init__(self, node: Node, published: Callable[[], Sequence[Ask]], region: str) -> None:
         self._node, self._published, self._region = node, published, region
         self._shown: Sequence[Ask] = ()
 
@@ -61,7 +61,7 @@ class Auctions:
         }
         return tuple(sorted(found, key=lambda one: (one.closes_in_ms, one.ask))[:LISTED_MAX])
 
-    def _asks_in(self, reply: BoardReply) -> list[Ask]:
+    def _asks_in(self, reply: DiscoveryReply) -> list[Ask]:
         asks, data = list[Ask](), reply.data
         with contextlib.suppress(QuorateError):
             while data and len(asks) < SHOWN_MAX:

@@ -16,7 +16,7 @@ from quorate.market.experience import GATE
 from quorate.market.matching import Match, MatchRequest, Scores, match
 from quorate.market.offer_book import Listing
 from quorate.market.pricing import spend_at_most
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.channel import AskVoucher
 from quorate.model.codec import decode
 from quorate.model.effects import Bill, Cover, Effect
@@ -25,8 +25,8 @@ from quorate.model.job import JobCore
 from quorate.model.units import NodeId
 from quorate.node.channels import ChannelSide
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
-from quorate.node.roles.requester.buying.market_state import Trade
+from quorate.node.node import Node
+from quorate.node.roles.requester.buying.market_state import MarketState
 from quorate.node.state_machines import Machines
 from quorate.verify.methods import method_of
 
@@ -42,14 +42,14 @@ def may_use_channel(core: JobCore) -> bool:
     return is_alone and core.buy is None and not needs_proven_operator(core)
 
 
-class Paying(ChannelSide):
+class PayerChannels(ChannelSide):
     """`follow` has the node fetch the offers of providers, and keep them fresh. Make it before the `jobs`, so that
     it is restored before them."""
 
     def __init__(
         self,
-        node: Shell,
-        trade: Trade,
+        node: Node,
+        trade: MarketState,
         jobs: Callable[[], Machines[JobState, JobEvent, Effect]],
         follow: Callable[[Iterable[NodeId]], None],
     ) -> None:
@@ -83,7 +83,7 @@ class Paying(ChannelSide):
         """Why the ledger cannot be reached, if it cannot."""
         node = self.node
         try:
-            node.voices.require_quorum()
+            node.quorum_reads.require_quorum()
         except LedgerHalted as halt:
             return halt
         absence = "" if node.genesis.validators else node.presence.absence(node.ports.chain.address)
@@ -159,7 +159,7 @@ class Paying(ChannelSide):
 
     def _terms_with(self, state: JobState, listing: Listing) -> Match | None:
         node, payee = self.node, listing.offer.provider
-        published, keys = self._trade.about(payee)[1], node.postbox.directory.get(payee)
+        published, keys = self._trade.about(payee)[1], node.envelope_codec.directory.get(payee)
         reputation = {payee: node.genesis.reputation_gate if published is None else published}
         scores = Scores(reputation, {}, {payee: keys.suite} if keys else {}, node.presence.absence)
         now_ms = node.ports.clock.now_ms()
@@ -204,7 +204,7 @@ class Paying(ChannelSide):
         waiting = (self._jobs().live.get(job) for job in self._unsigned)
         states = [state for state in waiting if state and state.stage == "escrow"]
         self._unsigned = {}
-        for state, signed in zip(states, self.node.postbox.sign([state.terms for state in states]), strict=True):
+        for state, signed in zip(states, self.node.envelope_codec.sign([state.terms for state in states]), strict=True):
             self.node.attempt(state.job_id, partial(self._covered, state, signed), turn)
 
     def _covered(self, state: JobState, signed: Signed, turn: Turn) -> None:
@@ -226,7 +226,7 @@ class Paying(ChannelSide):
             state.job_id, Paid(voucher_of(after, state.agreement_id, after.paid_micro - before.paid_micro)), turn
         )
 
-    def _reminded(self, letter: Letter, turn: Turn) -> None:
-        ask = decode(letter.body, AskVoucher)
-        if (own := self.machines.live.get(ask.channel)) and own.opened.payee == letter.sender:
+    def _reminded(self, message: Message, turn: Turn) -> None:
+        ask = decode(message.body, AskVoucher)
+        if (own := self.machines.live.get(ask.channel)) and own.opened.payee == message.sender:
             self.machines.step(ask.channel, ask, turn)

@@ -19,8 +19,8 @@ from quorate.model.discovery import KNOWN_MAX
 from quorate.model.grant import did_of
 from quorate.model.offer import CREDENTIALS_MAX, Offer
 from quorate.model.units import Digest, NodeId
-from quorate.node.node import Shell
-from quorate.node.trust_store import TrustFolder
+from quorate.node.node import Node
+from quorate.node.trust_store import TrustStore
 
 AT_ONCE = 16
 PAUSES_S = (0.2, 1.0, 5.0)
@@ -38,7 +38,7 @@ class _Judged(NamedTuple):
 
 
 class Presentations:
-    def __init__(self, node: Shell, folder: TrustFolder | None) -> None:
+    def __init__(self, node: Node, folder: TrustStore | None) -> None:
         self.folder = folder
         self._node = node
         self._texts: dict[NodeId, dict[Digest, str]] = {}

@@ -1,4 +1,4 @@
-"""Keeps the node's own experience on its disk (`market/experience.py`). No letter and no verb shows it."""
+"""Keeps the node's own experience on its disk (`market/experience.py`). No message and no endpoint shows it."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from quorate.jobs.requester.timeouts import overstates_time
 from quorate.market.experience import Experience, Lesson
 from quorate.model.units import NodeId
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.rows import pack, unpack
 from quorate.verify.verdicts import vote_of
 
@@ -25,7 +25,7 @@ class _Saved(msgspec.Struct, frozen=True):
 class OwnExperience:
     """`kind` is that of a job's program. There is one row for each kind and each operator that has worked here."""
 
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: Node) -> None:
         self._node = node
         self._known: dict[tuple[str, str], Experience] = {}
 

@@ -18,7 +18,7 @@ FEW_PLACES = 16
 """Up to so many, the places are counted anew for each job. In a large batch that would cost too much."""
 
 
-class Spreader:
+class LoadBalancer:
     """Gives favourites to the jobs of one node. `book` has the offers of all providers in a roster."""
 
     def __init__(self, book: Book) -> None:

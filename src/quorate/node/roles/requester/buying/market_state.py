@@ -31,14 +31,14 @@ from quorate.model.submission import QuoteRequest
 from quorate.model.transaction import AskStanding, Standing
 from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.views import Quote
-from quorate.node.roles.requester.buying.load_balancer import Spreader
+from quorate.node.roles.requester.buying.load_balancer import LoadBalancer
 
 ASK_EVERY_MS = 1_000
 WEIGH_EVERY_MS = 200
 ASK_SOON_MS = 100
 
 
-class Trade:
+class MarketState:
     """Matches jobs with the book. It has no IO: the node asks the ledger and passes in the answers."""
 
     def __init__(
@@ -59,7 +59,7 @@ class Trade:
         self._kept = kept
         self._keys = keys
         self._book = Book()
-        self._spreader = Spreader(self._book)
+        self._spreader = LoadBalancer(self._book)
         self._reputation: dict[NodeId, int] = {}
         self._standing: dict[Digest, tuple[str, str]] = {}
         self._promised_by: dict[Digest, NodeId] = {}

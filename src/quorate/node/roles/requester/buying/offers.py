@@ -1,9 +1,9 @@
 """Brings offers into the market of one requester's node.
 
-A provider answers a question on the mesh with a card that names its offer (`provider_search.py`). The node then follows that
-provider: it asks for the offer by letter, and names the provider when it asks the ledger which offers are valid. It
-saves a valid offer and adds it to its book. It forgets an offer that is not listed within a minute. In a small network
-it also follows the members that have not answered, so that it can say who is missing.
+A provider answers a question on the mesh with a card that names its offer (`provider_search.py`). The node then follows
+that provider: it asks for the offer by letter, and names the provider when it asks the ledger which offers are valid.
+It saves a valid offer and adds it to its book. It forgets an offer that is not listed within a minute. In a small
+network it also follows the members that have not answered, so that it can say who is missing.
 
 While the ledger is silent, its last word holds, and a member without a valid offer is taken at its own word.
 """
@@ -16,8 +16,8 @@ from typing import NamedTuple
 from quorate.crypto.digests import body_digest
 from quorate.crypto.wrapping import check_seal_public
 from quorate.market.discovery import ANY, Wanted, is_promising, offer_on
-from quorate.messaging.envelopes import Letter
-from quorate.messaging.fair_share_cache import Shares
+from quorate.messaging.envelopes import Message
+from quorate.messaging.fair_share_cache import FairShareCache
 from quorate.model.agreement import Roster
 from quorate.model.codec import decode
 from quorate.model.discovery import KNOWN_MAX
@@ -26,11 +26,11 @@ from quorate.model.offer import Offer
 from quorate.model.signature import Stamp
 from quorate.model.transaction import AskOffer
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.node.discovery import BoardReply
+from quorate.node.discovery import DiscoveryReply
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.roles.requester.buying.asks import ANSWER_ROWS
-from quorate.node.roles.requester.buying.market_state import Trade
+from quorate.node.roles.requester.buying.market_state import MarketState
 from quorate.node.rows import pack, unpack
 
 OFFER_DAYS = 2
@@ -73,11 +73,11 @@ class Asked(NamedTuple):
 class Offers:
     """Adds offers to the book of `trade`, for the requester's node `shell`."""
 
-    def __init__(self, shell: Shell, trade: Trade) -> None:
+    def __init__(self, shell: Node, trade: MarketState) -> None:
         self._shell = shell
         self._trade = trade
         self._again = shell.alarm("standing", self._ask)
-        self._unposted: Shares[NodeId, Digest, Unposted] = Shares(WAITING_MAX)
+        self._unposted: FairShareCache[NodeId, Digest, Unposted] = FairShareCache(WAITING_MAX)
         self._named: dict[Digest, None] = {}
         self._asked: dict[tuple[NodeId, Digest], Asked] = {}
         """By provider too, because a card may name the offer of a rival."""
@@ -140,7 +140,7 @@ class Offers:
             self._trade.answer_ms.pop(provider, None)
             self._presumed_ms.pop(provider, None)
 
-    def found(self, replies: Sequence[BoardReply]) -> None:
+    def found(self, replies: Sequence[DiscoveryReply]) -> None:
         """Takes answers from the mesh, and asks for the offers that are new."""
         cards = [(one.node, offer_on(one.data)) for one in replies if is_promising(one.data, Wanted(ANY))]
         self._follow(cards)
@@ -158,7 +158,7 @@ class Offers:
                 self._ask_provider(provider, key, turn)
         self.ask_soon()
 
-    def is_settled(self, reply: BoardReply) -> bool:
+    def is_settled(self, reply: DiscoveryReply) -> bool:
         """Whether the offer of this answer can be matched."""
         return self._trade.is_usable(offer_on(reply.data))
 
@@ -190,25 +190,25 @@ class Offers:
             del self._named[next(iter(self._named))]
 
     def _keep(self, key: Digest, signed: Signed, days: int) -> None:
-        self._shell.calendar.use((("offer", key), *self._shell.kept.things((signed,))), days)
+        self._shell.expiry_index.use((("offer", key), *self._shell.kept.things((signed,))), days)
 
-    def heard(self, letter: Letter, turn: Turn) -> None:
+    def heard(self, message: Message, turn: Turn) -> None:
         """Handles an offer from a provider. Raises BadSeal if its seal key cannot be used."""
-        offer, key = decode(letter.body, Offer), body_digest("offer", letter.body)
-        if offer.provider != letter.sender or offer.network != self._shell.network or self._trade.knows(key):
+        offer, key = decode(message.body, Offer), body_digest("offer", message.body)
+        if offer.provider != message.sender or offer.network != self._shell.network or self._trade.knows(key):
             return
         check_seal_public(offer.seal_key)
         if self._unposted.get(key) is None:
             if not self._unposted:  # so that a job right after a join finds the newcomer
                 self.ask_soon()
-            stamp = self._shell.stamps.get(letter.evidence.stamp)
-            self._unposted.put(letter.sender, key, Unposted(letter.evidence, offer, stamp, self._shell.now()))
+            stamp = self._shell.stamps.get(message.evidence.stamp)
+            self._unposted.put(message.sender, key, Unposted(message.evidence, offer, stamp, self._shell.now()))
         if self._trade.stands(key):
             self._save(key, turn)
 
-    def standing(self, letter: Letter, turn: Turn) -> None:
+    def standing(self, message: Message, turn: Turn) -> None:
         """Handles the ledger's list of valid offers."""
-        if self._trade.standing(letter.sender, letter.body):
+        if self._trade.standing(message.sender, message.body):
             self._unanswered_ms = None
         now = self._shell.now()
         for key, waiting in list(self._unposted.items()):

@@ -14,16 +14,16 @@ from functools import partial
 
 from quorate.market import discovery
 from quorate.market.discovery import ANY, Ring, Wanted
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.codec import decode
 from quorate.model.discovery import KNOWN_MAX, WANTED
 from quorate.model.evidence import Hello
 from quorate.model.job import JobCore
 from quorate.model.units import Millis, NodeId
-from quorate.node.discovery import BoardReply
+from quorate.node.discovery import DiscoveryReply
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
-from quorate.node.roles.requester.buying.market_state import Trade
+from quorate.node.node import Node
+from quorate.node.roles.requester.buying.market_state import MarketState
 from quorate.node.roles.requester.buying.offers import Offers
 
 AGAIN_MS_MIN, AGAIN_MS_MAX = 250, 30_000
@@ -56,7 +56,7 @@ class _Search:
 class Finder:
     """`region` is what this node's operator has stated, or empty."""
 
-    def __init__(self, shell: Shell, trade: Trade, offers: Offers, region: str) -> None:
+    def __init__(self, shell: Node, trade: MarketState, offers: Offers, region: str) -> None:
         self._shell, self._trade, self._offers, self._region = shell, trade, offers, region
         self._searches: OrderedDict[Wanted, _Search] = OrderedDict()
         self._running: set[Wanted] = set()
@@ -72,9 +72,9 @@ class Finder:
             self._is_due = True
             self._shell.put(partial(self._look, b""))
 
-    def greeted(self, letter: Letter, turn: Turn) -> None:
+    def greeted(self, message: Message, turn: Turn) -> None:
         """A provider that has just learned of this node did not answer its last question."""
-        if not self._trade.has_offer(letter.sender, Millis(0)) and "provider" in decode(letter.body, Hello).role:
+        if not self._trade.has_offer(message.sender, Millis(0)) and "provider" in decode(message.body, Hello).role:
             self.look_soon()
 
     def _look(self, key: bytes, turn: Turn) -> None:
@@ -89,7 +89,7 @@ class Finder:
         elif now >= self._call_ms or self._offers.is_ledger_silent:
             self._call_ms = now + CALL_EVERY_MS
             self._calls_ms.append(now)
-            self._shell.errand(self._shell.node_id, self._call_everybody())
+            self._shell.spawn_contained(self._shell.node_id, self._call_everybody())
 
     async def _call_everybody(self) -> None:
         await self._shell.board.ask(Ring().pattern(ANY), lambda reply: self._offers.found([reply]))
@@ -144,7 +144,7 @@ class Finder:
             return search
         self._running.add(wanted)
         search.ended.clear()
-        self._shell.errand(self._shell.node_id, self._run(wanted, search, lacking))
+        self._shell.spawn_contained(self._shell.node_id, self._run(wanted, search, lacking))
         return search
 
     async def _run(self, wanted: Wanted, search: _Search, lacking: Callable[[], int]) -> None:
@@ -163,8 +163,8 @@ class Finder:
     async def _search(self, wanted: Wanted, search: _Search, lacking: Callable[[], int]) -> None:
         """Gathers three answers for each two offers that it lacks, and fetches those of the nearest."""
         answered: set[NodeId] = set()
-        waiting: list[BoardReply] = []
-        last: list[BoardReply] = []
+        waiting: list[DiscoveryReply] = []
+        last: list[DiscoveryReply] = []
         questions, taken, need = self._questions(wanted, search, lambda: len(last)), 0, lacking() or WANTED
         while need and taken < TAKEN_MAX:
             while 2 * len(waiting) < 3 * need and (pattern := next(questions, "")):
@@ -191,7 +191,7 @@ class Finder:
         rings = discovery.rings(wanted, self._shell.board.neighbourhood, self._region)
         return discovery.patterns(wanted.subject, rings, self._shell.ports.entropy.draw(1)[0], answers)
 
-    async def _arrival(self, replies: list[BoardReply]) -> None:
+    async def _arrival(self, replies: list[DiscoveryReply]) -> None:
         """Waits for the offers and for the ledger's word on them. It gives up on those that do not come."""
         until = self._shell.now() + ARRIVE_MS
         while not all(map(self._offers.is_settled, replies)) and self._shell.now() < until:

@@ -20,7 +20,7 @@ from quorate.errors import InvalidField, NoDeal, UnknownReservation
 from quorate.market import discovery, reservations
 from quorate.market.asks.buyer import DECLINED
 from quorate.market.channel import Close, Pay
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.ask import Ask, AskedWork
 from quorate.model.buying import Hold
 from quorate.model.channel import AskVoucher
@@ -31,9 +31,9 @@ from quorate.model.preemption import KeepMachines, MachinesKept, ReservationList
 from quorate.model.units import Digest, Fuel, MicroCredits, Millis, NodeId
 from quorate.node.channels import ChannelSide
 from quorate.node.loop_turn import Turn, in_turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.roles.requester.buying.asks import Asks
-from quorate.node.roles.requester.buying.market_state import Trade
+from quorate.node.roles.requester.buying.market_state import MarketState
 from quorate.node.roles.requester.buying.offers import Offers
 from quorate.node.roles.requester.buying.provider_search import Finder
 from quorate.node.rows import pack, unpack
@@ -59,11 +59,11 @@ class Reservation(msgspec.Struct, frozen=True):
         return self.offer.hold.machines * self.offer.prices.per_minute_micro
 
 
-class ReservationDesk:
+class ReservationHandler:
     """`live` has those that have not ended."""
 
     def __init__(
-        self, node: Shell, channels: ChannelSide, trade: Trade, finder: Finder, offers: Offers, asks: Asks
+        self, node: Node, channels: ChannelSide, trade: MarketState, finder: Finder, offers: Offers, asks: Asks
     ) -> None:
         self._node, self._channels, self._trade, self._finder, self._offers = node, channels, trade, finder, offers
         self._asks = asks
@@ -183,7 +183,7 @@ class ReservationDesk:
         turn.save(ROWS, key, pack(one))
         if one.stage == "ended":
             turn.drop(self.live, key)
-            self._node.calendar.use([(ROWS, key)], ENDED_DAYS)
+            self._node.expiry_index.use([(ROWS, key)], ENDED_DAYS)
         else:
             turn.put(self.live, key, one)
         self._news.set()
@@ -214,10 +214,10 @@ class ReservationDesk:
             return "its time is over" if paid_until_ms == hold.until_ms else "the two nodes did not reach each other"
         return "its channel was closed" if channel is None or channel.stage != "open" else ""
 
-    def _kept(self, letter: Letter, turn: Turn) -> None:
-        said = decode(letter.body, MachinesKept)
+    def _kept(self, message: Message, turn: Turn) -> None:
+        said = decode(message.body, MachinesKept)
         key, one = said.offer, self.live.get(said.offer)
-        if one is None or one.channel is None or letter.sender != one.offer.provider:
+        if one is None or one.channel is None or message.sender != one.offer.provider:
             return
         if why := self._why_over(one) or "".join(filter(str.isprintable, said.refusal)):
             self._end(key, why, turn)

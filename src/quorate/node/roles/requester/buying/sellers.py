@@ -8,13 +8,13 @@ from quorate.jobs.requester.state import Unmatched
 from quorate.market.offer_book import Listing
 from quorate.model.job import JobCore
 from quorate.model.units import NodeId
-from quorate.node.roles.requester.buying.reservations import ReservationDesk
+from quorate.node.roles.requester.buying.reservations import ReservationHandler
 
 NO_RESERVATION = "you have no reservation with these times and machines; fix: quorate reservation list"
 
 
 def sellers(
-    core: JobCore, listings: tuple[Listing, ...], reservations: ReservationDesk, friends: Collection[NodeId]
+    core: JobCore, listings: tuple[Listing, ...], reservations: ReservationHandler, friends: Collection[NodeId]
 ) -> tuple[Listing, ...] | Unmatched:
     """`friends` have said that this node is their friend. Until one has, a job asks everybody."""
     way = core.buy.way if core.buy else ""

@@ -12,7 +12,7 @@ from quorate.errors import InvalidField
 from quorate.jobs.requester.state import JobState
 from quorate.model.views import SpotMark
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.retention.expiry_index import YEAR_DAYS
 from quorate.node.roles.requester.buying.experience import OwnExperience
 from quorate.node.rows import pack, unpack
@@ -38,10 +38,10 @@ class _Record(msgspec.Struct, frozen=True):
 
 
 class SpotMarks:
-    def __init__(self, node: Shell, experience: OwnExperience) -> None:
+    def __init__(self, node: Node, experience: OwnExperience) -> None:
         self._node = node
         self._experience = experience
-        self._rows = node.calendar.rows
+        self._rows = node.expiry_index.rows
 
     def of(self, state: JobState) -> SpotMark:
         if not _is_checkable(state):
@@ -64,7 +64,7 @@ class SpotMarks:
             record = record.after_wrong(state.submitted_ms, self._node.now())
         self._rows.put(FINDINGS, state.job_id, b"right" if is_right else b"wrong")
         self._rows.put(RECORDS, _key(state), pack(record))
-        self._node.calendar.use([(FINDINGS, state.job_id), (RECORDS, _key(state))], YEAR_DAYS)
+        self._node.expiry_index.use([(FINDINGS, state.job_id), (RECORDS, _key(state))], YEAR_DAYS)
         turn.saves_side_rows = True
         if is_of_owner and not is_right:
             self._experience.learn(state.only_operator, state.value.core.program.kind, "wrong", turn)

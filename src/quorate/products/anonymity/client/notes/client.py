@@ -10,8 +10,8 @@ from typing import Any
 from quorate import errors
 from quorate.api import endpoints
 from quorate.client.access import Blocking
-from quorate.client.api_client import Courier
-from quorate.client.draw_verifier import Notary
+from quorate.client.api_client import ApiClient
+from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keyring import Keyring
 from quorate.client.money import VALID_MS, account_named
 from quorate.crypto.digests import KEY_BYTES, value_digest
@@ -66,13 +66,13 @@ class Notes:
 
     def __init__(
         self,
-        notary: Notary,
+        draw_verifier: DrawVerifier,
         keyring: Keyring,
-        courier: Courier,
+        api: ApiClient,
         draw: RandomBytes,
     ) -> None:
-        self._notary, self._keyring, self._courier, self._draw = notary, keyring, courier, draw
-        self._holding = Holding(notary, courier, draw)
+        self._draw_verifier, self._keyring, self._api, self._draw = draw_verifier, keyring, api, draw
+        self._holding = Holding(draw_verifier, api, draw)
 
     async def list(self) -> tuple[OwnNoteView, ...]:
         """Your notes, the oldest first. The node is asked for their trees without your name."""
@@ -99,7 +99,7 @@ class Notes:
 
     async def _tree(self, kind: NoteKind) -> LoadedTree:
         own = [folder for folder in note_folders(self._keyring) if folder.note.kind == kind]
-        return await tree_with(self._courier, self._notary.genesis, kind, own)
+        return await tree_with(self._api, self._draw_verifier.genesis, kind, own)
 
     # Adding
 
@@ -111,7 +111,7 @@ class Notes:
             limit = " or ".join(f"{amount:,}" for amount in AMOUNTS_MICRO)
             raise errors.InvalidField(repr(amount_micro)[:40], field="amount", limit=limit, fix="choose one")
         free, price = (
-            (await self._courier.ask(endpoints.account, self._own_name)).balance_micro,
+            (await self._api.ask(endpoints.account, self._own_name)).balance_micro,
             amount_micro + NOTE_FEE_MICRO,
         )
         if free < count * price:
@@ -122,14 +122,14 @@ class Notes:
 
     @property
     def _own_name(self) -> endpoints.AccountName:
-        return endpoints.AccountName(self._notary.identity.node_id.hex())
+        return endpoints.AccountName(self._draw_verifier.identity.node_id.hex())
 
     async def add_result(self, job: str) -> OwnNoteView:
         """Adds the fact that a job of yours had a good result. Do it within a day after the job was settled."""
         if folder_of_job(self._keyring.folder, job):  # before the node hears your name together with this job
             said = "a ticket or a note has paid this job, and asking for its note would link it to you"
             raise errors.PolicyRefused(said, field="result", fix="run the job under your name")
-        body = (await self._courier.ask(endpoints.receipt, endpoints.JobName(job))).job.body
+        body = (await self._api.ask(endpoints.receipt, endpoints.JobName(job))).job.body
         kind = NoteKind(MicroCredits(0), decode(body, Job).core.program.digest)
         return (await self._new_views([await self._added(kind, job=body)]))[0]
 
@@ -141,14 +141,14 @@ class Notes:
         return await self._new_views([await self._added(_money(AMOUNTS_MICRO[0]), payer) for _ in range(count)])
 
     async def _added(self, kind: NoteKind, payer: HolderFolder | None = None, job: bytes = b"") -> NoteFolder:
-        secret, network = self._draw(KEY_BYTES), self._notary.network
-        leaf = await asyncio.to_thread(notes.leaf_of, notes.system_of(self._notary.genesis), secret)
+        secret, network = self._draw(KEY_BYTES), self._draw_verifier.network
+        leaf = await asyncio.to_thread(notes.leaf_of, notes.system_of(self._draw_verifier.genesis), secret)
         folder = NoteFolder(self._keyring.folder / FOLDER / self._draw(6).hex())
         folder.save(note := OwnNote(kind, self._holding.suite, secret, leaf, now_ms()))
         order = AddNote(network, kind, leaf, job, Millis(note.added_ms + VALID_MS))
-        async with self._holding.acting(payer) as (identity, courier):
+        async with self._holding.acting(payer) as (identity, api):
             try:
-                await courier.ask(endpoints.notes.add_note, signed_order(identity, network, order, self._draw))
+                await api.ask(endpoints.notes.add_note, signed_order(identity, network, order, self._draw))
             except errors.UserError:
                 folder.mark("refused")
                 raise
@@ -162,7 +162,7 @@ class Notes:
         folder = self._named(name)
         tree = await self._tree(folder.note.kind)
         receiver = await self._receiver(to, tree)
-        if receiver != self._notary.identity.node_id:
+        if receiver != self._draw_verifier.identity.node_id:
             require_crowd(tree)
         with contextlib.ExitStack() as held:
             # Without the lock, a job could take the note meanwhile, and the nullifier would link it to the receiver.
@@ -171,16 +171,16 @@ class Notes:
             if folder.has("redeemed") or not (release or folder.has("closed")):
                 said = "has paid an anonymous job" if folder.is_used else "is kept for your next anonymous job"
                 raise errors.TicketSpent(said, field="note", fix="take one that is ready: quorate note list")
-            return NoteReceipt(self._notary.genesis, await self._given(folder, tree, receiver))
+            return NoteReceipt(self._draw_verifier.genesis, await self._given(folder, tree, receiver))
 
     async def _receiver(self, to: str, tree: LoadedTree) -> NodeId:
         """A question in the owner's session would tell the node who is about to pay this receiver. Without a session,
         an honest node does not answer, and a dishonest one can name itself."""
-        if self._courier.signs_in and is_name(to):
+        if self._api.signs_in and is_name(to):
             require_crowd(tree)
             said, fix = "is a name, and asking for it would show the node who pays", "give the receiver's whole id"
             raise errors.InvalidField(said, field="to", limit="64 hex digits", fix=fix)
-        return await account_named(self._courier, to)
+        return await account_named(self._api, to)
 
     def _named(self, name: str) -> NoteFolder:
         found = [folder for folder in note_folders(self._keyring) if name and folder.name.startswith(name)]
@@ -235,7 +235,7 @@ class Notes:
         if not tree.page.lets_in:
             fix = "ask its owner for: quorate ticket terms --notes"
             raise errors.PolicyRefused("this node lets no holder of a note in", field="anonymous", fix=fix)
-        registration = own_registration(note.identity, self._notary.network, self._draw)
+        registration = own_registration(note.identity, self._draw_verifier.network, self._draw)
         asked = await self._spending(note, tree, note.identity.node_id, registration)
         await self._sent(folder, tree, asked)
         return True
@@ -246,16 +246,18 @@ class Notes:
         if note.leaf not in tree.leaves:
             raise errors.NoTicket("is not in the pool", field="note", fix="quorate note list")
         place = notes.NotePlace(note.secret, tree.leaves.index(note.leaf), tree.leaves)
-        spend = await asyncio.to_thread(spend_of, self._notary.genesis, tree, place, receiver, self._draw(KEY_BYTES))
+        spend = await asyncio.to_thread(
+            spend_of, self._draw_verifier.genesis, tree, place, receiver, self._draw(KEY_BYTES)
+        )
         puzzle, bits = ticket_puzzle(spend.network, tree.page.node), tree.page.puzzle_bits
         solution = await asyncio.to_thread(search, puzzle, NodeId(value_digest(spend)), range(AMOUNT_MAX), bits)
         return NoteSpending(spend, registration, solution or 0)
 
     async def _sent(self, folder: NoteFolder, tree: LoadedTree, asked: NoteSpending) -> RecordProof:
         """Only the ledger's proof counts. It shows who has got the note, also if that was somebody else."""
-        async with self._courier.apart() as nameless:
+        async with self._api.apart() as nameless:
             proof = await nameless.ask(endpoints.notes.spend_note, asked)
-        spent = recorded(self._notary.genesis, proof, NoteSpent)
+        spent = recorded(self._draw_verifier.genesis, proof, NoteSpent)
         if (spent.kind, spent.nullifier) != (asked.spend.kind, asked.spend.nullifier):
             raise false_tree()
         if spent.receiver == folder.note.identity.node_id:
@@ -269,7 +271,7 @@ class Notes:
 
     async def refund(self) -> int:
         """Takes back all notes of money that have paid no job. Returns the micro-credits that your account got."""
-        own, total = self._notary.identity.node_id, 0
+        own, total = self._draw_verifier.identity.node_id, 0
         async for folder, tree in self._with_trees(self._money()):
             if release := folder.locked():
                 with contextlib.ExitStack() as held:

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from quorate.api import endpoints
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.crypto.digests import value_digest
 from quorate.errors import BadCommitment
 from quorate.model.network import Genesis
@@ -33,7 +33,7 @@ class LoadedTree(NamedTuple):
         return self.newest.size >= CROWD_NOTES_MIN and self.newest.accounts >= CROWD_ACCOUNTS_MIN
 
 
-async def tree_with(named: Courier, genesis: Genesis, kind: NoteKind, own: Sequence[NoteFolder]) -> LoadedTree:
+async def tree_with(named: ApiClient, genesis: Genesis, kind: NoteKind, own: Sequence[NoteFolder]) -> LoadedTree:
     """The tree with all `own` notes that it has ever had. A node that could hide those of one owner would know whose
     job comes with a ticket instead. An honest node lacks some only while a validator is behind."""
     for _ in range(LAG_TRIES):
@@ -63,16 +63,16 @@ def proven_nullifier(genesis: Genesis, tree: LoadedTree, place: notes.NotePlace)
     return nullifier
 
 
-async def loaded_tree(named: Courier, genesis: Genesis, kind: NoteKind) -> LoadedTree:
-    async with named.apart() as courier:
-        page = await courier.ask(endpoints.notes.note_page, NoteQuestion(kind, 0))
+async def loaded_tree(named: ApiClient, genesis: Genesis, kind: NoteKind) -> LoadedTree:
+    async with named.apart() as api:
+        page = await api.ask(endpoints.notes.note_page, NoteQuestion(kind, 0))
         if page.newest is None:
             return LoadedTree(page, NoteAdded(value_digest(genesis), kind, bytes(DIGEST_BYTES), 0, 0), [])
         newest, data = recorded(genesis, page.newest, NoteAdded), bytearray(page.leaves)
         if newest.kind != kind:
             raise false_tree()
         while len(data) < newest.size * DIGEST_BYTES:
-            more = await courier.ask(endpoints.notes.note_page, NoteQuestion(kind, len(data) // DIGEST_BYTES))
+            more = await api.ask(endpoints.notes.note_page, NoteQuestion(kind, len(data) // DIGEST_BYTES))
             if not more.leaves:
                 raise false_tree()
             data += more.leaves

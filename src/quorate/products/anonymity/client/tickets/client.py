@@ -15,8 +15,8 @@ import msgspec
 from quorate import errors
 from quorate.api import endpoints
 from quorate.client.access import Blocking
-from quorate.client.api_client import Courier
-from quorate.client.draw_verifier import Notary
+from quorate.client.api_client import ApiClient
+from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keyring import Keyring
 from quorate.client.money import VALID_MS
 from quorate.crypto import blind_rsa
@@ -24,7 +24,7 @@ from quorate.crypto.batch import draw_salts, sign_bodies
 from quorate.crypto.digests import KEY_BYTES, value_digest
 from quorate.crypto.signing import Identity, RandomBytes
 from quorate.messaging.signed_transactions import nameless_account, signed_order
-from quorate.model.codec import encode, noun
+from quorate.model.codec import encode, type_tag
 from quorate.model.ticket import (
     AMOUNTS_MICRO,
     BuyTicket,
@@ -62,11 +62,11 @@ class TicketView(msgspec.Struct, frozen=True):
 class Tickets:
     """The tickets of one identity at one node."""
 
-    def __init__(self, notary: Notary, keyring: Keyring, courier: Courier, draw: RandomBytes) -> None:
+    def __init__(self, draw_verifier: DrawVerifier, keyring: Keyring, api: ApiClient, draw: RandomBytes) -> None:
         self.wallet = Wallet(keyring)
-        self.holding = Holding(notary, courier, draw)
-        self._notary = notary
-        self._courier = courier
+        self.holding = Holding(draw_verifier, api, draw)
+        self._draw_verifier = draw_verifier
+        self._api = api
         self._draw = draw
 
     async def list(self) -> tuple[TicketView, ...]:
@@ -77,13 +77,13 @@ class Tickets:
     async def terms(self, new: TicketTerms | None = None) -> TicketTerms:
         """Whether the node sells tickets, and its puzzle. Only its owner can set `new` ones."""
         if new is None:
-            return await self._courier.ask(endpoints.tickets.ticket_terms, None)
-        return await self._courier.ask(endpoints.tickets.set_ticket_terms, new)
+            return await self._api.ask(endpoints.tickets.ticket_terms, None)
+        return await self._api.ask(endpoints.tickets.set_ticket_terms, new)
 
     async def _sales(self) -> tuple[TicketSales, dict[TicketKey, TicketsSold]]:
-        async with self._courier.apart() as nameless:
+        async with self._api.apart() as nameless:
             answer = await nameless.ask(endpoints.tickets.ticket_sales, None)
-        return answer, {one.key: one for one in self._notary.sales(answer)}
+        return answer, {one.key: one for one in self._draw_verifier.sales(answer)}
 
     # Buying
 
@@ -100,9 +100,9 @@ class Tickets:
     async def _buy(self, count: int, amount_micro: int, payer: str) -> Sequence[TicketFolder]:
         if not count:
             return []
-        async with self._as(payer) as (_, courier):
-            answer = await courier.ask(endpoints.tickets.open_ticket_sale, TicketAmount(amount_micro))
-        keys = [one.key for one in self._notary.sales(answer) if one.key.amount_micro == amount_micro]
+        async with self._as(payer) as (_, api):
+            answer = await api.ask(endpoints.tickets.open_ticket_sale, TicketAmount(amount_micro))
+        keys = [one.key for one in self._draw_verifier.sales(answer) if one.key.amount_micro == amount_micro]
         if not keys:
             raise errors.UnknownTicketKey("the node shows no key on the ledger", field="ticket", fix="try again")
         key = max(keys, key=lambda one: one.epoch)
@@ -119,10 +119,10 @@ class Tickets:
 
     async def _finish(self, folder: TicketFolder) -> TicketFolder:
         ticket, purchase, inverse, payer = msgspec.structs.astuple(folder.order)
-        async with self._as(payer) as (identity, courier):
+        async with self._as(payer) as (identity, api):
             order = signed_order(identity, purchase.network, purchase, self._draw)
             try:
-                signed = await courier.ask(endpoints.tickets.buy_ticket, order)
+                signed = await api.ask(endpoints.tickets.buy_ticket, order)
             except _NOT_PAID:
                 folder.drop_order()
                 raise
@@ -141,8 +141,8 @@ class Tickets:
     def _in(self, *states: TicketState) -> Sequence[TicketFolder]:
         return [folder for folder in self.wallet.all() if folder.state(now_ms()) in states]
 
-    def _as(self, name: str) -> contextlib.AbstractAsyncContextManager[tuple[Identity, Courier]]:
-        """The keys and the courier of the ticket with this name, or the user's own."""
+    def _as(self, name: str) -> contextlib.AbstractAsyncContextManager[tuple[Identity, ApiClient]]:
+        """The keys and the API client of the ticket with this name, or the user's own."""
         return self.holding.acting(self.wallet.folder(name) if name else None)
 
     # Redeeming
@@ -192,7 +192,7 @@ class Tickets:
         was_interrupted = folder.has("shown")
         folder.mark("shown")
         try:
-            async with self._courier.apart() as nameless:
+            async with self._api.apart() as nameless:
                 await nameless.ask(endpoints.tickets.redeem_ticket, asked)
         except errors.TicketSpent:
             if not was_interrupted:  # a copy of this file has paid another job
@@ -217,7 +217,7 @@ class Tickets:
     async def _give_back(self, folder: TicketFolder, answer: TicketSales) -> int:
         if folder.state(now_ms()) != "expired":
             await self._redeem(folder, answer, buyers=0)  # no job may use it from now on
-        return await self.holding.emptied(folder, self._notary.identity.node_id) if folder.has("shown") else 0
+        return await self.holding.emptied(folder, self._draw_verifier.identity.node_id) if folder.has("shown") else 0
 
     async def renew(self) -> tuple[TicketView, ...]:
         """Buys new tickets with the change of settled jobs. That links these jobs with each other, but not with you.
@@ -243,7 +243,9 @@ class BlockingTickets:
 def redemption_of(ticket: Ticket, puzzle_bits: int, draw: RandomBytes) -> Redemption:
     key, identity = ticket.key, ticket.identity
     redeem = RedeemTicket(key.network, value_digest(key), key.epoch, ticket.prefix, ticket.signature, draw(KEY_BYTES))
-    bodies = [(noun(one), value_digest(one), encode(one)) for one in (nameless_account(identity, key.network), redeem)]
+    bodies = [
+        (type_tag(one), value_digest(one), encode(one)) for one in (nameless_account(identity, key.network), redeem)
+    ]
     (registration, signed), stamp = sign_bodies(identity, key.network, bodies, draw_salts(draw, 2))
     solution = search(ticket_puzzle(key.network, key.issuer), identity.node_id, range(AMOUNT_MAX), puzzle_bits)
     return Redemption(registration, signed, stamp, identity.bundle, solution or 0)

@@ -16,7 +16,7 @@ from quorate.products.clauses.audit.links.credentials import HeldCredentials, ch
 from quorate.products.clauses.audit.links.start import published_text
 from quorate.products.clauses.rules.clause import Step
 from quorate.products.clauses.rules.log_entries import StepJudged, TextPublished, TextWithdrawn
-from quorate.receipt.parsed_receipt import Exam, StepFailed, require, short
+from quorate.receipt.parsed_receipt import ParsedReceipt, StepFailed, require, short
 from quorate.texts.strict_parsers import read_json, time_text, typed
 
 QUESTION_BYTES_MAX = 8 << 20
@@ -102,9 +102,9 @@ def _standing(entry: StepJudged, books: Collection[Rulebook]) -> tuple[Rulebook,
     raise StepFailed("it names other policies and orders than those that stood")
 
 
-def check_permit(story: Story, permit: Permit, exam: Exam) -> None:
+def check_permit(story: Story, permit: Permit, parsed: ParsedReceipt) -> None:
     """The office has written the question. So the policy is asked again about the receipt's job and members."""
-    core, book = exam.job.core, permit.book
+    core, book = parsed.job.core, permit.book
     facts = job_facts(core)
     again = judged(book, JobQuestion(facts, permit.open, ()), permit.at_ms).start
     require(again.allowed, f"the job that ran is {again.line}")
@@ -112,13 +112,15 @@ def check_permit(story: Story, permit: Permit, exam: Exam) -> None:
     require(named == (permit.start.policy, permit.start.rule), "the receipt names another rule than the decision")
     if core.is_drawn_by_ledger or not book.enforced:
         return
-    offers = [offer_facts(exam.offers[one], exam.operators[one], permit.vouched.of(did_of(one))) for one in exam.asked]
+    offers = [
+        offer_facts(parsed.offers[one], parsed.operators[one], permit.vouched.of(did_of(one))) for one in parsed.asked
+    ]
     unproven = 0
     for member, offer, decision in zip(
-        exam.asked, offers, decide_each(book.enforced, "offer", facts, offers), strict=True
+        parsed.asked, offers, decide_each(book.enforced, "offer", facts, offers), strict=True
     ):
         # A provider may have shown its credential only after the decision. The log then lacks it.
-        may_have = bool(exam.offers[member].credentials) and not offer["claims"] and _may_yield(book, decision)
+        may_have = bool(parsed.offers[member].credentials) and not offer["claims"] and _may_yield(book, decision)
         require(decision.allowed or may_have, f"the member {short(member)} is {decision.line}")
         unproven += not decision.allowed
     lack = f"; no credential of {unproven} of them was checked here" if unproven else ""
@@ -132,9 +134,9 @@ def _may_yield(book: Rulebook, refusal: Decision) -> bool:
     return any(one.reads & {("offer", "proven"), ("offer", "")} for one in rules)
 
 
-def check_date(story: Story, permit: Permit, exam: Exam) -> None:
+def check_date(story: Story, permit: Permit, parsed: ParsedReceipt) -> None:
     """The office dates its decision, and the ledger the job. What has ended between the two rests on the office."""
-    opened_ms = exam.opened.time_ms
+    opened_ms = parsed.opened.time_ms
     ended = [f"the order {one.id}" for one in permit.book.orders if permit.at_ms < one.until_ms <= opened_ms]
     ended += [f"the credential {name}" for name in permit.vouched.ended_by(story, opened_ms)]
     if ended:

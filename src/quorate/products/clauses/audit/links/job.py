@@ -31,7 +31,7 @@ from quorate.products.clauses.rules.log_entries import FileName, StepInput, Step
 from quorate.products.clauses.rules.parser import steps_read_by
 from quorate.products.clauses.rules.step_files import KeptOutput, step_input
 from quorate.products.clauses.rules.wheel_list import read_wheel_list
-from quorate.receipt.parsed_receipt import Exam, StepFailed, require
+from quorate.receipt.parsed_receipt import ParsedReceipt, StepFailed, require
 from quorate.receipt.verify import ProofAtHand, check, check_result
 from quorate.texts.cel import Fault
 from quorate.texts.strict_parsers import time_text
@@ -51,7 +51,7 @@ def receipt_in(story: Story, name: FileName | None, what: str) -> Receipt:
     return story.receipts[-1]
 
 
-def check_receipt(story: Story, step: Step, vote: StepVoted) -> Exam:
+def check_receipt(story: Story, step: Step, vote: StepVoted) -> ParsedReceipt:
     """The receipt verifies, and the office has signed its job for this very step, on the terms of the clause."""
     receipt = receipt_in(story, vote.receipt, f"the receipt of {step.name}")
     is_proved = vote.verified and step.kind == "proved"
@@ -61,31 +61,31 @@ def check_receipt(story: Story, step: Step, vote: StepVoted) -> Exam:
     # A job that has failed may not be settled yet. Without steps, it has run on the office's own node.
     is_enough = report.outcome == "valid" or (not vote.verified and report.outcome != "invalid" and bool(report.steps))
     require(is_enough, f"the receipt is {report.line}")
-    exam, clause = Exam(receipt), story.clause
-    core = exam.job.core
+    parsed, clause = ParsedReceipt(receipt), story.clause
+    core = parsed.job.core
     require(report.job == vote.job, "the receipt is of another job")
     require(did_of(core.requester) == story.opened.owner, "the job is not one of the log's owner")
     if core.cause is None or core.disputes is not None:
         raise StepFailed("the job names no clause, or is that of a jury")
     _check_cause(story, step, vote, core.cause)
-    require_after_event(story, exam)
+    require_after_event(story, parsed)
     labels = JobLabels(clause.region, clause.domain, clause.risk, step.data_class, step.purpose)
     require(core.labels == labels, "the job has other labels than the clause")
     privacy = ("private" if step.private else "public", ())
     require((core.privacy_level, core.privacy) == privacy, f"the clause wants a {privacy[0]} job")
-    _check_method(step, exam)
-    for operator in (exam.operators[member] for member in exam.asked if step.operators):
+    _check_method(step, parsed)
+    for operator in (parsed.operators[member] for member in parsed.asked if step.operators):
         require(operator in step.operators, f"a provider of {operator} has run it, whom the clause does not name")
     for name, due in (("fuel", step.fuel), ("memory_bytes", step.memory_bytes)):
         require(due in (None, getattr(core.limits, name)), f"the job has another limit of {name} than the clause")
     require(
         core.budget_micro <= (step.budget_micro or core.budget_micro), "the job's budget is over that of the clause"
     )
-    return exam
+    return parsed
 
 
-def _check_method(step: Step, exam: Exam) -> None:
-    method = method_of(exam.agreement.proof)
+def _check_method(step: Step, parsed: ParsedReceipt) -> None:
+    method = method_of(parsed.agreement.proof)
     is_named = type(method) is method_named(step.proof)
     if step.kind == "proved":
         require(is_named, f"the clause wants the proof {step.proof}")
@@ -94,9 +94,9 @@ def _check_method(step: Step, exam: Exam) -> None:
         require(is_quorum, f"the clause wants a {step.proof} in which {AGREEING_MIN} or more agree")
 
 
-def require_after_event(story: Story, exam: Exam) -> None:
+def require_after_event(story: Story, parsed: ParsedReceipt) -> None:
     """The office dates its entries. Without the ledger's clock, it could run next year's schedule today."""
-    opened_ms, at_ms = exam.opened.time_ms, story.event.at_ms
+    opened_ms, at_ms = parsed.opened.time_ms, story.event.at_ms
     said = f"the ledger dates the job {time_text(opened_ms)}, before its event of {time_text(at_ms)}"
     require(at_ms <= opened_ms + EARLY_MS_MAX, said)
 
@@ -169,9 +169,9 @@ def _module(program: bytes) -> bytes:
         raise StepFailed("the program of the clause is no WebAssembly") from None
 
 
-def check_input(story: Story, step: Step, entry: StepSubmitted, exam: Exam) -> None:
+def check_input(story: Story, step: Step, entry: StepSubmitted, parsed: ParsedReceipt) -> None:
     """Makes the job's input again from the sources that the clause names."""
-    job, told = exam.job, {each.name: each for each in entry.inputs}
+    job, told = parsed.job, {each.name: each for each in entry.inputs}
     named = [(each.name, each.source) for each in entry.inputs]
     require(named == [(each.name, each.source) for each in step.inputs], "its inputs are not those of the clause")
     signed = story.clause.files.get(step.program) or file_name(step.program.encode())
@@ -226,16 +226,16 @@ def _arguments(story: Story, step: Step) -> bytes:
     return encode(arguments_value(tuple(value.encode() if isinstance(value, str) else value for value in values)))
 
 
-def check_output(story: Story, step: Step, vote: StepVoted, exam: Exam) -> None:
+def check_output(story: Story, step: Step, vote: StepVoted, parsed: ParsedReceipt) -> None:
     """The output is the one that won the vote, and the ledger has accepted that vote."""
-    verdict, settlement = exam.receipt.verdict, exam.settlement
+    verdict, settlement = parsed.receipt.verdict, parsed.settlement
     if verdict.vote is None or settlement is None or not (verdict.accepted and settlement.accepted):
         raise StepFailed("no result was accepted")
     require(verdict.vote.status == "success", f"the members agree that the program ended with {verdict.vote.status}")
     require(not settlement.call or settlement.call.result in ("applied", "read"), "the call has had no effect")
     agreed = len(verdict.rounds[-1].agreed)
     require(vote.agreed == agreed, f"{agreed} members have agreed, not {vote.agreed}")
-    how = f"the proof holds; {BETA}" if vote.proof else f"{agreed} of {len(exam.asked)} agree"
+    how = f"the proof holds; {BETA}" if vote.proof else f"{agreed} of {len(parsed.asked)} agree"
     story.found(f"{step.program}: {how}" + ", sealed" * step.private)
     story.link, what = f"{step.name}: result", f"the output of {step.name}"
     content = story.disclosed(vote.output, what) if step.private and vote.output else story.file(vote.output, what)
@@ -245,7 +245,7 @@ def check_output(story: Story, step: Step, vote: StepVoted, exam: Exam) -> None:
         story.found("sealed, and not disclosed", is_shown=False)
         return
     kept = KeptOutput.of(content, private=step.private)
-    check_result(exam.receipt, kept.canonical, kept.out_key)
+    check_result(parsed.receipt, kept.canonical, kept.out_key)
     stdout = kept.output.stdout
     story.results[step.name] = result = VerifiedStep(vote.job, vote.output, stdout, step_output(step, stdout))
     story.found(output_words(step, result.value) or f"{len(stdout):,} bytes")

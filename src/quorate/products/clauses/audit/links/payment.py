@@ -18,7 +18,7 @@ from quorate.products.clauses.rules.log_entries import (
     trail_of,
 )
 from quorate.products.clauses.rules.witness_statements import Objection, opened_testimony
-from quorate.receipt.parsed_receipt import Exam, require
+from quorate.receipt.parsed_receipt import ParsedReceipt, require
 from quorate.texts.cel import Fault
 
 
@@ -47,8 +47,8 @@ def check_approval(story: Story, asked: PaymentAsked, entry: PaymentApproved) ->
     receipt = receipt_in(story, entry.receipt, "the receipt of an approval")
     approval = approval_in(receipt, asked, story.records.network)
     require((approval.witness, approval.job) == (entry.witness, entry.job), "the receipt is of another witness or job")
-    require_after_event(story, exam := Exam(receipt))
-    settlement = exam.settlement
+    require_after_event(story, parsed := ParsedReceipt(receipt))
+    settlement = parsed.settlement
     transfers = [one for one in (settlement.payments if settlement else ()) if one.reason == "transfer"]
     require(all(one.account.hex() == asked.to for one in transfers), "the money has gone to another account")
     return approval

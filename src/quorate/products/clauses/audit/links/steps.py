@@ -103,24 +103,24 @@ class CaseWalk:
         story, (submitted, permit) = self.story, self.attempt.running.pop(step.name, (None, None))
         if submitted is None or permit is None or submitted.job != entry.job:
             raise StepFailed("no entry says that this job was submitted")
-        exam = job.check_receipt(story, step, entry) if entry.verified or entry.receipt else None
-        if exam:
-            job.check_program(story, step, exam.job.core)
+        parsed = job.check_receipt(story, step, entry) if entry.verified or entry.receipt else None
+        if parsed:
+            job.check_program(story, step, parsed.job.core)
             story.link = f"{step.name}: members"
-            check_permit(story, permit, exam)
+            check_permit(story, permit, parsed)
             story.link = f"{step.name}: date"
-            check_date(story, permit, exam)
+            check_date(story, permit, parsed)
             story.link = f"{step.name}: input"
-            job.check_input(story, step, submitted, exam)
+            job.check_input(story, step, submitted, parsed)
             story.link = f"{step.name}: run"
-        if exam and entry.verified:
-            job.check_output(story, step, entry, exam)
+        if parsed and entry.verified:
+            job.check_output(story, step, entry, parsed)
             self._go_on(step)
             return
-        vote = exam.receipt.verdict.vote if exam else None
+        vote = parsed.receipt.verdict.vote if parsed else None
         has_result = vote is not None and vote.status == "success"
         said = "the members agreed on a result, but the office has not used it" if has_result else "no result"
-        story.found(f"{said}: {entry.reason}", is_shown=exam is not None and not has_result)
+        story.found(f"{said}: {entry.reason}", is_shown=parsed is not None and not has_result)
         if step.kind != "call":  # a call that has lost a race is made again
             self._halt(step, "failed")
 

@@ -35,7 +35,7 @@ def visitor_of(asked: Request, proxy: str) -> str:
         return ""
 
 
-class Portion:
+class AddressLimit:
     """One address may hold `most` of something. What it gives back still counts for `after_s`."""
 
     def __init__(self, field: str, most: int, after_s: float = 0) -> None:
@@ -65,22 +65,22 @@ class Portion:
             del self._uses[address]
 
 
-class Portions:
+class AddressLimits:
     """`requests` does for the visitors behind a proxy what the limit of connections does for the others."""
 
     def __init__(self, requests_max: int) -> None:
-        self.requests = Portion("open requests", requests_max)
-        self.streams = Portion("names of streams", STREAMS_MAX, STREAM_S)
-        self.bodies = Portion("bytes of bodies", BODIES_BYTES)
-        self._look_ups = Portion("names of unknown services", LOOK_UPS_MAX, LOOK_UPS_S)
+        self.requests = AddressLimit("open requests", requests_max)
+        self.streams = AddressLimit("names of streams", STREAMS_MAX, STREAM_S)
+        self.bodies = AddressLimit("bytes of bodies", BODIES_BYTES)
+        self._look_ups = AddressLimit("names of unknown services", LOOK_UPS_MAX, LOOK_UPS_S)
         self._known: OrderedDict[str, None] = OrderedDict()
 
-    async def visit(self, address: str, name: str, ask: Callable[[], Awaitable[Served]]) -> Served:
+    async def visit(self, address: str, name: str, request: Callable[[], Awaitable[Served]]) -> Served:
         """A name costs a look-up in each second, until an answer has come from its service."""
         with ExitStack() as held:
             if name not in self._known:
                 self._look_ups.take(address, held, (name, int(asyncio.get_running_loop().time())))
-            served = await ask()
+            served = await request()
         self._known.pop(name, None)
         if served.service:
             self._known[name] = None

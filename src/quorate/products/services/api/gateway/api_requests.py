@@ -1,4 +1,4 @@
-"""A visit that comes through the node's door. It passes the same checks as one that comes through a gateway."""
+"""A visit that comes through the node's API. It passes the same checks as one that comes through a gateway."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ from quorate.model.web import (
     sentence,
 )
 from quorate.products.services.api.gateway.http_filter import message_of, refusal_of, request_of
-from quorate.products.services.rules.backend import Front
+from quorate.products.services.rules.backend import Backend
 
 NUMBER_HEADER = "quorate-message"
 
 
-async def reply_to(front: Front, visit: ServiceVisit) -> WebReply:
+async def reply_to(front: Backend, visit: ServiceVisit) -> WebReply:
     """The whole reply. If the request was a message, a header has its number."""
     asked = visit.request
     if not asked.target.isascii() or not asked.target.isprintable() or " " in asked.target:

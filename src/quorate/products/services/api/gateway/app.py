@@ -24,7 +24,7 @@ from quorate.errors import QuorateError, TooFast, TooLarge
 from quorate.model.service import is_service_name
 from quorate.model.units import DIGEST_BYTES, MIB
 from quorate.model.web import OWN_PATHS, READING_METHODS, REQUEST_BYTES_MAX, is_own_path, sentence, steps_of
-from quorate.products.services.api.gateway.address_limits import Portions, visitor_of
+from quorate.products.services.api.gateway.address_limits import AddressLimits, visitor_of
 from quorate.products.services.api.gateway.http_filter import (
     has_body,
     headers_for_visitor,
@@ -33,7 +33,7 @@ from quorate.products.services.api.gateway.http_filter import (
     refusal_of,
     request_of,
 )
-from quorate.products.services.rules.backend import Front, Served
+from quorate.products.services.rules.backend import Backend, Served
 
 log = logging.getLogger("quorate.gateway")
 
@@ -59,11 +59,11 @@ _NUMBER = re.compile(r"[0-9]{1,15}")
 class Gateway:
     """Serves the service NAME at NAME.`domain`, and at the hosts that `others` knows."""
 
-    def __init__(self, front: Front, domain: str, patience: Patience, others: NameOfHost | None = None) -> None:
+    def __init__(self, front: Backend, domain: str, patience: Patience, others: NameOfHost | None = None) -> None:
         self._front, self._domain, self._others = front, domain, others
         # Streams never give way to a newcomer, so they get only a part of the places.
         self._streams, self._streams_max = 0, patience.connections * 3 // 4
-        self._portions, self._proxy = Portions(patience.per_address), patience.proxy
+        self._portions, self._proxy = AddressLimits(patience.per_address), patience.proxy
         self._room, self._spare = SharedBytes(BODIES_BYTES, "bodies"), SharedBytes(SPARE_BYTES, "replies")
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -106,10 +106,10 @@ class Gateway:
         body = await whole_body(asked, REQUEST_BYTES_MAX, self._room, name.encode(), held)
         request, mark = request_of(asked.method, target, scope["headers"], body, scope["scheme"])
         if is_read:
-            ask = partial(self._front.read, name, request, mark)
+            forward = partial(self._front.read, name, request, mark)
         else:
-            ask = partial(self._front.send, name, message_of(request, secrets.token_bytes(DIGEST_BYTES)))
-        served = await portions.visit(visitor, name, ask)
+            forward = partial(self._front.send, name, message_of(request, secrets.token_bytes(DIGEST_BYTES)))
+        served = await portions.visit(visitor, name, forward)
         if (size := len(served.reply.body)) <= FREE_BYTES:
             return served
         with contextlib.suppress(*() if is_read else (TooFast,)):
@@ -148,7 +148,7 @@ class Gateway:
 
 async def serve_gateway(
     listener: socket.socket,
-    front: Front,
+    front: Backend,
     domain: str = LOCAL_DOMAIN,
     tls: SSLContext | None = None,
     others: NameOfHost | None = None,

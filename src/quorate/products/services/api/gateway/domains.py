@@ -12,7 +12,7 @@ from pathlib import Path
 from cryptography import x509
 
 from quorate.errors import InvalidField
-from quorate.products.services.api.gateway.relay import RelayedFront
+from quorate.products.services.api.gateway.relay import RelayedBackend
 
 log = logging.getLogger("quorate.gateway")
 
@@ -77,7 +77,7 @@ def _loaded(chain: Path, key: Path) -> tuple[ssl.SSLContext, list[str]]:
 class OwnDomains:
     """Any owner can write any domain into a record, and any operator can wish for any service. Both must agree."""
 
-    def __init__(self, front: RelayedFront, allowed: Mapping[str, str]) -> None:
+    def __init__(self, front: RelayedBackend, allowed: Mapping[str, str]) -> None:
         self._front, self._allowed = front, allowed
 
     async def __call__(self, host: str) -> str | None:

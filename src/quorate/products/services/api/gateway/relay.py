@@ -1,4 +1,5 @@
-"""A `Front` over the node's Unix socket, so that a public gateway is a process of its own and holds no key of the node.
+"""A `Backend` over the node's Unix socket, so that a public gateway is a process of its own and holds no key of the
+node.
 
 One connection carries one question. The answer is a head, and then the parts of its body. An empty part ends it.
 """
@@ -21,7 +22,7 @@ from quorate.model.web import WebReply, WebRequest, sentence
 from quorate.products.services.rules.backend import Served
 
 if TYPE_CHECKING:
-    from quorate.products.services.node.proxy.backend import NetworkFront
+    from quorate.products.services.node.proxy.backend import NetworkBackend
 
 BACKLOG = 4_096
 _GONE = (OSError, asyncio.IncompleteReadError)
@@ -63,7 +64,7 @@ class _ServedPart(msgspec.Struct, frozen=True):
 _QUESTIONS = msgspec.msgpack.Decoder(_FrontRead | _FrontSend | _FrontListen | _FrontClaim)
 
 
-class RelayedFront:
+class RelayedBackend:
     """The end in the public gateway. Raises NoNetwork while the node is away."""
 
     def __init__(self, socket_path: Path) -> None:
@@ -100,7 +101,7 @@ class RelayedFront:
             raise NoNetwork("the node of this gateway does not answer; a message may still count") from None
 
 
-async def serve_front(listener: socket.socket, front: NetworkFront) -> None:
+async def serve_backend(listener: socket.socket, front: NetworkBackend) -> None:
     """The node's end. Answers until it is cancelled. Only the owner can open the socket."""
     answering: set[asyncio.Task[None]] = set()
 
@@ -117,7 +118,7 @@ async def serve_front(listener: socket.socket, front: NetworkFront) -> None:
             task.cancel()
 
 
-async def _answer(front: NetworkFront, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def _answer(front: NetworkBackend, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     with contextlib.closing(writer), contextlib.suppress(*_GONE, QuorateError, msgspec.MsgspecError):
         served = await _served(front, _QUESTIONS.decode(await read_message(reader)))
         await write_message(writer, _ServedHead(served.reply, served.service, served.number, served.rest is not None))
@@ -130,7 +131,7 @@ async def _answer(front: NetworkFront, reader: asyncio.StreamReader, writer: asy
         await write_message(writer, _ServedPart(b""))
 
 
-async def _served(front: NetworkFront, asked: _FrontRead | _FrontSend | _FrontListen | _FrontClaim) -> Served:
+async def _served(front: NetworkBackend, asked: _FrontRead | _FrontSend | _FrontListen | _FrontClaim) -> Served:
     match asked:
         case _FrontRead():
             return await front.read(asked.name, asked.request, asked.mark)

@@ -14,7 +14,7 @@ from quorate.model.units import Digest
 from quorate.products.services.node.host.rows import PIECE, PIECE_NAME, ServiceRows
 
 
-class PieceShelf:
+class ChunkStore:
     """`loose_bytes` were put into memory since the last snapshot, `stored_bytes` on disk since the last sweep."""
 
     def __init__(self, rows: ServiceRows) -> None:

@@ -1,4 +1,5 @@
-"""One service at one member. Every letter and every clock ends in `go_on`, which does all that can be done now."""
+"""One service at one member. Every letter and every clock ends in `make_progress`, which does all that can be done
+now."""
 
 from __future__ import annotations
 
@@ -10,14 +11,14 @@ from quorate.hosting.keys import ServiceKey, SlotKey
 from quorate.model.service import ServiceRecord
 from quorate.model.service_slot import ServiceHead, SlotEntry
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.products.services.node.host.history import ServiceHistory
 from quorate.products.services.node.host.membership import MemberPlace
 from quorate.products.services.node.host.message_intake import MessageIntake
 from quorate.products.services.node.host.replica import SNAPSHOT_MS, ServiceReplica
 from quorate.products.services.node.host.replication import SlotOrder
 from quorate.products.services.node.host.rows import ServiceRows
-from quorate.products.services.node.host.view_change import Vowing
+from quorate.products.services.node.host.view_change import ViewChange
 from quorate.products.services.rules.slot_execution import ServiceProgram
 from quorate.products.services.runtime.runner import AppRunner
 
@@ -27,28 +28,28 @@ ASLEEP_MS = 600_000
 """After so long without a request, the workers of a service end."""
 
 
-class KeeperTools(NamedTuple):
+class HostContext(NamedTuple):
     """What the services of a member share. The `listeners` get each entry that is committed. A member that takes the
     agreed state leaves entries out, and one that was restarted repeats some."""
 
-    node: Shell
+    node: Node
     slot_key: SlotKey
     runner: Callable[[], AppRunner]
-    listeners: list[Callable[[KeptService, SlotEntry, Turn], None]]
+    listeners: list[Callable[[HostedService, SlotEntry, Turn], None]]
 
 
-class KeptService:
+class HostedService:
     """Whoever uses `program` sets `used_ms`."""
 
-    def __init__(self, tools: KeeperTools, record: ServiceRecord, key: ServiceKey) -> None:
+    def __init__(self, tools: HostContext, record: ServiceRecord, key: ServiceKey) -> None:
         node = self._node = tools.node
         self.key = key
-        self.rows = ServiceRows(node.calendar.rows, record.service, key)
+        self.rows = ServiceRows(node.expiry_index.rows, record.service, key)
         self.place = MemberPlace(node, tools.slot_key, record)
-        self.replica = ServiceReplica(node, self.rows, tools.runner(), lambda: self.record, self.go_on)
+        self.replica = ServiceReplica(node, self.rows, tools.runner(), lambda: self.record, self.make_progress)
         self.intake = MessageIntake(self.place, self.replica)
-        self.order = SlotOrder(self.place, self.replica, self.intake, self.rows, self.go_on)
-        self.vowing = Vowing(self.place, self.order, self.intake, self.replica)
+        self.order = SlotOrder(self.place, self.replica, self.intake, self.rows, self.make_progress)
+        self.view_change = ViewChange(self.place, self.order, self.intake, self.replica)
         self.used_ms: int | None = None
         self._listeners = tools.listeners
         self._alarm: asyncio.TimerHandle | None = None
@@ -80,11 +81,11 @@ class KeptService:
         self.place.record = record
         if is_next_term:
             self.order.enter(turn)
-            self.vowing.enter()
+            self.view_change.enter()
             self.intake.enter()
-        self.go_on(turn)
+        self.make_progress(turn)
 
-    def go_on(self, turn: Turn) -> None:
+    def make_progress(self, turn: Turn) -> None:
         """A fault in a slot must not keep this member from ending the term, or its caller from saving the next."""
         if not self._is_closed:
             self._wake_in(BUSY_MS)
@@ -93,9 +94,9 @@ class KeptService:
 
     def _move_slots(self, turn: Turn) -> None:
         self._commit(turn)
-        if self.order.go_on(turn):
+        if self.order.make_progress(turn):
             self._commit(turn)
-            self.order.go_on(turn)
+            self.order.make_progress(turn)
 
     def _keep_time(self, turn: Turn) -> None:
         now = self._node.now()
@@ -103,7 +104,7 @@ class KeptService:
         if now - self._looked_ms >= BUSY_MS:
             self._looked_ms = now
             self._look(turn)
-        self.vowing.go_on(turn)
+        self.view_change.make_progress(turn)
         if (tick_ms := self.order.tick_in_ms()) is not None and tick_ms > 0:
             self._wake_in(tick_ms)
 
@@ -117,10 +118,10 @@ class KeptService:
     def _look(self, turn: Turn) -> None:
         self.intake.look(turn)
         self.order.look(turn)
-        self.vowing.look(turn)
+        self.view_change.look(turn)
         if self.used_ms is not None and self._node.now() - self.used_ms > ASLEEP_MS and not self.replica.is_running:
             self.used_ms = None
-            self._node.errand(self.record.service, self.program.runner.close())
+            self._node.spawn_contained(self.record.service, self.program.runner.close())
 
     def _wake_in(self, delay_ms: int) -> None:
         due_ms = self._node.now() + delay_ms
@@ -131,9 +132,9 @@ class KeptService:
 
     def _ring(self) -> None:
         self._alarm = None
-        is_busy = self.order.is_awake or self.intake.waiting or self.replica.is_behind or self.vowing.is_under_way
+        is_busy = self.order.is_awake or self.intake.waiting or self.replica.is_behind or self.view_change.is_under_way
         if is_busy or self._node.now() - self._looked_ms >= IDLE_MS or self.order.is_tick_near(IDLE_MS):
-            self._node.put(self.go_on)
+            self._node.put(self.make_progress)
         else:
             self._wake_in(max(1, self._looked_ms + IDLE_MS - self._node.now()))
 

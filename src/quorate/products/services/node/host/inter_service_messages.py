@@ -13,14 +13,14 @@ from itertools import islice
 from quorate.errors import NoNetwork
 from quorate.hosting.chain import message_id
 from quorate.hosting.keys import has_signed
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.codec import decode
 from quorate.model.service import ServiceRecord
 from quorate.model.service_replication import LetterSent, MessageServed, NamedLetter
 from quorate.model.service_slot import SeatSignature, SlotEntry
 from quorate.model.units import DAY_MS, Digest, NodeId
 from quorate.node.loop_turn import Turn
-from quorate.products.services.node.host.hosted_service import KeeperTools, KeptService
+from quorate.products.services.node.host.hosted_service import HostContext, HostedService
 from quorate.products.services.node.host.rows import UNSENT
 from quorate.products.services.node.records import ServiceRecords
 from quorate.products.services.rules.inter_service_messages import letter_message, named_letter
@@ -45,7 +45,7 @@ class _Delivery:
 class ServiceLetters:
     """The letters of all services of one member."""
 
-    def __init__(self, tools: KeeperTools, services: dict[Digest, KeptService]) -> None:
+    def __init__(self, tools: HostContext, services: dict[Digest, HostedService]) -> None:
         self._node, self._key, self._services = tools.node, tools.slot_key, services
         self._records = tools.node.part(ServiceRecords)
         self._under_way: dict[Digest, set[bytes]] = {}
@@ -68,17 +68,17 @@ class ServiceLetters:
             self._collected = {service: one for service, one in self._collected.items() if one}
             await asyncio.sleep(LOOK_S)
 
-    def _committed(self, kept: KeptService, entry: SlotEntry, turn: Turn) -> None:
+    def _committed(self, kept: HostedService, entry: SlotEntry, turn: Turn) -> None:
         for row in kept.history.letter_rows(entry):
             self._begin(kept, row)
 
-    def _begin(self, kept: KeptService, row: bytes) -> None:
+    def _begin(self, kept: HostedService, row: bytes) -> None:
         rows = self._under_way.setdefault(kept.record.service, set())
         if row not in rows and len(rows) < UNDER_WAY_MAX and kept.rows.has(UNSENT, row):
             rows.add(row)
-            self._node.errand(kept.record.service, self._send(kept, row))
+            self._node.spawn_contained(kept.record.service, self._send(kept, row))
 
-    async def _send(self, kept: KeptService, row: bytes) -> None:
+    async def _send(self, kept: HostedService, row: bytes) -> None:
         try:
             if found := kept.history.letter_of(row):
                 await self._deliver(kept, named_letter(kept.key, found[0]), found[1] + DAY_MS)
@@ -86,7 +86,7 @@ class ServiceLetters:
         finally:
             self._under_way[kept.record.service].discard(row)
 
-    async def _deliver(self, kept: KeptService, named: NamedLetter, until_ms: int) -> None:
+    async def _deliver(self, kept: HostedService, named: NamedLetter, until_ms: int) -> None:
         key, pause_s = message_id(letter_message(kept.record, named)), AGAIN_S_MIN
         delivery = self._deliveries[key] = _Delivery()
         try:
@@ -116,7 +116,7 @@ class ServiceLetters:
                 raise
             return known
 
-    def _answered(self, letter: Letter, turn: Turn) -> None:
+    def _answered(self, letter: Message, turn: Turn) -> None:
         delivery = self._deliveries and self._deliveries.get(decode(letter.body, MessageServed).answered.message)
         if delivery and delivery.to and delivery.to.seat_of(letter.sender):
             delivery.answered.add(letter.sender)
@@ -125,7 +125,7 @@ class ServiceLetters:
 
     # Receiving
 
-    def _arrived(self, letter: Letter, turn: Turn) -> None:
+    def _arrived(self, letter: Message, turn: Turn) -> None:
         sent = decode(letter.body, LetterSent)
         kept, named = self._services.get(sent.to), sent.named
         if kept is None or named.letter.to != kept.record.name:
@@ -139,7 +139,7 @@ class ServiceLetters:
             signatures = self._collect(sender, named, SeatSignature(letter.sender, sent.signature))
             for one in signatures:
                 kept.intake.sent(one.member, letter_message(sender, named, signatures), turn)
-            kept.go_on(turn)
+            kept.make_progress(turn)
 
     def _collect(self, sender: ServiceRecord, named: NamedLetter, new: SeatSignature) -> list[SeatSignature]:
         """The signatures of a letter, once they are enough."""

@@ -14,7 +14,7 @@ import msgspec
 
 from quorate.model.service import ServiceRecord
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.rows import pack, unpack
 
 _ROW = ("service", b"lost terms")
@@ -31,7 +31,7 @@ class LostTerms:
         self.known = asyncio.Event()
         self._last = _LastLost({})
 
-    def restore(self, node: Shell, turn: Turn) -> None:
+    def restore(self, node: Node, turn: Turn) -> None:
         if node.service.is_recovering:
             turn.save(*_ROW, None)  # the recovery may end before the ledger has named the seats
         elif row := node.ports.store.load(*_ROW):

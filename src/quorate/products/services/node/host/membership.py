@@ -9,13 +9,13 @@ from quorate.model.codec import Value
 from quorate.model.service import ServiceRecord
 from quorate.model.units import NodeId
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 
 
 class MemberPlace:
     """`heard` has the time of the last letter of each member about this service."""
 
-    def __init__(self, node: Shell, key: SlotKey, record: ServiceRecord) -> None:
+    def __init__(self, node: Node, key: SlotKey, record: ServiceRecord) -> None:
         self.node, self.key, self.record = node, key, record
         self.own = node.node_id
         self.heard: dict[NodeId, int] = {}

@@ -15,7 +15,7 @@ from weakref import WeakKeyDictionary
 from quorate.errors import QuorateError
 from quorate.hosting.chain import milestone_of, read_statement
 from quorate.hosting.merkle_dag import FOLDER, Branch, reached
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.codec import Value, decode
 from quorate.model.service_admin_calls import CALL_BYTES_MAX
 from quorate.model.service_reads import (
@@ -39,10 +39,10 @@ from quorate.model.service_slot import SENT_BYTES_MAX, ServiceHead, SlotEntry
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.model.web import READING_METHODS, WebRequest
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.timers import set_within
 from quorate.products.services.node.host.event_streams import MemberStreams
-from quorate.products.services.node.host.hosted_service import KeptService
+from quorate.products.services.node.host.hosted_service import HostedService
 from quorate.products.services.rules.admission import TIME_OFF_MS_MAX, is_visitors_request
 from quorate.products.services.rules.read_load import ReadMeter
 from quorate.products.services.rules.slot_execution import WROTE
@@ -80,23 +80,23 @@ class _Reads:
 class MemberReading:
     """`committed` must get every entry."""
 
-    def __init__(self, node: Shell, services: Mapping[Digest, KeptService]) -> None:
+    def __init__(self, node: Node, services: Mapping[Digest, HostedService]) -> None:
         self._node, self._services = node, services
-        self._reads: WeakKeyDictionary[KeptService, _Reads] = WeakKeyDictionary()
+        self._reads: WeakKeyDictionary[HostedService, _Reads] = WeakKeyDictionary()
         self._on(AskOutlook, self._outlook_asked)
         self._on(AskRead, self._read_asked)
         self._on(AskSitePieces, self._pieces_asked)
         self._on(AskEvents, self._events_asked)
 
-    def load(self, kept: KeptService) -> int:
+    def load(self, kept: HostedService) -> int:
         """From 0 to 1000 (see `ReadMeter`)."""
         return self._of(kept).meter.load(self._node.now())
 
-    async def notes(self, kept: KeptService, ask: AskReadNotes) -> ReadNotes:
+    async def notes(self, kept: HostedService, ask: AskReadNotes) -> ReadNotes:
         reads = self._of(kept)
         return ReadNotes(reads.count, self.load(kept), tuple(reads.notes.values()))
 
-    def committed(self, kept: KeptService, entry: SlotEntry, turn: Turn) -> None:
+    def committed(self, kept: HostedService, entry: SlotEntry, turn: Turn) -> None:
         reads, now = self._of(kept), self._node.now()
         reads.moved.set()
         reads.moved.clear()
@@ -107,40 +107,40 @@ class MemberReading:
                 if now < until:
                     turn.send(gateway, self._outlook(kept, nonce), after_save=False)
 
-    def _of(self, kept: KeptService) -> _Reads:
+    def _of(self, kept: HostedService) -> _Reads:
         if kept not in self._reads:
             self._reads[kept] = _Reads()
         return self._reads[kept]
 
-    def _on(self, kind: type[Asked], answer: Callable[[KeptService, NodeId, Asked], Value | None]) -> None:
-        def read(letter: Letter, turn: Turn) -> None:
-            ask = decode(letter.body, kind)
+    def _on(self, kind: type[Asked], answer: Callable[[HostedService, NodeId, Asked], Value | None]) -> None:
+        def read(message: Message, turn: Turn) -> None:
+            ask = decode(message.body, kind)
             kept, said = self._services.get(ask.service), None
             # A former member gets no more messages, so its state grows old.
             if kept and self._node.node_id in kept.record.members:
-                said = answer(kept, letter.sender, ask)
+                said = answer(kept, message.sender, ask)
             elif isinstance(ask, AskRead | AskSitePieces):
                 said = ReadPassed(ask.nonce, "unable")
             if said is not None:
-                turn.send(letter.sender, said, after_save=False)
+                turn.send(message.sender, said, after_save=False)
 
         self._node.read(kind, read)
 
-    def _events_asked(self, kept: KeptService, gateway: NodeId, ask: AskEvents) -> Value | None:
+    def _events_asked(self, kept: HostedService, gateway: NodeId, ask: AskEvents) -> Value | None:
         return self._of(kept).streams.asked(gateway, ask, kept.head.count, self._node.now())
 
     # Sites
 
-    def _outlook_asked(self, kept: KeptService, gateway: NodeId, ask: AskOutlook) -> Value:
+    def _outlook_asked(self, kept: HostedService, gateway: NodeId, ask: AskOutlook) -> Value:
         self._of(kept).watching[gateway] = ask.nonce, self._node.now() + LEASE_MS
         return self._outlook(kept, ask.nonce)
 
-    def _outlook(self, kept: KeptService, nonce: bytes) -> OutlookShown:
+    def _outlook(self, kept: HostedService, nonce: bytes) -> OutlookShown:
         record, site = kept.record, _site_of(kept, kept.head)
         version = kept.head.version
         return OutlookShown(record.service, nonce, record.revision, version, site, kept.why_halted(), self.load(kept))
 
-    def _note_site(self, kept: KeptService) -> None:
+    def _note_site(self, kept: HostedService) -> None:
         """Ends the time of former sites. The pieces of a site are listed when the first of them is asked for."""
         reads, now, present = self._of(kept), self._node.now(), _site_of(kept, kept.head)
         reads.sites = {
@@ -149,7 +149,7 @@ class MemberReading:
             if until is None or now < until
         }
 
-    def _pieces_asked(self, kept: KeptService, gateway: NodeId, ask: AskSitePieces) -> Value:
+    def _pieces_asked(self, kept: HostedService, gateway: NodeId, ask: AskSitePieces) -> Value:
         if kept.why_halted():
             return ReadPassed(ask.nonce, "halted")
         self._note_site(kept)
@@ -166,7 +166,7 @@ class MemberReading:
 
     # Reads
 
-    def _read_asked(self, kept: KeptService, gateway: NodeId, ask: AskRead) -> Value | None:
+    def _read_asked(self, kept: HostedService, gateway: NodeId, ask: AskRead) -> Value | None:
         reads = self._of(kept)
         if (gateway, ask.nonce) in reads.under_way:
             return None
@@ -178,10 +178,10 @@ class MemberReading:
             return ReadPassed(ask.nonce, "busy")
         reads.under_way.add((gateway, ask.nonce))
         reads.by_gateway[gateway] += 1
-        self._node.errand(gateway, self._answer(kept, gateway, ask))
+        self._node.spawn_contained(gateway, self._answer(kept, gateway, ask))
         return None
 
-    async def _answer(self, kept: KeptService, gateway: NodeId, ask: AskRead) -> None:
+    async def _answer(self, kept: HostedService, gateway: NodeId, ask: AskRead) -> None:
         reads = self._of(kept)
         try:
             found = await self._read_in_turn(kept, ask)
@@ -194,7 +194,7 @@ class MemberReading:
         said = ReadPassed(ask.nonce, found) if isinstance(found, str) else found
         self._node.put(lambda turn: turn.send(gateway, said, after_save=False))
 
-    async def _read_in_turn(self, kept: KeptService, ask: AskRead) -> ReadServed | PassReason:
+    async def _read_in_turn(self, kept: HostedService, ask: AskRead) -> ReadServed | PassReason:
         reads, now = self._of(kept), self._node.now
         # Before message 0 there is no program. A restarted member knows that it is behind.
         least = ask.again.at.count if ask.again else max(1, ask.least, kept.replica.target.count)
@@ -209,7 +209,7 @@ class MemberReading:
                 return await self._read(kept, ask)
         return "busy"
 
-    async def _read(self, kept: KeptService, ask: AskRead) -> ReadServed | PassReason:
+    async def _read(self, kept: HostedService, ask: AskRead) -> ReadServed | PassReason:
         node, reads, time_ms = self._node, self._of(kept), self._node.ports.clock.now_ms()
         head = _head_of(kept, ask.again, time_ms) if ask.again else kept.head
         if isinstance(head, str):
@@ -227,12 +227,12 @@ class MemberReading:
         return ReadServed(ask.nonce, moment, end.reply, kept.place.key.sign(read_statement(ask, moment, end.reply)))
 
 
-def _site_of(kept: KeptService, head: ServiceHead) -> Digest | None:
+def _site_of(kept: HostedService, head: ServiceHead) -> Digest | None:
     release = kept.program.release(head)
     return release.files if release and release.kind == "site" else None
 
 
-def _head_of(kept: KeptService, moment: ReadMoment, now: int) -> ServiceHead | PassReason:
+def _head_of(kept: HostedService, moment: ReadMoment, now: int) -> ServiceHead | PassReason:
     """`unknown` counts against the first reader. A true head that is no longer at hand must not."""
     at = moment.at
     if not now - AGAIN_MS <= moment.time_ms <= now + 2 * TIME_OFF_MS_MAX:

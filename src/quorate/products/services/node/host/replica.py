@@ -18,12 +18,12 @@ from quorate.model.service import ServiceRecord
 from quorate.model.service_slot import AgreedSlot, MessageSlot, Milestone, ServiceHead, ServiceMessage, SlotEntry
 from quorate.model.units import MIB, Digest
 from quorate.node.loop_turn import Turn, Work
-from quorate.node.node import Shell
-from quorate.products.services.node.host.chunk_store import PieceShelf
+from quorate.node.node import Node
+from quorate.products.services.node.host.chunk_store import ChunkStore
 from quorate.products.services.node.host.history import HistoryGap, ServiceHistory
 from quorate.products.services.node.host.pending_messages import MESSAGES_MAX
 from quorate.products.services.node.host.rows import OWN, ServiceRows
-from quorate.products.services.node.host.state_transfer import CatchingUp, releases_in
+from quorate.products.services.node.host.state_transfer import StateTransfer, releases_in
 from quorate.products.services.node.host.uploads import ServiceUploads
 from quorate.products.services.rules.admission import message_bytes
 from quorate.products.services.rules.owner_signatures import order_in
@@ -45,13 +45,13 @@ _SNAPSHOT = b"snapshot"
 
 class ServiceReplica:
     """`at` is the place of `head`. `ran` is an entry after it that is not agreed yet. `target` is the furthest place
-    that is known to be agreed. `go_on` is called in a turn whenever work beside the loop has ended."""
+    that is known to be agreed. `make_progress` is called in a turn whenever work beside the loop has ended."""
 
     def __init__(
-        self, node: Shell, rows: ServiceRows, runner: AppRunner, record: Callable[[], ServiceRecord], go_on: Work
+        self, node: Node, rows: ServiceRows, runner: AppRunner, record: Callable[[], ServiceRecord], make_progress: Work
     ) -> None:
-        self._node, self._rows, self._record, self._go_on = node, rows, record, go_on
-        self.shelf, self.history = PieceShelf(rows), ServiceHistory(rows)
+        self._node, self._rows, self._record, self._go_on = node, rows, record, make_progress
+        self.shelf, self.history = ChunkStore(rows), ServiceHistory(rows)
         self.program = ServiceProgram(rows.key, runner, self.shelf)
         saved = rows.load(OWN, _SNAPSHOT)
         self.head = self._saved = decode(saved, ServiceHead) if saved else first_head(record().service)
@@ -62,7 +62,7 @@ class ServiceReplica:
         self._malformed = deque[Digest](maxlen=MESSAGES_MAX)
         self.moved_ms = self._saved_ms = node.now()
         self._behind_ms: int | None = None
-        self._others = CatchingUp(node, rows.key, record, self.shelf, self.history)
+        self._others = StateTransfer(node, rows.key, record, self.shelf, self.history)
         self._backlog: OrderedDict[Digest, MessageSlot] = OrderedDict()
         self._backlog_bytes = 0
         self._proofs: OrderedDict[Digest, AgreedSlot] = OrderedDict()
@@ -229,7 +229,7 @@ class ServiceReplica:
             await work()
         except Exception as fault:
             if name == "run" or not isinstance(fault, QuorateError):
-                self._node.complaints.note(self.head.service, fault)
+                self._node.fault_log.note(self.head.service, fault)
             await asyncio.sleep(AGAIN_S)
             if name == "run" and self.is_behind:
                 await self._work("snapshot", self._take_snapshot)

@@ -47,9 +47,9 @@ class SlotOrder:
     vows in each that it enters."""
 
     def __init__(
-        self, place: MemberPlace, replica: ServiceReplica, intake: MessageIntake, rows: ServiceRows, go_on: Work
+        self, place: MemberPlace, replica: ServiceReplica, intake: MessageIntake, rows: ServiceRows, make_progress: Work
     ) -> None:
-        self._place, self._replica, self._intake, self._rows, self._go_on = place, replica, intake, rows, go_on
+        self._place, self._replica, self._intake, self._rows, self._go_on = place, replica, intake, rows, make_progress
         self._now, self._civil = place.node.now, place.node.ports.clock.now_ms
         row = rows.load(OWN, _SAVED)
         if row is None and rows.has(OWN, _SAVED):
@@ -169,7 +169,7 @@ class SlotOrder:
 
     # Steps
 
-    def go_on(self, turn: Turn) -> bool:
+    def make_progress(self, turn: Turn) -> bool:
         """Returns whether the replica has something new to do."""
         before = self.state
         self._sign(turn)

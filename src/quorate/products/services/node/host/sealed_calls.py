@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 from quorate.errors import NotAllowed, NotServing, QuorateError
 from quorate.hosting.chain import message_id
 from quorate.hosting.merkle_dag import RELEASE, RELEASE_BRANCHES_MAX, Branch, lacking, release_of
-from quorate.model.codec import Value, decode, noun, noun_in
+from quorate.model.codec import Value, decode, type_tag, type_tag_in
 from quorate.model.service_admin_calls import (
     CALL_BYTES_MAX,
     CALL_PIECES_MAX,
@@ -31,9 +31,9 @@ from quorate.model.service_receipt import AskAttested
 from quorate.model.units import NodeId
 from quorate.model.web import LINE_CHARACTERS_MAX, WebReply, sentence
 from quorate.node.loop_turn import in_turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.products.services.node.host.answer_signatures import attested
-from quorate.products.services.node.host.hosted_service import KeptService
+from quorate.products.services.node.host.hosted_service import HostedService
 from quorate.products.services.node.host.state_transfer import save_rows
 from quorate.products.services.rules.owner_signatures import is_owners_permit
 from quorate.products.services.rules.sealed_calls import question_in, sealed_reply
@@ -48,9 +48,9 @@ ORDER_S = 120
 class SealedQuestions:
     """`add` names the answer to a kind of question. An answer may raise a QuorateError: the caller gets its text."""
 
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: Node) -> None:
         self._node = node
-        self._answers: dict[str, tuple[type[Value], Callable[[KeptService, Any], Awaitable[Value]], bool]] = {}
+        self._answers: dict[str, tuple[type[Value], Callable[[HostedService, Any], Awaitable[Value]], bool]] = {}
         self._under_way: set[tuple[NodeId, bytes]] = set()
         self.add(AskHead, _head, for_members=True)
         self.add(AskHistory, _history, for_members=True)
@@ -61,21 +61,21 @@ class SealedQuestions:
         self.add(AskAttested, partial(attested, node))
 
     def add(
-        self, kind: type[Q], answer: Callable[[KeptService, Q], Awaitable[Value]], *, for_members: bool = False
+        self, kind: type[Q], answer: Callable[[HostedService, Q], Awaitable[Value]], *, for_members: bool = False
     ) -> None:
-        self._answers[noun(kind)] = kind, answer, for_members
+        self._answers[type_tag(kind)] = kind, answer, for_members
 
-    def called(self, kept: KeptService, sender: NodeId, call: SealedCall) -> None:
+    def called(self, kept: HostedService, sender: NodeId, call: SealedCall) -> None:
         """A call that is repeated while its answer is under way is answered once."""
         under_way = self._under_way
         if (sender, call.nonce) not in under_way and sum(caller == sender for caller, _ in under_way) < CALLS_MAX:
             body = question_in(kept.key, call)
             under_way.add((sender, call.nonce))
-            self._node.errand(sender, self._reply(kept, sender, call, body))
+            self._node.spawn_contained(sender, self._reply(kept, sender, call, body))
 
-    async def _reply(self, kept: KeptService, sender: NodeId, call: SealedCall, body: bytes) -> None:
+    async def _reply(self, kept: HostedService, sender: NodeId, call: SealedCall, body: bytes) -> None:
         try:
-            kind, answer, for_members = self._answers.get(noun_in(body)) or _unknown()
+            kind, answer, for_members = self._answers.get(type_tag_in(body)) or _unknown()
             if not (for_members and sender in kept.record.members):
                 self._require_permit(kept, sender, call)
             said = await answer(kept, decode(body, kind))
@@ -85,20 +85,20 @@ class SealedQuestions:
             self._under_way.discard((sender, call.nonce))
         self._node.put(lambda turn: turn.send(sender, sealed_reply(kept.key, call, said), after_save=False))
 
-    def _require_permit(self, kept: KeptService, sender: NodeId, call: SealedCall) -> None:
+    def _require_permit(self, kept: HostedService, sender: NodeId, call: SealedCall) -> None:
         """A former member still has the key, and so has whoever stole the owner's old device."""
         node, permit = self._node, call.permit
         is_valid = permit is not None and permit.node == sender and permit.expires_ms > node.ports.clock.now_ms()
         if permit is None or not is_valid or not is_owners_permit(kept.record, node.network, permit):
             raise NotAllowed("this node has no valid permit of the owner", field="permit")
 
-    async def _upload(self, kept: KeptService, given: PiecesGiven) -> PiecesLacking:
+    async def _upload(self, kept: HostedService, given: PiecesGiven) -> PiecesLacking:
         _require_running(kept)
         kept.replica.uploads.store(given.pieces)
         await in_turn(self._node.put, save_rows)
         return PiecesLacking(())
 
-    async def _prepared(self, kept: KeptService, ask: AskPrepared) -> PiecesLacking | WebReply:
+    async def _prepared(self, kept: HostedService, ask: AskPrepared) -> PiecesLacking | WebReply:
         _require_running(kept)
         shelf, runner = kept.replica.shelf, kept.program.runner
         wanted = lacking(shelf, [Branch(ask.release, RELEASE)], RELEASE_BRANCHES_MAX)
@@ -109,13 +109,13 @@ class SealedQuestions:
             return sentence(422, NO_START + fault)
         return PiecesLacking(())
 
-    async def _ordered(self, kept: KeptService, ask: AskOrdered) -> MessageDone:
+    async def _ordered(self, kept: HostedService, ask: AskOrdered) -> MessageDone:
         node, key = self._node, message_id(ask.message)
         for _ in range(ORDER_S):
             if not kept.history.has_message(key) and (refusal := kept.intake.take(node.node_id, key, ask.message)):
                 raise NotServing(refusal.body.decode().strip(), field="service")
             outcome = kept.intake.outcome(key)
-            node.put(kept.go_on)
+            node.put(kept.make_progress)
             await asyncio.wait([outcome], timeout=1)
             if outcome.done() and not outcome.cancelled():
                 return MessageDone(outcome.result().answered, outcome.result().reply)
@@ -126,20 +126,20 @@ def _unknown() -> Any:
     raise NotServing("this member does not know the question", field="question")
 
 
-def _require_running(kept: KeptService) -> None:
+def _require_running(kept: HostedService) -> None:
     if reason := kept.why_halted():
         raise NotServing(reason, field="service")
 
 
-async def _head(kept: KeptService, ask: AskHead) -> HeadShown:
+async def _head(kept: HostedService, ask: AskHead) -> HeadShown:
     return HeadShown(kept.head)
 
 
-async def _history(kept: KeptService, ask: AskHistory) -> Value:
+async def _history(kept: HostedService, ask: AskHistory) -> Value:
     return kept.history.part(ask)
 
 
-async def _pieces(kept: KeptService, ask: AskPieces) -> PiecesGiven:
+async def _pieces(kept: HostedService, ask: AskPieces) -> PiecesGiven:
     found, size_bytes = list[bytes](), 0
     for piece in filter(None, map(kept.replica.shelf.get, ask.digests)):
         if (size_bytes := size_bytes + len(piece)) > CALL_BYTES_MAX:

@@ -15,7 +15,7 @@ import msgspec
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import NoNetwork
 from quorate.hosting.keys import ServiceKey, SlotKey
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.codec import V, decode
 from quorate.model.offer import HostingOffer
 from quorate.model.service import ServiceRecord
@@ -25,10 +25,10 @@ from quorate.model.service_release import AskServiceKey, GiveServiceKey
 from quorate.model.service_replication import LeaderDoubted, MessageSent, SeatBeat, SlotOpened, SlotRan, VowGiven
 from quorate.model.units import Digest, MicroCredits, NodeId
 from quorate.node.loop_turn import Turn, in_turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.rows import pack, unpack
 from quorate.products.services.node.host.billing import ServiceBills
-from quorate.products.services.node.host.hosted_service import KeeperTools, KeptService
+from quorate.products.services.node.host.hosted_service import HostContext, HostedService
 from quorate.products.services.node.host.inter_service_messages import ServiceLetters
 from quorate.products.services.node.host.lost_terms import LostTerms
 from quorate.products.services.node.host.reads import MemberReading
@@ -50,15 +50,15 @@ class _Seated(msgspec.Struct, frozen=True):
     key: GiveServiceKey
 
 
-class ServiceKeeper:
-    """`services` are those whose key is here. The `listeners` get their entries (see `KeeperTools`)."""
+class ServiceHost:
+    """`services` are those whose key is here. The `listeners` get their entries (see `HostContext`)."""
 
-    def __init__(self, node: Shell, seal_key: SealKey, runner: Callable[[], AppRunner], prices: Sequence[int]) -> None:
+    def __init__(self, node: Node, seal_key: SealKey, runner: Callable[[], AppRunner], prices: Sequence[int]) -> None:
         self.node, self.slot_key = node, SlotKey(seal_key)
         self.offer = HostingOffer(self.slot_key.public, *map(MicroCredits, prices))
-        self.services: dict[Digest, KeptService] = {}
+        self.services: dict[Digest, HostedService] = {}
         self.questions = SealedQuestions(node)
-        self._tools = KeeperTools(node, self.slot_key, runner, [])
+        self._tools = HostContext(node, self.slot_key, runner, [])
         self.listeners = self._tools.listeners
         self.reading = MemberReading(node, self.services)
         self.listeners.append(self.reading.committed)
@@ -70,7 +70,7 @@ class ServiceKeeper:
         self._joining: set[Digest] = set()
         self._leaving: set[Digest] = set()
         self._lost = LostTerms()
-        self._stirred: dict[Digest, KeptService] = {}
+        self._stirred: dict[Digest, HostedService] = {}
         self._bills = ServiceBills(node, self.slot_key, self.services, self.reading.load)
         self._records.listeners.append(self._learned)
         node.part(MemberCalls)
@@ -81,8 +81,8 @@ class ServiceKeeper:
         self._read(SlotOpened, lambda said: said.signed.lead, lambda kept: kept.order.slot_opened)
         self._read(SlotRan, lambda said: said.result, lambda kept: kept.order.slot_ran)
         self._read(SeatBeat, lambda said: said, lambda kept: kept.order.seat_beat)
-        self._read(LeaderDoubted, lambda said: said, lambda kept: kept.vowing.doubted)
-        self._read(VowGiven, lambda said: said.signed.vow, lambda kept: kept.vowing.vow_given)
+        self._read(LeaderDoubted, lambda said: said, lambda kept: kept.view_change.doubted)
+        self._read(VowGiven, lambda said: said.signed.vow, lambda kept: kept.view_change.vow_given)
 
     def restore(self, turn: Turn) -> None:
         node = self.node
@@ -102,13 +102,13 @@ class ServiceKeeper:
         self,
         kind: type[V],
         about: Callable[[V], Any],
-        reader: Callable[[KeptService], Callable[[NodeId, V, Turn], None]],
+        reader: Callable[[HostedService], Callable[[NodeId, V, Turn], None]],
     ) -> None:
         """`about` finds the part of a member's letter that names service and term."""
 
-        def read(letter: Letter, turn: Turn) -> None:
-            said = decode(letter.body, kind)
-            kept, sender = self.services.get(about(said).service), letter.sender
+        def read(message: Message, turn: Turn) -> None:
+            said = decode(message.body, kind)
+            kept, sender = self.services.get(about(said).service), message.sender
             if kept is None or about(said).term > kept.record.term:
                 self._records.refresh(about(said).service, sender)
             if kept is None or not (sender in kept.record.members or (kind is SlotOpened and kept.record.first)):
@@ -120,27 +120,27 @@ class ServiceKeeper:
 
         self.node.read(kind, read)
 
-    def _message_sent(self, letter: Letter, turn: Turn) -> None:
-        sent = decode(letter.body, MessageSent)
+    def _message_sent(self, message: Message, turn: Turn) -> None:
+        sent = decode(message.body, MessageSent)
         if kept := self.services.get(sent.service):
-            kept.intake.sent(letter.sender, sent.message, turn)
+            kept.intake.sent(message.sender, sent.message, turn)
             self._soon(kept)
 
-    def _soon(self, kept: KeptService) -> None:
+    def _soon(self, kept: HostedService) -> None:
         """After the other letters of this turn, so that their messages share a slot."""
         self._stirred[kept.record.service] = kept
 
     def end_of_turn(self, turn: Turn) -> None:
         while self._stirred:
             service, kept = self._stirred.popitem()
-            self.node.attempt(service, kept.go_on, turn)
+            self.node.attempt(service, kept.make_progress, turn)
 
-    def _called(self, letter: Letter, turn: Turn) -> None:
-        call = decode(letter.body, SealedCall)
+    def _called(self, message: Message, turn: Turn) -> None:
+        call = decode(message.body, SealedCall)
         if (kept := self.services.get(call.service)) is None:
-            turn.send(letter.sender, SealedReply(call.service, call.nonce, b""), after_save=False)
+            turn.send(message.sender, SealedReply(call.service, call.nonce, b""), after_save=False)
         elif call.member == self.node.node_id:
-            self.questions.called(kept, letter.sender, call)
+            self.questions.called(kept, message.sender, call)
 
     # Joining
 
@@ -168,14 +168,14 @@ class ServiceKeeper:
             self._unkeyed[service] = record
         elif service not in self._joining:
             self._joining.add(service)
-            self.node.errand(service, self._join(service))
+            self.node.spawn_contained(service, self._join(service))
 
-    def _changed(self, kept: KeptService, record: ServiceRecord, turn: Turn) -> None:
+    def _changed(self, kept: HostedService, record: ServiceRecord, turn: Turn) -> None:
         kept.order.is_forgetful = self._lost.has_term_of(record)
         kept.changed(record, turn)
         if not self._is_in(record) and record.service not in self._leaving:
             self._leaving.add(record.service)
-            self.node.errand(record.service, self._leave(kept))
+            self.node.spawn_contained(record.service, self._leave(kept))
 
     def _is_in(self, record: ServiceRecord) -> bool:
         return record.status != "ended" and self.node.node_id in record.members
@@ -199,26 +199,26 @@ class ServiceKeeper:
             self.node.put(partial(ask, record.members))
             await asyncio.sleep(pause_s := min(2 * pause_s, 30 * ASK_KEY_S))
 
-    def _key_asked(self, letter: Letter, turn: Turn) -> None:
-        service = decode(letter.body, AskServiceKey).service
+    def _key_asked(self, message: Message, turn: Turn) -> None:
+        service = decode(message.body, AskServiceKey).service
         if (kept := self.services.get(service)) is None:
             return
-        if (seat := kept.record.seat_or_copy_of(letter.sender)) is None:
-            self._records.refresh(service, letter.sender)
+        if (seat := kept.record.seat_or_copy_of(message.sender)) is None:
+            self._records.refresh(service, message.sender)
         else:
-            turn.send(letter.sender, kept.key.given_to(service, seat), after_save=False)
+            turn.send(message.sender, kept.key.given_to(service, seat), after_save=False)
 
-    def _key_given(self, letter: Letter, turn: Turn) -> None:
-        given = decode(letter.body, GiveServiceKey)
+    def _key_given(self, message: Message, turn: Turn) -> None:
+        given = decode(message.body, GiveServiceKey)
         if record := self._unkeyed.get(given.service):
-            self._keep(record, given, turn).go_on(turn)
+            self._keep(record, given, turn).make_progress(turn)
             del self._unkeyed[given.service]
             turn.save(RECORD, given.service, pack(_Seated(record, given)))
         elif given.service not in self.services:
-            self._records.refresh(given.service, letter.sender)
+            self._records.refresh(given.service, message.sender)
 
-    def _keep(self, record: ServiceRecord, given: GiveServiceKey, turn: Turn) -> KeptService:
-        kept = KeptService(self._tools, record, ServiceKey.taken(given, record, self._seal_key))
+    def _keep(self, record: ServiceRecord, given: GiveServiceKey, turn: Turn) -> HostedService:
+        kept = HostedService(self._tools, record, ServiceKey.taken(given, record, self._seal_key))
         self.services[record.service], self._keys[record.service] = kept, given
         self._bills.begin(kept)
         if self._lost.has_term_of(record):
@@ -227,7 +227,7 @@ class ServiceKeeper:
 
     # Leaving
 
-    async def _leave(self, kept: KeptService) -> None:
+    async def _leave(self, kept: HostedService) -> None:
         service = kept.record.service
         await asyncio.sleep(0 if kept.record.status == "ended" else HANDING_OVER_S)
         if not self._is_in(kept.record):

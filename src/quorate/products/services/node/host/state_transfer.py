@@ -21,8 +21,8 @@ from quorate.model.service_admin_calls import CALL_PIECES_MAX, AskPieces, Histor
 from quorate.model.service_slot import Milestone, SlotEntry
 from quorate.model.units import AMOUNT_MAX, DIGEST_BYTES, Digest, NodeId
 from quorate.node.loop_turn import Turn, in_turn
-from quorate.node.node import Shell
-from quorate.products.services.node.host.chunk_store import PieceShelf
+from quorate.node.node import Node
+from quorate.products.services.node.host.chunk_store import ChunkStore
 from quorate.products.services.node.host.history import HistoryGap, ServiceHistory
 from quorate.products.services.node.host.uploads import ServiceUploads
 from quorate.products.services.node.member_calls import MemberCalls
@@ -43,15 +43,15 @@ def releases_in(entry: SlotEntry) -> tuple[Digest, ...]:
     return tuple(order.release for order in map(order_in, entry.slot.messages) if order)
 
 
-class CatchingUp:
+class StateTransfer:
     """Each method raises NotServing if no member can help now."""
 
     def __init__(
         self,
-        node: Shell,
+        node: Node,
         key: ServiceKey,
         record: Callable[[], ServiceRecord],
-        shelf: PieceShelf,
+        shelf: ChunkStore,
         history: ServiceHistory,
     ) -> None:
         self._node, self._key, self._record, self._shelf, self._history = node, key, record, shelf, history

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 from quorate.errors import TooLarge
 from quorate.model.units import HOUR_MS, MIB, Digest
-from quorate.node.node import Shell
-from quorate.products.services.node.host.chunk_store import PieceShelf
+from quorate.node.node import Node
+from quorate.products.services.node.host.chunk_store import ChunkStore
 
 UPLOAD_BYTES_MAX = 1024 * MIB
 """For one service in an hour, from its owner and from other members together: one of these may be the owner's."""
@@ -18,7 +18,7 @@ class ServiceUploads:
     """Those of the last two hours with uploads are `spared`. Older ones go unless a release needs them, and then a
     sweep `is_due`, which must not wait for a message."""
 
-    def __init__(self, node: Shell, shelf: PieceShelf) -> None:
+    def __init__(self, node: Node, shelf: ChunkStore) -> None:
         self.is_due = False
         self._node, self._shelf = node, shelf
         self._newer, self._older = set[Digest](), set[Digest]()

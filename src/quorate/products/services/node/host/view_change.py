@@ -1,5 +1,5 @@
-"""The end of a term at one member: it doubts, it vows, and it brings the vows to the ledger. `products/services/rules/failure_detector.py` says
-when."""
+"""The end of a term at one member: it doubts, it vows, and it brings the vows to the ledger.
+`products/services/rules/failure_detector.py` says when."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ REPLACE_AGAIN_MS = 600_000
 POST_AGAIN_MS = 2_000
 
 
-class Vowing:
+class ViewChange:
     """A member `is_under_way` to the next term while anybody doubts or has vowed."""
 
     def __init__(self, place: MemberPlace, order: SlotOrder, intake: MessageIntake, replica: ServiceReplica) -> None:
@@ -123,7 +123,7 @@ class Vowing:
         is_leaving = member in self._wishes and self._wishes[member][0] == member
         return is_leaving or now - place.heard.get(member, now) > ABSENT_MS or member not in place.node.members.ids
 
-    def go_on(self, turn: Turn) -> None:
+    def make_progress(self, turn: Turn) -> None:
         place, order = self._place, self._order
         if not place.votes or not (self.is_under_way or order.state.has_vowed):
             return

@@ -1,4 +1,4 @@
-"""The `Front` of a node: it finds a service by its name, and visits its members (docs/adr/0139)."""
+"""The `Backend` of a node: it finds a service by its name, and visits its members (docs/adr/0139)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 
 from quorate.errors import NoNetwork, QuorateError
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.codec import decode
 from quorate.model.service import ServiceRecord
 from quorate.model.service_reads import OutlookShown
@@ -16,11 +16,11 @@ from quorate.model.service_slot import ServiceMessage
 from quorate.model.units import Digest
 from quorate.model.web import WebReply, WebRequest, sentence
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.products.services.node.proxy.event_streams import StreamFeeds
 from quorate.products.services.node.proxy.reads import read_app
 from quorate.products.services.node.proxy.static_sites import SiteCache
-from quorate.products.services.node.proxy.upstream import VisitedService
+from quorate.products.services.node.proxy.upstream import Upstream
 from quorate.products.services.node.proxy.writes import send_message
 from quorate.products.services.node.records import ServiceRecords
 from quorate.products.services.rules.backend import Served, count_in
@@ -36,13 +36,13 @@ BUSY = sentence(503, "all members of this service are busy: try again later")
 BEHIND = sentence(503, "no member that answers has your last message yet: try again later")
 
 
-class NetworkFront:
+class NetworkBackend:
     """Get it with `node.part`. It raises nothing: every failure is a reply."""
 
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: Node) -> None:
         self._node, self._records = node, node.part(ServiceRecords)
-        self._named: OrderedDict[str, VisitedService] = OrderedDict()
-        self._by_id: dict[Digest, VisitedService] = {}
+        self._named: OrderedDict[str, Upstream] = OrderedDict()
+        self._by_id: dict[Digest, Upstream] = {}
         self._asking: dict[str, asyncio.Event] = {}
         self._second, self._looked_up = 0, dict[str, WebReply]()
         self._sites, self._feeds = SiteCache(), StreamFeeds(node)
@@ -58,12 +58,12 @@ class NetworkFront:
     async def listen(self, name: str, stream: str, after: int | None) -> Served:
         return await self._at(name, lambda visited: self._feeds.listen(visited, stream, after))
 
-    async def _at(self, name: str, visit: Callable[[VisitedService], Awaitable[Served]]) -> Served:
+    async def _at(self, name: str, visit: Callable[[Upstream], Awaitable[Served]]) -> Served:
         if isinstance(visited := await self.visited(name), WebReply):
             return Served(visited)
         return (await visit(visited))._replace(service=visited.record.service)
 
-    async def _read(self, visited: VisitedService, request: WebRequest, mark: str) -> Served:
+    async def _read(self, visited: Upstream, request: WebRequest, mark: str) -> Served:
         least, reasons = count_in(mark, visited.record.service), set[str]()
         if visited.halted:
             visited.doubt_version()  # the owner may just have paid
@@ -92,9 +92,9 @@ class NetworkFront:
     async def claims(self, name: str, domain: str) -> bool:
         """Whether the owner of the service has named this domain on the ledger."""
         visited = await self.visited(name)
-        return isinstance(visited, VisitedService) and domain in visited.record.terms.domains
+        return isinstance(visited, Upstream) and domain in visited.record.terms.domains
 
-    async def visited(self, name: str) -> VisitedService | WebReply:
+    async def visited(self, name: str) -> Upstream | WebReply:
         """A known service needs no ledger. An unknown name is looked up at most once a second."""
         now = self._node.now()
         if name not in self._named:
@@ -114,13 +114,13 @@ class NetworkFront:
             self._refresh(visited)
         return visited
 
-    async def _from_site(self, visited: VisitedService, folder: Digest, request: WebRequest) -> Served:
+    async def _from_site(self, visited: Upstream, folder: Digest, request: WebRequest) -> Served:
         try:
             return await self._sites.served(visited, folder, request)
         except QuorateError as fault:
             return Served(sentence(503, str(fault)))
 
-    def _refresh(self, visited: VisitedService) -> None:
+    def _refresh(self, visited: Upstream) -> None:
         now, name = self._node.now(), visited.record.name
         if now >= visited.refreshed_ms + REFRESH_MS and name not in self._asking:
             visited.refreshed_ms = now
@@ -128,7 +128,7 @@ class NetworkFront:
 
     def _look_up(self, name: str) -> None:
         self._asking[name] = asyncio.Event()
-        self._node.errand(self._node.node_id, self._ask_ledger(name))
+        self._node.spawn_contained(self._node.node_id, self._ask_ledger(name))
 
     async def _ask_ledger(self, name: str) -> None:
         try:
@@ -144,7 +144,7 @@ class NetworkFront:
         if record is None:
             self._looked_up[name] = sentence(404, f"this network has no service with the name {name}")
         elif name not in self._named:
-            self._named[name] = self._by_id[record.service] = VisitedService(self._node, record, self._refresh)
+            self._named[name] = self._by_id[record.service] = Upstream(self._node, record, self._refresh)
             if len(self._named) > VISITED_MAX:
                 self._forget(next(iter(self._named)))
 
@@ -163,7 +163,7 @@ class NetworkFront:
             if record.name in self._named:
                 self._refresh(self._named[record.name])
 
-    def _shown(self, letter: Letter, turn: Turn) -> None:
-        shown = decode(letter.body, OutlookShown)
+    def _shown(self, message: Message, turn: Turn) -> None:
+        shown = decode(message.body, OutlookShown)
         if visited := self._by_id.get(shown.service):
-            visited.shown(letter.sender, shown)
+            visited.shown(message.sender, shown)

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import asyncio
 
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.codec import decode
 from quorate.model.service_reads import LEASE_MS, AskEvents, EventsShown
 from quorate.model.service_slot import StreamEvent
 from quorate.model.units import KIB, Digest, NodeId
 from quorate.model.web import sentence
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.timers import set_within
 from quorate.products.services.node.event_ring import EventRing
-from quorate.products.services.node.proxy.upstream import VisitedService
+from quorate.products.services.node.proxy.upstream import Upstream
 from quorate.products.services.rules.backend import Served
 from quorate.products.services.rules.stream_merger import StreamMerger
 
@@ -28,7 +28,7 @@ TOO_FEW = sentence(503, "too few members of this service answer: try again later
 
 
 class _Feed:
-    def __init__(self, visited: VisitedService, stream: str) -> None:
+    def __init__(self, visited: Upstream, stream: str) -> None:
         self.visited, self.stream = visited, stream
         self.ring, self.merger = EventRing(bytes_max=FEED_BYTES), StreamMerger(visited.record.liars_max)
         self.begun = asyncio.Event()
@@ -70,18 +70,18 @@ class _Feed:
 
 
 class StreamFeeds:
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: Node) -> None:
         self._node = node
         self._feeds: dict[tuple[Digest, str], _Feed] = {}
         node.read(EventsShown, self._shown)
 
-    async def listen(self, visited: VisitedService, stream: str, after: int | None) -> Served:
+    async def listen(self, visited: Upstream, stream: str, after: int | None) -> Served:
         service = visited.record.service
         if (feed := self._feeds.get((service, stream))) is None:
             if len(self._feeds) >= FEEDS_MAX or sum(key[0] == service for key in self._feeds) >= SERVICE_FEEDS_MAX:
                 return Served(TOO_MANY)
             feed = self._feeds[service, stream] = _Feed(visited, stream)
-            self._node.errand(service, self._follow(feed))
+            self._node.spawn_contained(service, self._follow(feed))
         feed.read_ms = self._node.now()
         await set_within(feed.begun, BEGIN_MS)
         if (reached := feed.merger.reached) is None:
@@ -102,7 +102,7 @@ class StreamFeeds:
             del self._feeds[feed.visited.record.service, feed.stream]
             feed.ring.close()
 
-    def _shown(self, letter: Letter, turn: Turn) -> None:
-        shown = decode(letter.body, EventsShown)
+    def _shown(self, message: Message, turn: Turn) -> None:
+        shown = decode(message.body, EventsShown)
         if feed := self._feeds.get((shown.service, shown.stream)):
-            feed.shown(letter.sender, shown)
+            feed.shown(message.sender, shown)

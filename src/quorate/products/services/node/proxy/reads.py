@@ -13,14 +13,14 @@ from quorate.model.codec import Value, encode
 from quorate.model.service_reads import AskRead, PassReason, ReadPassed, ReadServed
 from quorate.model.units import NodeId
 from quorate.model.web import WebReply, WebRequest
-from quorate.products.services.node.proxy.upstream import VisitedService
+from quorate.products.services.node.proxy.upstream import Upstream
 from quorate.products.services.rules.member_selection import DOUBTED_FOR_MS, LIAR_FOR_MS
 
 READ_MS = 20_000
 CHECK_ONE_IN = 20
 
 
-async def read_app(visited: VisitedService, request: WebRequest, least: int) -> WebReply | set[PassReason]:
+async def read_app(visited: Upstream, request: WebRequest, least: int) -> WebReply | set[PassReason]:
     """The reply, or why the members have passed."""
     node, ask = visited.node, AskRead(visited.record.service, visited.nonce(), request, least, None)
     began, reasons, found = node.now(), Counter[PassReason](), list[tuple[NodeId, ReadServed]]()
@@ -45,16 +45,16 @@ async def read_app(visited: VisitedService, request: WebRequest, least: int) -> 
     visited.gauges.worked(member, node.now() - began, queued.get(member, 0))
     # A draw of its own, because the member has seen the nonce.
     if int.from_bytes(visited.nonce()) % CHECK_ONE_IN == 0:
-        node.errand(member, _check(visited, replace(ask, again=served.moment), member, served))
+        node.spawn_contained(member, _check(visited, replace(ask, again=served.moment), member, served))
     return served.reply
 
 
-def _is_signed(visited: VisitedService, member: NodeId, ask: AskRead, served: ReadServed) -> bool:
+def _is_signed(visited: Upstream, member: NodeId, ask: AskRead, served: ReadServed) -> bool:
     seat = visited.record.seat_or_copy_of(member)
     return has_signed(seat, read_statement(ask, served.moment, served.reply), served.signature)
 
 
-async def _check(visited: VisitedService, ask: AskRead, reader: NodeId, served: ReadServed) -> None:
+async def _check(visited: Upstream, ask: AskRead, reader: NodeId, served: ReadServed) -> None:
     """Asks seats until more of them say one thing than can lie. Who has signed something else is a liar."""
     record, given, unknown = visited.record, {reader: served}, list[NodeId]()
 
@@ -79,4 +79,4 @@ async def _check(visited: VisitedService, ask: AskRead, reader: NodeId, served: 
             visited.gauges[member].barred_until = now + LIAR_FOR_MS
             signed = f"{encode(read_statement(ask, one.moment, one.reply)).hex()} {one.signature.hex()}"
             text = f"has lied in a read of {record.name}, and gets no reads for a day. It signed: {signed}"
-            visited.node.complaints.tell(logging.WARNING, member.hex()[:8], text, kind="false read")
+            visited.node.fault_log.tell(logging.WARNING, member.hex()[:8], text, kind="false read")

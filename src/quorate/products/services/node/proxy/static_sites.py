@@ -14,7 +14,7 @@ from quorate.model.codec import Value
 from quorate.model.service_reads import SITE_PIECES_MAX, AskSitePieces, SitePiecesGiven
 from quorate.model.units import MIB, Digest, NodeId
 from quorate.model.web import WebRequest
-from quorate.products.services.node.proxy.upstream import VisitedService
+from quorate.products.services.node.proxy.upstream import Upstream
 from quorate.products.services.rules.backend import Served
 from quorate.products.services.rules.static_sites import page_of
 
@@ -45,7 +45,7 @@ class SiteCache:
         self._bytes = 0
         self._coming: dict[tuple[Digest, Digest], asyncio.Event] = {}
 
-    async def served(self, visited: VisitedService, folder: Digest, request: WebRequest) -> Served:
+    async def served(self, visited: Upstream, folder: Digest, request: WebRequest) -> Served:
         """Raises NotServing, or MalformedBytes if the owner's folder is none."""
         at_hand = _AtHand({})
         while True:
@@ -68,7 +68,7 @@ class SiteCache:
         return Served(page.reply, rest=body())
 
     async def _read(
-        self, visited: VisitedService, branches: Sequence[Branch], start: int, end: int
+        self, visited: Upstream, branches: Sequence[Branch], start: int, end: int
     ) -> AsyncGenerator[bytes, None]:
         wanted, at = [], 0
         for branch in branches:
@@ -85,7 +85,7 @@ class SiteCache:
                 async for part in parts:
                     yield part
 
-    async def _piece(self, visited: VisitedService, digests: Sequence[Digest]) -> bytes:
+    async def _piece(self, visited: Upstream, digests: Sequence[Digest]) -> bytes:
         """The first of these. The others come along into the cache. Many visitors of one file cause one question."""
         service = visited.record.service
         key = service, digests[0]
@@ -96,14 +96,14 @@ class SiteCache:
             keys = [one for one in keys if one not in self._coming]
             self._coming |= dict.fromkeys(keys, done := asyncio.Event())
             # Beside this request, because others may wait for it when this visitor is gone.
-            visited.node.errand(service, self._fetch(visited, keys, done))
+            visited.node.spawn_contained(service, self._fetch(visited, keys, done))
             await done.wait()
         if key not in self._pieces:
             raise NotServing("no member of this site has given the file: try again later")
         self._pieces.move_to_end(key)
         return self._pieces[key]
 
-    async def _fetch(self, visited: VisitedService, keys: list[tuple[Digest, Digest]], done: asyncio.Event) -> None:
+    async def _fetch(self, visited: Upstream, keys: list[tuple[Digest, Digest]], done: asyncio.Event) -> None:
         service = visited.record.service
         ask = AskSitePieces(service, visited.nonce(), tuple(digest for _, digest in keys))
 

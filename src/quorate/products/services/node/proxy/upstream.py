@@ -8,14 +8,14 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import partial
 
-from quorate.messaging.envelopes import Letter
+from quorate.messaging.envelopes import Message
 from quorate.model.codec import Value, decode
 from quorate.model.service import ServiceRecord
 from quorate.model.service_reads import AskOutlook, OutlookShown, ReadPassed, ReadServed, SitePiecesGiven
 from quorate.model.service_replication import MessageRefused, MessageServed
 from quorate.model.units import DIGEST_BYTES, NodeId
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Shell
+from quorate.node.node import Node
 from quorate.node.timers import set_within
 from quorate.products.services.rules.member_selection import (
     SLOW_FOR_MS,
@@ -39,7 +39,7 @@ _Answer = MessageServed | MessageRefused | ReadServed | ReadPassed | SitePiecesG
 class Inquiry:
     """One question under way. It holds only the last answer of each member, so nobody can fill it."""
 
-    def __init__(self, visited: VisitedService) -> None:
+    def __init__(self, visited: Upstream) -> None:
         self._visited = visited
         self._answers: OrderedDict[NodeId, Value] = OrderedDict()
         self._woken = asyncio.Event()
@@ -59,16 +59,16 @@ class Inquiry:
 class Inquiries:
     """Brings each answer to those who wait for it. Get it with `node.part`.
 
-    A gateway asks several members and weighs their answers. For one answer of one node, see `OpenQuestions`.
+    A gateway asks several members and weighs their answers. For one answer of one node, see `PeerRequests`.
     """
 
-    def __init__(self, node: Shell) -> None:
+    def __init__(self, node: Node) -> None:
         self._open: dict[bytes, list[Inquiry]] = {}
         for kind in (MessageServed, MessageRefused, ReadServed, ReadPassed, SitePiecesGiven):
             node.read(kind, partial(self._answered, kind))
 
     @contextlib.contextmanager
-    def opened(self, visited: VisitedService, key: bytes) -> Iterator[Inquiry]:
+    def opened(self, visited: Upstream, key: bytes) -> Iterator[Inquiry]:
         """`key` is the nonce of a question, or the id of a message."""
         waiting = self._open.setdefault(key, [])
         waiting.append(inquiry := Inquiry(visited))
@@ -79,8 +79,8 @@ class Inquiries:
             if not waiting:
                 del self._open[key]
 
-    def _answered(self, kind: type[_Answer], letter: Letter, turn: Turn) -> None:
-        answer: _Answer = decode(letter.body, kind)
+    def _answered(self, kind: type[_Answer], message: Message, turn: Turn) -> None:
+        answer: _Answer = decode(message.body, kind)
         match answer:
             case MessageServed():
                 key: bytes = answer.answered.message
@@ -89,13 +89,13 @@ class Inquiries:
             case _:
                 key = answer.nonce
         for inquiry in self._open.get(key, ()):
-            inquiry.put(letter.sender, answer)
+            inquiry.put(message.sender, answer)
 
 
-class VisitedService:
+class Upstream:
     """`count` follows the messages that this gateway has seen agreed. `refresh` asks the ledger for a newer record."""
 
-    def __init__(self, node: Shell, record: ServiceRecord, refresh: Callable[[VisitedService], None]) -> None:
+    def __init__(self, node: Node, record: ServiceRecord, refresh: Callable[[Upstream], None]) -> None:
         self.node, self.record = node, record
         self.refresh = partial(refresh, self)
         self.refreshed_ms: int = node.now()

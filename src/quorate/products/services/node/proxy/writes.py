@@ -13,7 +13,7 @@ from quorate.model.service_replication import MessageRefused, MessageSent, Messa
 from quorate.model.service_slot import ServiceMessage
 from quorate.model.units import NodeId
 from quorate.model.web import sentence
-from quorate.products.services.node.proxy.upstream import Inquiries, VisitedService
+from quorate.products.services.node.proxy.upstream import Inquiries, Upstream
 from quorate.products.services.rules.backend import Served
 from quorate.products.services.rules.member_selection import SILENCE_MS_MAX, SLOW_FOR_MS, patience_ms, smoothed
 
@@ -27,7 +27,7 @@ NOT_AGREED = sentence(
 _is_agreed = lru_cache(maxsize=64)(is_agreed)  # the messages of one slot share their signatures
 
 
-async def send_message(visited: VisitedService, message: ServiceMessage) -> Served:
+async def send_message(visited: Upstream, message: ServiceMessage) -> Served:
     now, sent = visited.node.now, MessageSent(visited.record.service, message)
     began, leader = now(), visited.record.leader
     wait_ms, said = patience_ms(visited.message_ms or 0), dict[NodeId, Value]()
@@ -48,7 +48,7 @@ async def send_message(visited: VisitedService, message: ServiceMessage) -> Serv
     return Served(NOT_AGREED)
 
 
-def _noted(visited: VisitedService, served: Served, took_ms: int) -> Served:
+def _noted(visited: Upstream, served: Served, took_ms: int) -> Served:
     if served.number is not None:
         visited.count = max(visited.count, served.number + 1)
         visited.message_ms = smoothed(visited.message_ms or 0, min(took_ms, SILENCE_MS_MAX))

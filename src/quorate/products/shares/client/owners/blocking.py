@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
 
 from quorate.client.client import Client, Home, aconnect
-from quorate.client.draw_verifier import Notary
+from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keyring import USER, keyring_of
 from quorate.errors import BadProposal, InvalidField
 from quorate.node.config import home_folder, load_genesis
@@ -63,8 +63,8 @@ def _proposed(proposed: Proposed, folder: FolderName, owners: dict[str, str], op
 def joiner_of(folder: FolderName, home: Home = None, user: str = USER) -> Joiner:
     site = home_folder("" if home is None else str(home))
     keyring = keyring_of(site, user)
-    notary = Notary(keyring.identity(), load_genesis(site), secrets.token_bytes)
-    return Joiner(folder, notary, keyring, secrets.token_bytes)
+    draw_verifier = DrawVerifier(keyring.identity(), load_genesis(site), secrets.token_bytes)
+    return Joiner(folder, draw_verifier, keyring, secrets.token_bytes)
 
 
 def read_proposal(folder: FolderName, *, home: Home = None, user: str = USER) -> ProposalReading:

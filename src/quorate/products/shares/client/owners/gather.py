@@ -29,7 +29,7 @@ from quorate.model.views import Quote
 from quorate.privacy.tier import PlanInputs
 from quorate.products.shares.client.drafts import plan_draft
 from quorate.products.shares.client.owners.join import Joiner, require_aligned
-from quorate.products.shares.client.owners.proposal_folder import JOB, LOOK_S, FolderName, ProposalPapers, require_time
+from quorate.products.shares.client.owners.proposal_folder import JOB, LOOK_S, FolderName, ProposalFolder, require_time
 
 T = TypeVar("T")
 WAIT_S, KEYS_MINUTES, DRAW_WAIT_MS = 300, 30, 500
@@ -71,14 +71,16 @@ class Gatherer:
 
     def __init__(self, client: Client, folder: FolderName, tell: Callable[[str], None] = lambda line: None) -> None:
         self._client, self._tools, self._tell = client, client.proposer, tell
-        self.papers = ProposalPapers(folder, client.parties.network)
+        self.papers = ProposalFolder(folder, client.parties.network)
         self.keys_minutes: float = KEYS_MINUTES
         self.budget_micro: int | None = None
         if not self._tools.keyring.has_paper(self.papers.id, "finish"):
             fix = "its proposer gathers, on the machine where it was made; owners use join"
             raise BadProposal("you have not made it", field="proposal", fix=fix)
         is_owner = self.papers.position(client.parties.requester) is not None
-        self._own = Joiner(self.papers, self._tools.notary, self._tools.keyring, self._tools.draw) if is_owner else None
+        self._own = (
+            Joiner(self.papers, self._tools.draw_verifier, self._tools.keyring, self._tools.draw) if is_owner else None
+        )
 
     async def quote(self) -> Quote:
         """For the owners that have joined so far."""

@@ -15,7 +15,7 @@ from typing import Any
 import msgspec
 import numpy as np
 
-from quorate.client.draw_verifier import Drawn, Notary
+from quorate.client.draw_verifier import Drawn, DrawVerifier
 from quorate.client.gaussian_noise import gaussian
 from quorate.client.keyring import Keyring, owner_folder
 from quorate.client.policies import require_members, rulebook_in
@@ -49,7 +49,7 @@ from quorate.products.shares.client.owners.proposal_folder import (
     JOB,
     LOOK_S,
     FolderName,
-    ProposalPapers,
+    ProposalFolder,
     put,
     require_time,
     signed_by,
@@ -66,7 +66,7 @@ class _KeptJoin(msgspec.Struct, frozen=True):
     file: bytes
 
 
-def require_aligned(papers: ProposalPapers, consents: Collection[Consent]) -> None:
+def require_aligned(papers: ProposalFolder, consents: Collection[Consent]) -> None:
     if len({consent.rows for consent in consents}) > 1:
         who = " and ".join(papers.names[consent.owner] for consent in consents)
         said, fix = f"{who} do not have the same values in it", "agree on the rows first, and spell their keys alike"
@@ -77,12 +77,14 @@ class Joiner:
     """Each step can be repeated after a restart. Raises BadProposal or RevealingPlan."""
 
     def __init__(
-        self, folder: FolderName | ProposalPapers, notary: Notary, keyring: Keyring, draw: RandomBytes
+        self, folder: FolderName | ProposalFolder, draw_verifier: DrawVerifier, keyring: Keyring, draw: RandomBytes
     ) -> None:
-        self.papers = papers = folder if isinstance(folder, ProposalPapers) else ProposalPapers(folder, notary.network)
-        self._notary, self._keyring, self._draw = notary, keyring, draw
-        if (position := papers.position(notary.identity.node_id)) is None:
-            said = f"it does not name your key {notary.identity.node_id.hex()[:16]}"
+        self.papers = papers = (
+            folder if isinstance(folder, ProposalFolder) else ProposalFolder(folder, draw_verifier.network)
+        )
+        self._draw_verifier, self._keyring, self._draw = draw_verifier, keyring, draw
+        if (position := papers.position(draw_verifier.identity.node_id)) is None:
+            said = f"it does not name your key {draw_verifier.identity.node_id.hex()[:16]}"
             raise BadProposal(
                 said, field="proposal", fix="send the proposer your id from quorate key show, or use --as"
             )
@@ -117,7 +119,7 @@ class Joiner:
         return msgspec.msgpack.decode(self._keyring.paper(self.papers.id, "joined"), type=_KeptJoin)
 
     def _sealed(self, numbers: OwnNumbers, allow: Collection[str]) -> bytes:
-        papers, identity, key = self.papers, self._notary.identity, self._draw(KEY_BYTES)
+        papers, identity, key = self.papers, self._draw_verifier.identity, self._draw(KEY_BYTES)
         dealt = deal_own(
             [*map(self._noised, numbers.arrays), np.ones(1, np.int64)],
             papers.inputs.circuit.primes,
@@ -135,7 +137,7 @@ class Joiner:
             self._spend()
         elif self.position in self.work.others:
             self._note_use(numbers, allow)
-        signature = identity.sign(CONSENT_DOMAIN, self._notary.network, value_digest(consent))
+        signature = identity.sign(CONSENT_DOMAIN, self._draw_verifier.network, value_digest(consent))
         file = JoinedFile(SignedConsent(consent, identity.bundle, signature), blobs)
         return msgspec.msgpack.encode(_KeptJoin(key, list(numbers.prints), encode(file)))
 
@@ -206,7 +208,9 @@ class Joiner:
             self._require_staying()
             said = "you have given your keys to another job or draw of this proposal, and answers can be subtracted"
             raise KeysGiven(said, field="job", fix="ask the proposer why")
-        self._say("keys", owner_wraps(job, drawn.agreement, self._notary.identity.node_id, kept.key, drawn.offers))
+        self._say(
+            "keys", owner_wraps(job, drawn.agreement, self._draw_verifier.identity.node_id, kept.key, drawn.offers)
+        )
         return job_id.hex()
 
     def _checked(self, own: Consent) -> tuple[Job, JobId, Drawn]:
@@ -226,7 +230,11 @@ class Joiner:
         require_aligned(self.papers, consents)
         if len(file.draws.draws) != 1:
             raise BadCommitment("it is not one", field="draw")
-        return job, job_id, self._notary.check(file.draws.draws[0], self._notary.evidence(file.draws), job, job_id)
+        return (
+            job,
+            job_id,
+            self._draw_verifier.check(file.draws.draws[0], self._draw_verifier.evidence(file.draws), job, job_id),
+        )
 
     def withdraw(self) -> None:
         """From now on this owner gives no keys, so its parts stay noise. Raises KeysGiven if it is too late."""
@@ -241,5 +249,5 @@ class Joiner:
 
     def _say(self, suffix: str, wraps: tuple[bytes, ...]) -> None:
         word = LastWord(self.papers.id, wraps)
-        file = LastWordFile(word, *signed_by(self._notary.identity, self._notary.network, word))
+        file = LastWordFile(word, *signed_by(self._draw_verifier.identity, self._draw_verifier.network, word))
         self.papers.write(f"{self.name}.{suffix}", file)

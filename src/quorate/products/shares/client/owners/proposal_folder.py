@@ -73,7 +73,7 @@ def put(folder: Path, name: str, data: bytes) -> None:
         ) from None
 
 
-class ProposalPapers:
+class ProposalFolder:
     """The folder of one proposal, whose signature has been checked. Raises BadProposal."""
 
     def __init__(self, folder: FolderName, network: Digest) -> None:

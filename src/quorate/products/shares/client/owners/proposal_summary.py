@@ -11,7 +11,7 @@ from quorate.errors import BadProposal, RevealingPlan
 from quorate.mpc.plans.circuit import PRIMES
 from quorate.mpc.plans.owned import Term, sum_plan, sums_in
 from quorate.products.shares.client.owners.noise import DELTA, DEVIATIONS_OF_ROOM, own_deviation
-from quorate.products.shares.client.owners.proposal_folder import ProposalPapers
+from quorate.products.shares.client.owners.proposal_folder import ProposalFolder
 from quorate.products.shares.client.tables import Column, folded
 
 ROWS_PER_SUM, ROWS_MIN = 5, 10
@@ -36,7 +36,7 @@ class ProposedWork:
     """A proposal as owners take it: an average of vectors, or a study of tables. Raises BadProposal, or RevealingPlan
     if it would show the rows of any owner but the proposer. The `columns` have no numbers."""
 
-    def __init__(self, papers: ProposalPapers) -> None:
+    def __init__(self, papers: ProposalFolder) -> None:
         self.papers, self.proposal, self.sheet, plan = papers, papers.proposal, papers.sheet, papers.inputs.plan
         self.own = [numbers[:-1] for numbers in papers.inputs.numbers]
         numbers = [at for own in self.own for at in own]

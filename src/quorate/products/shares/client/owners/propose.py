@@ -37,7 +37,7 @@ from quorate.products.shares.client.owners.noise import DEVIATIONS_OF_ROOM, own_
 from quorate.products.shares.client.owners.proposal_folder import (
     PROPOSAL,
     FolderName,
-    ProposalPapers,
+    ProposalFolder,
     now_ms,
     put,
     signed_by,
@@ -208,10 +208,10 @@ async def propose(client: Client, folder: FolderName, proposed: Proposed, terms:
         sheet=value_digest(sheet),
         expires_ms=Millis(now_ms() + int(terms.hours * 3_600_000)),
     )
-    file = encode(ProposalFile(proposal, sheet, *signed_by(tools.notary.identity, proposal.network, proposal)))
+    file = encode(ProposalFile(proposal, sheet, *signed_by(tools.draw_verifier.identity, proposal.network, proposal)))
     with tempfile.TemporaryDirectory() as trial:
         put(Path(trial), PROPOSAL, file)
-        work = ProposedWork(ProposalPapers(trial, client.parties.network))
+        work = ProposedWork(ProposalFolder(trial, client.parties.network))
     tools.keyring.keep_paper(work.papers.id, "finish", msgspec.msgpack.encode(proposed.finish))
     put(folder, PROPOSAL, file)
     return work

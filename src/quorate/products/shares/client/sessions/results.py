@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import msgspec
 
 from quorate.api import endpoints
-from quorate.client.api_client import Courier
+from quorate.client.api_client import ApiClient
 from quorate.client.job_keys import KeyFinder
 from quorate.client.keyring import Keyring
 from quorate.client.response_checks import status_of
@@ -83,11 +83,11 @@ class SharesResult(Result):
 class OwnSessions:
     """The jobs on shares of one user. Imports are late, because other jobs need neither numpy nor a receipt."""
 
-    def __init__(self, network: Digest, keyring: Keyring, courier: Courier, keys: KeyFinder) -> None:
+    def __init__(self, network: Digest, keyring: Keyring, api: ApiClient, keys: KeyFinder) -> None:
         self._keys = keys
         self._network = network
         self._keyring = keyring
-        self._courier = courier
+        self._api = api
 
     def operators(self, job: JobId) -> tuple[str, ...]:
         try:
@@ -109,7 +109,7 @@ class OwnSessions:
         if joined is None and len(passed) >= tier_of_keys(keys).results:
             # One of those is honest and has passed the last check. Without that, the tags could fit a false product.
             named = {at: one.result_digest for at, one in claims.items()}
-            shares = await self._opened(keys, "result", named, self._courier.get, unchecked=True)
+            shares = await self._opened(keys, "result", named, self._api.get, unchecked=True)
             joined = await _joined(keys, kept.plan, shares)
         if joined is None:
             what = f"no two of the {len(copies)} delivered shares of the result fit together"
@@ -125,8 +125,8 @@ class OwnSessions:
 
     async def evidence(self, job: str) -> SessionEvidence:
         """Raises NotFinished while the job runs, and InvalidField if it is not a job on shares."""
-        view = await status_of(self._courier, job)
-        job_id, get = JobId(bytes.fromhex(view.job)), self._courier.get
+        view = await status_of(self._api, job)
+        job_id, get = JobId(bytes.fromhex(view.job)), self._api.get
         keys = None if view.is_public else await self._keys.of(job_id)
         if keys is None or not keys.job.parts:
             raise InvalidField("it did not run on shares", field="job", fix="quorate explain shows who said what")
@@ -159,16 +159,16 @@ class OwnSessions:
     async def _awaited(self, digest: Digest) -> bytes:
         for pause_s in LOG_PAUSES_S:
             with contextlib.suppress(UnknownBlob):
-                return await self._courier.get(digest)
+                return await self._api.get(digest)
             await asyncio.sleep(pause_s)
-        return await self._courier.get(digest)
+        return await self._api.get(digest)
 
     async def _claims(self, job: JobId) -> dict[int, ClaimBody]:
         """The opened claims by place, from a receipt that verifies."""
         from quorate.receipt.verify import check
 
         receipt, places = (
-            await self._courier.ask(endpoints.receipt, endpoints.JobName(job.hex())),
+            await self._api.ask(endpoints.receipt, endpoints.JobName(job.hex())),
             self._keyring.places(job),
         )
         checked = check(receipt, network=self._network)

@@ -1,0 +1,1 @@
+"""An entry of release 0.2.0."""
