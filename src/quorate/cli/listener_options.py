@@ -22,21 +22,21 @@ class ListenerOptions:
 
     door: str | None = None
     """Also answer HTTP at HOST:PORT, such as 127.0.0.1:7070; later starts remember it, and none closes it."""
-    api_certificate: str = ""
+    door_certificate: str = ""
     """A PEM file with a certificate for that door. Beyond loopback it is required."""
     door_key: str = ""
     """The file with the key of that certificate."""
-    api_origin: tuple[str, ...] = ()
+    door_origin: tuple[str, ...] = ()
     """A site whose pages may use that door, such as https://app.example.org."""
 
     def tcp_door(self) -> TcpDoor | None:
         """None if nothing was asked for."""
         from quorate.node.config import TcpDoor
 
-        files = [os.path.abspath(path) if path else "" for path in (self.api_certificate, self.door_key)]
+        files = [os.path.abspath(path) if path else "" for path in (self.door_certificate, self.door_key)]
         if self.door and self.door != "none":
-            return TcpDoor(self.door, files[0], files[1], self.api_origin)
-        if any(files) or self.api_origin:
+            return TcpDoor(self.door, files[0], files[1], self.door_origin)
+        if any(files) or self.door_origin:
             raise ContradictoryOptions("its other options need an address", field="door", fix="add --door HOST:PORT")
         return None if self.door is None else TcpDoor()
 
