@@ -23,8 +23,9 @@ from quorate.ledger import invariants
 from quorate.ledger.apply import apply
 from quorate.ledger.blocks import Block, reapply
 from quorate.ledger.genesis import genesis_state
-from quorate.ledger.rule import BlockContext, read_transaction
+from quorate.ledger.rule import BlockContext
 from quorate.ledger.state import State
+from quorate.ledger.transactions import read_transaction
 from quorate.model.codec import Value, decode, encode, type_tag
 from quorate.model.evidence import Signed
 from quorate.model.network import Genesis

@@ -35,8 +35,8 @@ from quorate.ledger.blocks import Reply, next_context, produce
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.journal import Journal
 from quorate.ledger.reputation import score_of
-from quorate.ledger.rule import read_transaction
 from quorate.ledger.state import State
+from quorate.ledger.transactions import read_transaction
 from quorate.market.matching import Match, MatchRequest, Scores, match
 from quorate.market.offer_book import Book
 from quorate.model.agreement import EscrowOpened

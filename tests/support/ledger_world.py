@@ -28,9 +28,10 @@ from quorate.ledger.genesis import genesis_state
 from quorate.ledger.immutable_map import Table
 from quorate.ledger.journal import Journal
 from quorate.ledger.reputation import score_of
-from quorate.ledger.rule import AuthenticatedTx, read_transaction
+from quorate.ledger.rule import AuthenticatedTx
 from quorate.ledger.snapshot import opened, packed, read_head, signed_head
 from quorate.ledger.state import State
+from quorate.ledger.transactions import read_transaction
 from quorate.market.pricing import price_at_most, term_ms_least
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
 from quorate.model.assignment import Assignment, CancelAck

@@ -19,8 +19,8 @@ from tests.world.world import World, play
 from quorate import Job
 from quorate.client.drafting.defaults import QUORUM
 from quorate.errors import LedgerHalted
-from quorate.ledger import apply
 from quorate.ledger.consensus_entries import entry_of
+from quorate.ledger.transactions import TRANSACTIONS, Row
 from quorate.ledger.validator_set import vote_address
 from quorate.messaging.envelopes import Outgoing
 from quorate.model.codec import Value, decode, encode
@@ -207,7 +207,7 @@ def test_a_proposer_can_neither_skip_the_draw_nor_forge_a_transaction(monkeypatc
         assert await role.application.check(entry(wish)) == ""
         assert all([await role.application.check(data) for data in bad])
         engines.blocks.append(Proposal(len(engines.blocks) + 1, 0, b"hash", bad))
-        monkeypatch.setitem(apply.RULES, WithdrawOffer, lambda state, call: 1 // 0)  # a planted bug
+        monkeypatch.setitem(TRANSACTIONS, "withdraw_offer", Row(WithdrawOffer, lambda *_: 1 // 0))  # a planted bug
         assert await world.post("p00", wish) == "malformed"
         await private_job(world)
 

@@ -7,8 +7,9 @@ whole stamp with its signature, so an altered stamp is verified again and refuse
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import Callable, Mapping, Sequence
+
+from cachetools import FIFOCache, LRUCache
 
 from quorate.crypto import merkle
 from quorate.crypto.digests import body_digest, digest, value_digest
@@ -101,8 +102,8 @@ class Verifier:
     def __init__(self, bundles: Mapping[NodeId, KeyBundle], network: Digest) -> None:
         self._bundles = bundles
         self._network = network
-        self._verified: OrderedDict[Stamp, KeyBundle] = OrderedDict()
-        self._nodes: OrderedDict[Stamp, merkle.KnownNodes] = OrderedDict()
+        self._verified: LRUCache[Stamp, KeyBundle] = LRUCache(REMEMBERED_STAMPS_MAX)
+        self._nodes: FIFOCache[Stamp, merkle.KnownNodes] = FIFOCache(REMEMBERED_TREES_MAX)
 
     def check(self, signature: Signature, type_tag: str, body: Digest) -> None:
         """Raises BadSignature unless the signer has signed `body` as a `type_tag` of this network. The field of the
@@ -132,8 +133,6 @@ class Verifier:
         nodes = self._nodes.get(stamp)
         if nodes is None:
             nodes = self._nodes[stamp] = {merkle.top(stamp.size): stamp.root}
-            if len(self._nodes) > REMEMBERED_TREES_MAX:
-                self._nodes.popitem(last=False)
         return nodes
 
     def _bundle(self, stamp: Stamp) -> KeyBundle:
@@ -148,11 +147,8 @@ class Verifier:
 
     def _check_stamp(self, stamp: Stamp, bundle: KeyBundle) -> None:
         if self._verified.get(stamp) == bundle:
-            self._verified.move_to_end(stamp)
             return
         verify(
             stamp.signer, bundle, STAMP_DOMAIN, self._network, _size_and_root(stamp.size, stamp.root), stamp.signature
         )
         self._verified[stamp] = bundle
-        if len(self._verified) > REMEMBERED_STAMPS_MAX:
-            self._verified.popitem(last=False)

@@ -6,6 +6,7 @@ forgets it. This fails where the folder is full, or mounted `noexec`. So the lib
 
 from __future__ import annotations
 
+import binascii
 import contextlib
 import ctypes
 import sys
@@ -22,7 +23,14 @@ def load_rbcl() -> ModuleType:
     if HOLDER not in sys.modules and sys.platform == "linux":
         with contextlib.suppress(OSError, ValueError, AttributeError):
             sys.modules[HOLDER] = _holder_in_memory()
-    binding = import_module("rbcl")
+    # rbcl imports doctest only to test itself as a script, and that takes longer than the rest of this function.
+    stand_in = ModuleType("doctest")
+    sys.modules.setdefault("doctest", stand_in)
+    try:
+        binding = import_module("rbcl")
+    finally:
+        if sys.modules.get("doctest") is stand_in:
+            del sys.modules["doctest"]
     # What is loaded stays loaded without its name (not on Windows, where a file in use cannot go).
     if litter := getattr(sys.modules[HOLDER], "lib_path", None):
         with contextlib.suppress(OSError):
@@ -35,11 +43,12 @@ def _holder_in_memory() -> ModuleType:
     package = find_spec("rbcl")
     if package is None or package.origin is None:
         raise FileNotFoundError("rbcl")
-    _, _, rest = Path(package.origin).with_name("_sodium.py").read_text(encoding="utf-8").partition("bytes.fromhex('")
+    source = Path(package.origin).with_name("_sodium.py").read_bytes()
+    start = source.index(b"'", source.index(b"bytes.fromhex(")) + 1
     holder = ModuleType(HOLDER)
     # Not every build of Python offers this call. If the call fails, `open` refuses its answer.
     with open(ctypes.CDLL(None).memfd_create(b"libsodium", _MFD_CLOEXEC), "wb") as file:
-        file.write(bytes.fromhex(rest[: rest.index("'")]))
+        file.write(binascii.unhexlify(memoryview(source)[start : source.index(b"'", start)]))
         file.flush()
         vars(holder)["_sodium"] = ctypes.CDLL(f"/proc/self/fd/{file.fileno()}")
     return holder

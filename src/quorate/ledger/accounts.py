@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TypeVar
-
 from quorate.crypto.digests import body_digest
 from quorate.crypto.wrapping import check_seal_public
 from quorate.errors import PeerError
@@ -12,7 +10,7 @@ from quorate.ledger.expiry import freed
 from quorate.ledger.movements import movement, noted
 from quorate.ledger.quotas import MOVES, OFFERS, used
 from quorate.ledger.reputation import score_of
-from quorate.ledger.rule import Done, Incoming
+from quorate.ledger.rule import BlockContext, Done, Incoming
 from quorate.ledger.stakes import seats_of, sent_back
 from quorate.ledger.state import (
     RETAIN_MS,
@@ -24,33 +22,16 @@ from quorate.ledger.state import (
 )
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.ledger.uptime import observed
-from quorate.model.channel import OpenChannel
 from quorate.model.codec import decode
 from quorate.model.members import UNINVITED
 from quorate.model.money import MACHINES_MAX, Earnings, Holdings
-from quorate.model.note import AddNote
 from quorate.model.offer import Offer
-from quorate.model.recovery import HoldShares
-from quorate.model.service import ChangeService, OpenService
-from quorate.model.ticket import BuyTicket
 from quorate.model.transaction import DepositStake, PostOffer, TakeStake, TransferCredits, WithdrawOffer
 from quorate.model.units import DAY_MS, HOUR_MS, MicroCredits, NodeId
 
 OFFERS_MAX = 16
 """The most valid offers of one account. An offer is binding until it expires; a newer one does not end it."""
 OFFER_TERM_MS_MAX = 30 * DAY_MS
-_Expiring = TypeVar(
-    "_Expiring",
-    TransferCredits,
-    DepositStake,
-    TakeStake,
-    BuyTicket,
-    AddNote,
-    HoldShares,
-    OpenChannel,
-    OpenService,
-    ChangeService,
-)
 
 
 def transfer(state: State, call: Incoming[TransferCredits]) -> Done:
@@ -58,7 +39,7 @@ def transfer(state: State, call: Incoming[TransferCredits]) -> Done:
     refuse_if(amount == 0, Status.AMOUNT_ZERO)
     refuse_if(call.value.to == call.signer, Status.TO_ITSELF)
     refuse_if(call.value.to not in state.accounts, Status.ACCOUNT_UNKNOWN, call.value.to.hex())
-    refuse_out_of_term(call)
+    refuse_out_of_term(call.value.expires_ms, call.block)
     refuse_if(state.accounts[call.signer].balance_micro < amount, Status.BALANCE_TOO_LOW)
     state = used(state, MOVES, call.signer)
     state = noted(state, call.signer, movement(state, -amount, "sent", other=call.value.to))
@@ -70,7 +51,7 @@ def deposit(state: State, call: Incoming[DepositStake]) -> Done:
     """Moves money from the free balance to the stake. The stake backs all agreements of the account together."""
     amount, account = call.value.amount_micro, state.accounts[call.signer]
     refuse_if(amount == 0, Status.AMOUNT_ZERO)
-    refuse_out_of_term(call)
+    refuse_out_of_term(call.value.expires_ms, call.block)
     refuse_if(account.balance_micro < amount, Status.BALANCE_TOO_LOW)
     state = used(state, MOVES, call.signer)
     balance, stake = account.balance_micro - amount, account.stake_micro + amount
@@ -83,7 +64,7 @@ def take_stake(state: State, call: Incoming[TakeStake]) -> Done:
     amount, account, bond = call.value.amount_micro, state.accounts[call.signer], state.genesis.bond_micro
     left = account.stake_micro - amount
     refuse_if(amount == 0, Status.AMOUNT_ZERO)
-    refuse_out_of_term(call)
+    refuse_out_of_term(call.value.expires_ms, call.block)
     refuse_if(left < 0, Status.STAKE_TOO_LOW, f"stake {account.stake_micro}")
     refuse_if(left < account.lent_micro, Status.STAKE_LENT, f"lent {account.lent_micro}")
     stands = any(state.offers[offer].expires_ms > call.block.time_ms for offer in account.offers)
@@ -124,12 +105,11 @@ def _machines(state: State, operator: str) -> tuple[Earnings, ...]:
     return tuple(Earnings(name, MicroCredits(-earned)) for earned, name in ranked[:MACHINES_MAX])
 
 
-def refuse_out_of_term(call: Incoming[_Expiring]) -> None:
+def refuse_out_of_term(expires_ms: int, block: BlockContext) -> None:
     """Refuses a transaction that is valid for too long. The ledger keeps answers only for `RETAIN_MS`. After that, it
     could not tell that such a transaction was applied before."""
-    expires, now = call.value.expires_ms, call.block.time_ms
-    refuse_if(expires <= now, Status.TOO_LATE, f"expired at {expires}")
-    refuse_if(expires > now + RETAIN_MS, Status.TERM_TOO_LONG, f"{RETAIN_MS} ms")
+    refuse_if(expires_ms <= block.time_ms, Status.TOO_LATE, f"expired at {expires_ms}")
+    refuse_if(expires_ms > block.time_ms + RETAIN_MS, Status.TERM_TOO_LONG, f"{RETAIN_MS} ms")
 
 
 def post_offer(state: State, call: Incoming[PostOffer]) -> Done:

@@ -13,136 +13,25 @@ replays its blocks. No block has a transaction that such a release could not rea
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import msgspec
 
 from quorate.crypto.digests import digest
-from quorate.ledger import (
-    accounts,
-    anchors,
-    channels,
-    cohort_draw,
-    contract_panels,
-    contracts,
-    escrow,
-    escrow_close,
-    forced_rounds,
-    keys,
-    liveness_challenges,
-    notes,
-    proofs,
-    registry,
-    service_bills,
-    services,
-    slashing,
-    tickets,
-    upgrades,
-    uptime,
-    validator_changes,
-)
+from quorate.ledger import cohort_draw, escrow, escrow_close, services, uptime, validator_changes
 from quorate.ledger.ballots import Verify
 from quorate.ledger.expiry import advanced
 from quorate.ledger.quotas import FALSE_NOTES, REFUSALS, UNRUN_JOBS, given_back, used, used_up
 from quorate.ledger.rewards import shared
-from quorate.ledger.rule import AuthenticatedTx, BlockContext, Done, Incoming, Rule
+from quorate.ledger.rule import AuthenticatedTx, BlockContext, Done, Incoming
 from quorate.ledger.state import RETAIN_MS, Answered, State, Told, replace, with_escrow
 from quorate.ledger.status import NOT_YET, Refusal, Status
+from quorate.ledger.transactions import TRANSACTIONS
 from quorate.model.agreement import EscrowOpened
-from quorate.model.anchor import Anchor
-from quorate.model.channel import DrawChannel, OpenChannel
-from quorate.model.codec import Value, encode, reading_as
+from quorate.model.codec import Value, encode, reading_as, type_tag
 from quorate.model.minimum_protocol import protocol_of
-from quorate.model.note import AddNote, SpendNote
-from quorate.model.recovery import HoldShares, NameRecovery, ReplaceKeys
-from quorate.model.service import ChangeService, NameLeader, OpenService
-from quorate.model.service_bill import PostBill
 from quorate.model.settlement import Settlement
-from quorate.model.ticket import BuyTicket, RedeemTicket, SignTicket, TicketKey
-from quorate.model.transaction import (
-    CallRoll,
-    Cancel,
-    CheckProof,
-    CloseForced,
-    Deploy,
-    DepositStake,
-    DrawPanel,
-    Equivocation,
-    Expire,
-    ForceCommit,
-    ForceReveal,
-    ForceRound,
-    OpenEscrow,
-    PostOffer,
-    Present,
-    Register,
-    Remove,
-    Settle,
-    TakeStake,
-    TransferCredits,
-    WithdrawOffer,
-)
 from quorate.model.upgrade import Upgrade
-from quorate.model.validators import Endorse, TakeSeat
-
-RULES: dict[type[Value], Rule[Any]] = {
-    Register: registry.register,
-    Remove: registry.remove,
-    HoldShares: keys.hold_shares,
-    NameRecovery: keys.name_recovery,
-    ReplaceKeys: keys.replace_keys,
-    TransferCredits: accounts.transfer,
-    DepositStake: accounts.deposit,
-    TakeStake: accounts.take_stake,
-    Deploy: contracts.deploy,
-    PostOffer: accounts.post_offer,
-    WithdrawOffer: accounts.withdraw_offer,
-    OpenEscrow: escrow.open_escrow,
-    Settle: escrow_close.settle,
-    Cancel: escrow_close.cancel,
-    Expire: escrow_close.expire,
-    ForceRound: forced_rounds.force_round,
-    ForceCommit: forced_rounds.force_commit,
-    ForceReveal: forced_rounds.force_reveal,
-    CloseForced: escrow_close.close_forced,
-    CheckProof: proofs.check_proof,
-    Equivocation: slashing.punish_equivocation,
-    DrawPanel: contract_panels.draw_panel,
-    CallRoll: liveness_challenges.call_roll,
-    Present: liveness_challenges.present,
-    TakeSeat: validator_changes.take_seat,
-    Endorse: validator_changes.endorse,
-    TicketKey: tickets.post_key,
-    BuyTicket: tickets.buy,
-    SignTicket: tickets.sign,
-    RedeemTicket: tickets.redeem,
-    AddNote: notes.add_note,
-    SpendNote: notes.spend_note,
-    OpenChannel: channels.open_channel,
-    DrawChannel: channels.draw_channel,
-    Anchor: anchors.anchor,
-    OpenService: services.open_service,
-    ChangeService: services.change_service,
-    NameLeader: services.name_leader,
-    PostBill: service_bills.post_bill,
-    Upgrade: upgrades.upgrade,
-}
-CLOSED_TO_REMOVED = (
-    DepositStake,
-    Deploy,
-    PostOffer,
-    OpenEscrow,
-    DrawPanel,
-    CallRoll,
-    TicketKey,
-    SpendNote,
-    OpenChannel,
-    Anchor,
-    OpenService,
-)
-"""A removed account begins nothing new. Through a member, it can still send its money away and end its jobs."""
-OPEN_TO_SEQUENCERS = (Expire, CloseForced)
-"""The ledger's own keys may post these without an account, so that no escrow stays open because a party is gone."""
 
 
 class Applied(NamedTuple):
@@ -212,14 +101,15 @@ def _ruled(state: State, tx: AuthenticatedTx, block: BlockContext, verify: Verif
     value = tx.value
     if (needed := protocol_of(value)) > state.protocol:
         raise Refusal(Status.NOT_IN_FORCE, f"protocol {needed}")
-    if value.network != state.network:
+    if tx.network != state.network:
         raise Refusal(Status.WRONG_NETWORK)
-    exempt = isinstance(value, Register) or (isinstance(value, OPEN_TO_SEQUENCERS) and tx.signer in state.sequencers)
+    row = TRANSACTIONS[type_tag(value)]
+    exempt = row.is_open_to_strangers or (row.is_open_to_sequencers and tx.signer in state.sequencers)
     if tx.signer not in state.accounts and not exempt:
         raise Refusal(Status.SIGNER_UNREGISTERED)
-    if isinstance(value, CLOSED_TO_REMOVED) and state.accounts[tx.signer].removed:
+    if row.is_closed_to_removed and state.accounts[tx.signer].removed:
         raise Refusal(Status.REMOVED)
-    done = RULES[type(value)](state, Incoming(value, tx.id, tx.signer, block, verify))
+    done = row.rule(state, Incoming(value, tx.id, tx.signer, block, verify))
     return done if done.state is state else uptime.reckoned(done, value, tx.signer)
 
 

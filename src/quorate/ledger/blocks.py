@@ -25,9 +25,10 @@ from quorate.ledger.archive import Archive, Final, final, put_away
 from quorate.ledger.ballots import Verify
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.journal import Journal
-from quorate.ledger.rule import AuthenticatedTx, BlockContext, read_transaction
+from quorate.ledger.rule import AuthenticatedTx, BlockContext
 from quorate.ledger.signers import Signers
 from quorate.ledger.state import State
+from quorate.ledger.transactions import read_transaction
 from quorate.ledger.validator_changes import reviewed
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import Part, Value, decode, encode
@@ -190,7 +191,7 @@ def checkpoint_of(state: State, journal: Journal) -> Checkpoint:
 
 def _reply(journal: Journal, tx: AuthenticatedTx, applied: Applied) -> Reply:
     answer = Answer(
-        network=tx.value.network,
+        network=tx.network,
         transaction=tx.id,
         status=applied.status.value,
         detail=applied.detail,

@@ -15,12 +15,11 @@ from quorate.crypto.digests import digest
 from quorate.errors import PeerError
 from quorate.ledger.accounts import refuse_out_of_term
 from quorate.ledger.ballots import check_signatures
-from quorate.ledger.money_rows import ChannelRecord
 from quorate.ledger.movements import movement, noted
 from quorate.ledger.quotas import MOVES, used
 from quorate.ledger.rewards import with_fee
 from quorate.ledger.rule import Done, Incoming
-from quorate.ledger.state import State, credited, replace, with_account
+from quorate.ledger.state import ChannelRecord, State, credited, replace, with_account
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.model.channel import CHANNELS_MAX, ChannelDrawn, ChannelOpened, DrawChannel, OpenChannel, Voucher
 from quorate.model.codec import decode
@@ -40,7 +39,7 @@ def open_channel(state: State, call: Incoming[OpenChannel]) -> Done:
     for key in (value.payee, value.node):
         account = state.accounts.get(key)
         refuse_if(account is None or account.removed, Status.ACCOUNT_UNKNOWN, key.hex())
-    refuse_out_of_term(call)
+    refuse_out_of_term(call.value.expires_ms, call.block)
     refuse_if(len(payer.channels) >= CHANNELS_MAX, Status.TOO_MANY_CHANNELS, str(CHANNELS_MAX))
     refuse_if(payer.balance_micro < value.amount_micro, Status.BALANCE_TOO_LOW)
     opened = ChannelOpened(

@@ -3,24 +3,26 @@ the bytes and on the keys in the ledger's state, never on what a node has heard.
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from cachetools import FIFOCache
+
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.errors import BadSignature, MalformedBytes
-from quorate.ledger.rule import AuthenticatedTx, read_transaction
+from quorate.ledger.rule import AuthenticatedTx
 from quorate.ledger.signers import Signers
 from quorate.ledger.state import State
+from quorate.ledger.transactions import read_transaction
 from quorate.model.codec import decode, encode, reading_as
 from quorate.model.evidence import Signed, quoted
 from quorate.model.identity import KeyBundle
 from quorate.model.signature import Stamp
-from quorate.model.units import MIB, Digest, NodeId
+from quorate.model.units import Digest, NodeId
 from quorate.model.upgrade import Upgrade
 from quorate.model.validators import BlockEntry
 
-REMEMBERED_BYTES_MAX = 8 * MIB
+REMEMBERED_BYTES_MAX = 2 * BlockEntry.size_max
 
 
 class CheckedEntry(NamedTuple):
@@ -31,9 +33,9 @@ class CheckedEntry(NamedTuple):
     signers: dict[NodeId, KeyBundle | None]
 
 
-def entry_of(api: NodeId, transactions: Iterable[Signed], stamps: Iterable[Stamp]) -> bytes:
+def entry_of(submitter: NodeId, transactions: Iterable[Signed], stamps: Iterable[Stamp]) -> bytes:
     """Raises MalformedBytes if the entry is too large."""
-    return encode(BlockEntry(courier=api, transactions=tuple(transactions), stamps=tuple(stamps)))
+    return encode(BlockEntry(courier=submitter, transactions=tuple(transactions), stamps=tuple(stamps)))
 
 
 class EntryReader:
@@ -41,24 +43,18 @@ class EntryReader:
 
     def __init__(self, network: Digest) -> None:
         self.signers = Signers(network)
-        self._good: OrderedDict[Digest, CheckedEntry] = OrderedDict()
-        self._bytes = 0
+        self._good: FIFOCache[Digest, CheckedEntry] = FIFOCache(REMEMBERED_BYTES_MAX, lambda entry: entry.size_bytes)
 
     def check(self, state: State, data: bytes) -> None:
         """Raises PeerError for an entry that `take` would refuse."""
         self._good[blob_digest(data)] = self.take(state, data)
-        self._bytes += len(data)
-        while self._bytes > REMEMBERED_BYTES_MAX:
-            self._bytes -= self._good.popitem(last=False)[1].size_bytes
 
     def take(self, state: State, data: bytes) -> CheckedEntry:
         """Raises PeerError unless all transactions are signed and have the stamps of what they quote. Otherwise a
         proposer could take a stamp away, and so make the ledger refuse the transaction."""
         known = self._good.pop(blob_digest(data), None)
-        if known:
-            self._bytes -= known.size_bytes
-            if all(state.bundle(signer) == bundle for signer, bundle in known.signers.items()):
-                return known
+        if known and all(state.bundle(signer) == bundle for signer, bundle in known.signers.items()):
+            return known
         with reading_as(state.protocol):
             entry = decode(data, BlockEntry)
             self.signers.check(state, entry.transactions, entry.stamps)

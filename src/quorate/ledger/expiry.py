@@ -11,8 +11,7 @@ from quorate.errors import InvalidField
 from quorate.hosting.money import ends_ms
 from quorate.ledger.immutable_map import K, Table, V
 from quorate.ledger.movements import movement, noted
-from quorate.ledger.service_row import ServiceRow
-from quorate.ledger.state import RETAIN_MS, State, credited, replace, with_account, with_service
+from quorate.ledger.state import RETAIN_MS, ServiceRow, State, credited, replace, with_account, with_service
 from quorate.model.offer import Offer
 from quorate.model.ticket import valid_until_ms
 from quorate.model.units import HOUR_MS, Digest, MicroCredits

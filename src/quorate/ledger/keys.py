@@ -37,7 +37,7 @@ from quorate.model.units import Millis, NodeId
 
 
 def hold_shares(state: State, call: Incoming[HoldShares]) -> Done:
-    refuse_out_of_term(call)
+    refuse_out_of_term(call.value.expires_ms, call.block)
     record = msgspec.structs.replace(state.accounts[call.signer].key_record, holding=call.value)
     return Done(with_account(used(state, MOVES, call.signer), call.signer, key_record=record))
 

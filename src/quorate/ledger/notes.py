@@ -12,11 +12,10 @@ from msgspec.structs import replace as changed
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.ledger.accounts import refuse_out_of_term
 from quorate.ledger.evm import is_refuted
-from quorate.ledger.money_rows import NoteRow, NoteTree
 from quorate.ledger.movements import movement, noted
 from quorate.ledger.quotas import FALSE_NOTES, MOVES, refuse_if_used_up, used
 from quorate.ledger.rule import Done, Incoming
-from quorate.ledger.state import KeptEvent, State, credited, replace, with_account
+from quorate.ledger.state import KeptEvent, NoteRow, NoteTree, State, credited, replace, with_account
 from quorate.ledger.status import Status, refuse_if
 from quorate.model.codec import decode, encode
 from quorate.model.job import Job
@@ -33,7 +32,7 @@ def add_note(state: State, call: Incoming[AddNote]) -> Done:
     refuse_if(not is_money and (kind.amount_micro > 0 or kind.program is None), Status.MALFORMED, "kind")
     refuse_if(not notes.is_note_digest(value.leaf), Status.MALFORMED, "leaf")
     refuse_if(state.genesis.verifier is None, Status.MALFORMED, "this network has no proof system")
-    refuse_out_of_term(call)
+    refuse_out_of_term(call.value.expires_ms, call.block)
     state = state if is_money else _result_taken(state, call)
     price = kind.amount_micro + NOTE_FEE_MICRO
     refuse_if(state.accounts[call.signer].balance_micro < price, Status.BALANCE_TOO_LOW)

@@ -3,8 +3,7 @@ function that checks quoted signatures."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Generic, NamedTuple, TypeAlias, TypeVar
+from typing import Generic, NamedTuple, Protocol, TypeAlias, TypeVar, cast
 
 from quorate.crypto.digests import body_digest
 from quorate.errors import InvalidField, MalformedBytes
@@ -95,17 +94,26 @@ Transaction: TypeAlias = (
 KINDS: dict[str, type[Transaction]] = {type_tag(kind): kind for kind in Transaction.__args__}
 
 
+class _OfOneNetwork(Protocol):
+    network: Digest
+
+
 class AuthenticatedTx(NamedTuple):
     """A transaction whose signature has been checked. `id` is the digest of its body, so that it stays the same
     transaction if it is signed again."""
 
     id: Digest
     signed: Signed
-    value: Transaction
+    value: Value
 
     @property
     def signer(self) -> NodeId:
         return NodeId(self.signed.signer)
+
+    @property
+    def network(self) -> Digest:
+        """Every type of transaction has this field."""
+        return cast(_OfOneNetwork, self.value).network
 
 
 def read_transaction(signed: Signed) -> AuthenticatedTx:
@@ -126,7 +134,7 @@ class BlockContext(NamedTuple):
     offenders: tuple[NodeId, ...] = ()
 
 
-T = TypeVar("T", bound=Transaction)
+T = TypeVar("T", bound=Value)
 
 
 class Incoming(NamedTuple, Generic[T]):
@@ -144,9 +152,6 @@ class Done(NamedTuple):
 
     state: State
     events: tuple[Value, ...] = ()
-
-
-Rule: TypeAlias = Callable[[State, Incoming[T]], Done]
 
 
 def checked_method(proof: Proof) -> Method:

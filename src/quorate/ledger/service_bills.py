@@ -18,9 +18,8 @@ from quorate.ledger.movements import movement, noted
 from quorate.ledger.quotas import BILLS, used
 from quorate.ledger.rewards import with_fee
 from quorate.ledger.rule import Done, Incoming
-from quorate.ledger.service_row import ServiceRow
 from quorate.ledger.services import changed, published, with_copies
-from quorate.ledger.state import State, credited
+from quorate.ledger.state import ServiceRow, State, credited
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.model.service_bill import PostBill, ServiceBill
 from quorate.model.units import AMOUNT_MAX, DAY_MS, MINUTE_MS, MicroCredits, Millis, NodeId

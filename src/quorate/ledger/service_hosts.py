@@ -13,8 +13,7 @@ from quorate.cohort.selection import panel_order
 from quorate.crypto.digests import digest
 from quorate.ledger.contract_panels import is_absent
 from quorate.ledger.rule import BlockContext
-from quorate.ledger.service_row import ServiceRow
-from quorate.ledger.state import State
+from quorate.ledger.state import ServiceRow, State
 from quorate.market.majority import common_engine, dear_above
 from quorate.model.offer import HostingOffer, Offer
 from quorate.model.service import SERVICES_MAX, ServiceSeat

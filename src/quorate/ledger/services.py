@@ -23,9 +23,8 @@ from quorate.ledger.quotas import MOVES, TERMS, used
 from quorate.ledger.reputation import with_reputation, withdraw_unbacked
 from quorate.ledger.rule import BlockContext, Done, Incoming
 from quorate.ledger.service_hosts import RESERVE_MAX, drawn_seats, newcomers
-from quorate.ledger.service_row import ServiceRow
 from quorate.ledger.stakes import forfeited
-from quorate.ledger.state import State, credited, replace, with_service
+from quorate.ledger.state import ServiceRow, State, credited, replace, with_service
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.model.codec import Value
 from quorate.model.ledger_events import Slashed
@@ -58,7 +57,7 @@ def open_service(state: State, call: Incoming[OpenService]) -> Done:
     _check_terms(value.terms)
     refuse_if(not is_service_name(value.name), Status.NAME_INVALID, NAME_RULE)
     refuse_if(value.amount_micro == 0, Status.AMOUNT_ZERO)
-    refuse_out_of_term(call)
+    refuse_out_of_term(call.value.expires_ms, call.block)
     done = opened(state, key, value, call.block)
     if not state.genesis.draw_blocks:
         return Done(used(done.state, MOVES, call.signer), done.events)
@@ -109,7 +108,7 @@ def change_service(state: State, call: Incoming[ChangeService]) -> Done:
     row = live_row(state, value.service)
     record = row.record
     refuse_if(call.signer != record.owner, Status.NOT_AUTHORISED)
-    refuse_out_of_term(call)
+    refuse_out_of_term(call.value.expires_ms, call.block)
     state = used(_paid_in(state, record, value.amount_micro), MOVES, call.signer)
     balance = record.balance_micro + value.amount_micro
     row = msgspec.structs.replace(row, former_day_micro=max(row.former_day_micro, record.terms.spend_day_micro))

@@ -1,8 +1,6 @@
-"""The whole state of the ledger, as one value with immutable tables: accounts, contracts, valid offers, rosters,
-escrows, answers.
+"""The whole state of the ledger, as one value with immutable tables, and the types of their rows.
 
-Only accounts, their keys, their last anchors, the changes of members, the heads of contracts and notes are kept for
-ever.
+Only accounts, their keys, their last anchors, changes of members, heads of contracts and notes are kept for ever.
 Offers are removed when they expire. Rosters are removed every hour, because an agreement can bring its roster again.
 Answers and settled escrows are removed after `RETAIN_MS`: equivocation can be punished until then, and no transfer or
 deposit is valid for longer, so a copy cannot move the money again.
@@ -23,13 +21,12 @@ import msgspec
 
 from quorate.ledger.ballots import Ballots, JudgedTerms
 from quorate.ledger.immutable_map import Table
-from quorate.ledger.money_rows import ChannelRecord, NoteRow, NoteTree, Purchase, TicketFund
-from quorate.ledger.service_row import ServiceRow
 from quorate.ledger.status import Status
 from quorate.ledger.validator_set import Council
 from quorate.market.pricing import NO_METER, Meter
 from quorate.model.agreement import Agreement, EscrowOpened, PanelMembers, Roster
 from quorate.model.anchor import Anchored
+from quorate.model.channel import ChannelOpened
 from quorate.model.claim import Vote
 from quorate.model.contract import Deployment
 from quorate.model.contract_call import ContractCall
@@ -37,11 +34,13 @@ from quorate.model.dispute import Dispute
 from quorate.model.identity import KeyBundle
 from quorate.model.money import LeavingStake, Movement
 from quorate.model.network import Genesis
+from quorate.model.note import NOTE_FEE_MICRO, NoteAdded
 from quorate.model.offer import Offer, Prices
 from quorate.model.protocols import RULES, Rules
 from quorate.model.recovery import NO_KEY_RECORD, KeyRecord
-from quorate.model.service import OpenService
+from quorate.model.service import OpenService, ServiceRecord, ServiceSeat
 from quorate.model.settlement import Settlement
+from quorate.model.ticket import TicketKey, TicketsSold
 from quorate.model.units import DAY_MS, Digest, JobId, NodeId
 
 RETAIN_MS = DAY_MS
@@ -284,6 +283,91 @@ class LostScore(msgspec.Struct, frozen=True):
     job: JobId
     score: int
     until_ms: int
+
+
+class TicketFund(msgspec.Struct, frozen=True):
+    """The tickets of one key. `sales` is its newest event, at `place` in the log."""
+
+    sales: TicketsSold
+    place: int
+    redeemed: int = 0
+
+    @property
+    def key(self) -> TicketKey:
+        return self.sales.key
+
+    @property
+    def left_micro(self) -> int:
+        return (self.sales.sold - self.redeemed) * self.key.amount_micro
+
+
+class Purchase(msgspec.Struct, frozen=True):
+    """A ticket that is paid. `blinded` is empty once it is signed; until then, its money is not in the fund."""
+
+    key: Digest
+    buyer: NodeId
+    blinded: bytes
+
+
+class NoteTree(msgspec.Struct, frozen=True):
+    """The notes of one kind. `newest` is at `place` in the log. The next leaf needs only the `peaks` of the others."""
+
+    newest: NoteAdded
+    place: int
+    peaks: bytes
+    spent: int
+
+    @property
+    def held_micro(self) -> int:
+        """The fees stay with the tree, and nobody can spend them."""
+        return (self.newest.size - self.spent) * self.newest.kind.amount_micro + self.newest.size * NOTE_FEE_MICRO
+
+
+class NoteRow(msgspec.Struct, frozen=True):
+    """A leaf, with the root and the crowd of its tree when it was the last one."""
+
+    leaf: bytes
+    root: bytes
+    accounts: int
+
+
+class ChannelRecord(msgspec.Struct, frozen=True):
+    """An open channel. `opened` is at `place` in the log. `ends_ms` is the end of the payer's window, or 0."""
+
+    opened: ChannelOpened
+    place: int
+    drawn_micro: int = 0
+    ends_ms: int = 0
+
+    @property
+    def held_micro(self) -> int:
+        return self.opened.amount_micro - self.drawn_micro
+
+
+class ServiceRow(msgspec.Struct, frozen=True):
+    """A service. Only its `record` is published.
+
+    `reserve` has the operators that are next for a seat or a copy. Members that have `joined` since the last bill
+    get nothing of the next one, and seats that have `parted` by their own wish still get their part.
+    `debts` are what the ledger has held back from members. `former_day_micro` is the highest limit of a day under which
+    they may have worked without being paid yet. The last event was made at `height` and `time_ms`, and lies at `place`
+    in the log; there is none if time alone has changed the record."""
+
+    record: ServiceRecord
+    reserve: tuple[str, ...]
+    joined: tuple[NodeId, ...] = ()
+    parted: tuple[ServiceSeat, ...] = ()
+    debts: tuple[tuple[NodeId, int], ...] = ()
+    former_day_micro: int = 0
+    ended_ms: int = 0
+    is_refunded: bool = False
+    height: int = 0
+    time_ms: int = 0
+    place: int | None = None
+
+    @property
+    def is_live(self) -> bool:
+        return self.record.status != "ended"
 
 
 class Past(Protocol):

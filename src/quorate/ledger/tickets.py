@@ -13,11 +13,10 @@ import msgspec
 from quorate.crypto import blind_rsa
 from quorate.crypto.digests import digest
 from quorate.ledger.accounts import refuse_out_of_term
-from quorate.ledger.money_rows import Purchase, TicketFund
 from quorate.ledger.movements import movement, noted
 from quorate.ledger.quotas import MOVES, used
 from quorate.ledger.rule import Done, Incoming
-from quorate.ledger.state import State, credited, replace, with_account
+from quorate.ledger.state import Purchase, State, TicketFund, credited, replace, with_account
 from quorate.ledger.status import Refusal, Status, refuse_if
 from quorate.model.ticket import (
     AMOUNTS_MICRO,
@@ -61,7 +60,7 @@ def buy(state: State, call: Incoming[BuyTicket]) -> Done:
     value = call.value
     if call.signer + call.id in state.purchases:
         return Done(state)
-    refuse_out_of_term(call)
+    refuse_out_of_term(call.value.expires_ms, call.block)
     refuse_if(value.epoch < call.block.time_ms // EPOCH_MS, Status.TICKET_EXPIRED)
     key = _fund(state, value).key
     refuse_if(value.blinded >= key.modulus, Status.TICKET_FORGED, "blinded")

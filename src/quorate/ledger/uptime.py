@@ -14,9 +14,10 @@ import msgspec
 
 from quorate.ledger.movements import movement, noted
 from quorate.ledger.reputation import with_reputation, withdraw_unbacked
-from quorate.ledger.rule import Done, Transaction
+from quorate.ledger.rule import Done
 from quorate.ledger.stakes import forfeited
 from quorate.ledger.state import NO_UPTIME, State, UptimeRecord, replace, with_account
+from quorate.model.codec import Value
 from quorate.model.ledger_events import Absent
 from quorate.model.money import Uptime
 from quorate.model.settlement import ReputationEvent
@@ -29,7 +30,7 @@ ALLOWANCE_HOURS = 30 * 24
 """The allowance of so many hours can be saved up."""
 
 
-def reckoned(done: Done, value: Transaction, signer: NodeId) -> Done:
+def reckoned(done: Done, value: Value, signer: NodeId) -> Done:
     """What an accepted transaction does to the uptime of the account that it is about."""
     if not isinstance(value, (PostOffer, WithdrawOffer, TakeStake, Remove)):
         return done

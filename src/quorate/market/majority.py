@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
-from statistics import median_high
 
 DEAR_FACTOR = 10
 """Who asks for more than this many times the median price gets no work."""
@@ -22,7 +21,8 @@ SHOWN_MAX = 3
 def dear_above(costs: Iterable[int]) -> int:
     """The highest cost that is not too dear, if each operator asks for one of `costs`. This uses the upper median,
     because half of the operators may ask for nothing."""
-    return DEAR_FACTOR * median_high(costs)
+    ranked = sorted(costs)  # `statistics` is slow to import, and every command loads this module
+    return DEAR_FACTOR * ranked[len(ranked) // 2]
 
 
 def common_engine(offered: Iterable[tuple[str | bytes, str]], operators: int, at_tie: str = "") -> str | None:

@@ -4,7 +4,7 @@ which types a field may have. Writing (`model/encoding.py`) and reading (`model/
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import cache
 from struct import Struct
 from typing import Any, NamedTuple, get_type_hints
@@ -85,6 +85,27 @@ class MapEntry(NamedTuple):
     def is_later(self) -> bool:
         """Whether the entry is left out while its field has the default."""
         return self.field is not None and not self.field.required
+
+
+_DEFERRED: list[Callable[[], object]] = []
+
+
+def defer(scope: dict[str, Any], name: str, make: Callable[[], Callable[..., Any]]) -> str:
+    """Puts the function that `make` returns into the `scope` of generated code, but makes it only at its first call.
+    Generating code is slow, and a short command never meets most optional parts of a type. Returns `name`."""
+
+    def made() -> Callable[..., Any]:
+        function = scope[name] = make()
+        return function
+
+    scope[name] = lambda *arguments: made()(*arguments)
+    _DEFERRED.append(made)
+    return name
+
+
+def make_deferred() -> None:
+    while _DEFERRED:
+        _DEFERRED.pop()()
 
 
 _DESCRIBED: dict[type, inspect.StructType] = {}

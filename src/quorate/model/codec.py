@@ -23,6 +23,7 @@ import cbor2
 import msgspec
 
 from quorate.errors import InvalidField, MalformedBytes
+from quorate.model.cbor_layout import make_deferred
 from quorate.model.decoding import OTHERWISE, map_reader
 from quorate.model.encoding import Write, map_encoder
 from quorate.model.minimum_protocol import protocol_of
@@ -65,7 +66,7 @@ class Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_default
 
 
 def type_tag(kind: type[Value] | Value) -> str:
-    """The type tag of a value: its type tag, its domain in digests and signatures."""
+    """The type tag of a value. It is also its domain in digests and signatures."""
     tag = (kind if isinstance(kind, type) else type(kind)).__struct_config__.tag
     assert isinstance(tag, str)
     return tag
@@ -83,6 +84,7 @@ def prepare(kind: type[Value]) -> None:
     """Makes the encoder and the reader of `kind` now. Otherwise they are made at their first use."""
     _encoder(kind)
     map_reader(kind, VERSION)
+    make_deferred()
 
 
 def encode(value: Value) -> bytes:

@@ -47,6 +47,7 @@ from quorate.model.cbor_layout import (
     TEXT,
     TRUE,
     UNSIGNED,
+    defer,
     described,
     entries_of,
     exact_size,
@@ -210,7 +211,8 @@ class _Source:
         """Reads a later field, if it is there. `unread` counts those that the head of the map has announced: without
         it, an equal key of the surrounding map could be taken for this one."""
         name = f"f{next(self._names)}"
-        read, default = self._named("read", _reader_for(field.type)), self._named("default", field.default)
+        read = self._reader(field.type)
+        default = self._named("default", field.default)
         taken = [f"{name}, at = {read}(data, at + {len(key)})", f"{unread} -= 1", *_unless(f"{name} != {default}")]
         is_there = f"{unread} > 0 and data.startswith({key!r}, at)"
         self._add_lines([f"{name} = {default}", f"if {is_there}:", *(f"    {line}" for line in taken)])
@@ -240,6 +242,9 @@ class _Source:
         unique = name + next(self._names)
         self._scope[unique] = item
         return unique
+
+    def _reader(self, info: inspect.Type) -> str:
+        return defer(self._scope, f"read{next(self._names)}", lambda: _reader_for(info))
 
     def _add_constant(self, data: bytes) -> None:
         last = self._run[-1] if self._run else None
@@ -278,10 +283,9 @@ class _Source:
             case inspect.StrType(pattern=None):
                 return [*_content_lines(TEXT, name, "data[at:end].decode()"), *_length_lines(info, name)]
             case inspect.UnionType():
-                read = self._named("read", _reader_for(optional_part(info)))
-                return _default_lines(name, NULL, "None", read)
+                return _default_lines(name, NULL, "None", self._reader(optional_part(info)))
             case inspect.VarTupleType():
-                read = self._named("read", _reader_for(info))
+                read = self._reader(info)
                 return (
                     [f"{name}, at = {read}(data, at)"] if info.min_length else _default_lines(name, _EMPTY, "()", read)
                 )

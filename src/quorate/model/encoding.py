@@ -23,7 +23,7 @@ long (docs/adr/0006); the tests hold the two equal.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from functools import cache, lru_cache
+from functools import cache, lru_cache, partial
 from itertools import count, groupby
 from typing import Any, TypeAlias
 
@@ -41,6 +41,7 @@ from quorate.model.cbor_layout import (
     TRUE,
     UNSIGNED,
     MapEntry,
+    defer,
     described,
     entries_of,
     exact_size,
@@ -160,12 +161,12 @@ def _write_for_each(info: inspect.Type) -> Write:
 def map_encoder(kind: type[msgspec.Struct], extra: dict[str, int]) -> Write:
     """Values of `kind` as a map: its fields, its `type` tag if it has one, and the constant entries of `extra`."""
     entries = entries_of(described(kind), extra)
-    write_any, source = _entry_by_entry(entries), _Source()
+    source = _Source()
     source.add_map(entries, "value")
-    scope = {**_SCOPE, **source.scope, "write_any": write_any}
+    defer(source.scope, "write_any", lambda: _entry_by_entry(entries))
     # The source consists of names and numbers of our own types; nothing received is ever in it.
-    exec(compile(source.text(), f"<encoder of {kind.__name__}>", "exec"), scope)
-    write: Write = scope["write"]
+    exec(compile(source.text(), f"<encoder of {kind.__name__}>", "exec"), source.scope)
+    write: Write = source.scope["write"]
     return write
 
 
@@ -213,10 +214,10 @@ _SCOPE: dict[str, Any] = {
 
 
 class _Source:
-    """The source of one function, as it grows; the functions and words that it names beside `_SCOPE` are in `scope`."""
+    """The source of one function, as it grows; the functions and words that it names are in `scope`."""
 
     def __init__(self) -> None:
-        self.scope: dict[str, Any] = {}
+        self.scope = dict(_SCOPE)
         self._lines: list[str] = []
         self._pieces: list[str] = []
         self._named_of_size: dict[int, list[str]] = {}
@@ -278,8 +279,10 @@ class _Source:
                 self.scope[f"words_{name}"] = {word: write_text(word) for word in words_of(info)}
                 return [f"words_{name}.get({name}) or text({name})"]
             case inspect.UnionType():
-                self.scope[f"write_{name}"] = _write_for(optional_part(info))
+                defer(self.scope, f"write_{name}", partial(_write_for, optional_part(info)))
                 return [f"NULL if {name} is None else write_{name}({name})"]
+            case inspect.VarTupleType():
+                defer(self.scope, f"write_{name}", partial(_write_for, info))
+                return [f"write_{name}({name}) if {name} else EMPTY"]
         self.scope[f"write_{name}"] = _write_for(info)
-        prepared = f" if {name} else EMPTY" if isinstance(info, inspect.VarTupleType) else ""
-        return [f"write_{name}({name}){prepared}"]
+        return [f"write_{name}({name})"]

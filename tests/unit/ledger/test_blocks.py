@@ -13,8 +13,8 @@ from quorate.crypto.merkle import verify
 from quorate.errors import BadSignature, InvalidField, MalformedBytes
 from quorate.ledger.blocks import BATCH_BYTES_MAX, Block, batches, next_context, produce, replay
 from quorate.ledger.journal import event_leaf
-from quorate.ledger.rule import read_transaction
 from quorate.ledger.signers import Signers
+from quorate.ledger.transactions import read_transaction
 from quorate.model.agreement import EscrowOpened
 from quorate.model.codec import decode, encode
 from quorate.model.evidence import Proven, Signed

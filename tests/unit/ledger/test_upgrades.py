@@ -18,9 +18,9 @@ from quorate.ledger.apply import Applied, apply
 from quorate.ledger.blocks import checkpoint_of, next_context
 from quorate.ledger.consensus_entries import EntryReader, entry_of
 from quorate.ledger.genesis import genesis_state
-from quorate.ledger.rule import read_transaction
 from quorate.ledger.snapshot import packed
 from quorate.ledger.state import State
+from quorate.ledger.transactions import read_transaction
 from quorate.messaging.envelopes import body_of
 from quorate.model.codec import Value, decode, encode, type_tag
 from quorate.model.contract import GenesisContract

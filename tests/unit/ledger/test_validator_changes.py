@@ -17,9 +17,9 @@ from quorate.errors import BadSignature, InvalidField
 from quorate.ledger.blocks import next_context, produce
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.journal import Journal
-from quorate.ledger.rule import read_transaction
 from quorate.ledger.signers import Signers
 from quorate.ledger.state import with_account
+from quorate.ledger.transactions import read_transaction
 from quorate.ledger.validator_changes import reviewed, slash_offenders
 from quorate.model.codec import Value, encode, type_tag
 from quorate.model.consensus import Voter

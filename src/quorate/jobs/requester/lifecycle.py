@@ -25,7 +25,6 @@ from typing import TypeAlias
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
 from quorate.jobs.ledger_refusals import FIX, refusal_line, refusal_words
 from quorate.jobs.requester import (
-    departures,
     enclave_checks,
     endings,
     local_jobs,
@@ -277,7 +276,7 @@ def _round_tick(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     if state.stage == "delivering" and (waited := endings.deliver(state, now))[0].acknowledged:
         return waited
     # A member whose clock ran out loses its place to a reserve, and the round gets more time.
-    state, replaced = departures.without(state, event.departed, now)
+    state, replaced = rounds.without_departed(state, event.departed, now)
     state, challenges = enclave_checks.tick(state, event.heard, now)
     state, effects = rounds.tick(state, event.heard, now)
     if state.stage == "round" and now >= phase_deadline(state):

@@ -17,6 +17,7 @@ from quorate.crypto.digests import remembered_digest
 from quorate.jobs.events import Received
 from quorate.jobs.requester import endings, reserves, split_votes
 from quorate.jobs.requester.state import (
+    GOODBYE,
     Arrival,
     JobState,
     JobStep,
@@ -222,7 +223,7 @@ def _close_without_the_late(state: JobState, heard: Mapping[NodeId, Millis], now
     silent = [slot for slot in late if now >= slot.last_heard(heard) + QUIET_MS]
     if now < patience_ends(state) and silent != late:
         return state, ()
-    effects = list(roll(state) if silent else ())
+    effects = list(_liveness_challenge(state) if silent else ())
     for slot in late:
         why = _silence_of(slot) if slot in silent else "late, enough others were done"
         state, stop = _without(state, slot, why, now)
@@ -231,12 +232,44 @@ def _close_without_the_late(state: JobState, heard: Mapping[NodeId, Millis], now
     return state, (*effects, *closing)
 
 
-def roll(state: JobState) -> tuple[Effect, ...]:
+def _liveness_challenge(state: JobState) -> tuple[Effect, ...]:
     """Asks the ledger for a roll call, because this node cannot replace a member of a call. If the member does not
     answer the ledger either, another one takes its place in later calls."""
     if not state.value.core.is_drawn_by_ledger:
         return ()
     return (Post(CallRoll(network=state.terms.network, agreement=state.agreement_id)),)
+
+
+def without_departed(state: JobState, departed: frozenset[NodeId], now: Millis) -> JobStep:
+    """Goes on at once without members that have said goodbye. The job waits for one only if it would fail without it,
+    because the member may just be starting again. Its substitutes may have departed too, so this repeats."""
+    effects: list[Effect] = []
+    while departed:
+        if slot := _dispensable(state, departed):
+            effects.extend(_liveness_challenge(state))
+            state, more = lose(state, slot, GOODBYE, now)
+        elif _opens_no_further(state, departed):
+            state, more = end_opening(state, now)
+        else:
+            break
+        effects.extend(more)
+    return state, tuple(effects)
+
+
+def _dispensable(state: JobState, departed: frozenset[NodeId]) -> Slot | None:
+    live = state.current.live
+    slot = next((slot for slot in live if slot.member in departed and reserves.may_step_back(state, slot)), None)
+    if slot is None:
+        return None
+    others = {*(slot.member for slot in live), *reserves.spare(state)} - departed
+    return slot if len(others) >= method_of(state.terms.proof).needed(state.current.width) else None
+
+
+def _opens_no_further(state: JobState, departed: frozenset[NodeId]) -> bool:
+    if state.stage != "opening" or state.decided_ms:
+        return False
+    unopened = {slot.member for slot in state.current.live if slot.opening is None}
+    return unopened <= departed and bool(reserves.next_cohort(state)[0])
 
 
 def _fill(state: JobState, now: Millis) -> JobStep:
@@ -341,7 +374,7 @@ def tick(state: JobState, heard: Mapping[NodeId, Millis], now: Millis) -> JobSte
             why = _lost(state, slot, heard, now)
             if why and state.stage == "round":
                 state, more = lose(state, slot, why, now)
-                effects.extend((*roll(state), *more))
+                effects.extend((*_liveness_challenge(state), *more))
     if state.stage == "round" and state.current.enough_ms:
         state, more = _close_without_the_late(state, heard, now)
         effects.extend(more)

@@ -33,41 +33,23 @@ from quorate.ledger.contracts import head_of
 from quorate.ledger.liveness_challenges import RollCalls
 from quorate.ledger.obligations import obligations_of
 from quorate.ledger.reputation import score_of
-from quorate.ledger.rule import KINDS, AuthenticatedTx, read_transaction
+from quorate.ledger.rule import AuthenticatedTx
 from quorate.ledger.state import NEVER_MS, State
 from quorate.ledger.status import Status
+from quorate.ledger.transactions import TRANSACTIONS, read_transaction
 from quorate.messaging.envelopes import Message
 from quorate.messaging.registry import EVENTS
 from quorate.model.agreement import EscrowOpened
-from quorate.model.anchor import Anchor
-from quorate.model.channel import ChannelDrawn, ChannelOpened, OpenChannel
+from quorate.model.channel import ChannelDrawn, ChannelOpened
 from quorate.model.codec import Value, decode
 from quorate.model.departure import AskObligations
 from quorate.model.dispute import Refuted
 from quorate.model.evidence import Proven, Signed
 from quorate.model.ledger_events import Registered, WindowsOpened
-from quorate.model.note import AddNote, SpendNote
-from quorate.model.recovery import HoldShares, NameRecovery
 from quorate.model.service import OpenService, ServiceChanged
 from quorate.model.settlement import Settlement
 from quorate.model.signature import Stamp
-from quorate.model.ticket import BuyTicket, TicketKey
-from quorate.model.transaction import (
-    NOT_NOW,
-    Answer,
-    AskContract,
-    AskStanding,
-    Deploy,
-    DepositStake,
-    DrawPanel,
-    OpenEscrow,
-    PostOffer,
-    Register,
-    Standing,
-    StandingEntry,
-    TakeStake,
-    TransferCredits,
-)
+from quorate.model.transaction import NOT_NOW, Answer, AskContract, AskStanding, Standing, StandingEntry
 from quorate.model.units import Millis, NodeId
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
@@ -84,24 +66,6 @@ from quorate.node.telemetry.spans import ROOT, Span
 from quorate.ports import Row
 
 ROLL_AGAIN_MS = 1_000
-NEW_WORK = (
-    Register,
-    HoldShares,
-    NameRecovery,
-    TransferCredits,
-    DepositStake,
-    TakeStake,
-    Deploy,
-    PostOffer,
-    OpenEscrow,
-    TicketKey,
-    BuyTicket,
-    AddNote,
-    SpendNote,
-    OpenChannel,
-    Anchor,
-    OpenService,
-)
 
 
 class Submissions(NamedTuple):
@@ -233,16 +197,15 @@ class LedgerReplica(Role, ABC):
     # Messages --------
 
     def message_handlers(self) -> Mapping[type[Value], MessageHandler]:
-        posted: dict[type[Value], MessageHandler] = dict.fromkeys(KINDS.values(), self._brought)
-        posted |= self._queries.message_handlers()
         return {
-            **posted,
+            **{row.kind: self._on_transaction for row in TRANSACTIONS.values()},
+            **self._queries.message_handlers(),
             AskStanding: self._asked_standing,
             AskContract: self._asked_contract,
             AskObligations: self._asked_obligations,
         }
 
-    def _brought(self, message: Message, turn: Turn) -> None:
+    def _on_transaction(self, message: Message, turn: Turn) -> None:
         self._posted(read_transaction(message.evidence), message.sender, turn)
 
     def _asked_standing(self, message: Message, turn: Turn) -> None:
@@ -259,7 +222,8 @@ class LedgerReplica(Role, ABC):
 
     def _posted(self, tx: AuthenticatedTx, submitter: NodeId, turn: Turn) -> None:
         """If the disk is nearly full, the ledger accepts only transactions that end running agreements."""
-        if self.node.disk.lack and isinstance(tx.value, NEW_WORK) and tx.signer + tx.id not in self.state.answered:
+        row = TRANSACTIONS[tx.signed.noun]
+        if self.node.disk.lack and row.is_new_work and tx.signer + tx.id not in self.state.answered:
             turn.send(submitter, answer_to(tx, NOT_NOW, self.node.disk.lack), after_save=False)
             return
         self._order(tx, submitter, turn)
@@ -351,14 +315,10 @@ class LedgerReplica(Role, ABC):
             self.node.telemetry.add([Span(event.job, key, ROOT, "escrow", escrow.opened.time_ms, event.time_ms, facts)])
 
     def _answer(self, reply: Reply, tx: AuthenticatedTx, submitters: set[NodeId], turn: Turn) -> None:
-        if (
-            isinstance(tx.value, OpenEscrow | DrawPanel | OpenService)
-            and reply.answer.status == "ok"
-            and not reply.events
-        ):
+        if TRANSACTIONS[tx.signed.noun].awaits_draw and reply.answer.status == "ok" and not reply.events:
             if isinstance(tx.value, OpenService):
                 self._awaiting.setdefault(tx.signer + tx.id, set()).update(submitters)
-            return  # the next block draws the members, and brings answer and event together
+            return
         if reply.answer.status != "ok":
             text = f"{tx.signed.noun} refused: {reply.answer.status} {reply.answer.detail}"
             self.node.fault_log.tell(logging.INFO, tx.signer.hex()[:8], text, kind=reply.answer.status)
@@ -406,4 +366,4 @@ class LedgerReplica(Role, ABC):
 
 
 def answer_to(tx: AuthenticatedTx, status: str, detail: str) -> Answer:
-    return Answer(network=tx.value.network, transaction=tx.id, status=status, detail=detail, account=tx.signer)
+    return Answer(network=tx.network, transaction=tx.id, status=status, detail=detail, account=tx.signer)

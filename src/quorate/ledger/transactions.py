@@ -1,0 +1,139 @@
+"""The table of transactions: one row for each, with its rule and its flags.
+
+To add one, define its type in `model/` with a field `network`, write its rule, and add a row.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Generic, NamedTuple, TypeVar
+
+from quorate.crypto.digests import body_digest
+from quorate.errors import MalformedBytes
+from quorate.ledger import (
+    accounts,
+    anchors,
+    channels,
+    contract_panels,
+    contracts,
+    escrow,
+    escrow_close,
+    forced_rounds,
+    keys,
+    liveness_challenges,
+    notes,
+    proofs,
+    registry,
+    service_bills,
+    services,
+    slashing,
+    tickets,
+    upgrades,
+    validator_changes,
+)
+from quorate.ledger.rule import AuthenticatedTx, Done, Incoming
+from quorate.ledger.state import State
+from quorate.model.anchor import Anchor
+from quorate.model.channel import DrawChannel, OpenChannel
+from quorate.model.codec import Value, decode, type_tag
+from quorate.model.evidence import Signed
+from quorate.model.note import AddNote, SpendNote
+from quorate.model.recovery import HoldShares, NameRecovery, ReplaceKeys
+from quorate.model.service import ChangeService, NameLeader, OpenService
+from quorate.model.service_bill import PostBill
+from quorate.model.ticket import BuyTicket, RedeemTicket, SignTicket, TicketKey
+from quorate.model.transaction import (
+    CallRoll,
+    Cancel,
+    CheckProof,
+    CloseForced,
+    Deploy,
+    DepositStake,
+    DrawPanel,
+    Equivocation,
+    Expire,
+    ForceCommit,
+    ForceReveal,
+    ForceRound,
+    OpenEscrow,
+    PostOffer,
+    Present,
+    Register,
+    Remove,
+    Settle,
+    TakeStake,
+    TransferCredits,
+    WithdrawOffer,
+)
+from quorate.model.upgrade import Upgrade
+from quorate.model.validators import Endorse, TakeSeat
+
+T = TypeVar("T", bound=Value)
+
+
+class Row(NamedTuple, Generic[T]):
+    kind: type[T]
+    rule: Callable[[State, Incoming[T]], Done]
+    is_new_work: bool = False
+    """A replica puts it off while its disk is nearly full, so that running agreements can still end."""
+    is_closed_to_removed: bool = False
+    """A removed account begins nothing new. Through a member, it can still send its money away and end its jobs."""
+    is_open_to_sequencers: bool = False
+    """The ledger's own keys may post it without an account, so that no escrow stays open because a party is gone."""
+    is_open_to_strangers: bool = False
+    """Anybody may post it without an account."""
+    awaits_draw: bool = False
+    """If it succeeds without an event, the next block draws the members, and sends answer and event together."""
+
+
+_ROWS: tuple[Row[Any], ...] = (
+    Row(Register, registry.register, is_new_work=True, is_open_to_strangers=True),
+    Row(Remove, registry.remove),
+    Row(HoldShares, keys.hold_shares, is_new_work=True),
+    Row(NameRecovery, keys.name_recovery, is_new_work=True),
+    Row(ReplaceKeys, keys.replace_keys),
+    Row(TransferCredits, accounts.transfer, is_new_work=True),
+    Row(DepositStake, accounts.deposit, is_new_work=True, is_closed_to_removed=True),
+    Row(TakeStake, accounts.take_stake, is_new_work=True),
+    Row(Deploy, contracts.deploy, is_new_work=True, is_closed_to_removed=True),
+    Row(PostOffer, accounts.post_offer, is_new_work=True, is_closed_to_removed=True),
+    Row(WithdrawOffer, accounts.withdraw_offer),
+    Row(OpenEscrow, escrow.open_escrow, is_new_work=True, is_closed_to_removed=True, awaits_draw=True),
+    Row(Settle, escrow_close.settle),
+    Row(Cancel, escrow_close.cancel),
+    Row(Expire, escrow_close.expire, is_open_to_sequencers=True),
+    Row(ForceRound, forced_rounds.force_round),
+    Row(ForceCommit, forced_rounds.force_commit),
+    Row(ForceReveal, forced_rounds.force_reveal),
+    Row(CloseForced, escrow_close.close_forced, is_open_to_sequencers=True),
+    Row(CheckProof, proofs.check_proof),
+    Row(Equivocation, slashing.punish_equivocation),
+    Row(DrawPanel, contract_panels.draw_panel, is_closed_to_removed=True, awaits_draw=True),
+    Row(CallRoll, liveness_challenges.call_roll, is_closed_to_removed=True),
+    Row(Present, liveness_challenges.present),
+    Row(TakeSeat, validator_changes.take_seat),
+    Row(Endorse, validator_changes.endorse),
+    Row(TicketKey, tickets.post_key, is_new_work=True, is_closed_to_removed=True),
+    Row(BuyTicket, tickets.buy, is_new_work=True),
+    Row(SignTicket, tickets.sign),
+    Row(RedeemTicket, tickets.redeem),
+    Row(AddNote, notes.add_note, is_new_work=True),
+    Row(SpendNote, notes.spend_note, is_new_work=True, is_closed_to_removed=True),
+    Row(OpenChannel, channels.open_channel, is_new_work=True, is_closed_to_removed=True),
+    Row(DrawChannel, channels.draw_channel),
+    Row(Anchor, anchors.anchor, is_new_work=True, is_closed_to_removed=True),
+    Row(OpenService, services.open_service, is_new_work=True, is_closed_to_removed=True, awaits_draw=True),
+    Row(ChangeService, services.change_service),
+    Row(NameLeader, services.name_leader),
+    Row(PostBill, service_bills.post_bill),
+    Row(Upgrade, upgrades.upgrade),
+)
+TRANSACTIONS: dict[str, Row[Any]] = {type_tag(row.kind): row for row in _ROWS}
+
+
+def read_transaction(signed: Signed) -> AuthenticatedTx:
+    """The transaction in a signed statement. Raises MalformedBytes if it is not one."""
+    row = TRANSACTIONS.get(signed.noun)
+    if row is None:
+        raise MalformedBytes("not a transaction", field="noun", evidence=signed.body[:256])
+    return AuthenticatedTx(body_digest(signed.noun, signed.body), signed, decode(signed.body, row.kind))
