@@ -24,6 +24,7 @@ WRITERS = (
     ("the snapshot of a ledger", ("-m", "tests.support.snapshot_vector")),
     ("transcripts", ("-m", "pytest", "tests/transcripts", "--rewrite", "-q", "-p", "no:cacheprovider")),
     ("the status page", ("docs/generate_status.py",)),
+    ("the reference pages", ("docs/generate_reference.py",)),
     ("the table of adversaries", ("-m", "tests.world.adversaries")),
     ("the table of thieves", ("-m", "tests.world.thieves")),
 )

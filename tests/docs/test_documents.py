@@ -20,15 +20,15 @@ from tests.support.documents import (
     Block,
     DocumentError,
     ExampleError,
-    Node,
+    Shell,
     blocks,
     commands,
     matches,
+    pages_of,
     run_document,
     run_python,
 )
 from tests.support.images import require_containers
-from tests.support.long_mode import FULL, LARGE, full_run_only
 from tests.support.native import native_visible
 from tests.support.repository import ROOT, name_of, repository_files
 from tests.support.runtimes import runtimes_visible
@@ -38,19 +38,23 @@ from quorate.errors import NoNetwork
 from quorate.execute.wasm.artefacts import cache_folder
 from quorate.node.deployment import control
 
-RUN_BY_CI = frozenset({"make test", "make check", ".ci/run"})
+RUN_BY_CI = frozenset({"make test", "make test-slow", "make check", ".ci/run"})
 SHARED_CACHES = ("proofs", "proofs-tested", "models-tested", "enclave-tested")
 """Compiling the proof system and testing prover, models and enclave again would cost each guide 7 s."""
 RUN_HERE = {"console", "python"}
 NEVER = {"sh", "bash", "shell", "zsh", "pycon", "doctest"}  # kinds that would slip past the test
 DOCUMENTS = [path for path in repository_files() if path.suffix == ".md" and "vectors" not in path.parts]
+CONTINUATIONS = {page for path in DOCUMENTS for page in pages_of(path)[1:]}
+FIRST_JOB = ROOT / "docs" / "guides" / "start" / "first-job.md"
 
 
 def runnable(path: Path) -> bool:
     if path.is_relative_to(ROOT / "sdk"):
         return False  # the tests of each SDK run its README, with the caches of its tools
-    if path == ROOT / "README.md" and FULL and not LARGE:
-        return False  # `tests/e2e/test_installed.py` runs it then, from the wheel
+    if path == FIRST_JOB:
+        return False  # `tests/e2e/test_installed.py` runs it, from the wheel
+    if path in CONTINUATIONS:
+        return False  # it runs with the page that it continues
     return any(block.kind in RUN_HERE for block in blocks(path.read_text(encoding="utf-8")))
 
 
@@ -90,23 +94,22 @@ def environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[dic
 
 
 def marked(path: Path) -> object:
-    """Most guides start a network of their own."""
-    starts_network = re.search(r"^\$ quorate (localnet up|demo)", path.read_text(encoding="utf-8"), re.MULTILINE)
-    is_heavy = path.parent == ROOT / "docs" or (path.parent.name in ("clauses", "services") and starts_network)
-    return pytest.param(path, marks=full_run_only if is_heavy else ())
+    """A page is slow if it starts a network, installs a runtime or makes proofs."""
+    slow = r"^\$ (make demo|quorate (demo|localnet up|network create|runtime add|proof make))"
+    is_slow = re.search(slow, path.read_text(encoding="utf-8"), re.MULTILINE)
+    return pytest.param(path, marks=pytest.mark.slow if is_slow else ())
 
 
 @pytest.mark.parametrize("path", [marked(path) for path in DOCUMENTS if runnable(path)], ids=name_of)
 @pytest.mark.timeout(900)
 def test_document(path: Path, checkout: Path, environment: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
-    if re.search(r"^\$ .*--containers", path.read_text(), re.MULTILINE):
+    pages = "\n".join(page.read_text(encoding="utf-8") for page in pages_of(path))
+    if re.search(r"^\$ .*--containers", pages, re.MULTILINE):
         require_containers()
-    if ".onnx" in path.read_text() and path.parent == ROOT / "docs":
+    if ".onnx" in pages:
         importlib.import_module("tests.support.onnx_models")  # skips without the extra
     monkeypatch.chdir(checkout)
-    shown = [
-        command.text for block in blocks(path.read_text()) if block.kind == "console" for command in commands(block)
-    ]
+    shown = [command.text for block in blocks(pages) if block.kind == "console" for command in commands(block)]
     added = re.findall(r"^quorate runtime add (\S+)", "\n".join(shown), re.MULTILINE)
     visible = native_visible if "native" in added else runtimes_visible
     with visible(*{*added} - {"native"}) if added else nullcontext():
@@ -122,9 +125,20 @@ def test_no_command_slips_past(path: Path) -> None:
 
 @pytest.mark.parametrize("path", DOCUMENTS, ids=name_of)
 def test_make_targets_that_are_named_exist(path: Path) -> None:
-    targets = set(re.findall(r"^([a-z]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
-    named = set(re.findall(r"`make ([a-z]+)", path.read_text(encoding="utf-8")))
+    targets = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
+    named = set(re.findall(r"`make ([a-z-]+)", path.read_text(encoding="utf-8")))
     assert named - targets == set()
+
+
+def test_the_job_in_the_readme_is_one_that_is_run() -> None:
+    (shown,) = (block.text for block in blocks((ROOT / "README.md").read_text()) if block.kind == "text")
+    assert shown in FIRST_JOB.read_text()
+
+
+def test_the_index_has_every_guide() -> None:
+    docs = ROOT / "docs"
+    linked = set(re.findall(r"\]\((guides/[^)]+)\)", (docs / "README.md").read_text()))
+    assert linked == {str(page.relative_to(docs)) for page in (docs / "guides").rglob("*.md")}
 
 
 def test_ci_runs_what_is_left_to_it() -> None:
@@ -140,6 +154,15 @@ def written(tmp_path: Path, text: str) -> Path:
 
 def run(path: Path) -> list[str]:
     return run_document(path, path.parent, dict(os.environ), frozenset({"make test"}))
+
+
+def test_an_example_continues_in_the_same_shell(tmp_path: Path) -> None:
+    first = written(tmp_path, "```console\n$ NAME=ann\n```\n\nThe example continues in [Next](next.md).\n")
+    (tmp_path / "next.md").write_text("```console\n$ echo $NAME\nann\n```\n")
+    assert run(first) == ["NAME=ann", "echo $NAME"]
+    (tmp_path / "next.md").write_text("```console\n$ echo $NAME\nben\n```\n")
+    with pytest.raises(ExampleError, match=r"next\.md: line 2"):
+        run(first)
 
 
 def test_blocks_share_a_shell_and_names(tmp_path: Path) -> None:
@@ -234,7 +257,7 @@ def is_running(process: int) -> bool:
 
 
 def test_a_command_reads_no_input_and_leaves_nothing_running(tmp_path: Path) -> None:
-    with Node(tmp_path, dict(os.environ)) as shell:
+    with Shell(tmp_path, dict(os.environ)) as shell:
         assert shell.run("cat") == ("", 0)
         printed, _ = shell.run("sleep 300 >/dev/null 2>&1 & echo $!")
         process = int(printed)

@@ -1,4 +1,4 @@
-"""docs/standards.md is whole, and its tests exist."""
+"""docs/reference/standards.md is whole, and its tests exist."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ import re
 
 from tests.support.repository import ROOT
 
-LISTED = (ROOT / "docs" / "standards.md").read_text()
+LISTED = (ROOT / "docs" / "reference" / "standards.md").read_text()
 NUMBERED = re.compile(r"\b(?:RFC|FIPS) [0-9]+")
 
 
 def test_every_standard_that_the_code_cites_is_listed() -> None:
     cited = {name for path in (ROOT / "src").rglob("*.py") for name in NUMBERED.findall(path.read_text())}
     assert "RFC 8949" in cited
-    assert cited - set(NUMBERED.findall(LISTED)) == set(), "add a row to docs/standards.md"
+    assert cited - set(NUMBERED.findall(LISTED)) == set(), "add a row to docs/reference/standards.md"
     version = json.loads((ROOT / "docs" / "spec" / "openapi.json").read_text())["openapi"]
     assert f"| OpenAPI {version.rpartition('.')[0]} |" in LISTED
 

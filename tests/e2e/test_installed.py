@@ -1,4 +1,4 @@
-"""What a user has who installed the wheel and has no checkout: the demo and every example of the README."""
+"""What a user has who installed the wheel and has no checkout: the demo and every example of the tutorial."""
 
 from __future__ import annotations
 
@@ -21,14 +21,15 @@ from tests.support.runtimes import SHELF, needs_runtime
 from quorate.errors import NoNetwork
 from quorate.node.deployment import control
 
-OF_THE_CHECKOUT = ["make demo", "make test", ". .venv/bin/activate"]
-"""What the README says to those who have one."""
+OF_THE_CHECKOUT = [". .venv/bin/activate"]
+"""What the tutorial says to those who have one."""
 READ = """
 import json, os, sys
 from pathlib import Path
 import quorate
 from documents import run_document
-ran = run_document(Path("README.md"), Path.cwd(), os.environ, frozenset(json.loads(sys.argv[1])))
+tutorial = Path("docs/guides/start/first-job.md")
+ran = run_document(tutorial, Path.cwd(), os.environ, frozenset(json.loads(sys.argv[1])))
 print(json.dumps([quorate.__file__, ran]))
 """
 
@@ -80,7 +81,7 @@ def test_the_demo_runs(installed: Installed) -> None:
 @full_run_only
 def test_every_example_of_the_readme_runs(installed: Installed) -> None:
     needs_runtime("python-small")
-    shutil.copy(ROOT / "README.md", installed.folder)
+    shutil.copytree(ROOT / "docs" / "guides", installed.folder / "docs" / "guides")
     shutil.copy(documents.__file__, installed.folder / "documents.py")
     shutil.copytree(ROOT / "examples", installed.folder / "examples")
     done = installed.run(str(installed.python), "-c", READ, json.dumps(OF_THE_CHECKOUT), seconds=800)

@@ -10,6 +10,9 @@ must end with exit code 0, unless a comment directly above its block says otherw
 
     <!-- run: exit=3 -->            every command of the block ends with this code
     <!-- run: timeout=300 -->       seconds for each command of the block, instead of 120
+
+A page that ends with "The example continues in [title](page.md)." passes shell, folder and names on to that page. So
+several short pages need only one network.
 """
 
 from __future__ import annotations
@@ -33,6 +36,7 @@ PROMPT = "$ "
 COMMAND_SECONDS_MAX = 120.0
 FENCE = re.compile(r"^(?P<indent> *)(?P<fence>`{3,}|~{3,})(?P<kind>[^`]*)$")
 DIRECTIVE = re.compile(r"^ *<!-- run: (?P<settings>[a-z0-9= .]+) -->$")
+CONTINUES = re.compile(r"^The example continues in \[[^]]+\]\((?P<page>[^)]+)\)\.\n\Z", re.MULTILINE)
 SETTINGS = {"exit", "timeout"}
 DOCTEST_OPTIONS = doctest.ELLIPSIS | doctest.NORMALIZE_WHITESPACE
 
@@ -123,7 +127,7 @@ def matches(shown: str, printed: str) -> bool:
     return re.fullmatch(pattern, given, re.DOTALL) is not None
 
 
-class Node:
+class Shell:
     """One bash process that runs commands one after the other and tells what each printed and its exit code."""
 
     def __init__(self, folder: Path, environment: Mapping[str, str]) -> None:
@@ -137,7 +141,7 @@ class Node:
             start_new_session=True,
         )
 
-    def __enter__(self) -> Node:
+    def __enter__(self) -> Shell:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -181,7 +185,7 @@ def _text(data: bytes) -> str:
     return data.decode(errors="replace")
 
 
-def run_command(shell: Node, command: Command, settings: Mapping[str, str]) -> None:
+def run_command(shell: Shell, command: Command, settings: Mapping[str, str]) -> None:
     """Run one command and compare. Raises ExampleError."""
     printed, code = shell.run(command.text, float(settings.get("timeout", COMMAND_SECONDS_MAX)))
     wanted = int(settings.get("exit", "0"))
@@ -209,19 +213,33 @@ def run_python(block: Block, names: dict[str, Any], name: str) -> None:
         raise ExampleError("".join(words))
 
 
+def pages_of(path: Path) -> list[Path]:
+    """A document, and those in which its example continues."""
+    match = CONTINUES.search(path.read_text(encoding="utf-8"))
+    return [path, *pages_of((path.parent / match["page"]).resolve())] if match else [path]
+
+
 def run_document(path: Path, folder: Path, environment: Mapping[str, str], elsewhere: frozenset[str]) -> list[str]:
-    """Run every example of a document in `folder`. Returns the commands that were run.
+    """Run every example of a document and its continuations in `folder`. Returns the commands that were run.
 
     Commands in `elsewhere` are not run: something else runs them. Python examples see this process's own environment.
     """
     ran: list[str] = []
     names: dict[str, Any] = {"__name__": "__main__"}
-    with Node(folder, environment) as shell:
-        for block in blocks(path.read_text(encoding="utf-8")):
-            if block.kind == "python":
-                run_python(block, names, path.name)
-            for command in commands(block) if block.kind == "console" else []:
-                if command.text not in elsewhere:
-                    run_command(shell, command, block.settings)
-                    ran.append(command.text)
+    with Shell(folder, environment) as shell:
+        for page in pages_of(path):
+            try:
+                ran += _run_page(page, shell, names, elsewhere)
+            except ExampleError as error:
+                raise ExampleError(f"{page.name}: {error}") from None
     return ran
+
+
+def _run_page(page: Path, shell: Shell, names: dict[str, Any], elsewhere: frozenset[str]) -> Iterator[str]:
+    for block in blocks(page.read_text(encoding="utf-8")):
+        if block.kind == "python":
+            run_python(block, names, page.name)
+        for command in commands(block) if block.kind == "console" else []:
+            if command.text not in elsewhere:
+                run_command(shell, command, block.settings)
+                yield command.text

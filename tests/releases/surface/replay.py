@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from tests.support.documents import Node
+from tests.support.documents import Shell
 
 PRELUDE = """\
 GET() { curl --silent --fail --noproxy '*' --unix-socket "$QUORATE_HOME/node/door.sock" "http://localhost$1"; }
@@ -35,7 +35,7 @@ SECONDS_MAX = 300
 class Session:
     """One shell in a folder of its own, with a home of its own."""
 
-    def __init__(self, shell: Node, folder: Path) -> None:
+    def __init__(self, shell: Shell, folder: Path) -> None:
         self._shell, self._folder = shell, folder
 
     def run(self, line: str) -> tuple[int, list[Any], str]:
@@ -68,11 +68,11 @@ def session(tree: Path) -> Iterator[Session]:
             "QUORATE_GATEWAY_PORT": "0",
         }
         try:
-            with Node(folder / "work", environment) as shell:
+            with Shell(folder / "work", environment) as shell:
                 shell.run(PRELUDE)
                 yield Session(shell, folder)
         finally:
-            with Node(folder, environment) as shell:
+            with Shell(folder, environment) as shell:
                 shell.run("quorate localnet down --purge", SECONDS_MAX)
 
 

@@ -82,7 +82,7 @@ def test_another_version_is_refused_with_the_line_to_type(tmp_path: Path, monkey
         find_engine("ml_dsa_65")
 
 
-@pytest.mark.parametrize("file", [".ci/run", "docs/machines.md"])
+@pytest.mark.parametrize("file", [".ci/run", "docs/guides/machines/validators.md"])
 def test_one_version_is_pinned_everywhere(file: str) -> None:
     assert f"go install {PACKAGE}@v{VERSIONS['ed25519']}" in (ROOT / file).read_text()
 

@@ -113,7 +113,7 @@ def test_a_known_break_refuses_its_families_before_their_evidence_is_read(known:
 
 
 def test_the_guide_has_every_known_break() -> None:
-    guide = (ROOT / "docs" / "attestation.md").read_text()
+    guide = (ROOT / "docs/guides/evidence/attestation.md").read_text()
     assert f"as of {AS_OF}" in guide
     for known in BREAKS:
         assert f"| {known.name} | {', '.join(known.families)} | {known.what} | {known.source} |" in guide

@@ -59,4 +59,4 @@ def test_the_table_is_the_same_from_another_tier() -> None:
 def test_the_guide_has_the_table() -> None:
     rows = [("tier", *TITLES), ("---",) * 6, *((f"`{tier.name}`", *tier.words.compared) for tier in COMPARED)]
     table = "".join(f"| {' | '.join(row)} |\n" for row in rows)
-    assert f"{table}\n{FOOTNOTE}" in (ROOT / "docs/privacy.md").read_text(), table
+    assert f"{table}\n{FOOTNOTE}" in (ROOT / "docs/guides/privacy/README.md").read_text(), table
