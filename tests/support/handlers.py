@@ -19,6 +19,7 @@ from tests.support.node_ports import node_ports
 from tests.support.values import founding_account, made
 
 from quorate.adapters.blobs import MemoryBlobs
+from quorate.api.endpoints.registry import ACCESS, EVERY_NODE, REQUESTER, Handlers
 from quorate.cohort.selection import draw_order, draw_seed, reserves_for, rounds_allowed, wrapped_members
 from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import body_digest, value_digest
@@ -535,9 +536,12 @@ class BoxedHandler:
         return explain(state, NOW)
 
     @property
-    def handlers(self) -> dict[str, object]:
+    def handlers(self) -> Handlers:
         idle = Node(self.genesis, self.network, self.box.node.identity, node_ports(self.genesis, self.node_id))
-        return {"node": self, "requester": self, "access": Authenticator(idle)}
+        handlers = Handlers()
+        handlers[EVERY_NODE] = handlers[REQUESTER] = self
+        handlers[ACCESS] = Authenticator(idle)
+        return handlers
 
     def overview(self) -> NetworkView:
         names = self.network.hex(), self.genesis.name, self.node_id.hex(), self.box.ledger.node_id.hex()

@@ -14,7 +14,8 @@ import msgspec
 
 from quorate.api import error_codes
 from quorate.api.body_formats import BODY, JobChanges, Parameters, is_value
-from quorate.api.endpoints import ENDPOINTS, Endpoint
+from quorate.api.endpoints import Endpoint
+from quorate.api.products import ENDPOINTS
 from quorate.model.codec import Value
 from quorate.model.schema import Describer
 from quorate.model.views import JobView
@@ -61,7 +62,7 @@ def _endpoint(endpoint: Endpoint[Any, Any], describer: Describer) -> dict[str, A
         "path": endpoint.path,
         "status": endpoint.status,
         "scope": endpoint.scope.value,
-        "role": endpoint.role,
+        "role": endpoint.role.name,
         "parameters": parameters_of(endpoint),
         "takes": _body(takes, describer),
         "gives": _body(endpoint.gives, describer),

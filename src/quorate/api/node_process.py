@@ -19,21 +19,19 @@ if __name__ == "__main__":
 import uvloop
 
 from quorate.api import rest
+from quorate.api.endpoints.access import REGISTRY
 from quorate.api.endpoints.operations import BACKUPS
-from quorate.api.endpoints.registry import GATEWAY, REGISTRY, RELAY
 from quorate.api.handlers import handlers_of
+from quorate.api.products import PLUGINS
 from quorate.crypto import ristretto
 from quorate.errors import OtherVersion, QuorateError
 from quorate.node.config import NodeConfig, load_config
 from quorate.node.deployment.backup_store import BackupStore
 from quorate.node.deployment.processes import LastError, leave_error
 from quorate.node.deployment.staged_restore import take_staged
-from quorate.node.home import AGENT_SOCKET, AGENTS, MAIN_AGENT
 from quorate.node.node import Node
 from quorate.node.startup import start
 from quorate.node.wiring import build
-from quorate.products.clauses.api.agent_relay import AgentRelay
-from quorate.products.services.api.embedded_gateway import EmbeddedGateway
 
 NodeChange = Callable[[Node], None]
 LAST_LINES_S = 1
@@ -57,22 +55,21 @@ async def serve(config: NodeConfig, change: NodeChange | None = None) -> int:
     gc.set_threshold(50_000, 20, 20)
     gc.enable()
     await start(config, node)
-    handlers = {
-        **handlers_of(node),
-        **({BACKUPS: BackupStore(config, node, stop.set)} if config.name == "node" else {}),
-    }
-    if "requester" in handlers:
-        handlers[RELAY] = AgentRelay(Path(config.home) / AGENTS / MAIN_AGENT / AGENT_SOCKET)
-    handlers[GATEWAY] = gateway = EmbeddedGateway(config, node)
-    gateway.resume()
-    door = asyncio.ensure_future(rest.serve(handlers, config.folder / "door.sock", config.door))
-    waits: list[asyncio.Future[Any]] = [asyncio.ensure_future(stop.wait()), asyncio.ensure_future(node.failed()), door]
+    handlers = handlers_of(node)
+    if config.name == "node":
+        handlers[BACKUPS] = BackupStore(config, node, stop.set)
+    closing = contextlib.AsyncExitStack()
+    for plugin in PLUGINS:
+        if plugin.start:
+            plugin.start(config, handlers, closing)
+    api = asyncio.ensure_future(rest.serve(handlers, config.folder / "door.sock", config.door))
+    waits: list[asyncio.Future[Any]] = [asyncio.ensure_future(stop.wait()), asyncio.ensure_future(node.failed()), api]
     done, _ = await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
     asked = waits[0] in done
-    if door in done and door.exception() is not None:
-        print(f"quorate: {door.exception()}", file=sys.stderr)
-    door.cancel()
-    await asyncio.gather(door, gateway.close(), return_exceptions=True)
+    if api in done and api.exception() is not None:
+        print(f"quorate: {api.exception()}", file=sys.stderr)
+    api.cancel()
+    await asyncio.gather(api, closing.aclose(), return_exceptions=True)
     for wait in waits:
         wait.cancel()
     if asked:

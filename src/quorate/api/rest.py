@@ -14,7 +14,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from quorate.api.endpoints.registry import ACCESS, Handlers
+from quorate.api.endpoints.registry import ACCESS, REQUESTER, Handlers
 from quorate.errors import NetworkRunning, WorldError
 from quorate.model.access import DoorAddress
 from quorate.node.config import API_URL, TcpDoor, api_url, check_socket_path
@@ -36,7 +36,7 @@ async def serve(handlers: Handlers, socket_path: Path, tcp: TcpDoor | None = Non
         held.callback(socket_path.unlink, missing_ok=True)
         handlers[ACCESS].address = DoorAddress(f"unix:{socket_path}")
         opened = _open_tcp(handlers, socket_path.parent, tcp, held)
-        if "requester" not in handlers and not opened:
+        if REQUESTER not in handlers and not opened:
             # Most other APIs are never opened, and the HTTP stack costs time and memory. The node works on meanwhile.
             await _first_caller(listener)
             for name in ("routes", "uvicorn_server"):
@@ -45,12 +45,14 @@ async def serve(handlers: Handlers, socket_path: Path, tcp: TcpDoor | None = Non
         from quorate.api.same_origin import LOOPBACK, SameOrigin
         from quorate.api.uvicorn_server import answer_on
 
-        door = ApiApp(handlers)
-        async with asyncio.TaskGroup() as doors:
-            doors.create_task(answer_on(listener, door.at_socket))
+        app = ApiApp(handlers)
+        async with asyncio.TaskGroup() as servers:
+            servers.create_task(answer_on(listener, app.at_socket))
             if tcp and opened:
                 hosts = None if opened.tls else (opened.endpoint.host, *LOOPBACK)
-                doors.create_task(answer_on(opened.listener, SameOrigin(door.over_tcp, hosts, tcp.origins), opened.tls))
+                servers.create_task(
+                    answer_on(opened.listener, SameOrigin(app.over_tcp, hosts, tcp.origins), opened.tls)
+                )
 
 
 def _open_tcp(handlers: Handlers, folder: Path, tcp: TcpDoor | None, held: ExitStack) -> OpenListener | None:

@@ -1,7 +1,7 @@
-"""The routes of the HTTP API: one for each endpoint of `verbs`, and /openapi.json, /docs and /graphql.
+"""The routes of the HTTP API: one for each endpoint, and /openapi.json, /docs and /graphql.
 
 A route finds out who calls and whether they may. Only then does it read the question, call the endpoint and write its
-answer, in the forms of `forms`. Errors are sent as problem details.
+answer, as `body_formats.py` says. Errors are sent as problem details.
 """
 
 from __future__ import annotations
@@ -28,28 +28,22 @@ from quorate.access import caller as access
 from quorate.api import bodies, docs_page, idempotency, openapi
 from quorate.api.body_formats import BODY, CBOR, JSON, PRIVATE, JobChanges, Parameters, Upload, form_of, is_value
 from quorate.api.description import parameters_of
-from quorate.api.endpoints import ENDPOINTS, Caller, Endpoint, put_blob
+from quorate.api.endpoints import Caller, Endpoint, put_blob
 from quorate.api.endpoints.registry import ACCESS, EVERY_NODE, Handlers
 from quorate.api.error_responses import refusal
 from quorate.api.parameters import read_parameters
+from quorate.api.products import ENDPOINTS
 from quorate.api.server_sent_events import EventStream, written_events
 from quorate.crypto.digests import digest
 from quorate.errors import InvalidField, MissingExtra, NotSignedIn, QuorateError, TooFast, UserError
 from quorate.model.codec import Value
 from quorate.model.dataset import SEALED_CHUNK_BYTES
-from quorate.model.note import NoteSpending
 from quorate.model.units import MIB
-from quorate.products.anonymity.api.notes import spend_note
-from quorate.products.clauses.api.witnesses import hand_in_approval
 
 log = logging.getLogger("quorate.node")
 
 SMALL_BODY_MAX = MIB
 BODIES_BYTES_MAX = 256 * MIB
-APPROVALS_BYTES_MAX = 16 * MIB
-SPENDS_BYTES_MAX = 16 * MIB
-"""Receipts and spends of notes are the only large bodies that a stranger may send. Each sort has room of its own, so it
-locks nobody else out."""
 STRANGERS_BYTES_MAX = 128 * MIB
 """For the large answers that strangers are still reading, such as the files of a log. One address gets half."""
 UPLOADS_BYTES_MAX = 4_096 * MIB
@@ -69,10 +63,7 @@ class ApiApp:
         self._handlers = handlers
         self._blob_bytes_max: int = handlers[EVERY_NODE].genesis.caps.blob_bytes
         self._questions = bodies.SharedBytes(BODIES_BYTES_MAX, "body")
-        self._own_rooms: dict[Endpoint[Any, Any], bodies.SharedBytes] = {
-            hand_in_approval: bodies.SharedBytes(APPROVALS_BYTES_MAX, "approvals"),
-            spend_note: bodies.SharedBytes(SPENDS_BYTES_MAX, "spends"),
-        }
+        self._own_pools = {one: bodies.SharedBytes(one.pool.bytes_max, one.pool.field) for one in ENDPOINTS if one.pool}
         self._answers = bodies.SharedBytes(max(BODIES_BYTES_MAX, 2 * self._blob_bytes_max), "answers")
         self._public = bodies.SharedBytes(STRANGERS_BYTES_MAX, "answers")
         self._uploads = bodies.SharedBytes(UPLOADS_BYTES_MAX, "uploads")
@@ -86,7 +77,7 @@ class ApiApp:
             "/graphql": {"POST": self._graphql},
         }
         for endpoint in ENDPOINTS:
-            paths.setdefault(endpoint.path, {})[endpoint.method] = partial(self._endpoint, endpoint)
+            paths.setdefault(endpoint.route, {})[endpoint.method] = partial(self._endpoint, endpoint)
         self._fixed = {path: methods for path, methods in paths.items() if "{" not in path}
         self._patterns = [(_pattern_of(path), methods) for path, methods in paths.items() if "{" in path]
 
@@ -165,7 +156,7 @@ class ApiApp:
         body: Any = b""
         if not issubclass(endpoint.takes, Parameters):
             if (form := form_of(endpoint.takes, sends_json)).media:
-                room = self._own_rooms.get(endpoint, self._questions)
+                room = self._own_pools.get(endpoint, self._questions)
                 body = await bodies.whole_body(request, _body_max(endpoint, sends_json), room, _party(caller), held)
             params = self._read(endpoint, caller, form.read, body)
         elif BODY in endpoint.takes.__struct_fields__:
@@ -240,8 +231,7 @@ def _party(caller: Caller) -> bytes:
 
 @cache
 def _pattern_of(path: str) -> re.Pattern[str]:
-    """The standard name of a tile has slashes."""
-    return compile_path(path.replace("{tile}", "{tile:path}"))[0]
+    return compile_path(path)[0]
 
 
 def _parameters(endpoint: Endpoint[Any, Any], request: Request) -> dict[str, Any]:
@@ -258,11 +248,9 @@ def _parameters(endpoint: Endpoint[Any, Any], request: Request) -> dict[str, Any
 
 def _body_max(endpoint: Endpoint[Any, Any], as_json: bool) -> int:
     """A value that asks for more than the usual room gets it. In JSON, its bytes take twice as much."""
-    if endpoint is spend_note:
-        return NoteSpending.size_max * (2 if as_json else 1)
-    if endpoint.scope is access.Scope.PUBLIC and endpoint is not hand_in_approval:
+    if endpoint.scope is access.Scope.PUBLIC and not endpoint.pool:
         return bodies.FREE_BYTES
-    if is_value(endpoint.takes) and endpoint.takes.size_max > Value.size_max:
+    if is_value(endpoint.takes) and (endpoint.pool or endpoint.takes.size_max > Value.size_max):
         return int(endpoint.takes.size_max) * (2 if as_json else 1)
     return SMALL_BODY_MAX
 

@@ -1,15 +1,19 @@
-"""THE VERBS: everything that a user can ask a node to do, each once.
+"""The endpoints of the kernel: everything that a user can ask a node to do, each once.
 
-An endpoint is a function of the handler, the caller and a question. Its annotations say what it takes and gives. The
-line above it says its place in HTTP, its scope, and the role whose handler it needs.
-Routes, the API document and the client's requests are made from that.
+An endpoint is a function of a handler, the caller and a request. Its annotations say what it takes and gives. The line
+above it names the role of its handler, its place in HTTP and its scope. Routes, the API document and the client's
+requests are made from that.
 
-`Endpoint.call` checks the caller, and the endpoint its question. Then the handler does the work. The client imports
-this package, so it imports the node for annotations only. Each subject has a file, which must be imported here.
+`Endpoint.call` checks the caller, and the endpoint its request. Then the handler does the work. The client imports
+this package, so it loads no product, and imports the node for annotations only.
+
+Each subject has a file, which must be imported here. So is `authorization`: no endpoint is ever loaded without its
+guards. `api/products.py` adds the endpoints of products.
 """
+# ruff: noqa: F401
+# mypy: implicit-reexport
 
-from quorate.api.endpoints import access, disputes, evm, friends, grants, keys, policies, reservations
-from quorate.api.endpoints import authorization as owning
+from quorate.api.endpoints import access, authorization, disputes, evm, friends, grants, keys, policies, reservations
 from quorate.api.endpoints.admission import (
     invitation_named,
     invitations,
@@ -79,123 +83,17 @@ from quorate.api.endpoints.operations import (
 )
 from quorate.api.endpoints.overview import confirm_clock, genesis, ledger_state, network, node_state, problems
 from quorate.api.endpoints.prices import own_price, set_price
-from quorate.api.endpoints.registry import ENDPOINTS, EVERY_NODE, OWNER, Caller, Endpoint, Scope, digest_named
+from quorate.api.endpoints.registry import EVERY_NODE, OWNER, Caller, Endpoint, Scope, digest_named
 from quorate.api.endpoints.upgrades import releases, upgrade_network
-from quorate.products.anonymity.api import notes, tickets
-from quorate.products.clauses.api import audits, clauses, credentials, exports, logs, witnesses
-from quorate.products.contracts.api.endpoints import contract, deploy
-from quorate.products.services.api import endpoints as services
-from quorate.products.services.api import gateway_endpoints as gateway
 
-__all__ = [
-    "ENDPOINTS",
-    "EVERY_NODE",
-    "OWNER",
-    "AccountName",
-    "BackupName",
-    "BlobName",
-    "Caller",
-    "ChannelName",
-    "DataLabel",
-    "DataPiece",
-    "Endpoint",
-    "EventPlace",
-    "JobEventPlace",
-    "JobName",
-    "LastPeriods",
-    "LogPlace",
-    "MarketQuery",
-    "NamedBlob",
-    "NamedChunk",
-    "Newest",
-    "Scope",
-    "SpotFinding",
-    "access",
-    "account",
-    "audits",
-    "back_up",
-    "backups",
-    "cancel",
-    "changes",
-    "channels",
-    "check_backup",
-    "check_chunk",
-    "clauses",
-    "close_channel",
-    "confirm_clock",
-    "contract",
-    "counts",
-    "credentials",
-    "deploy",
-    "digest_named",
-    "disputes",
-    "drain",
-    "draws",
-    "events",
-    "evidence",
-    "evm",
-    "explain",
-    "exports",
-    "friends",
-    "gateway",
-    "genesis",
-    "get_blob",
-    "get_block",
-    "grants",
-    "has_blob",
-    "health",
-    "held_data",
-    "hold_data",
-    "invitation_named",
-    "invitations",
-    "invite",
-    "job_secrets",
-    "keys",
-    "leave",
-    "ledger_state",
-    "listing",
-    "live",
-    "logs",
-    "market",
-    "members",
-    "metrics",
-    "missing_blobs",
-    "move",
-    "network",
-    "node_state",
-    "notes",
-    "open_account",
-    "open_channel",
-    "own_machine",
-    "own_price",
-    "owning",
-    "policies",
-    "problems",
-    "providers",
-    "put_blob",
-    "put_chunk",
-    "quote",
-    "readiness",
-    "receipt",
-    "release_data",
-    "releases",
-    "remove_member",
-    "require_channel_id",
-    "require_job_id",
-    "reservations",
-    "restore",
-    "result",
-    "resume",
-    "revoke_invitation",
-    "services",
-    "set_price",
-    "spot_checked",
-    "status",
-    "submit",
-    "tickets",
-    "timeline",
-    "upgrade_network",
-    "wait",
-    "witnesses",
-    "wrap",
-]
+
+def __getattr__(name: str):  # type: ignore
+    from importlib import import_module as load
+
+    if name == "ENDPOINTS":
+        return load("quorate.api.products").ENDPOINTS
+    if name in ("contract", "deploy"):
+        return getattr(load("quorate.products.contracts.api.endpoints"), name)
+    if product := {"notes": "anonymity", "tickets": "anonymity", "logs": "clauses", "services": "services"}.get(name):
+        return load(f"quorate.products.{product}.api.{name.replace('services', 'endpoints')}")
+    raise AttributeError(name)

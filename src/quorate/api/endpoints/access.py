@@ -7,7 +7,13 @@ from typing import TYPE_CHECKING, Annotated
 from msgspec import Meta
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import ACCESS, REGISTRY, TENANTS, Caller, Scope, digest_named, endpoint
+from quorate.api.endpoints.registry import (
+    ACCESS,
+    ApiRole,
+    Caller,
+    Scope,
+    digest_named,
+)
 from quorate.model.access import JoinTenant, SignIn, SignInOrder
 from quorate.model.access_views import (
     AccessPage,
@@ -28,6 +34,8 @@ if TYPE_CHECKING:
     from quorate.node.access.tenant_handler import TenantHandler
     from quorate.node.access.tenant_registry import Registry
 
+TENANTS: ApiRole[TenantHandler] = ApiRole("tenants")
+REGISTRY: ApiRole[Registry] = ApiRole("registry")
 LINES_MAX = 1_000
 _Tenant = Annotated[str, Meta(description="The name of a tenant.")]
 
@@ -55,49 +63,49 @@ class AccessPlace(Parameters, frozen=True):
     before: Annotated[int, Meta(ge=0, description="From the last answer. 0 asks for the newest lines.")] = 0
 
 
-@endpoint("GET", "/v1/sessions/challenge", Scope.PUBLIC, role=TENANTS)
+@TENANTS.endpoint("GET", "/v1/sessions/challenge", Scope.PUBLIC)
 async def challenge(handler: TenantHandler, caller: Caller, request: None) -> SignIn:
     """What a key signs to sign in. Check its network and node, and write the address that you dial into `door`."""
     return handler.challenge()
 
 
-@endpoint("POST", "/v1/sessions", Scope.PUBLIC, status=201, role=TENANTS, weight=20)
+@TENANTS.endpoint("POST", "/v1/sessions", Scope.PUBLIC, status=201, weight=20)
 async def sign_in(handler: TenantHandler, caller: Caller, request: SignInOrder) -> SessionView:
     """Begins a session of 15 minutes for a key that has joined a tenant, or redeemed a ticket."""
     return handler.sign_in(request)
 
 
-@endpoint("GET", "/v1/caller", Scope.SIGNED_IN, role=TENANTS, weight=5)
+@TENANTS.endpoint("GET", "/v1/caller", Scope.SIGNED_IN, weight=5)
 async def who_calls(handler: TenantHandler, caller: Caller, request: None) -> CallerView:
     """Whom the node takes the caller for, and what the caller's tenant has used."""
     return handler.caller_view(caller)
 
 
-@endpoint("GET", "/v1/tenants", Scope.TENANT_MANAGE, role=TENANTS, weight=10)
+@TENANTS.endpoint("GET", "/v1/tenants", Scope.TENANT_MANAGE, weight=10)
 async def tenants(handler: TenantHandler, caller: Caller, request: None) -> list[TenantView]:
     """The tenants with their people, quotas and use. A manager sees only their own."""
     return handler.views(caller)
 
 
-@endpoint("POST", "/v1/tenants", Scope.TENANT_MANAGE, status=201, role=TENANTS, weight=50)
+@TENANTS.endpoint("POST", "/v1/tenants", Scope.TENANT_MANAGE, status=201, weight=50)
 async def add_tenant(handler: TenantHandler, caller: Caller, request: TenantOrder) -> TenantView:
     """Adds a tenant, and opens its pool on the ledger. Callers who belong to a tenant may not."""
     return await handler.add(caller, request)
 
 
-@endpoint("POST", "/v1/tenant-terms", Scope.TENANT_MANAGE, role=TENANTS, weight=50)
+@TENANTS.endpoint("POST", "/v1/tenant-terms", Scope.TENANT_MANAGE, weight=50)
 async def set_tenant(handler: TenantHandler, caller: Caller, request: TenantOrder) -> TenantView:
     """Replaces all quotas of a tenant, and what its newcomers get. Callers who belong to a tenant may not."""
     return await handler.change(caller, request)
 
 
-@endpoint("POST", "/v1/tenants/{tenant}/resume", Scope.TENANT_MANAGE, role=TENANTS, weight=50)
+@TENANTS.endpoint("POST", "/v1/tenants/{tenant}/resume", Scope.TENANT_MANAGE, weight=50)
 async def resume_tenant(handler: TenantHandler, caller: Caller, request: TenantName) -> TenantView:
     """Lets the people of a tenant sign in again after a restore. Callers who belong to a tenant may not."""
     return await handler.resume(caller, request.tenant)
 
 
-@endpoint("DELETE", "/v1/tenants/{tenant}", Scope.TENANT_MANAGE, status=204, role=TENANTS, weight=50)
+@TENANTS.endpoint("DELETE", "/v1/tenants/{tenant}", Scope.TENANT_MANAGE, status=204, weight=50)
 async def remove_tenant(handler: TenantHandler, caller: Caller, request: TenantEnd) -> None:
     """Ends all roles, tokens and invitations of a tenant. Its jobs go on. Callers who belong to a tenant may not."""
     await handler.remove(
@@ -105,43 +113,43 @@ async def remove_tenant(handler: TenantHandler, caller: Caller, request: TenantE
     )
 
 
-@endpoint("POST", "/v1/tenant-invitations", Scope.TENANT_MANAGE, status=201, role=TENANTS, weight=50)
+@TENANTS.endpoint("POST", "/v1/tenant-invitations", Scope.TENANT_MANAGE, status=201, weight=50)
 async def invite_person(handler: TenantHandler, caller: Caller, request: TenantInvitationOrder) -> TenantInvitation:
     """Makes an invitation for one key. The tenant's pool must have the credits that this key will get."""
     return await handler.invite(caller, request)
 
 
-@endpoint("POST", "/v1/tenant-joins", Scope.PUBLIC, status=201, role=TENANTS, weight=50)
+@TENANTS.endpoint("POST", "/v1/tenant-joins", Scope.PUBLIC, status=201, weight=50)
 async def join_tenant(handler: TenantHandler, caller: Caller, request: JoinTenant) -> SessionView:
     """Gives a key its role, its account and its credits. The key may repeat this for ten minutes, and is paid once."""
     return await handler.join(request)
 
 
-@endpoint("DELETE", "/v1/tenants/{tenant}/people/{account}", Scope.TENANT_MANAGE, role=TENANTS, weight=50)
+@TENANTS.endpoint("DELETE", "/v1/tenants/{tenant}/people/{account}", Scope.TENANT_MANAGE, weight=50)
 async def remove_person(handler: TenantHandler, caller: Caller, request: PersonName) -> TenantView:
     """Takes a role away. The person's sessions, streams, tokens and invitations end with it."""
     return await handler.remove_person(caller, request.tenant, request.account)
 
 
-@endpoint("GET", "/v1/tokens", Scope.TENANT_MANAGE, role=REGISTRY, weight=10)
+@REGISTRY.endpoint("GET", "/v1/tokens", Scope.TENANT_MANAGE, weight=10)
 async def tokens(handler: Registry, caller: Caller, request: None) -> list[TokenView]:
     """The valid tokens, without their secrets."""
     return handler.tokens(caller)
 
 
-@endpoint("POST", "/v1/tokens", Scope.TENANT_MANAGE, status=201, role=REGISTRY, weight=50)
+@REGISTRY.endpoint("POST", "/v1/tokens", Scope.TENANT_MANAGE, status=201, weight=50)
 async def new_token(handler: Registry, caller: Caller, request: TokenOrder) -> NewToken:
     """Makes a token with some of the caller's scopes. Only this answer has its secret. A token may not ask this."""
     return await handler.new_token(caller, request)
 
 
-@endpoint("DELETE", "/v1/tokens/{name}", Scope.TENANT_MANAGE, role=REGISTRY, weight=50)
+@REGISTRY.endpoint("DELETE", "/v1/tokens/{name}", Scope.TENANT_MANAGE, weight=50)
 async def revoke_token(handler: Registry, caller: Caller, request: TokenName) -> TokenView:
     """Ends a token and its streams."""
     return await handler.revoke(caller, request.name)
 
 
-@endpoint("GET", "/v1/access-log", Scope.TENANT_MANAGE, role=ACCESS, weight=20)
+@ACCESS.endpoint("GET", "/v1/access-log", Scope.TENANT_MANAGE, weight=20)
 async def access_log(handler: Authenticator, caller: Caller, request: AccessPlace) -> AccessPage:
     """Who has asked what, and who was refused. A manager sees only the lines of their own tenant."""
     return handler.log.read(caller, request.limit, request.before)

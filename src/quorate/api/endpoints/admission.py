@@ -7,7 +7,13 @@ from typing import TYPE_CHECKING, Annotated
 from msgspec import Meta
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import EVERY_NODE, HEX, Caller, Scope, endpoint
+from quorate.api.endpoints.registry import (
+    EVERY_NODE,
+    HEX,
+    ApiRole,
+    Caller,
+    Scope,
+)
 from quorate.errors import InvalidField
 from quorate.model.admission_views import (
     InvitationOrder,
@@ -24,6 +30,8 @@ if TYPE_CHECKING:
     from quorate.node.node import Node
     from quorate.node.roles.authority.role import AuthorityRole
 
+AUTHORITY: ApiRole[AuthorityRole] = ApiRole("authority", whose="the founder's")
+
 
 class InvitationName(Parameters, frozen=True):
     invitation: Annotated[str, Meta(description="The id of an invitation, as their list shows it.")]
@@ -36,25 +44,25 @@ def invitation_named(text: str) -> InvitationName:
     return InvitationName(text)
 
 
-@endpoint("POST", "/v1/invitations", Scope.NODE_OPERATE, status=201, role="authority")
+@AUTHORITY.endpoint("POST", "/v1/invitations", Scope.NODE_OPERATE, status=201)
 async def invite(handler: AuthorityRole, caller: Caller, request: InvitationOrder) -> NewInvitation:
     """Makes an invitation. Only this answer has its secret."""
     return await handler.invite(request)
 
 
-@endpoint("GET", "/v1/invitations", Scope.NODE_OPERATE, role="authority")
+@AUTHORITY.endpoint("GET", "/v1/invitations", Scope.NODE_OPERATE)
 async def invitations(handler: AuthorityRole, caller: Caller, request: None) -> list[InvitationView]:
     """The invitations, in the order in which they expire. Each stays for at least 30 days after that."""
     return handler.invitations()
 
 
-@endpoint("DELETE", "/v1/invitations/{invitation}", Scope.NODE_OPERATE, role="authority")
+@AUTHORITY.endpoint("DELETE", "/v1/invitations/{invitation}", Scope.NODE_OPERATE)
 async def revoke_invitation(handler: AuthorityRole, caller: Caller, request: InvitationName) -> InvitationView:
     """Lets nobody else join with an invitation. Those who have joined stay."""
     return await handler.revoke(request.invitation)
 
 
-@endpoint("GET", "/v1/members", Scope.SIGNED_IN, role=EVERY_NODE)
+@EVERY_NODE.endpoint("GET", "/v1/members", Scope.SIGNED_IN)
 async def members(handler: Node, caller: Caller, request: None) -> list[MemberView]:
     """The members that this node knows, with those that were removed."""
     reached, states = handler.peers(), dict[bytes, MemberState]()
@@ -77,7 +85,7 @@ async def members(handler: Node, caller: Caller, request: None) -> list[MemberVi
     ]
 
 
-@endpoint("POST", "/v1/removals", Scope.NODE_OPERATE, role="authority")
+@AUTHORITY.endpoint("POST", "/v1/removals", Scope.NODE_OPERATE)
 async def remove_member(handler: AuthorityRole, caller: Caller, request: RemovalOrder) -> RemovalView:
     """Removes a member for ever. Every node cuts it off, and it gets no further certificate."""
     return await handler.remove(request)

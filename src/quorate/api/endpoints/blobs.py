@@ -8,7 +8,12 @@ from typing import TYPE_CHECKING, Annotated
 from msgspec import Meta
 
 from quorate.api.body_formats import Parameters, Upload
-from quorate.api.endpoints.registry import Caller, Scope, digest_named, endpoint
+from quorate.api.endpoints.registry import (
+    REQUESTER,
+    Caller,
+    Scope,
+    digest_named,
+)
 from quorate.crypto.digests import EMPTY_BLOB, blob_digest
 from quorate.errors import InvalidField, TooLarge, UnknownBlob
 from quorate.model.units import DIGEST_BYTES, Digest
@@ -36,7 +41,7 @@ def digests_named(request: Ids) -> list[Digest]:
     return list(dict.fromkeys(digest_named(text, "digests") for text in request.digests))
 
 
-@endpoint("POST", "/v1/blobs/missing", Scope.JOBS_SUBMIT, weight=5)
+@REQUESTER.endpoint("POST", "/v1/blobs/missing", Scope.JOBS_SUBMIT, weight=5)
 async def missing_blobs(handler: JobHandler, caller: Caller, request: Ids) -> Ids:
     """Which of these blobs the caller has to send. A tenant also has to send those that only others have sent."""
     digests = digests_named(request)
@@ -44,7 +49,7 @@ async def missing_blobs(handler: JobHandler, caller: Caller, request: Ids) -> Id
     return Ids(tuple([item.hex() for item in digests if await handler.blobs.get(item) is None]))
 
 
-@endpoint("GET", "/v1/blobs/{digest}", Scope.RESULTS_READ, weight=2)
+@REQUESTER.endpoint("GET", "/v1/blobs/{digest}", Scope.RESULTS_READ, weight=2)
 async def get_blob(handler: JobHandler, caller: Caller, request: BlobName) -> bytes:
     """The bytes with this digest. A tenant gets what it has sent, and what its results and contracts have named."""
     digest = digest_named(request.digest)
@@ -56,13 +61,13 @@ async def get_blob(handler: JobHandler, caller: Caller, request: BlobName) -> by
     return data
 
 
-@endpoint("HEAD", "/v1/blobs/{digest}", Scope.RESULTS_READ)
+@REQUESTER.endpoint("HEAD", "/v1/blobs/{digest}", Scope.RESULTS_READ)
 async def has_blob(handler: JobHandler, caller: Caller, request: BlobName) -> bool:
     """Whether the bytes with this digest are here."""
     return await handler.blobs.has(digest_named(request.digest))
 
 
-@endpoint("PUT", "/v1/blobs/{digest}", Scope.JOBS_SUBMIT, status=204, weight=10)
+@REQUESTER.endpoint("PUT", "/v1/blobs/{digest}", Scope.JOBS_SUBMIT, status=204, weight=10)
 async def put_blob(handler: JobHandler, caller: Caller, request: NamedBlob) -> None:
     """Stores bytes under their digest. They are on disk when the answer comes. More than 1 MiB need
     `Content-Length`."""

@@ -5,7 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import CHANNELS, HEX, Caller, Scope, endpoint
+from quorate.api.endpoints.registry import (
+    HEX,
+    ApiRole,
+    Caller,
+    Scope,
+)
 from quorate.errors import InvalidField
 from quorate.model.channel import ChannelList, ChannelView
 from quorate.model.money import MoneyOrder
@@ -14,6 +19,7 @@ from quorate.model.units import DIGEST_BYTES
 if TYPE_CHECKING:
     from quorate.node.channel_handler import ChannelHandler
 
+CHANNELS: ApiRole[ChannelHandler] = ApiRole("channels")
 DIGITS_MIN = 4
 
 
@@ -29,20 +35,20 @@ def require_channel_id(text: str) -> None:
         raise InvalidField(f"{text[:80]!r} is no id", field="channel", limit=limit, fix="quorate channel list")
 
 
-@endpoint("POST", "/v1/channels", Scope.JOBS_SUBMIT, role=CHANNELS, weight=10)
+@CHANNELS.endpoint("POST", "/v1/channels", Scope.JOBS_SUBMIT, weight=10)
 async def open_channel(handler: ChannelHandler, caller: Caller, request: MoneyOrder) -> ChannelView:
     """Puts credits aside for one provider, by a signed `open_channel` that names this node. From then on, the
     channel pays for the signer's jobs of one provider. The same order again opens nothing."""
     return await handler.open(request)
 
 
-@endpoint("GET", "/v1/channels", Scope.JOBS_READ, role=CHANNELS, weight=5)
+@CHANNELS.endpoint("GET", "/v1/channels", Scope.JOBS_READ, weight=5)
 async def channels(handler: ChannelHandler, caller: Caller, request: None) -> ChannelList:
     """The channels that have not ended. The owner also sees those that pay this node."""
     return handler.listing(caller)
 
 
-@endpoint("POST", "/v1/channels/{channel}/close", Scope.JOBS_SUBMIT, role=CHANNELS, weight=10)
+@CHANNELS.endpoint("POST", "/v1/channels/{channel}/close", Scope.JOBS_SUBMIT, weight=10)
 async def close_channel(handler: ChannelHandler, caller: Caller, request: ChannelName) -> ChannelView:
     """Closes a channel, after its jobs have ended. The payer gets the rest at once, or at `ends_ms` if the provider
     does not answer."""

@@ -8,7 +8,12 @@ from msgspec import Meta
 
 from quorate.api.body_formats import Parameters
 from quorate.api.endpoints.jobs import JobName, find_job, require_job_id
-from quorate.api.endpoints.registry import SCORES, Caller, Scope, endpoint
+from quorate.api.endpoints.registry import (
+    REQUESTER,
+    ApiRole,
+    Caller,
+    Scope,
+)
 from quorate.model.dispute import CaseNews
 from quorate.model.scores import NEWEST, ScoreFeed
 from quorate.model.units import DIGEST_BYTES, JobId
@@ -17,12 +22,14 @@ if TYPE_CHECKING:
     from quorate.node.roles.requester.job_handler import JobHandler
     from quorate.node.score_reader import ScoreReader
 
+SCORES: ApiRole[ScoreReader] = ApiRole("scores")
+
 
 class FeedPlace(Parameters, frozen=True):
     start: Annotated[int, Meta(ge=0, le=NEWEST, description="The `next` of the page before.")] = 0
 
 
-@endpoint("POST", "/v1/jobs/{job}/case", Scope.JOBS_SUBMIT, weight=50)
+@REQUESTER.endpoint("POST", "/v1/jobs/{job}/case", Scope.JOBS_SUBMIT, weight=50)
 async def case(handler: JobHandler, caller: Caller, request: JobName) -> CaseNews:
     """Prepares a dispute: brings program and input of a settled public job, and says what the job of its jury must
     state. Submit that job like any other. The node's owner may name anybody's job, by its whole id."""
@@ -33,7 +40,7 @@ async def case(handler: JobHandler, caller: Caller, request: JobName) -> CaseNew
     )
 
 
-@endpoint("GET", "/v1/scores", Scope.SIGNED_IN, role=SCORES, weight=20)
+@SCORES.endpoint("GET", "/v1/scores", Scope.SIGNED_IN, weight=20)
 async def score_feed(handler: ScoreReader, caller: Caller, request: FeedPlace) -> ScoreFeed:
     """The changes of all operators' scores, in the order of the ledger. The last page has the published scores."""
     return await handler.page(request.start)

@@ -4,26 +4,32 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from quorate.api.endpoints.registry import LEAVING, Caller, Scope, endpoint
+from quorate.api.endpoints.registry import (
+    ApiRole,
+    Caller,
+    Scope,
+)
 from quorate.model.departure import DepartureView, ServiceView
 
 if TYPE_CHECKING:
     from quorate.node.drain_handler import DrainHandler
 
+LEAVING: ApiRole[DrainHandler] = ApiRole("leaving")
 
-@endpoint("POST", "/v1/node/drain", Scope.NODE_OPERATE, role=LEAVING)
+
+@LEAVING.endpoint("POST", "/v1/node/drain", Scope.NODE_OPERATE)
 async def drain(handler: DrainHandler, caller: Caller, request: None) -> ServiceView:
     """Withdraws the node's offers and refuses new jobs, also after a restart. Jobs under way go on."""
     return await handler.drain()
 
 
-@endpoint("POST", "/v1/node/resume", Scope.NODE_OPERATE, role=LEAVING)
+@LEAVING.endpoint("POST", "/v1/node/resume", Scope.NODE_OPERATE)
 async def resume(handler: DrainHandler, caller: Caller, request: None) -> ServiceView:
     """Lets a node take jobs again that was drained, or has left and is still a member."""
     return await handler.resume()
 
 
-@endpoint("POST", "/v1/node/leave", Scope.NODE_OPERATE, role=LEAVING)
+@LEAVING.endpoint("POST", "/v1/node/leave", Scope.NODE_OPERATE)
 async def leave(handler: DrainHandler, caller: Caller, request: None) -> DepartureView:
     """Drains a node without jobs, and puts its stake on its way back. Ends its membership if it has no money."""
     return await handler.leave()

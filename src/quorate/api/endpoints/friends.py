@@ -5,11 +5,17 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import FRIENDS, Caller, Scope, endpoint
+from quorate.api.endpoints.registry import (
+    ApiRole,
+    Caller,
+    Scope,
+)
 from quorate.model.friends import FriendList, FriendOrder, Repayment
 
 if TYPE_CHECKING:
     from quorate.node.friends import Friends
+
+FRIENDS: ApiRole[Friends] = ApiRole("friends")
 
 
 class FriendName(Parameters, frozen=True):
@@ -18,25 +24,25 @@ class FriendName(Parameters, frozen=True):
     node: str
 
 
-@endpoint("GET", "/v1/friends", Scope.NODE_OPERATE, role=FRIENDS)
+@FRIENDS.endpoint("GET", "/v1/friends", Scope.NODE_OPERATE)
 async def friends(handler: Friends, caller: Caller, request: None) -> FriendList:
     """The friends of this node, their friends, and who owes what."""
     return handler.listing()
 
 
-@endpoint("POST", "/v1/friends", Scope.NODE_OPERATE, role=FRIENDS)
+@FRIENDS.endpoint("POST", "/v1/friends", Scope.NODE_OPERATE)
 async def add_friend(handler: Friends, caller: Caller, request: FriendOrder) -> FriendList:
     """Writes the rule for a friend. It replaces an earlier rule for that node."""
     return await handler.add(request)
 
 
-@endpoint("DELETE", "/v1/friends/{node}", Scope.NODE_OPERATE, role=FRIENDS)
+@FRIENDS.endpoint("DELETE", "/v1/friends/{node}", Scope.NODE_OPERATE)
 async def remove_friend(handler: Friends, caller: Caller, request: FriendName) -> FriendList:
     """Ends the rule for a friend. Its running jobs go on, and its debt stays."""
     return await handler.remove(request.node)
 
 
-@endpoint("POST", "/v1/repayments", Scope.NODE_OPERATE, role=FRIENDS)
+@FRIENDS.endpoint("POST", "/v1/repayments", Scope.NODE_OPERATE)
 async def note_repayment(handler: Friends, caller: Caller, request: Repayment) -> FriendList:
     """Lowers the debt of a node. No money moves."""
     return await handler.repay(request)

@@ -7,11 +7,18 @@ from typing import TYPE_CHECKING, Annotated
 from msgspec import Meta
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import GRANTS, Caller, Scope, digest_named, endpoint
+from quorate.api.endpoints.registry import (
+    ApiRole,
+    Caller,
+    Scope,
+    digest_named,
+)
 from quorate.model.grant import Grantee, GrantOrder, GrantView
 
 if TYPE_CHECKING:
     from quorate.node.access.grants import GrantBook
+
+GRANTS: ApiRole[GrantBook] = ApiRole("grants")
 
 
 class GrantName(Parameters, frozen=True):
@@ -22,37 +29,37 @@ class GranteeName(Parameters, frozen=True):
     account: Annotated[str, Meta(pattern="^[0-9a-f]{64}$", description="What follows `did:quorate:`.")]
 
 
-@endpoint("POST", "/v1/grantees", Scope.RESULTS_READ, status=204, role=GRANTS, weight=50)
+@GRANTS.endpoint("POST", "/v1/grantees", Scope.RESULTS_READ, status=204, weight=50)
 async def add_grantee(handler: GrantBook, caller: Caller, request: Grantee) -> None:
     """Leaves the key for which others wrap what they grant."""
     await handler.add_grantee(request)
 
 
-@endpoint("GET", "/v1/grantees/{account}", Scope.GRANTS_WRITE, role=GRANTS, weight=5)
+@GRANTS.endpoint("GET", "/v1/grantees/{account}", Scope.GRANTS_WRITE, weight=5)
 async def grantee(handler: GrantBook, caller: Caller, request: GranteeName) -> Grantee:
     """The key that a person of any tenant has left."""
     return handler.grantee(digest_named(request.account, "account"))
 
 
-@endpoint("POST", "/v1/grants", Scope.GRANTS_WRITE, status=201, role=GRANTS, weight=50)
+@GRANTS.endpoint("POST", "/v1/grants", Scope.GRANTS_WRITE, status=201, weight=50)
 async def add_grant(handler: GrantBook, caller: Caller, request: GrantOrder) -> GrantView:
     """Lets one key use a job, a result, a blob or a function. The same order again changes nothing."""
     return await handler.add(caller, request)
 
 
-@endpoint("GET", "/v1/grants", Scope.JOBS_READ, role=GRANTS, weight=10)
+@GRANTS.endpoint("GET", "/v1/grants", Scope.JOBS_READ, weight=10)
 async def list_grants(handler: GrantBook, caller: Caller, request: None) -> list[GrantView]:
     """What the caller's tenant has granted, and what the caller's key was granted."""
     return handler.views(caller)
 
 
-@endpoint("DELETE", "/v1/grants/{name}", Scope.GRANTS_WRITE, role=GRANTS, weight=50)
+@GRANTS.endpoint("DELETE", "/v1/grants/{name}", Scope.GRANTS_WRITE, weight=50)
 async def remove_grant(handler: GrantBook, caller: Caller, request: GrantName) -> GrantView:
     """Ends a grant of the caller's tenant. What was read stays read."""
     return await handler.remove(caller, request.name)
 
 
-@endpoint("GET", "/v1/grants/{name}/data", Scope.RESULTS_READ, role=GRANTS, weight=50)
+@GRANTS.endpoint("GET", "/v1/grants/{name}/data", Scope.RESULTS_READ, weight=50)
 async def granted_data(handler: GrantBook, caller: Caller, request: GrantName) -> GrantOrder:
     """A grant of a data set to the caller, with the wrapped key of that set."""
     return handler.data_order(caller, request.name)

@@ -10,7 +10,12 @@ from typing import TYPE_CHECKING, Annotated
 from msgspec import Meta
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import HEX, Caller, Scope, endpoint
+from quorate.api.endpoints.registry import (
+    HEX,
+    REQUESTER,
+    Caller,
+    Scope,
+)
 from quorate.errors import InvalidField, QuorateError, UnknownJob
 from quorate.model.claim import INLINE_BYTES_MAX
 from quorate.model.codec import encode
@@ -54,19 +59,19 @@ class LogPlace(JobName, frozen=True):
     stderr: Annotated[int, Meta(ge=0, description="How many bytes of standard error the caller has read.")] = 0
 
 
-@endpoint("POST", "/v1/quote", Scope.JOBS_READ, weight=5)
+@REQUESTER.endpoint("POST", "/v1/quote", Scope.JOBS_READ, weight=5)
 async def quote(handler: JobHandler, caller: Caller, request: QuoteRequest) -> Quote:
     """The price, who sees what, and the odds, before anything is spent."""
     return await handler.quote(request)
 
 
-@endpoint("GET", "/v1/here", Scope.JOBS_READ)
+@REQUESTER.endpoint("GET", "/v1/here", Scope.JOBS_READ)
 async def own_machine(handler: JobHandler, caller: Caller, request: None) -> OwnMachine:
     """What this node can run itself, and how busy it is. A job with proof `own` runs there; any other is bought."""
     return handler.own_machine(caller)
 
 
-@endpoint("POST", "/v1/jobs", Scope.JOBS_SUBMIT, status=202, weight=10)
+@REQUESTER.endpoint("POST", "/v1/jobs", Scope.JOBS_SUBMIT, status=202, weight=10)
 async def submit(handler: JobHandler, caller: Caller, request: Submission) -> Accepted:
     """Submits sealed and signed jobs: all or none. The same submission again gets the same jobs."""
     _require_short_wait(request.wait_ms)
@@ -80,27 +85,27 @@ async def submit(handler: JobHandler, caller: Caller, request: Submission) -> Ac
     return accepted
 
 
-@endpoint("POST", "/v1/draws", Scope.JOBS_SUBMIT)
+@REQUESTER.endpoint("POST", "/v1/draws", Scope.JOBS_SUBMIT)
 async def draws(handler: JobHandler, caller: Caller, request: JobIds) -> Draws:
     """Who was drawn for private jobs, with the evidence."""
     _require_short_wait(request.wait_ms)
     return await handler.draws(request)
 
 
-@endpoint("POST", "/v1/evidence", Scope.JOBS_SUBMIT, weight=10)
+@REQUESTER.endpoint("POST", "/v1/evidence", Scope.JOBS_SUBMIT, weight=10)
 async def evidence(handler: JobHandler, caller: Caller, request: EvidenceOrder) -> GatheredEvidence:
     """Sends a nonce to the enclaves of the drawn members, and returns their evidence."""
     _require_short_wait(request.wait_ms)
     return await handler.evidence(request)
 
 
-@endpoint("POST", "/v1/wraps", Scope.JOBS_SUBMIT, status=204)
+@REQUESTER.endpoint("POST", "/v1/wraps", Scope.JOBS_SUBMIT, status=204)
 async def wrap(handler: JobHandler, caller: Caller, request: Wraps) -> None:
     """Gives the node the input keys, wrapped for the members that were drawn."""
     await handler.wrap(request)
 
 
-@endpoint("POST", "/v1/wait", Scope.JOBS_READ)
+@REQUESTER.endpoint("POST", "/v1/wait", Scope.JOBS_READ)
 async def wait(handler: JobHandler, caller: Caller, request: Await) -> JobList:
     """Waits until all these jobs have ended, or are settled if asked, or the time is up."""
     _require_short_wait(request.wait_ms)
@@ -111,50 +116,50 @@ async def wait(handler: JobHandler, caller: Caller, request: Await) -> JobList:
     return JobList(await handler.views(states), ready)
 
 
-@endpoint("GET", "/v1/jobs/{job}", Scope.JOBS_READ)
+@REQUESTER.endpoint("GET", "/v1/jobs/{job}", Scope.JOBS_READ)
 async def status(handler: JobHandler, caller: Caller, request: JobName) -> JobView:
     """The state of one job."""
     return handler.view(await handler.once_saved(find_job(handler, caller, request)))
 
 
-@endpoint("GET", "/v1/jobs/{job}/live", Scope.RESULTS_READ)
+@REQUESTER.endpoint("GET", "/v1/jobs/{job}/live", Scope.RESULTS_READ)
 async def live(handler: JobHandler, caller: Caller, request: LogPlace) -> LiveView:
     """What each member is doing, and the live log. For a private job, progress and log are sealed."""
     return handler.live(find_job(handler, caller, request), {"stdout": request.stdout, "stderr": request.stderr})
 
 
-@endpoint("GET", "/v1/jobs/{job}/explain", Scope.JOBS_READ)
+@REQUESTER.endpoint("GET", "/v1/jobs/{job}/explain", Scope.JOBS_READ)
 async def explain(handler: JobHandler, caller: Caller, request: JobName) -> Explanation:
     """Why a job is in its present state: which rule left which node out, who was asked, and which clock runs."""
     return handler.explain(find_job(handler, caller, request))
 
 
-@endpoint("POST", "/v1/jobs/{job}/cancel", Scope.JOBS_CANCEL)
+@REQUESTER.endpoint("POST", "/v1/jobs/{job}/cancel", Scope.JOBS_CANCEL)
 async def cancel(handler: JobHandler, caller: Caller, request: JobName) -> JobView:
     """Cancels a job. The answer comes when its program no longer runs anywhere."""
     return handler.view(await handler.cancel(find_job(handler, caller, request).job_id))
 
 
-@endpoint("GET", "/v1/jobs/{job}/result", Scope.RESULTS_READ)
+@REQUESTER.endpoint("GET", "/v1/jobs/{job}/result", Scope.RESULTS_READ)
 async def result(handler: JobHandler, caller: Caller, request: JobName) -> Outcome:
     """How the job ended, and the sealed copies of its result by digest."""
     return handler.result(find_job(handler, caller, request).job_id)
 
 
-@endpoint("GET", "/v1/jobs/{job}/secrets", Scope.RESULTS_READ)
+@REQUESTER.endpoint("GET", "/v1/jobs/{job}/secrets", Scope.RESULTS_READ)
 async def job_secrets(handler: JobHandler, caller: Caller, request: JobName) -> JobSecrets:
     """The sealed keys of a job. The node cannot open them."""
     state = find_job(handler, caller, request)
     return JobSecrets(body=state.job.body, kept=state.kept, granted=handler.granted(caller, state.job_id))
 
 
-@endpoint("GET", "/v1/jobs/{job}/receipt", Scope.RESULTS_READ, weight=10)
+@REQUESTER.endpoint("GET", "/v1/jobs/{job}/receipt", Scope.RESULTS_READ, weight=10)
 async def receipt(handler: JobHandler, caller: Caller, request: JobName) -> Receipt:
     """The receipt, which verifies offline."""
     return await handler.receipt(find_job(handler, caller, request).job_id)
 
 
-@endpoint("POST", "/v1/jobs/{job}/checked", Scope.JOBS_SUBMIT, status=204)
+@REQUESTER.endpoint("POST", "/v1/jobs/{job}/checked", Scope.JOBS_SUBMIT, status=204)
 async def spot_checked(handler: JobHandler, caller: Caller, request: SpotFinding) -> None:
     """Tells what a spot check has found. A wrong result puts the operator's unchecked ones in doubt."""
     await handler.spot_checked(find_job(handler, caller, request), request.right, caller)

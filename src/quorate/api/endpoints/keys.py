@@ -8,7 +8,12 @@ from msgspec import Meta
 
 from quorate.access.caller import ALL_HOLDERS
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import KEYS, Caller, Scope, digest_named, endpoint
+from quorate.api.endpoints.registry import (
+    ApiRole,
+    Caller,
+    Scope,
+    digest_named,
+)
 from quorate.errors import NotAllowed
 from quorate.model.money import MoneyOrder
 from quorate.model.recovery import AccountKeys, KeysProof, ReplaceKeys
@@ -17,18 +22,20 @@ from quorate.model.units import NodeId
 if TYPE_CHECKING:
     from quorate.node.key_handler import KeyHandler
 
+KEYS: ApiRole[KeyHandler] = ApiRole("keys")
+
 
 class KeysName(Parameters, frozen=True):
     account: Annotated[str, Meta(pattern="^[0-9a-f]{64}$", description="What follows `did:quorate:`.")]
 
 
-@endpoint("GET", "/v1/keys/{account}", Scope.SIGNED_IN, role=KEYS, weight=10)
+@KEYS.endpoint("GET", "/v1/keys/{account}", Scope.SIGNED_IN, weight=10)
 async def account_keys(handler: KeyHandler, caller: Caller, request: KeysName) -> AccountKeys:
     """The present keys of an account, and who holds the shares of its recovery key."""
     return await handler.keys(NodeId(digest_named(request.account, "account")))
 
 
-@endpoint("POST", "/v1/keys", Scope.JOBS_SUBMIT, status=204, role=KEYS, weight=50)
+@KEYS.endpoint("POST", "/v1/keys", Scope.JOBS_SUBMIT, status=204, weight=50)
 async def post_keys(handler: KeyHandler, caller: Caller, request: MoneyOrder) -> None:
     """Brings a signed `hold_shares` or `name_recovery` to the ledger."""
     if caller.party == ALL_HOLDERS:  # such accounts are cheap, and every node keeps their replacements for ever
@@ -36,7 +43,7 @@ async def post_keys(handler: KeyHandler, caller: Caller, request: MoneyOrder) ->
     await handler.post(request)
 
 
-@endpoint("POST", "/v1/replacements", Scope.JOBS_SUBMIT, role=KEYS, weight=50)
+@KEYS.endpoint("POST", "/v1/replacements", Scope.JOBS_SUBMIT, weight=50)
 async def replace_keys(handler: KeyHandler, caller: Caller, request: ReplaceKeys) -> KeysProof:
     """Replaces the keys of any account whose recovery key has signed. The same order again changes nothing."""
     return await handler.replace(request)

@@ -8,7 +8,11 @@ from typing import TYPE_CHECKING, Annotated
 from msgspec import Meta
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import Caller, Scope, endpoint
+from quorate.api.endpoints.registry import (
+    REQUESTER,
+    Caller,
+    Scope,
+)
 from quorate.errors import InvalidField
 from quorate.model.market_views import MarketFilter, MarketOrder, MarketView
 
@@ -28,7 +32,7 @@ class MarketQuery(Parameters, frozen=True):
     pays_micro: Annotated[int, Meta(ge=0, description="Only auctions that may pay so much for a run.")] = 0
 
 
-@endpoint("GET", "/v1/market", Scope.JOBS_READ, weight=10)
+@REQUESTER.endpoint("GET", "/v1/market", Scope.JOBS_READ, weight=10)
 async def market(handler: JobHandler, caller: Caller, request: MarketQuery) -> MarketView:
     """Who offers what, the median prices, and the open auctions. The node asks the mesh for them."""
     for field, form in (("kind", _ONE), ("function", _ONE), ("privacy", _SOME), ("region", _SOME)):

@@ -7,11 +7,17 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import PURSE, Caller, Scope, endpoint
+from quorate.api.endpoints.registry import (
+    ApiRole,
+    Caller,
+    Scope,
+)
 from quorate.model.money import WHY, AccountView, Holdings, LeavingView, MoneyOrder, Movement, MovementView
 
 if TYPE_CHECKING:
     from quorate.node.ledger_client import LedgerClient
+
+MONEY: ApiRole[LedgerClient] = ApiRole("purse")
 
 
 class AccountName(Parameters, frozen=True):
@@ -20,20 +26,20 @@ class AccountName(Parameters, frozen=True):
     account: str
 
 
-@endpoint("GET", "/v1/accounts/{account}", Scope.SIGNED_IN, role=PURSE, weight=5)
+@MONEY.endpoint("GET", "/v1/accounts/{account}", Scope.SIGNED_IN, weight=5)
 async def account(handler: LedgerClient, caller: Caller, request: AccountName) -> AccountView:
     """The credits and the stake of an account. The ledger shows them to every member."""
     return _view(await handler.holdings(handler.named(request.account)))
 
 
-@endpoint("POST", "/v1/moves", Scope.JOBS_SUBMIT, role=PURSE, weight=10)
+@MONEY.endpoint("POST", "/v1/moves", Scope.JOBS_SUBMIT, weight=10)
 async def move(handler: LedgerClient, caller: Caller, request: MoneyOrder) -> AccountView:
     """Sends credits, adds stake or takes stake. The answer comes when the ledger has done it. The same order again
     moves nothing."""
     return _view(await handler.move(request))
 
 
-@endpoint("POST", "/v1/accounts", Scope.OWNER, status=204, role=PURSE)
+@MONEY.endpoint("POST", "/v1/accounts", Scope.OWNER, status=204)
 async def open_account(handler: LedgerClient, caller: Caller, request: MoneyOrder) -> None:
     """Opens an empty account for a key that has signed its own `register`. The same order again changes nothing."""
     await handler.register(request)

@@ -9,7 +9,11 @@ from msgspec import Meta
 
 from quorate.api.body_formats import JobChanges, Parameters
 from quorate.api.endpoints.jobs import JobName, find_job
-from quorate.api.endpoints.registry import Caller, Scope, endpoint
+from quorate.api.endpoints.registry import (
+    REQUESTER,
+    Caller,
+    Scope,
+)
 from quorate.errors import InvalidField
 from quorate.model.listing import NAME_CHARACTERS_MAX, STATE_WORDS, JobFilter
 from quorate.model.monitoring_views import PERIODS_KEPT, Counts, Period, ProviderList, Timeline
@@ -44,7 +48,7 @@ class LastPeriods(Parameters, frozen=True):
     last: Annotated[int, Meta(ge=1, le=PERIODS_KEPT["hour"], description="How many, with the present one.")] = 60
 
 
-@endpoint("GET", "/v1/jobs", Scope.JOBS_READ, weight=10)
+@REQUESTER.endpoint("GET", "/v1/jobs", Scope.JOBS_READ, weight=10)
 async def listing(handler: JobHandler, caller: Caller, request: Newest) -> JobList:
     """Jobs, newest first. A page of a long search may be short: go on while it has a `next`."""
     _require_between(request.limit, "limit", LISTED_MAX)
@@ -54,7 +58,7 @@ async def listing(handler: JobHandler, caller: Caller, request: Newest) -> JobLi
     )
 
 
-@endpoint("GET", "/v1/events", Scope.JOBS_READ, weight=10)
+@REQUESTER.endpoint("GET", "/v1/events", Scope.JOBS_READ, weight=10)
 async def changes(handler: JobHandler, caller: Caller, request: EventPlace) -> JobChanges:
     """The newest state of each job that changes, without end. It can be resumed for 7 days, also after a restart."""
     return handler.watch.changes(
@@ -62,26 +66,26 @@ async def changes(handler: JobHandler, caller: Caller, request: EventPlace) -> J
     )
 
 
-@endpoint("GET", "/v1/jobs/{job}/events", Scope.JOBS_READ)
+@REQUESTER.endpoint("GET", "/v1/jobs/{job}/events", Scope.JOBS_READ)
 async def events(handler: JobHandler, caller: Caller, request: JobEventPlace) -> JobChanges:
     """The state of a job at each change, until the job is settled."""
     return handler.watch.events(find_job(handler, caller, request).job_id, _cursor(request.after, "after", _MARK))
 
 
-@endpoint("GET", "/v1/jobs/{job}/timeline", Scope.JOBS_READ, weight=2)
+@REQUESTER.endpoint("GET", "/v1/jobs/{job}/timeline", Scope.JOBS_READ, weight=2)
 async def timeline(handler: JobHandler, caller: Caller, request: JobName) -> Timeline:
     """The steps of a job with their times, who ran it, how they voted, and what they were paid."""
     return handler.watch.timeline(find_job(handler, caller, request))
 
 
-@endpoint("GET", "/v1/counts", Scope.JOBS_READ, weight=10)
+@REQUESTER.endpoint("GET", "/v1/counts", Scope.JOBS_READ, weight=10)
 async def counts(handler: JobHandler, caller: Caller, request: LastPeriods) -> Counts:
     """How many jobs were settled in each minute or hour, how long they took, and what they cost."""
     _require_between(request.last, "last", PERIODS_KEPT[request.per])
     return await handler.watch.counts(caller.identities, request.per, request.last)
 
 
-@endpoint("GET", "/v1/providers", Scope.JOBS_READ, weight=2)
+@REQUESTER.endpoint("GET", "/v1/providers", Scope.JOBS_READ, weight=2)
 async def providers(handler: JobHandler, caller: Caller, request: None) -> ProviderList:
     """The providers, with their states and prices. In a large network, those that the node has found."""
     return handler.watch.providers(caller.identities)

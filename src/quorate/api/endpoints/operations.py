@@ -7,7 +7,13 @@ from typing import TYPE_CHECKING, Annotated
 from msgspec import Meta
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import EVERY_NODE, Caller, Scope, digest_named, endpoint
+from quorate.api.endpoints.registry import (
+    EVERY_NODE,
+    ApiRole,
+    Caller,
+    Scope,
+    digest_named,
+)
 from quorate.errors import NotServing
 from quorate.model.monitoring_views import BackupView, Health
 
@@ -15,8 +21,7 @@ if TYPE_CHECKING:
     from quorate.node.deployment.backup_store import BackupStore
     from quorate.node.node import Node
 
-BACKUPS = "backups"
-"""The role of the endpoints for backups. The process `node` of a machine has their handler."""
+BACKUPS: ApiRole[BackupStore] = ApiRole("backups")
 
 
 class BackupName(Parameters, frozen=True):
@@ -27,13 +32,13 @@ class PackageHash(Parameters, frozen=True):
     sha256: Annotated[str, Meta(pattern="^[0-9a-f]{64}$", description="The SHA-256 of the package's file.")]
 
 
-@endpoint("GET", "/healthz", Scope.PUBLIC, role=EVERY_NODE)
+@EVERY_NODE.endpoint("GET", "/healthz", Scope.PUBLIC)
 async def health(handler: Node, caller: Caller, request: None) -> Health:
     """Answers while the process works. A node whose loop or disk fails ends itself."""
     return Health("alive")
 
 
-@endpoint("GET", "/readyz", Scope.PUBLIC, role=EVERY_NODE)
+@EVERY_NODE.endpoint("GET", "/readyz", Scope.PUBLIC)
 async def readiness(handler: Node, caller: Caller, request: None) -> Health:
     """Answers with 503 while the node takes no work."""
     from quorate.node.health import hindrance
@@ -43,7 +48,7 @@ async def readiness(handler: Node, caller: Caller, request: None) -> Health:
     return Health("ready")
 
 
-@endpoint("GET", "/metrics", Scope.METRICS_READ, role=EVERY_NODE, weight=5)
+@EVERY_NODE.endpoint("GET", "/metrics", Scope.METRICS_READ, weight=5)
 async def metrics(handler: Node, caller: Caller, request: None) -> str:
     """The metrics of this process, for Prometheus. They name no job, person or tenant."""
     from quorate.node.health import metrics_of
@@ -51,7 +56,7 @@ async def metrics(handler: Node, caller: Caller, request: None) -> str:
     return metrics_of(handler)
 
 
-@endpoint("GET", "/v1/packages/{sha256}", Scope.OWNER, role=EVERY_NODE, weight=10)
+@EVERY_NODE.endpoint("GET", "/v1/packages/{sha256}", Scope.OWNER, weight=10)
 async def runtime_package(handler: Node, caller: Caller, request: PackageHash) -> bytes:
     """Fetches a package of a runtime from the node's peers, for a machine whose index lacks it."""
     from quorate.node.packages import runtime_package_from_peers
@@ -59,25 +64,25 @@ async def runtime_package(handler: Node, caller: Caller, request: PackageHash) -
     return await runtime_package_from_peers(handler, digest_named(request.sha256, "sha256"))
 
 
-@endpoint("POST", "/v1/backups", Scope.NODE_OPERATE, status=201, role=BACKUPS, weight=10)
+@BACKUPS.endpoint("POST", "/v1/backups", Scope.NODE_OPERATE, status=201, weight=10)
 async def back_up(handler: BackupStore, caller: Caller, request: None) -> BackupView:
     """Writes a backup on the machine of the node. It has the node's keys, so no door hands it out."""
     return await handler.write()
 
 
-@endpoint("GET", "/v1/backups", Scope.NODE_OPERATE, role=BACKUPS)
+@BACKUPS.endpoint("GET", "/v1/backups", Scope.NODE_OPERATE)
 async def backups(handler: BackupStore, caller: Caller, request: None) -> list[BackupView]:
     """The backups that `back_up` has written, newest first."""
     return handler.listed()
 
 
-@endpoint("POST", "/v1/backups/{name}/check", Scope.NODE_OPERATE, role=BACKUPS, weight=10)
+@BACKUPS.endpoint("POST", "/v1/backups/{name}/check", Scope.NODE_OPERATE, weight=10)
 async def check_backup(handler: BackupStore, caller: Caller, request: BackupName) -> BackupView:
     """Unpacks and checks a backup as a restore would, and changes nothing."""
     return await handler.check(request.name)
 
 
-@endpoint("POST", "/v1/backups/{name}/restore", Scope.OWNER, status=202, role=BACKUPS, weight=10)
+@BACKUPS.endpoint("POST", "/v1/backups/{name}/restore", Scope.OWNER, status=202, weight=10)
 async def restore(handler: BackupStore, caller: Caller, request: BackupName) -> BackupView:
     """Sets a drained node back to one of its backups, and restarts it. Its tokens and grants end, and its tenants are
     paused. The answer is a new backup of the state before."""

@@ -4,7 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from quorate.api.endpoints.registry import EVERY_NODE, Caller, Scope, endpoint
+from quorate.api.endpoints.registry import (
+    EVERY_NODE,
+    REQUESTER,
+    Caller,
+    Scope,
+)
 from quorate.api.error_codes import ListedError
 from quorate.api.error_codes import listing as listed_errors
 from quorate.model.network import Genesis
@@ -19,13 +24,13 @@ if TYPE_CHECKING:
     from quorate.node.roles.requester.job_handler import JobHandler
 
 
-@endpoint("GET", "/v1/network", Scope.SIGNED_IN)
+@REQUESTER.endpoint("GET", "/v1/network", Scope.SIGNED_IN)
 async def network(handler: JobHandler, caller: Caller, request: None) -> NetworkView:
     """What this node knows of its network."""
     return handler.overview()
 
 
-@endpoint("GET", "/v1/node", Scope.SIGNED_IN, role=EVERY_NODE)
+@EVERY_NODE.endpoint("GET", "/v1/node", Scope.SIGNED_IN)
 async def node_state(handler: Node, caller: Caller, request: None) -> NodeView:
     """Who this node is, and whether it does its work."""
     from quorate.node.health import condition_of
@@ -33,7 +38,7 @@ async def node_state(handler: Node, caller: Caller, request: None) -> NodeView:
     return condition_of(handler)
 
 
-@endpoint("GET", "/v1/ledger", Scope.SIGNED_IN, role=EVERY_NODE)
+@EVERY_NODE.endpoint("GET", "/v1/ledger", Scope.SIGNED_IN)
 async def ledger_state(handler: Node, caller: Caller, request: None) -> LedgerView:
     """Who orders the ledger, and whether it goes on."""
     from quorate.node.health import ledger_of
@@ -41,7 +46,7 @@ async def ledger_state(handler: Node, caller: Caller, request: None) -> LedgerVi
     return ledger_of(handler)
 
 
-@endpoint("POST", "/v1/ledger/clock", Scope.NODE_OPERATE, status=204, role=EVERY_NODE)
+@EVERY_NODE.endpoint("POST", "/v1/ledger/clock", Scope.NODE_OPERATE, status=204)
 async def confirm_clock(handler: Node, caller: Caller, request: None) -> None:
     """Lets the ledger that this node keeps go on after a leap of its clock. Its time never goes back."""
     from quorate.node import health
@@ -49,13 +54,13 @@ async def confirm_clock(handler: Node, caller: Caller, request: None) -> None:
     await health.confirm_clock(handler)
 
 
-@endpoint("GET", "/v1/genesis", Scope.PUBLIC, role=EVERY_NODE)
+@EVERY_NODE.endpoint("GET", "/v1/genesis", Scope.PUBLIC)
 async def genesis(handler: Node, caller: Caller, request: None) -> Genesis:
     """The genesis, whose digest is the network id."""
     return handler.genesis
 
 
-@endpoint("GET", "/v1/problems", Scope.PUBLIC, role=EVERY_NODE)
+@EVERY_NODE.endpoint("GET", "/v1/problems", Scope.PUBLIC)
 async def problems(handler: Node, caller: Caller, request: None) -> list[ListedError]:
     """Every error with its HTTP status and exit code."""
     return listed_errors()

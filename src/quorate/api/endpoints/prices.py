@@ -4,20 +4,26 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from quorate.api.endpoints.registry import Caller, Scope, endpoint
+from quorate.api.endpoints.registry import (
+    ApiRole,
+    Caller,
+    Scope,
+)
 from quorate.model.price_views import PriceOrder, PriceView
 
 if TYPE_CHECKING:
     from quorate.node.roles.provider.role import Provider
 
+PROVIDER: ApiRole[Provider] = ApiRole("provider")
 
-@endpoint("GET", "/v1/node/price", Scope.NODE_OPERATE, role="provider")
+
+@PROVIDER.endpoint("GET", "/v1/node/price", Scope.NODE_OPERATE)
 async def own_price(handler: Provider, caller: Caller, request: None) -> PriceView:
     """The standing price of this provider and its floor, for a million of fuel."""
     return handler.prices.view()
 
 
-@endpoint("POST", "/v1/node/price", Scope.NODE_OPERATE, role="provider")
+@PROVIDER.endpoint("POST", "/v1/node/price", Scope.NODE_OPERATE)
 async def set_price(handler: Provider, caller: Caller, request: PriceOrder) -> PriceView:
     """Changes floor, standing price, its rule, or the price of proofs. Earlier offers stay binding."""
     return await handler.prices.change(request)

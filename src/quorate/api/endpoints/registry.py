@@ -1,13 +1,13 @@
-"""What an endpoint is, who may call it, and the list of all endpoints."""
+"""`Endpoint`, which checks each call; `ApiRole`, which declares endpoints; and `Handlers`, which do their work."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import cached_property, partial
 from types import AsyncGeneratorType, SimpleNamespace
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeAlias, TypeVar, cast, get_type_hints
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeAlias, TypeVar, cast, get_type_hints
 
 from quorate.access.caller import OWNER as OWNER
 from quorate.access.caller import Caller as Caller
@@ -17,39 +17,10 @@ from quorate.model.units import digest_named as digest_named
 
 if TYPE_CHECKING:
     from quorate.node.access.authentication import Authenticator
+    from quorate.node.node import Node
+    from quorate.node.policy_handler import PolicyHandler
+    from quorate.node.roles.requester.job_handler import JobHandler
 
-EVERY_NODE = "node"
-"""The role of an endpoint that every process answers. Its handler is the node itself."""
-PURSE, CHANNELS, SCORES, SERVICES = "purse", "channels", "scores", "services"
-"""The roles of the endpoints for money, scores and services. Every process has their handler too."""
-LEAVING = "leaving"
-"""The same for endpoints that take a node out of service."""
-GATEWAY = "gateway"
-"""Only a real process has a gateway."""
-RESERVATIONS = "reservations"
-FRIENDS = "friends"
-"""And for the friends of a node."""
-KEYS = "keys"
-"""And for the keys of accounts."""
-NOTES = "notes"
-"""And for notes."""
-RELEASES = "releases"
-"""And for the releases of members."""
-POLICY = "policy"
-"""And for its policies."""
-ACCESS, REGISTRY = "access", "registry"
-"""Every process also has a `Authenticator`, which knows who calls, and a `Registry` with its tokens."""
-TENANTS, GRANTS, ISSUER = "tenants", "grants", "issuer"
-"""Only a requester's node has tenants, grants and tickets."""
-AGENT, RELAY = "agent", "relay"
-"""An agent answers every role whose name begins with `agent`. The node has only a relay to it
-(`products/clauses/api/agent_relay.py`)."""
-LOG, ANCHORS = "agent log", "anchors"
-"""The log is a part of the agent. Every node has the handler for anchors."""
-AUDIT, RETENTION, RERUN = "agent audit", "agent retention", "agent rerun"
-AGENT_EXPORT, AGENT_POLICY, AGENT_CREDENTIALS = "agent export", "agent policy", "agent credentials"
-WITNESSES = "agent witnesses"
-"""The other parts of an agent. `products/clauses/agent/wiring.py` gives each its handler."""
 HEX = re.compile(r"[0-9a-f]+")
 JOBS_PER_POINT = 4
 """A question that names many jobs costs more, because the node reads each of them."""
@@ -59,11 +30,76 @@ _LOGGED = re.compile(r"[A-Za-z0-9._-]{1,64}")
 
 Q = TypeVar("Q")
 A = TypeVar("A")
+H = TypeVar("H")
+
+EndpointFunction: TypeAlias = Callable[[H, Caller, Q], Awaitable[A]]
+DECLARED: list[Endpoint[Any, Any]] = []
+"""The endpoints of the modules that are loaded so far. `api/products.py` has the whole list."""
 
 
-EndpointFunction: TypeAlias = Callable[[Any, Caller, Q], Awaitable[A]]
-Handlers: TypeAlias = Mapping[str, Any]
-"""The handler of each role that a node has (`api/handlers.py`)."""
+class Relay(Protocol):
+    """Forwards a call that the node has checked to the process that has its handler."""
+
+    async def relay(self, endpoint: Endpoint[Q, A], caller: Caller, request: Q) -> A: ...
+
+
+class BodyPool(NamedTuple):
+    """Memory for the bodies of one public endpoint. Strangers may send large bodies only to an endpoint that has its
+    own, so that they lock nobody else out. Errors name it as `field`."""
+
+    field: str
+    bytes_max: int
+
+
+@dataclass(frozen=True, eq=False)
+class ApiRole(Generic[H]):
+    """The key of a handler of type `H`. Its `name` is published with each endpoint, and need not be unique.
+    A node that lacks the handler asks the `relay`, or refuses the call; `whose` then says which node has it."""
+
+    name: str
+    relay: ApiRole[Relay] | None = None
+    whose: str = ""
+
+    def endpoint(
+        self, method: str, path: str, scope: Scope, status: int = 200, weight: int = 1, pool: BodyPool | None = None
+    ) -> Callable[[EndpointFunction[H, Q, A]], Endpoint[Q, A]]:
+        """Makes an endpoint of a function. In `path`, `{name:path}` is a parameter that may contain slashes."""
+
+        def declare(function: EndpointFunction[H, Q, A]) -> Endpoint[Q, A]:
+            DECLARED.append(Endpoint(function, method, path, scope, status, self, weight, pool))
+            return DECLARED[-1]
+
+        return declare
+
+
+EVERY_NODE: ApiRole[Node] = ApiRole("node")
+REQUESTER: ApiRole[JobHandler] = ApiRole("requester")
+ACCESS: ApiRole[Authenticator] = ApiRole("access")
+POLICY: ApiRole[PolicyHandler] = ApiRole("policy")
+
+
+class Handlers:
+    """The handlers that one process has. `api/handlers.py` builds those of a node."""
+
+    def __init__(self) -> None:
+        self._by_role: dict[ApiRole[Any], Any] = {}
+
+    def __setitem__(self, role: ApiRole[H], handler: H) -> None:
+        self._by_role[role] = handler
+
+    def __getitem__(self, role: ApiRole[H]) -> H:
+        role = self._old(role)
+        return cast("H", self._by_role[role])
+
+    def __contains__(self, role: ApiRole[Any]) -> bool:
+        return role in self._by_role
+
+    def get(self, role: ApiRole[H]) -> H | None:
+        role = self._old(role)
+        return self._by_role.get(role)
+
+    def _old(self, role: Any) -> Any:
+        return next((one for one in self._by_role if one.name == role), role) if isinstance(role, str) else role
 
 
 class TenantCall(NamedTuple):
@@ -71,7 +107,7 @@ class TenantCall(NamedTuple):
 
     handlers: Handlers
     caller: Caller
-    verb: Endpoint[Any, Any]
+    endpoint: Endpoint[Any, Any]
     run: Callable[[Any], Awaitable[Any]]
 
 
@@ -85,21 +121,24 @@ class Endpoint(Generic[Q, A]):
     """One endpoint, which takes a `Q` and gives an `A`. `status` is the HTTP status of its answer. A call takes
     `weight` points of the caller's rate."""
 
-    _function: EndpointFunction[Q, A]
+    _function: EndpointFunction[Any, Q, A]
     method: str
-    path: str
+    route: str
     scope: Scope
     status: int
-    role: str
+    role: ApiRole[Any]
     weight: int
+    pool: BodyPool | None
 
     def __post_init__(self) -> None:
         self.name = self._function.__name__
+        self.module = self._function.__module__
+        self.path = self.route.replace(":path}", "}")
         self.summary = " ".join((self._function.__doc__ or "").split())
 
     def permit(self, handlers: Handlers, caller: Caller) -> None:
-        """The first check of `call`. An API also makes it before it reads a body."""
-        gate: Authenticator = handlers[ACCESS]
+        """The first check of `call`. A route also makes it before it reads a body."""
+        gate = handlers[ACCESS]
         try:
             gate.require_valid(caller)
             if self.scope not in caller.scopes:
@@ -110,7 +149,7 @@ class Endpoint(Generic[Q, A]):
     async def call(self, handlers: Handlers, caller: Caller, request: Q) -> A:
         """The only way to run an endpoint. It checks scope, rate, whose the objects are, and quotas. Then it runs the
         endpoint, and writes a line to the access log."""
-        gate: Authenticator = handlers[ACCESS]
+        gate = handlers[ACCESS]
         self.permit(handlers, caller)
         gate.charge(caller, self.name, self.weight + len(getattr(request, "jobs", ())) // JOBS_PER_POINT)
         try:
@@ -118,7 +157,7 @@ class Endpoint(Generic[Q, A]):
             if caller.credential and isinstance(answer, AsyncGeneratorType):
                 answer = await gate.watched(caller, answer)
             elif self.scope in _READING:
-                gate.require_valid(caller)  # the verb may have waited for a minute
+                gate.require_valid(caller)  # the endpoint may have waited for a minute
         except BaseException as fault:
             gate.failed(caller, self.name, _about(request), fault)
             raise
@@ -126,16 +165,16 @@ class Endpoint(Generic[Q, A]):
         return cast("A", answer)
 
     def _guarded(self, handlers: Handlers, caller: Caller, request: Q) -> Awaitable[Any]:
-        if self.role.startswith(AGENT) and RELAY in handlers:
-            return cast("Awaitable[Any]", handlers[RELAY].relay(self, caller, request))
-        if self.role not in handlers:
-            fix = f"ask a node that has the role {self.role}" + ": the founder's" * (self.role == "authority")
-            raise PolicyRefused(f"this node cannot answer {self.name}", field="role", limit=self.role, fix=fix)
-        run = partial(self._function, handlers[self.role], caller)
+        role = self.role
+        if role.relay and role.relay in handlers:
+            return handlers[role.relay].relay(self, caller, request)
+        if role not in handlers:
+            fix = f"ask a node that has the role {role.name}" + (f": {role.whose}" if role.whose else "")
+            raise PolicyRefused(f"this node cannot answer {self.name}", field="role", limit=role.name, fix=fix)
+        run = partial(self._function, handlers[role], caller)
         if caller.via != "socket" and self.scope in _READING and handlers[POLICY].book:
-            run = partial(
-                handlers[POLICY].reading, self.scope, caller, run
-            )  # inside the guard, which hides others' jobs
+            # The policy is asked inside the guard, so that it gives away nothing about the jobs of other tenants.
+            run = partial(handlers[POLICY].reading, self.scope, caller, run)
         if caller.identities is None or self.guard is None:
             return run(request)
         return self.guard(TenantCall(handlers, caller, self, run), request)
@@ -161,21 +200,6 @@ class Endpoint(Generic[Q, A]):
         # The type of the handler is imported for annotations only, so it cannot be looked up.
         wanted = {name: self._function.__annotations__[name] for name in ("request", "return")}
         return get_type_hints(SimpleNamespace(__annotations__=wanted), self._function.__globals__)
-
-
-ENDPOINTS: list[Endpoint[Any, Any]] = []
-
-
-def endpoint(
-    method: str, path: str, scope: Scope, status: int = 200, role: str = "requester", weight: int = 1
-) -> Callable[[EndpointFunction[Q, A]], Endpoint[Q, A]]:
-    """Makes an endpoint of a function, and adds it to `ENDPOINTS`."""
-
-    def listed(function: EndpointFunction[Q, A]) -> Endpoint[Q, A]:
-        ENDPOINTS.append(Endpoint(function, method, path, scope, status, role, weight))
-        return ENDPOINTS[-1]
-
-    return listed
 
 
 def _about(item: Any) -> str:

@@ -5,11 +5,18 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import RESERVATIONS, Caller, Scope, digest_named, endpoint
+from quorate.api.endpoints.registry import (
+    ApiRole,
+    Caller,
+    Scope,
+    digest_named,
+)
 from quorate.model.preemption import ReservationList, ReservationOrder, ReservationView, ReservationWish
 
 if TYPE_CHECKING:
     from quorate.node.roles.requester.buying.reservations import ReservationHandler
+
+RESERVATIONS: ApiRole[ReservationHandler] = ApiRole("reservations")
 
 
 class ReservationName(Parameters, frozen=True):
@@ -18,13 +25,13 @@ class ReservationName(Parameters, frozen=True):
     reservation: str
 
 
-@endpoint("POST", "/v1/reservation-offers", Scope.OWNER, role=RESERVATIONS)
+@RESERVATIONS.endpoint("POST", "/v1/reservation-offers", Scope.OWNER)
 async def reservation_offer(handler: ReservationHandler, caller: Caller, request: ReservationWish) -> ReservationView:
     """The cheapest offer to keep machines. It holds for a minute, and costs nothing."""
     return await handler.offer(request)
 
 
-@endpoint("POST", "/v1/reservations", Scope.OWNER, status=201, role=RESERVATIONS)
+@RESERVATIONS.endpoint("POST", "/v1/reservations", Scope.OWNER, status=201)
 async def reserve(handler: ReservationHandler, caller: Caller, request: ReservationOrder) -> ReservationView:
     """Takes an offer. The node then pays each minute through the channel, ten minutes ahead."""
     return await handler.book(
@@ -32,13 +39,13 @@ async def reserve(handler: ReservationHandler, caller: Caller, request: Reservat
     )
 
 
-@endpoint("GET", "/v1/reservations", Scope.OWNER, role=RESERVATIONS)
+@RESERVATIONS.endpoint("GET", "/v1/reservations", Scope.OWNER)
 async def reservations(handler: ReservationHandler, caller: Caller, request: None) -> ReservationList:
     """The reservations that have not ended, and those of the last 30 days."""
     return handler.listing()
 
 
-@endpoint("DELETE", "/v1/reservations/{reservation}", Scope.OWNER, role=RESERVATIONS)
+@RESERVATIONS.endpoint("DELETE", "/v1/reservations/{reservation}", Scope.OWNER)
 async def end_reservation(handler: ReservationHandler, caller: Caller, request: ReservationName) -> ReservationView:
     """Ends a reservation early. What is paid stays paid, and the rest of its channel comes back."""
     return await handler.end(request.reservation)

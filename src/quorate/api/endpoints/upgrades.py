@@ -4,20 +4,26 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from quorate.api.endpoints.registry import RELEASES, Caller, Scope, endpoint
+from quorate.api.endpoints.registry import (
+    ApiRole,
+    Caller,
+    Scope,
+)
 from quorate.model.upgrade_views import ReleasesView, UpgradeOrder, UpgradeView
 
 if TYPE_CHECKING:
     from quorate.node.releases import Releases
 
+RELEASES: ApiRole[Releases] = ApiRole("releases")
 
-@endpoint("GET", "/v1/releases", Scope.NODE_OPERATE, role=RELEASES, weight=10)
+
+@RELEASES.endpoint("GET", "/v1/releases", Scope.NODE_OPERATE, weight=10)
 async def releases(handler: Releases, caller: Caller, request: None) -> ReleasesView:
     """The protocol in force, and what each member says of its release. It waits some seconds for silent ones."""
     return await handler.view()
 
 
-@endpoint("POST", "/v1/upgrades", Scope.OWNER, role=RELEASES, weight=10)
+@RELEASES.endpoint("POST", "/v1/upgrades", Scope.OWNER, weight=10)
 async def upgrade_network(handler: Releases, caller: Caller, request: UpgradeOrder) -> UpgradeView:
     """Puts a newer protocol in force, if all members speak it. That cannot be undone."""
     return await handler.upgrade(request)

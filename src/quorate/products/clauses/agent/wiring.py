@@ -1,8 +1,8 @@
 """Puts an agent together.
 
 To add a part, write its class in a file of this folder, and make it in `Agent.__init__`. If it answers endpoints, give
-it a role in `api/endpoints/registry.py` whose name begins with `agent`, and add it to `desks`. The node relays each
-such role. If it works in the background, add that to `run`.
+them an `ApiRole` with `RELAY` in `products/clauses/api/`, and add the part to `handlers` under that role.
+If it works in the background, add that to `run`.
 """
 
 from __future__ import annotations
@@ -11,18 +11,7 @@ import asyncio
 import logging
 from collections.abc import Callable
 
-from quorate.api.endpoints.registry import (
-    AGENT,
-    AGENT_CREDENTIALS,
-    AGENT_EXPORT,
-    AGENT_POLICY,
-    AUDIT,
-    LOG,
-    RERUN,
-    RETENTION,
-    WITNESSES,
-    Handlers,
-)
+from quorate.api.endpoints.registry import Handlers
 from quorate.errors import WorldError
 from quorate.products.clauses.agent.auditor import Auditor
 from quorate.products.clauses.agent.cases import Cases
@@ -40,6 +29,7 @@ from quorate.products.clauses.agent.step_jobs import StepJobs
 from quorate.products.clauses.agent.step_runner import StepWorkers
 from quorate.products.clauses.agent.text_store import TextStore
 from quorate.products.clauses.agent.witness_handler import WitnessRequests
+from quorate.products.clauses.api import audits, clauses, credentials, exports, logs, policies, witnesses
 
 log = logging.getLogger("quorate.agent")
 
@@ -57,17 +47,16 @@ class Agent:
         self.auditor = Auditor(tools, self.log_writer, self.shelf)
         self.retention = Retention(tools, self.auditor, self.shelf, self.cases)
         witnessing = WitnessRequests(tools, self.shelf, self.cases, self.log_writer, payer)
-        self.handlers: Handlers = {
-            AGENT_CREDENTIALS: CredentialHandler(tools),
-            AGENT: AgentHandler(tools, self.shelf, self.cases, self.intake, payer),
-            AGENT_EXPORT: Exporter(tools, self.cases, self.log_writer, witnessing, self.auditor),
-            AGENT_POLICY: judge,
-            LOG: self.log_writer,
-            WITNESSES: witnessing,
-            AUDIT: self.auditor,
-            RETENTION: self.retention,
-            RERUN: Reruns(tools, self.auditor, self.shelf),
-        }
+        self.handlers = handlers = Handlers()
+        handlers[credentials.AGENT_CREDENTIALS] = CredentialHandler(tools)
+        handlers[clauses.AGENT] = AgentHandler(tools, self.shelf, self.cases, self.intake, payer)
+        handlers[exports.AGENT_EXPORT] = Exporter(tools, self.cases, self.log_writer, witnessing, self.auditor)
+        handlers[policies.AGENT_POLICY] = judge
+        handlers[logs.LOG] = self.log_writer
+        handlers[witnesses.WITNESSES] = witnessing
+        handlers[audits.AUDIT] = self.auditor
+        handlers[audits.RETENTION] = self.retention
+        handlers[audits.RERUN] = Reruns(tools, self.auditor, self.shelf)
 
     async def run(self, ready: Callable[[], None]) -> None:
         """Works until it is cancelled. Calls `ready` when the handlers may be asked."""

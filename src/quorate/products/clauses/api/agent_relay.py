@@ -1,4 +1,4 @@
-"""Carries the endpoints of the role `agent` from the node's API to the agent's Unix socket, and their answers back.
+"""The relay that carries calls from the node's API to the agent's Unix socket, and their answers back.
 
 The node has checked scope and rate by then. It keeps nothing of what passes. One connection carries one question.
 """
@@ -13,14 +13,14 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from quorate.api.endpoints import ENDPOINTS, Caller, Endpoint
-from quorate.api.endpoints.registry import Handlers
+from quorate.api.endpoints.registry import DECLARED, ApiRole, Caller, Endpoint, Handlers, Relay
 from quorate.api.error_codes import error_of, problem_of
 from quorate.api.socket_frames import read_message, write_message
 from quorate.errors import InvalidField, NoNetwork, QuorateError, WorldError
 
 log = logging.getLogger("quorate.agent")
 
+RELAY: ApiRole[Relay] = ApiRole("relay")
 ANSWER_S = 120.0
 
 Q = TypeVar("Q")
@@ -38,7 +38,7 @@ class _Returned(msgspec.Struct, frozen=True):
     answer: msgspec.Raw
 
 
-class AgentRelay:
+class AgentRelay(Relay):
     """The asking end."""
 
     def __init__(self, socket_path: Path) -> None:
@@ -80,9 +80,7 @@ async def answer_relayed(handlers: Handlers, reader: asyncio.StreamReader, write
 
 async def _answer(handlers: Handlers, message: bytes) -> Any:
     sent = msgspec.msgpack.decode(message, type=_Relayed)
-    endpoint = next(
-        (endpoint for endpoint in ENDPOINTS if endpoint.name == sent.verb and endpoint.role in handlers), None
-    )
+    endpoint = next((one for one in DECLARED if one.name == sent.verb and one.role in handlers), None)
     if endpoint is None:
         raise InvalidField(f"the agent has no {sent.verb[:40]!a}", field="verb", fix="restart agent and node")
     return await endpoint.call_relayed(

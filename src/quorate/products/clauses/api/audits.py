@@ -7,7 +7,11 @@ from typing import Annotated, Protocol, TypeAlias
 import msgspec
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import AUDIT, RERUN, RETENTION, Caller, Scope, endpoint
+from quorate.api.endpoints.registry import (
+    ApiRole,
+    Caller,
+    Scope,
+)
 from quorate.model.audit_views import (
     CaseLineage,
     DeletionOrder,
@@ -19,6 +23,7 @@ from quorate.model.audit_views import (
     RerunOrder,
     RerunView,
 )
+from quorate.products.clauses.api.agent_relay import RELAY
 
 _Label: TypeAlias = Annotated[str, msgspec.Meta(max_length=256)]
 _Beginning: TypeAlias = Annotated[str, msgspec.Meta(pattern="^([0-9a-f]{4,64})?$")]
@@ -69,37 +74,42 @@ class RerunHandler(Protocol):
     async def rerun(self, caller: Caller, order: RerunOrder) -> RerunView: ...
 
 
-@endpoint("GET", "/v1/audit/entries", Scope.CLAUSES_READ, role=AUDIT, weight=5)
+AUDIT: ApiRole[AuditHandler] = ApiRole("agent audit", RELAY)
+RETENTION: ApiRole[RetentionHandler] = ApiRole("agent retention", RELAY)
+RERUN: ApiRole[RerunHandler] = ApiRole("agent rerun", RELAY)
+
+
+@AUDIT.endpoint("GET", "/v1/audit/entries", Scope.CLAUSES_READ, weight=5)
 async def search_log(handler: AuditHandler, caller: Caller, request: EntryFilter) -> FoundEntries:
     """The newest entries of the log with these labels."""
     return await handler.search(request)
 
 
-@endpoint("GET", "/v1/audit/lineage/{name}", Scope.CLAUSES_READ, role=AUDIT, weight=5)
+@AUDIT.endpoint("GET", "/v1/audit/lineage/{name}", Scope.CLAUSES_READ, weight=5)
 async def show_lineage(handler: AuditHandler, caller: Caller, request: TracedName) -> CaseLineage:
     """What a case, a job or a file comes from, and what came of it."""
     return await handler.lineage(request.name)
 
 
-@endpoint("POST", "/v1/audit/index", Scope.CLAUSES_WRITE, role=AUDIT, weight=100)
+@AUDIT.endpoint("POST", "/v1/audit/index", Scope.CLAUSES_WRITE, weight=100)
 async def reindex_log(handler: AuditHandler, caller: Caller, request: None) -> IndexView:
     """Throws the index away, and makes it again from the log alone."""
     return await handler.reindex()
 
 
-@endpoint("GET", "/v1/audit/check", Scope.CLAUSES_READ, role=AUDIT, weight=100)
+@AUDIT.endpoint("GET", "/v1/audit/check", Scope.CLAUSES_READ, weight=100)
 async def check_log(handler: AuditHandler, caller: Caller, request: None) -> LogReport:
     """Reads the whole log and its files from the disk, and asks the ledger. Lists damage, orphans and lost files."""
     return await handler.check()
 
 
-@endpoint("POST", "/v1/audit/deletions", Scope.CLAUSES_WRITE, role=RETENTION, weight=10)
+@RETENTION.endpoint("POST", "/v1/audit/deletions", Scope.CLAUSES_WRITE, weight=10)
 async def delete_files(handler: RetentionHandler, caller: Caller, request: DeletionOrder) -> Deletions:
     """Deletes files of ended cases before their time. Each deletion is an entry of the log."""
     return await handler.delete(request)
 
 
-@endpoint("POST", "/v1/reruns", Scope.CLAUSES_WRITE, role=RERUN, weight=10)
+@RERUN.endpoint("POST", "/v1/reruns", Scope.CLAUSES_WRITE, weight=10)
 async def rerun_step(handler: RerunHandler, caller: Caller, request: RerunOrder) -> RerunView:
     """Repeats a step as a new job, which the agent's owner pays. It waits up to 30 seconds for the result."""
     return await handler.rerun(caller, request)

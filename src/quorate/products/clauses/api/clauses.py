@@ -7,7 +7,11 @@ from typing import Annotated, Literal, Protocol, TypeAlias
 import msgspec
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import AGENT, Caller, Scope, endpoint
+from quorate.api.endpoints.registry import (
+    ApiRole,
+    Caller,
+    Scope,
+)
 from quorate.model.case_views import (
     AgentView,
     CaseList,
@@ -20,6 +24,7 @@ from quorate.model.case_views import (
     TextOrder,
     TextView,
 )
+from quorate.products.clauses.api.agent_relay import RELAY
 
 CASE_WAIT_MS_MAX = 30_000
 CaseWord: TypeAlias = Annotated[
@@ -70,56 +75,59 @@ class ClauseHandler(Protocol):
     async def rewind(self, caller: Caller, order: RewindOrder) -> CaseView: ...
 
 
-@endpoint("GET", "/v1/agent", Scope.CLAUSES_READ, role=AGENT)
+AGENT: ApiRole[ClauseHandler] = ApiRole("agent", RELAY)
+
+
+@AGENT.endpoint("GET", "/v1/agent", Scope.CLAUSES_READ)
 async def agent_state(handler: ClauseHandler, caller: Caller, request: None) -> AgentView:
     """Whose the agent is, and how many cases it has in hand."""
     return handler.state()
 
 
-@endpoint("POST", "/v1/texts", Scope.CLAUSES_WRITE, role=AGENT, weight=10)
+@AGENT.endpoint("POST", "/v1/texts", Scope.CLAUSES_WRITE, weight=10)
 async def publish_text(handler: ClauseHandler, caller: Caller, request: TextOrder) -> TextView:
     """Lets a signed clause, policy or emergency order stand. A higher version replaces a lower one. A policy or
     an order binds the whole node, so it needs the scope node:operate too."""
     return await handler.publish(caller, request)
 
 
-@endpoint("GET", "/v1/texts", Scope.CLAUSES_READ, role=AGENT)
+@AGENT.endpoint("GET", "/v1/texts", Scope.CLAUSES_READ)
 async def list_texts(handler: ClauseHandler, caller: Caller, request: None) -> TextList:
     """The newest version of each clause, policy and order."""
     return handler.texts()
 
 
-@endpoint("GET", "/v1/texts/{name}", Scope.CLAUSES_READ, role=AGENT)
+@AGENT.endpoint("GET", "/v1/texts/{name}", Scope.CLAUSES_READ)
 async def show_text(handler: ClauseHandler, caller: Caller, request: TextName) -> TextView:
     """One text as it was signed."""
     return handler.text(request)
 
 
-@endpoint("DELETE", "/v1/texts/{name}", Scope.CLAUSES_WRITE, role=AGENT)
+@AGENT.endpoint("DELETE", "/v1/texts/{name}", Scope.CLAUSES_WRITE)
 async def withdraw_text(handler: ClauseHandler, caller: Caller, request: TextName) -> TextView:
     """Ends a clause. Its open cases go on to their end. A policy or an order ends only by a higher version."""
     return await handler.withdraw(request)
 
 
-@endpoint("POST", "/v1/clause-events", Scope.PUBLIC, role=AGENT)
+@AGENT.endpoint("POST", "/v1/clause-events", Scope.PUBLIC)
 async def send_event(handler: ClauseHandler, caller: Caller, request: bytes) -> EventAnswer:
     """Takes a CloudEvent in a DSSE envelope. Its signature is its permit. The same event never starts a second case."""
     return await handler.take_event(request)
 
 
-@endpoint("GET", "/v1/cases", Scope.CLAUSES_READ, role=AGENT, weight=5)
+@AGENT.endpoint("GET", "/v1/cases", Scope.CLAUSES_READ, weight=5)
 async def list_cases(handler: ClauseHandler, caller: Caller, request: CaseFilter) -> CaseList:
     """The cases that owe money, then the newest."""
     return await handler.cases(request)
 
 
-@endpoint("GET", "/v1/cases/{case}", Scope.CLAUSES_READ, role=AGENT)
+@AGENT.endpoint("GET", "/v1/cases/{case}", Scope.CLAUSES_READ)
 async def show_case(handler: ClauseHandler, caller: Caller, request: CaseName) -> CaseView:
     """The story of one case. It shows what sealed steps have found, if the policy lets the caller read that."""
     return await handler.case(caller, request)
 
 
-@endpoint("POST", "/v1/rewinds", Scope.CLAUSES_WRITE, role=AGENT)
+@AGENT.endpoint("POST", "/v1/rewinds", Scope.CLAUSES_WRITE)
 async def rewind_case(handler: ClauseHandler, caller: Caller, request: RewindOrder) -> CaseView:
     """Goes on from an earlier step as a new attempt. What was paid stays paid, and only a shortfall is paid again."""
     return await handler.rewind(caller, request)

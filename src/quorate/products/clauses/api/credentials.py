@@ -4,7 +4,11 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from quorate.api.endpoints.registry import AGENT_CREDENTIALS, Caller, Scope, endpoint
+from quorate.api.endpoints.registry import (
+    ApiRole,
+    Caller,
+    Scope,
+)
 from quorate.model.credential_views import (
     CredentialCheck,
     CredentialFile,
@@ -15,6 +19,7 @@ from quorate.model.credential_views import (
     PresentationOrder,
     StatusOrder,
 )
+from quorate.products.clauses.api.agent_relay import RELAY
 
 
 class CredentialAnswers(Protocol):
@@ -33,37 +38,40 @@ class CredentialAnswers(Protocol):
     async def check(self, request: CredentialCheck) -> CredentialView: ...
 
 
-@endpoint("GET", "/v1/credentials", Scope.NODE_OPERATE, role=AGENT_CREDENTIALS, weight=5)
+AGENT_CREDENTIALS: ApiRole[CredentialAnswers] = ApiRole("agent credentials", RELAY)
+
+
+@AGENT_CREDENTIALS.endpoint("GET", "/v1/credentials", Scope.NODE_OPERATE, weight=5)
 async def list_credentials(handler: CredentialAnswers, caller: Caller, request: None) -> CredentialList:
     """The credentials that this machine holds, with all their claims."""
     return await handler.held()
 
 
-@endpoint("POST", "/v1/credentials", Scope.NODE_OPERATE, role=AGENT_CREDENTIALS, weight=5)
+@AGENT_CREDENTIALS.endpoint("POST", "/v1/credentials", Scope.NODE_OPERATE, weight=5)
 async def issue_credential(handler: CredentialAnswers, caller: Caller, request: CredentialOrder) -> CredentialView:
     """Issues a credential in the name of the agent's owner."""
     return await handler.issue(request)
 
 
-@endpoint("GET", "/v1/credential-issuer", Scope.NODE_OPERATE, role=AGENT_CREDENTIALS)
+@AGENT_CREDENTIALS.endpoint("GET", "/v1/credential-issuer", Scope.NODE_OPERATE)
 async def issuer_papers(handler: CredentialAnswers, caller: Caller, request: None) -> IssuerPapers:
     """The owner's name as an issuer, with its DID document and its newest status list."""
     return await handler.papers()
 
 
-@endpoint("POST", "/v1/presentations", Scope.NODE_OPERATE, role=AGENT_CREDENTIALS)
+@AGENT_CREDENTIALS.endpoint("POST", "/v1/presentations", Scope.NODE_OPERATE)
 async def present_credential(handler: CredentialAnswers, caller: Caller, request: PresentationOrder) -> CredentialView:
     """A credential with some of its claims only. A provider of this machine names its own in its offers."""
     return await handler.present(request)
 
 
-@endpoint("POST", "/v1/credential-statuses", Scope.NODE_OPERATE, role=AGENT_CREDENTIALS, weight=5)
+@AGENT_CREDENTIALS.endpoint("POST", "/v1/credential-statuses", Scope.NODE_OPERATE, weight=5)
 async def set_credential_status(handler: CredentialAnswers, caller: Caller, request: StatusOrder) -> IssuerPapers:
     """Revokes or suspends a credential of the agent's owner, or lifts a suspension."""
     return await handler.set_status(request)
 
 
-@endpoint("POST", "/v1/credential-files", Scope.NODE_OPERATE, role=AGENT_CREDENTIALS, weight=5)
+@AGENT_CREDENTIALS.endpoint("POST", "/v1/credential-files", Scope.NODE_OPERATE, weight=5)
 async def add_credential_file(handler: CredentialAnswers, caller: Caller, request: bytes) -> CredentialFile:
     """Gives this machine a credential, a status list or a DID document. Only the owner gives a DID document,
     because it has no signature and names the keys of an authority."""
@@ -72,7 +80,7 @@ async def add_credential_file(handler: CredentialAnswers, caller: Caller, reques
     return await handler.add(request)
 
 
-@endpoint("POST", "/v1/credential-checks", Scope.CLAUSES_READ, role=AGENT_CREDENTIALS, weight=5)
+@AGENT_CREDENTIALS.endpoint("POST", "/v1/credential-checks", Scope.CLAUSES_READ, weight=5)
 async def check_credential(handler: CredentialAnswers, caller: Caller, request: CredentialCheck) -> CredentialView:
     """What a presentation proves, by the documents and status lists of this machine. It fails if it does not hold."""
     return await handler.check(request)

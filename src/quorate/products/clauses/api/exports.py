@@ -7,7 +7,12 @@ from typing import Annotated, Protocol
 import msgspec
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import AGENT_EXPORT, Caller, Scope, endpoint
+from quorate.api.endpoints.registry import (
+    ApiRole,
+    Caller,
+    Scope,
+)
+from quorate.products.clauses.api.agent_relay import RELAY
 from quorate.products.clauses.api.clauses import CaseWord
 
 
@@ -23,7 +28,10 @@ class ExportHandler(Protocol):
     async def export(self, caller: Caller, wish: ExportWish) -> bytes: ...
 
 
-@endpoint("GET", "/v1/cases/{case}/export", Scope.CLAUSES_READ, role=AGENT_EXPORT, weight=20)
+AGENT_EXPORT: ApiRole[ExportHandler] = ApiRole("agent export", RELAY)
+
+
+@AGENT_EXPORT.endpoint("GET", "/v1/cases/{case}/export", Scope.CLAUSES_READ, weight=20)
 async def export_case(handler: ExportHandler, caller: Caller, request: ExportWish) -> bytes:
     """One zip with which an outsider checks the case offline. `disclose` and `archive` need the scope clauses:write."""
     if request.disclose or request.archive:

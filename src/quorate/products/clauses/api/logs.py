@@ -10,11 +10,17 @@ from typing import TYPE_CHECKING, Annotated, Protocol, TypeAlias
 import msgspec
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import ANCHORS, LOG, Caller, Scope, digest_named, endpoint
+from quorate.api.endpoints.registry import (
+    ApiRole,
+    Caller,
+    Scope,
+    digest_named,
+)
 from quorate.model.anchor import AnchorProof
 from quorate.model.audit_views import LogView
 from quorate.model.money import MoneyOrder
 from quorate.model.units import NodeId
+from quorate.products.clauses.api.agent_relay import RELAY
 
 if TYPE_CHECKING:
     from quorate.products.clauses.node.anchor_handler import AnchorHandler
@@ -51,37 +57,41 @@ class LogHandler(Protocol):
     def public_file(self, name: str) -> bytes: ...
 
 
-@endpoint("GET", "/v1/log", Scope.PUBLIC, role=LOG)
+LOG: ApiRole[LogHandler] = ApiRole("agent log", RELAY)
+ANCHORS: ApiRole[AnchorHandler] = ApiRole("anchors")
+
+
+@LOG.endpoint("GET", "/v1/log", Scope.PUBLIC)
 async def log_state(handler: LogHandler, caller: Caller, request: None) -> LogView:
     """The key, the owner and the size of the agent's log."""
     return handler.view()
 
 
-@endpoint("GET", "/v1/log/checkpoint", Scope.PUBLIC, role=LOG)
+@LOG.endpoint("GET", "/v1/log/checkpoint", Scope.PUBLIC)
 async def log_checkpoint(handler: LogHandler, caller: Caller, request: None) -> str:
     """The newest size and root of the log, as a signed note."""
     return handler.checkpoint().decode()
 
 
-@endpoint("GET", "/v1/log/tile/{tile}", Scope.PUBLIC, role=LOG)
+@LOG.endpoint("GET", "/v1/log/tile/{tile:path}", Scope.PUBLIC)
 async def log_tile(handler: LogHandler, caller: Caller, request: TileName) -> bytes:
     """A tile of hashes, or a bundle of entries. The name may contain slashes."""
     return handler.tile(f"tile/{request.tile}")
 
 
-@endpoint("GET", "/v1/log/files/{digest}", Scope.PUBLIC, role=LOG)
+@LOG.endpoint("GET", "/v1/log/files/{digest}", Scope.PUBLIC)
 async def log_file(handler: LogHandler, caller: Caller, request: LogFileName) -> bytes:
     """A public file that an entry names."""
     return handler.public_file(request.digest)
 
 
-@endpoint("POST", "/v1/anchors", Scope.JOBS_SUBMIT, role=ANCHORS, weight=10)
+@ANCHORS.endpoint("POST", "/v1/anchors", Scope.JOBS_SUBMIT, weight=10)
 async def post_anchor(handler: AnchorHandler, caller: Caller, request: MoneyOrder) -> AnchorProof:
     """Brings a signed `anchor` to the ledger. The ledger refuses one that does not continue the last one."""
     return await handler.post(request)
 
 
-@endpoint("GET", "/v1/anchors/{account}/{log}", Scope.SIGNED_IN, role=ANCHORS, weight=5)
+@ANCHORS.endpoint("GET", "/v1/anchors/{account}/{log}", Scope.SIGNED_IN, weight=5)
 async def last_anchor(handler: AnchorHandler, caller: Caller, request: LogName) -> AnchorProof:
     """The last anchor of a log, with the ledger's proof."""
     return await handler.last(NodeId(digest_named(request.account)), digest_named(request.log))

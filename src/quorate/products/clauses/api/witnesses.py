@@ -5,8 +5,15 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from quorate.api.endpoints.registry import WITNESSES, Caller, Scope, endpoint
+from quorate.api.endpoints.registry import (
+    ApiRole,
+    BodyPool,
+    Caller,
+    Scope,
+)
+from quorate.model.units import MIB
 from quorate.model.witness_views import CosignedNotes, Heard
+from quorate.products.clauses.api.agent_relay import RELAY
 
 
 class WitnessHandler(Protocol):
@@ -21,31 +28,34 @@ class WitnessHandler(Protocol):
     async def take_approval(self, envelope: bytes) -> Heard: ...
 
 
-@endpoint("GET", "/v1/cosignatures", Scope.PUBLIC, role=WITNESSES)
+WITNESSES: ApiRole[WitnessHandler] = ApiRole("agent witnesses", RELAY)
+
+
+@WITNESSES.endpoint("GET", "/v1/cosignatures", Scope.PUBLIC)
 async def cosignatures(handler: WitnessHandler, caller: Caller, request: None) -> CosignedNotes:
     """The newest checkpoint of the log that each witness has cosigned."""
     return handler.cosigned()
 
 
-@endpoint("POST", "/v1/cosignatures", Scope.PUBLIC, role=WITNESSES)
+@WITNESSES.endpoint("POST", "/v1/cosignatures", Scope.PUBLIC)
 async def cosign(handler: WitnessHandler, caller: Caller, request: bytes) -> Heard:
     """Takes a witness's cosignature of a checkpoint."""
     return await handler.cosign(request)
 
 
-@endpoint("POST", "/v1/objections", Scope.PUBLIC, role=WITNESSES)
+@WITNESSES.endpoint("POST", "/v1/objections", Scope.PUBLIC)
 async def object_to_step(handler: WitnessHandler, caller: Caller, request: bytes) -> Heard:
     """Takes a witness's objection to a step. When too few witnesses are left to approve, the job is cancelled."""
     return await handler.take_objection(request)
 
 
-@endpoint("POST", "/v1/disclosures", Scope.PUBLIC, role=WITNESSES, weight=2)
+@WITNESSES.endpoint("POST", "/v1/disclosures", Scope.PUBLIC, weight=2)
 async def disclose(handler: WitnessHandler, caller: Caller, request: bytes) -> bytes:
     """The private outputs that an owed payment rests on, sealed to the witness that asks."""
     return await handler.disclose(request)
 
 
-@endpoint("POST", "/v1/approvals", Scope.PUBLIC, role=WITNESSES, weight=2)
+@WITNESSES.endpoint("POST", "/v1/approvals", Scope.PUBLIC, weight=2, pool=BodyPool("approvals", 16 * MIB))
 async def hand_in_approval(handler: WitnessHandler, caller: Caller, request: bytes) -> Heard:
     """Takes the receipt of a witness's approval. The agent checks it against the network's id."""
     return await handler.take_approval(request)

@@ -1,24 +1,57 @@
-"""The endpoints of contracts."""
+"""The endpoints of contracts, and the guards that keep the contracts of tenants apart."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from quorate.api.endpoints.registry import Caller, Scope, endpoint
+from quorate.api.endpoints.authorization import guards, require_contract, require_signers, usage_of
+from quorate.api.endpoints.registry import (
+    ApiRole,
+    Caller,
+    Scope,
+    TenantCall,
+)
+from quorate.crypto.digests import body_digest
+from quorate.model.codec import decode
+from quorate.model.contract import Deployment
 from quorate.model.submission import DeployOrder
 from quorate.model.transaction import AskContract, ContractHead
 
 if TYPE_CHECKING:
-    from quorate.node.roles.requester.job_handler import JobHandler
+    from quorate.products.contracts.node.handler import ContractHandler
+
+CONTRACTS: ApiRole[ContractHandler] = ApiRole("requester")
 
 
-@endpoint("POST", "/v1/contracts", Scope.JOBS_SUBMIT, status=201, weight=50)
-async def deploy(handler: JobHandler, caller: Caller, request: DeployOrder) -> ContractHead:
+@CONTRACTS.endpoint("POST", "/v1/contracts", Scope.JOBS_SUBMIT, status=201, weight=50)
+async def deploy(handler: ContractHandler, caller: Caller, request: DeployOrder) -> ContractHead:
     """Deploys a signed contract. The answer comes when the ledger has it."""
     return await handler.deploy(request)
 
 
-@endpoint("POST", "/v1/contracts/head", Scope.JOBS_READ, weight=5)
-async def contract(handler: JobHandler, caller: Caller, request: AskContract) -> ContractHead:
+@CONTRACTS.endpoint("POST", "/v1/contracts/head", Scope.JOBS_READ, weight=5)
+async def contract(handler: ContractHandler, caller: Caller, request: AskContract) -> ContractHead:
     """The head of a contract."""
-    return await handler.contract(request)
+    return await handler.head(request)
+
+
+@guards(AskContract)
+async def _contract(call: TenantCall, request: AskContract) -> ContractHead:
+    require_contract(call, request.contract)
+    return _opened(call, await call.run(request))
+
+
+@guards(DeployOrder)
+async def _deployment(call: TenantCall, request: DeployOrder) -> ContractHead:
+    deployment = decode(request.deployment.body, Deployment)
+    require_signers(call, "deployer", request.deployment.signer, deployment.deployer)
+    with usage_of(call).taking(call.caller.space, len(request.program) + len(request.state), {}):
+        # First, because the ledger may take the contract although its answer never comes.
+        usage_of(call).add_contract(call.caller.space, body_digest("deployment", request.deployment.body))
+        return _opened(call, await call.run(request))
+
+
+def _opened(call: TenantCall, answer: ContractHead) -> ContractHead:
+    if head := answer.head:
+        usage_of(call).add_blobs(call.caller.space, (head.deployment.contract.program, head.state))
+    return answer

@@ -6,7 +6,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from quorate.api.body_formats import Parameters
-from quorate.api.endpoints.registry import SERVICES, Caller, Scope, endpoint
+from quorate.api.endpoints.registry import ApiRole, Caller, Scope
 from quorate.model.money import MoneyOrder
 from quorate.model.service_admin_calls import SealedCall, SealedReply
 from quorate.model.service_api import KeyForMember, ServiceListing, ServiceVisit
@@ -16,6 +16,8 @@ from quorate.model.web import WebReply
 
 if TYPE_CHECKING:
     from quorate.products.services.node.handler import ServiceHandler
+
+SERVICES: ApiRole[ServiceHandler] = ApiRole("services")
 
 
 class ServiceName(Parameters, frozen=True):
@@ -30,38 +32,38 @@ class ServiceAccount(Parameters, frozen=True):
     account: str
 
 
-@endpoint("POST", "/v1/services", Scope.JOBS_SUBMIT, role=SERVICES, weight=10)
+@SERVICES.endpoint("POST", "/v1/services", Scope.JOBS_SUBMIT, weight=10)
 async def post_service(handler: ServiceHandler, caller: Caller, request: MoneyOrder) -> ServiceListing:
     """Brings a signed `open_service` or `change_service` to the ledger, and gives the record after it. The same order
     again changes nothing."""
     return await handler.post(request)
 
 
-@endpoint("GET", "/v1/accounts/{account}/services", Scope.JOBS_READ, role=SERVICES, weight=5)
+@SERVICES.endpoint("GET", "/v1/accounts/{account}/services", Scope.JOBS_READ, weight=5)
 async def services_of(handler: ServiceHandler, caller: Caller, request: ServiceAccount) -> ServiceListing:
     """The services that an account owns or runs."""
     return await handler.listing(NodeId(digest_named(request.account, "account")))
 
 
-@endpoint("GET", "/v1/services/{name}", Scope.JOBS_READ, role=SERVICES, weight=5)
+@SERVICES.endpoint("GET", "/v1/services/{name}", Scope.JOBS_READ, weight=5)
 async def service_record(handler: ServiceHandler, caller: Caller, request: ServiceName) -> RecordProof:
     """The record of a service, with the ledger's proof. Check it before you wrap a key for its members."""
     return await handler.proof(request.name)
 
 
-@endpoint("POST", "/v1/service-keys", Scope.JOBS_SUBMIT, 204, role=SERVICES)
+@SERVICES.endpoint("POST", "/v1/service-keys", Scope.JOBS_SUBMIT, 204)
 async def give_service_key(handler: ServiceHandler, caller: Caller, request: KeyForMember) -> None:
     """Sends the wrapped key of a service to one member, once. A call shows whether it has arrived."""
     await handler.give(caller, request)
 
 
-@endpoint("POST", "/v1/service-calls", Scope.JOBS_SUBMIT, role=SERVICES)
+@SERVICES.endpoint("POST", "/v1/service-calls", Scope.JOBS_SUBMIT)
 async def call_member(handler: ServiceHandler, caller: Caller, request: SealedCall) -> SealedReply:
     """Brings a sealed question to one member of a service, and its sealed answer back."""
     return await handler.call(caller, request)
 
 
-@endpoint("POST", "/v1/service-visits", Scope.JOBS_SUBMIT, role=SERVICES)
+@SERVICES.endpoint("POST", "/v1/service-visits", Scope.JOBS_SUBMIT)
 async def visit_service(handler: ServiceHandler, caller: Caller, request: ServiceVisit) -> WebReply:
     """Sends a request to any service, as a gateway does. The node reads request and reply."""
     from quorate.products.services.api.gateway.api_requests import (

@@ -6,7 +6,11 @@ from typing import Protocol
 
 import msgspec
 
-from quorate.api.endpoints.registry import GATEWAY, Caller, Scope, endpoint
+from quorate.api.endpoints.registry import (
+    ApiRole,
+    Caller,
+    Scope,
+)
 
 
 class GatewayAddress(msgspec.Struct, frozen=True):
@@ -24,7 +28,10 @@ class GatewayHandler(Protocol):
     def open(self) -> GatewayAddress: ...
 
 
-@endpoint("POST", "/v1/gateway", Scope.NODE_OPERATE, role=GATEWAY)
+GATEWAY: ApiRole[GatewayHandler] = ApiRole("gateway")
+
+
+@GATEWAY.endpoint("POST", "/v1/gateway", Scope.NODE_OPERATE)
 async def open_gateway(handler: GatewayHandler, caller: Caller, request: None) -> GatewayAddress:
     """From now on the node shows all services to the browsers of its machine, also after a restart."""
     return handler.open()

@@ -1,0 +1,21 @@
+"""The products that the API serves, and the list of all endpoints."""
+
+from quorate.api.endpoints.registry import DECLARED
+from quorate.api.plugin import ApiPlugin
+from quorate.products.anonymity.api.plugin import ANONYMITY_API
+from quorate.products.clauses.api.plugin import CLAUSES_API
+from quorate.products.contracts.api.plugin import CONTRACTS_API
+from quorate.products.services.api.plugin import SERVICES_API
+
+PLUGINS: tuple[ApiPlugin, ...] = (
+    ANONYMITY_API,
+    CLAUSES_API,
+    CONTRACTS_API,
+    SERVICES_API,
+)
+
+ENDPOINTS = (
+    *(one for one in DECLARED if one.module.startswith("quorate.api.")),
+    *(one for plugin in PLUGINS for module in plugin.modules for one in DECLARED if one.module == module.__name__),
+)
+"""Whatever serves or describes the API reads this. Its order does not depend on which product was imported first."""
