@@ -23,7 +23,8 @@ from tests.support.sites import answer, homes, invitation, unused_address
 
 from quorate import Job, connect
 from quorate.access.caller import KNOWN, ROLES
-from quorate.api.endpoints import ENDPOINTS, access
+from quorate.api.endpoints import access
+from quorate.api.products import ENDPOINTS
 from quorate.client.address import api_client_for
 from quorate.crypto.digests import blob_digest
 from quorate.errors import NotSignedIn

@@ -12,7 +12,7 @@ from tests.support.long_mode import seeds
 from tests.world import customers
 from tests.world.world import Habits, World, play
 
-from quorate.api.endpoints import ENDPOINTS
+from quorate.api.products import ENDPOINTS
 from quorate.client.connection import HttpAnswer
 from quorate.errors import MalformedBytes
 from quorate.model.codec import decode, encode, type_tag_in

@@ -16,10 +16,10 @@ from tests.world.witnesses import CAST, Insured, until
 from tests.world.world import World, play
 
 from quorate.api import routes
-from quorate.api.endpoints.registry import RELAY
 from quorate.errors import QuorateError
 from quorate.model.units import MIB
 from quorate.products.clauses.api import clauses, logs, witnesses
+from quorate.products.clauses.api.agent_relay import RELAY
 from quorate.products.clauses.rules.witness_statements import TESTIMONY_TYPE
 from quorate.texts.signed import EVENT_TYPE, read_signed, sign
 from quorate.texts.strict_parsers import json_bytes
@@ -86,7 +86,8 @@ def test_strangers_who_do_not_read_their_answers_cannot_fill_the_memory(monkeypa
         return bytes(MIB)
 
     async def story(world: World) -> None:
-        door = routes.ApiApp({**world.nodes[0].handlers, RELAY: SimpleNamespace(relay=large_file)})
+        world.nodes[0].handlers[RELAY] = SimpleNamespace(relay=large_file)
+        door = routes.ApiApp(world.nodes[0].handlers)
         statuses = []
 
         async def stalled(message: Any) -> None:

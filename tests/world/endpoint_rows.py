@@ -43,6 +43,7 @@ from quorate.model.ticket import TicketTerms
 from quorate.model.units import HOUR_MS
 from quorate.model.upgrade_views import UpgradeOrder
 from quorate.model.views import Ids
+from quorate.products.clauses.api import logs
 from quorate.products.services.client.hosting_options import HostingWish
 
 CONTRACT = assemble(".memory 64\n.cycles 100\n.state 64\n.func one() -> 1\n PUSH 1\n RET\n")
@@ -70,7 +71,7 @@ class Scene:
             tools, network = ann.proposer, ann.parties.network
             anchor = Anchor(network, b"\7" * 32, 1, bytes(32), ())
             self.anchor = signed_order(tools.draw_verifier.identity, network, anchor, os.urandom)
-            await tools.courier.ask(endpoints.logs.post_anchor, self.anchor)
+            await tools.courier.ask(logs.post_anchor, self.anchor)
             card = HoldShares(network, b"key", b"signature", world.nodes[0].clock.now_ms() + HOUR_MS)
             self.holding = signed_order(tools.draw_verifier.identity, network, card, os.urandom)
             await ann.tickets.buy()

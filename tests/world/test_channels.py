@@ -19,6 +19,7 @@ from tests.world.weather import Weather
 from tests.world.world import World, play
 
 from quorate import Job, ResourceLimits
+from quorate.api.endpoints.drain import LEAVING
 from quorate.cli.quote import unused_channel
 from quorate.client.draft import Draft
 from quorate.errors import JobError, LedgerHalted, TooFewCredits, UnknownAccount, UnknownChannel
@@ -410,7 +411,7 @@ def test_a_provider_that_leaves_ends_its_channels() -> None:
         _, before = await opened(world)
         await run(world, 1)
         await asyncio.sleep(1)
-        await world.computers["p00"].life.begin(world.computers["p00"].handlers["leaving"].leave())
+        await world.computers["p00"].life.begin(world.computers["p00"].handlers[LEAVING].leave())
         assert (balance(world, "p00"), len(world.money.state.channels)) == (before[1] + paid(world), 0)
 
     play(story, providers=1)

@@ -13,7 +13,8 @@ from tests.world.world import World, play
 from quorate import errors
 from quorate.access.credentials import CHALLENGE_MS, SESSION_MS, signed_in
 from quorate.api import endpoints
-from quorate.api.endpoints import access
+from quorate.api.endpoints import access, monitoring
+from quorate.api.endpoints.drain import drain
 from quorate.model.submission import Await
 from quorate.model.units import DAY_MS
 from quorate.node.access.log import PAGE_LINES, SAVE_MS, STRANGERS_LINES_MAX
@@ -111,23 +112,23 @@ def test_a_manager_gives_no_more_than_she_has_and_it_ends_with_her_role() -> Non
 
 def test_a_stream_ends_with_its_role_its_token_or_its_session() -> None:
     async def story(world: World) -> None:
-        owner, place = world.customers[0].access, endpoints.changes.takes()
+        owner, place = world.customers[0].access, monitoring.changes.takes()
         ann, ben = await person(world, "ann", "research", streams=3), await person(world, "ben", "research")
         token = await owner.new_token("ci", ["jobs:read"], tenant="research")
         with later(world, 20_000 - SESSION_MS):
             ending = InnerDoor(world.nodes[0], ben.key)
             await ending.ask(endpoints.network, None)
         doors = (ann.door, InnerDoor(world.nodes[0], token=token.token), ending)
-        streams = [asyncio.ensure_future(raw(door, endpoints.changes, place)) for door in doors]
+        streams = [asyncio.ensure_future(raw(door, monitoring.changes, place)) for door in doors]
         await asyncio.sleep(1)
-        assert (await raw(ben.door, endpoints.changes, place)).status == 429
+        assert (await raw(ben.door, monitoring.changes, place)).status == 429
         ends = (owner.remove_person("research", ann.account), owner.revoke_token("ci"), asyncio.sleep(20))
         for number, end in enumerate(ends):
             await end
             await asyncio.sleep(0.1)
             assert [stream.done() for stream in streams] == [at <= number for at in range(3)]
         ben.door.listens_s = 1
-        assert (await raw(ben.door, endpoints.changes, place)).status == 200
+        assert (await raw(ben.door, monitoring.changes, place)).status == 200
         assert (await owner.tenant("research")).used.streams == 0
 
     play(story, providers=1)
@@ -154,7 +155,7 @@ def test_the_access_log_has_each_call_once_and_a_manager_reads_only_her_tenant()
         for name in names:
             await raw(ann.door, endpoints.status, endpoints.JobName(name))
         job = await ben.client.submit(world.draft(b"abc", "trust"))
-        await raw(InnerDoor(world.nodes[0], tcp=True), endpoints.drain, None)
+        await raw(InnerDoor(world.nodes[0], tcp=True), drain, None)
         await asyncio.sleep(SAVE_MS / 1000 + 1)
         await restart(world)
         newest = [

@@ -17,7 +17,7 @@ from tests.world.customers import InnerDoor
 from tests.world.world import LIMITS, World, play
 
 from quorate import Job
-from quorate.api import endpoints
+from quorate.api.endpoints import data_sets
 from quorate.client.draft import Draft
 from quorate.crypto.data_sealing import chunk_list, use_of
 from quorate.crypto.digests import blob_digest, value_digest
@@ -155,11 +155,11 @@ def test_members_refuse_a_requester_that_lies_about_its_data(file: Path) -> None
         data, (chunk,) = sealed_set({"a": b"sealed with another key"})
         data = msgspec.structs.replace(data, key=noise(32, "another"))
         use = use_of(chunk_list(data))
-        await door.ask(endpoints.hold_data, DataOrder(label=Digest(bytes(DIGEST_BYTES)), chunks=chunk_list(data)))
+        await door.ask(data_sets.hold_data, DataOrder(label=Digest(bytes(DIGEST_BYTES)), chunks=chunk_list(data)))
         for number, body in ((0, chunk[::-1]), (1, chunk)):
             with pytest.raises(InvalidField, match=f"chunk {number}"):
-                await door.ask(endpoints.put_chunk, endpoints.NamedChunk(use.digest.hex(), number, body))
-        await door.ask(endpoints.put_chunk, endpoints.NamedChunk(use.digest.hex(), 0, chunk))
+                await door.ask(data_sets.put_chunk, data_sets.NamedChunk(use.digest.hex(), number, body))
+        await door.ask(data_sets.put_chunk, data_sets.NamedChunk(use.digest.hex(), 0, chunk))
         assert "not sealed with its key" in await refusals(world, await client.submit(reading(data)))
         understated = dataclasses.replace(await added(world, file), data=(use,))
         assert "other data sets" in await refusals(world, await client.submit(understated))

@@ -15,6 +15,7 @@ from tests.world.weather import Weather
 from tests.world.world import World, play
 
 from quorate.api import endpoints
+from quorate.api.endpoints import data_sets
 from quorate.api.endpoints.blobs import BlobName
 from quorate.api.endpoints.data_sets import DataPiece, NamedChunk
 from quorate.crypto.data_sealing import chunk_list, use_of
@@ -63,19 +64,19 @@ def test_a_tenant_gets_only_the_chunks_that_it_has_sent() -> None:
         piece = DataPiece(use_of(order.chunks).digest.hex(), 0)
 
         async def seen() -> list[bytes]:
-            await eve.door.ask(endpoints.hold_data, order)
+            await eve.door.ask(data_sets.hold_data, order)
             answers = [
-                await raw(eve.door, endpoints.get_block, piece),
-                await raw(eve.door, endpoints.check_chunk, piece),
+                await raw(eve.door, data_sets.get_block, piece),
+                await raw(eve.door, data_sets.check_chunk, piece),
             ]
-            return [answer.body for answer in (*answers, await raw(eve.door, endpoints.held_data, None))]
+            return [answer.body for answer in (*answers, await raw(eve.door, data_sets.held_data, None))]
 
         absent = await seen()
-        await ann.door.ask(endpoints.hold_data, order)
+        await ann.door.ask(data_sets.hold_data, order)
         for sender, is_hidden in ((ann, True), (eve, False)):
-            await sender.door.ask(endpoints.put_chunk, NamedChunk(piece.digest, 0, chunk))
+            await sender.door.ask(data_sets.put_chunk, NamedChunk(piece.digest, 0, chunk))
             await restart(world)
-            assert await sender.door.ask(endpoints.get_block, piece) == chunk
+            assert await sender.door.ask(data_sets.get_block, piece) == chunk
             assert (await seen() == absent) == is_hidden
 
     play(story, providers=1)

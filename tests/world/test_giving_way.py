@@ -12,6 +12,7 @@ from tests.world.computers import Computer
 from tests.world.test_restore import BUSY, RUSH
 from tests.world.world import World, play
 
+from quorate.api.endpoints.registry import REQUESTER
 from quorate.errors import InvalidField
 from quorate.model.submission import Order
 from quorate.model.units import JobId
@@ -97,7 +98,7 @@ def hold_saves(computer: Computer) -> asyncio.Event:
 def test_a_second_cancellation_is_not_answered_before_the_first_is_saved() -> None:
     async def story(world: World) -> None:
         job = JobId(bytes.fromhex(await world.submit(world.draft(b"stop"))))
-        desk, room = world.nodes[0].handlers["requester"], hold_saves(world.nodes[0])
+        desk, room = world.nodes[0].handlers[REQUESTER], hold_saves(world.nodes[0])
         first = asyncio.ensure_future(desk.cancel(job))
         await asyncio.sleep(0.05)
         assert desk.state(job).ended_ms

@@ -18,8 +18,9 @@ from tests.world.world import World, play
 
 from quorate import Job, errors
 from quorate.api import endpoints
-from quorate.api.endpoints import grants
-from quorate.api.endpoints.registry import ACCESS, GRANTS
+from quorate.api.endpoints import data_sets, grants, monitoring
+from quorate.api.endpoints.grants import GRANTS
+from quorate.api.endpoints.registry import ACCESS
 from quorate.client.granted_data import opened_data
 from quorate.client.job_keys import grantee_of
 from quorate.crypto.digests import blob_digest, value_digest
@@ -102,7 +103,7 @@ def test_a_granted_job_shows_no_result_and_ends_with_its_time_or_its_owner() -> 
         await refused(errors.UnknownJob, ben.client.result(job), ben.client.receipt(job), with_results)
         handlers = world.nodes[0].handlers
         caller = handlers[ACCESS].identify(ben.door._authorization, None)
-        early, late = [await endpoints.events.call(handlers, caller, endpoints.events.takes(job)) for _ in range(2)]
+        early, late = [await monitoring.events.call(handlers, caller, monitoring.events.takes(job)) for _ in range(2)]
         assert [change async for change in early]
         await asyncio.sleep(61)
         assert not [change async for change in late]
@@ -168,7 +169,7 @@ def test_a_granted_data_set_serves_one_key_until_the_grant_ends(tmp_path: Path) 
     async def story(world: World) -> None:
         ann, ben, bea, _ = await cast(world)
         (tmp_path / "trips.csv").write_bytes(content := noise(1_000))
-        first = endpoints.DataPiece((await ann.client.add_data(tmp_path / "trips.csv")).digest, 0)
+        first = data_sets.DataPiece((await ann.client.add_data(tmp_path / "trips.csv")).digest, 0)
         grant = await ann.client.grants.add("trips", await ben.client.grants.address(), kind="data")
         await restart(world)
         await refused(errors.UnknownAccess, bea.client.take_data(grant.id, "x"), ann.client.take_data(grant.id, "x"))
@@ -177,12 +178,12 @@ def test_a_granted_data_set_serves_one_key_until_the_grant_ends(tmp_path: Path) 
         draft = reading(await ben.client.data("hers"))
         assert (await ben.client.wait(await ben.client.submit(draft))).decrypt() == blob_digest(content)
         assert [view.missing_chunks for view in await ben.client.list_data()] == [0]
-        assert await ben.door.ask(endpoints.get_block, first)
+        assert await ben.door.ask(data_sets.get_block, first)
         await refused(
             errors.UnknownData,
             bea.client.submit(draft),
-            bea.door.ask(endpoints.get_block, first),
-            ben.door.ask(endpoints.check_chunk, first),  # it would remove a damaged chunk
+            bea.door.ask(data_sets.get_block, first),
+            ben.door.ask(data_sets.check_chunk, first),  # it would remove a damaged chunk
             ben.client.grants.add("hers", await bea.client.grants.address(), kind="data"),
         )
         order = await ben.door.ask(grants.granted_data, grants.GrantName(grant.id))
@@ -192,7 +193,7 @@ def test_a_granted_data_set_serves_one_key_until_the_grant_ends(tmp_path: Path) 
                 opened_data(false, "", ben.key.identity)
         await refused(errors.InvalidField, ann.door.ask(grants.add_grant, replace(order, data=b"other")))
         await ann.client.grants.remove(grant.id)
-        await refused(errors.UnknownData, ben.client.submit(draft), ben.door.ask(endpoints.get_block, first))
+        await refused(errors.UnknownData, ben.client.submit(draft), ben.door.ask(data_sets.get_block, first))
         await refused(errors.UnknownAccess, ben.client.take_data(grant.id, "again"))
         assert [view.missing_chunks for view in await ben.client.list_data()] == [1]
 

@@ -21,7 +21,7 @@ from tests.world.world import World, play
 from quorate import Job
 from quorate.access.caller import OF_AGENT, ROLES, Caller
 from quorate.api import endpoints
-from quorate.api.endpoints.policies import adopt_policy, check_policy, try_policy
+from quorate.api.endpoints.policies import adopt_policy
 from quorate.client.credentials.store import CredentialStore
 from quorate.client.draft import Draft
 from quorate.client.keyring import Keyring
@@ -37,6 +37,7 @@ from quorate.node.trust_store import TrustStore
 from quorate.policy.rulebook import Rulebook
 from quorate.products.clauses.api.audits import rerun_step
 from quorate.products.clauses.api.credentials import add_credential_file
+from quorate.products.clauses.api.policies import check_policy, try_policy
 from quorate.products.clauses.rules.log_entries import StepJudged, StepSubmitted, TextPublished
 from quorate.texts.signed import read_signed, sign
 

@@ -17,6 +17,7 @@ from tests.world.world import World, play
 
 from quorate import errors
 from quorate.api import endpoints
+from quorate.api.endpoints import keys
 from quorate.client.keyring import Keyring
 from quorate.client.recovery import secret_shares
 from quorate.client.recovery.key_check import keys_at
@@ -167,7 +168,7 @@ def test_a_lying_node_gets_no_share_and_an_interrupted_recovery_goes_on() -> Non
         for lie in (other_seal_key, other_holder, other_keys):
 
             async def lying(verb: Any, question: Any, lie: Any = lie) -> Any:
-                assert verb is endpoints.keys.account_keys
+                assert verb is keys.account_keys
                 return lie(await ask(verb, question))
 
             with patch.object(ann.door, "ask", lying):

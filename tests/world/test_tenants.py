@@ -15,7 +15,8 @@ from tests.world.world import World, play
 from quorate import Job, errors
 from quorate.access.limits import BURST_S
 from quorate.api import endpoints
-from quorate.api.endpoints import BlobName, JobName, NamedBlob, access
+from quorate.api.endpoints import BlobName, JobName, NamedBlob, access, monitoring
+from quorate.api.endpoints.data_sets import DataLabel, held_data, hold_data, release_data
 from quorate.api.error_codes import error_of
 from quorate.cli.job_ids import job_named
 from quorate.client.api_client import ApiClient
@@ -99,7 +100,7 @@ def test_a_running_job_of_another_tenant_looks_like_no_job_and_goes_on() -> None
     async def story(world: World) -> None:
         ann, ben = await person(world, "ann", "research"), await person(world, "ben", "clinic")
         ann.door.listens_s = ben.door.listens_s = SETTLED_S
-        streams = asyncio.gather(*(raw(one.door, endpoints.changes, endpoints.changes.takes()) for one in (ann, ben)))
+        streams = asyncio.gather(*(raw(one.door, monitoring.changes, monitoring.changes.takes()) for one in (ann, ben)))
         job = await ann.client.submit(world.draft(b"abc"))
         said = {await raw(ben.door, endpoints.cancel, JobName(name)) for name in (job, "0" * 64, job[:4], "0000")}
         assert [answer.status for answer in said] == [404]
@@ -150,11 +151,11 @@ def test_contracts_and_data_sets_serve_only_their_tenant() -> None:
         await ann.client.submit(call)
         with patch.object(ApiClient, "ask", autospec=True, side_effect=ApiClient.ask) as heard:
             await ann.client.add_data(__file__)
-        order = next(one.args[2] for one in heard.call_args_list if one.args[1] is endpoints.hold_data)
-        await ben.door.ask(endpoints.release_data, endpoints.DataLabel(order.label.hex()))
-        assert len(await ann.door.ask(endpoints.held_data, None)) == 1
+        order = next(one.args[2] for one in heard.call_args_list if one.args[1] is hold_data)
+        await ben.door.ask(release_data, DataLabel(order.label.hex()))
+        assert len(await ann.door.ask(held_data, None)) == 1
         with patch.object(data_sets, "TENANT_SETS_MAX", 1), pytest.raises(errors.AboveCap):
-            await ann.door.ask(endpoints.hold_data, replace(order, label=bytes(32)))
+            await ann.door.ask(hold_data, replace(order, label=bytes(32)))
 
     play(story, providers=4)
 

@@ -14,7 +14,9 @@ from tests.world.world import World, play
 
 from quorate.api import endpoints
 from quorate.api.body_formats import JobChanges
-from quorate.api.endpoints import OWNER, Caller, EventPlace, JobEventPlace, LastPeriods, Newest
+from quorate.api.endpoints import OWNER, Caller, monitoring, operations
+from quorate.api.endpoints.drain import drain
+from quorate.api.endpoints.monitoring import EventPlace, JobEventPlace, LastPeriods, Newest
 from quorate.errors import InvalidField, NotServing
 from quorate.model.monitoring_views import JobChange
 from quorate.node.roles.requester import job_feed, job_history
@@ -40,7 +42,7 @@ async def until_quiet(stream: JobChanges) -> list[JobChange]:
 
 
 async def resumed(world: World, cursor: str = "", caller: Caller = OWNER) -> tuple[JobChanges, str]:
-    stream = await ask(world, endpoints.changes, EventPlace(cursor), caller)
+    stream = await ask(world, monitoring.changes, EventPlace(cursor), caller)
     return stream, (await anext(stream)).cursor
 
 
@@ -69,7 +71,7 @@ def test_a_list_has_filters_and_a_cursor_that_new_jobs_do_not_move(monkeypatch: 
         assert (await client.page(2, cursor=first.next)).next == ""
         world.nodes[0].disk.store._kinds["ended_job"][bytes.fromhex(jobs[2])] = b"a search does not read this"
         monkeypatch.setattr(job_history, "WORK_MAX", 1)
-        short = await ask(world, endpoints.listing, Newest(text="e 1"))
+        short = await ask(world, monitoring.listing, Newest(text="e 1"))
         assert (short.jobs, bool(short.next)) == ((), True)
         assert await found(text="e 1") == [0]
 
@@ -128,8 +130,8 @@ def test_a_stream_goes_on_from_each_cursor_and_after_a_crash(monkeypatch: pytest
 def test_readers_are_woken_by_a_change_and_leave_nothing_behind() -> None:
     async def story(world: World) -> None:
         client, job = world.customers[0], await named(world, "a", b"long 9")
-        streams = [(await resumed(world))[0], await ask(world, endpoints.events, JobEventPlace(job))]
-        streams.append(await ask(world, endpoints.events, JobEventPlace(job, (await anext(streams[1])).cursor)))
+        streams = [(await resumed(world))[0], await ask(world, monitoring.events, JobEventPlace(job))]
+        streams.append(await ask(world, monitoring.events, JobEventPlace(job, (await anext(streams[1])).cursor)))
         waiting = [asyncio.ensure_future(anext(stream)) for stream in streams]
         await asyncio.sleep(1)
         assert "quorate_streams 3\n" in await client.metrics()
@@ -166,11 +168,11 @@ def test_a_caller_sees_and_counts_only_its_own_accounts(tmp_path: Any) -> None:
         await named(world, "ann")
         await named(world, "ann", b"long 9")
         for who, listed, under_way, settled in ((caller, ["ben"], 0, 1), (OWNER, ["ann", "ann", "ben"], 1, 2)):
-            assert [view.name for view in (await ask(world, endpoints.listing, Newest(), who)).jobs] == listed
-            assert len((await ask(world, endpoints.listing, Newest(state="open"), who)).jobs) == under_way
-            counts = await ask(world, endpoints.counts, LastPeriods(), who)
+            assert [view.name for view in (await ask(world, monitoring.listing, Newest(), who)).jobs] == listed
+            assert len((await ask(world, monitoring.listing, Newest(state="open"), who)).jobs) == under_way
+            counts = await ask(world, monitoring.counts, LastPeriods(), who)
             assert (counts.open, counts.escrow_micro > 0, counts.total.jobs) == (under_way, under_way, settled)
-            assert (await ask(world, endpoints.providers, None, who)).providers[0].busy == under_way
+            assert (await ask(world, monitoring.providers, None, who)).providers[0].busy == under_way
         assert names(await until_quiet(stream)) == [("ben", "completed")]
 
     play(story, providers=1, nodes=2)
@@ -234,15 +236,15 @@ def test_probes_and_the_list_of_providers_follow_drains_and_deaths() -> None:
     async def story(world: World) -> None:
         client, handlers = world.customers[0], world.computers["p00"].handlers
         await asyncio.sleep(1)
-        assert (await endpoints.readiness.call(handlers, OWNER, None)).status == "ready"
-        await endpoints.drain.call(handlers, OWNER, None)
+        assert (await operations.readiness.call(handlers, OWNER, None)).status == "ready"
+        await drain.call(handlers, OWNER, None)
         await world.computers["p01"].kill()
         await asyncio.sleep(15)
         assert [one.state for one in (await client.providers()).providers] == ["away", "silent", "ready"]
         with pytest.raises(NotServing):
-            await endpoints.readiness.call(handlers, OWNER, None)
-        assert (await endpoints.health.call(handlers, OWNER, None)).status == "alive"
-        assert "quorate_ready 0\n" in await endpoints.metrics.call(handlers, OWNER, None)
+            await operations.readiness.call(handlers, OWNER, None)
+        assert (await operations.health.call(handlers, OWNER, None)).status == "alive"
+        assert "quorate_ready 0\n" in await operations.metrics.call(handlers, OWNER, None)
         assert await client.is_ready()
         await world.computers["sequencer"].kill()
         await asyncio.sleep(15)

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import gzip
-from collections import OrderedDict
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Iterable
 from functools import partial
 from importlib.resources import files
 from typing import Any
 from urllib.parse import quote
 
+from cachetools import FIFOCache
 from starlette.applications import Starlette
 from starlette.datastructures import ImmutableMultiDict, UploadFile
 from starlette.exceptions import HTTPException
@@ -23,18 +23,14 @@ from quorate.api.same_origin import SameOrigin
 from quorate.client.client import Client
 from quorate.crypto.digests import blob_digest
 from quorate.dashboard.jinja_pages import html_of
-from quorate.dashboard.page import Asking, Download, Elsewhere, Headline, Page, PageAnswer
+from quorate.dashboard.page import Asking, Download, Elsewhere, Headline, Page, PageAnswer, PageMaker
 from quorate.dashboard.pages import access, job, jobs, ledger, market, network, submit, verify
+from quorate.dashboard.products import SECTIONS
 from quorate.dashboard.sign_in import Doorkeeper
-from quorate.errors import InvalidField, NoNetwork, NotSignedIn, QuorateError, TooLarge, UnknownCase, UnknownJob
+from quorate.errors import InvalidField, NoNetwork, NotSignedIn, QuorateError, TooLarge, UnknownJob
 from quorate.model.job import INPUT_BYTES_MAX
-from quorate.products.clauses import dashboard
-from quorate.products.contracts import dashboard as contracts
-from quorate.products.services import dashboard as services
 
-PageMaker = Callable[[Asking], Awaitable[PageAnswer]]
-
-PAGES: Mapping[str, PageMaker] = {
+PAGES: dict[str, PageMaker] = {
     "/": network.show,
     "/network": network.show,
     "/jobs": jobs.show,
@@ -44,28 +40,18 @@ PAGES: Mapping[str, PageMaker] = {
     "/jobs/{job}/receipt": job.save_receipt,
     "/jobs/{job}/proof": job.save_proof,
     "/submit": submit.show,
-    "/services": services.listing,
-    "/services/{service}": services.show,
     "/providers": market.providers,
     "/prices": market.prices,
     "/ledger": ledger.show,
-    "/contracts": contracts.show,
-    "/clauses": dashboard.listing,
-    "/clauses/cases/{case}": dashboard.show_case,
-    "/clauses/cases/{case}/export": dashboard.save_export,
     "/verify": verify.show,
     "/access": access.show,
 }
-BUTTONS: Mapping[str, PageMaker] = {
+BUTTONS: dict[str, PageMaker] = {
     "/jobs/cancel": jobs.cancel,
     "/jobs/{job}/key": job.give_key,
     "/jobs/{job}/dispute": job.dispute,
     "/submit/quote": submit.quote,
     "/submit": submit.send,
-    "/services/{service}/pay": services.pay,
-    "/services/{service}/stop": services.stop,
-    "/services/{service}/start": services.start,
-    "/services/{service}/rollback": services.roll_back,
     "/verify": verify.check_file,
     "/verify/report": verify.check_report,
     "/node/drain": network.drain,
@@ -81,12 +67,9 @@ BUTTONS: Mapping[str, PageMaker] = {
     "/access/tokens/revoke": access.revoke_token,
     "/access/grants/end": access.end_grant,
 }
-DOWNLOADS = (job.save_result, job.save_log, job.save_receipt, job.save_proof, dashboard.save_export)
-OPENING: Mapping[PageMaker, str] = {
-    job.show: "Opening the job",
-    dashboard.show_case: "Opening the case",
-    services.show: "Opening the service",
-}
+DOWNLOADS: list[PageMaker] = [job.save_result, job.save_log, job.save_receipt, job.save_proof]
+"""The pages that the cookie alone does not get."""
+OPENING: dict[PageMaker, str] = {job.show: "Opening the job"}
 """What the cookie alone gets for a page with private results. The script then asks again with the form key."""
 STATIC = {"style.css": "text/css", "live.js": "text/javascript", "icon.svg": "image/svg+xml"}
 HEADERS = {
@@ -98,13 +81,19 @@ HEADERS = {
     "referrer-policy": "same-origin",
     "cache-control": "no-store",  # pages hold plaintext, which must not reach the browser's files
 }
+JOBS_KEPT = 32
 FORM_BYTES_MAX = 2 * INPUT_BYTES_MAX
-TROUBLES: Mapping[type[QuorateError], str] = {
+TROUBLES: dict[type[QuorateError], str] = {
     NoNetwork: "Your node does not answer",
     NotSignedIn: "You are not signed in",
     UnknownJob: "There is no such job",
-    UnknownCase: "There is no such case",
 }
+for section in SECTIONS:
+    PAGES.update(section.pages)
+    BUTTONS.update(section.buttons)
+    DOWNLOADS.extend(section.downloads)
+    OPENING.update(section.opening)
+    TROUBLES.update(section.troubles)
 
 
 def dashboard_of(client: Client, keeper: Doorkeeper) -> ASGIApp:
@@ -120,7 +109,7 @@ class _Site:
     def __init__(self, client: Client, keeper: Doorkeeper) -> None:
         self._client = client
         self._keeper = keeper
-        self._opened: OrderedDict[str, Any] = OrderedDict()
+        self._opened: FIFOCache[str, Any] = FIFOCache(JOBS_KEPT)
 
     async def enter(self, request: Request) -> Response:
         cookie, form_key = self._keeper.admit(request.headers.get("quorate-code", ""))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from datetime import datetime
+from pathlib import Path
 
 import jinja2
 
@@ -11,20 +12,11 @@ from quorate.client.formatting import units
 from quorate.client.terminal_escapes import CONTROLS
 from quorate.dashboard import charts, job_labels
 from quorate.dashboard.page import Page, sentence
+from quorate.dashboard.products import SECTIONS
 
-MENU = (
-    "network",
-    "jobs",
-    "submit",
-    "services",
-    "providers",
-    "prices",
-    "ledger",
-    "contracts",
-    "clauses",
-    "verify",
-    "access",
-)
+MENU = ["network", "jobs", "submit", "providers", "prices", "ledger", "verify", "access"]
+for added in SECTIONS:
+    MENU.insert(MENU.index(added.before), added.name)
 UNSEEN = re.compile(CONTROLS + r"|[\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
 """Control characters, those that turn the direction of text, and those that UTF-8 lacks."""
 
@@ -37,7 +29,7 @@ def _moment(time_ms: int, form: str = "%d %b %Y, %H:%M:%S") -> str:
 
 
 _templates = jinja2.Environment(
-    loader=jinja2.PackageLoader("quorate.dashboard"),
+    loader=jinja2.FileSystemLoader([Path(__file__).with_name("templates"), *(one.templates for one in SECTIONS)]),
     autoescape=True,
     undefined=jinja2.StrictUndefined,
     trim_blocks=True,
@@ -46,7 +38,7 @@ _templates = jinja2.Environment(
 )
 _WORDS = (units.age, units.duration, units.file_size, units.odds, units.plural, units.readable, units.short, sentence)
 _templates.filters.update({word.__name__: word for word in _WORDS}, n="{:,}".format, moment=_moment)
-_templates.globals.update(charts=charts, job_words=job_labels, menu=MENU)
+_templates.globals.update(charts=charts, job_labels=job_labels, menu=MENU)
 
 
 def html_of(page: Page, section: str = "") -> bytes:

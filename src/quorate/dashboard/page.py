@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import re
-from collections import OrderedDict
-from collections.abc import Awaitable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, MutableMapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, Literal, NamedTuple, TypeVar
 
 from starlette.datastructures import ImmutableMultiDict, UploadFile
 
 from quorate.client.client import Client
-from quorate.errors import InvalidField, NotAllowed, PolicyRefused
+from quorate.errors import InvalidField, NotAllowed, PolicyRefused, QuorateError
 
 Tone = Literal["good", "busy", "warn", "bad", "plain"]
 DIGITS_MAX = 18
@@ -69,7 +69,7 @@ class Asking:
 
     client: Client
     fields: ImmutableMultiDict[str, str | UploadFile]
-    opened: OrderedDict[str, Any]
+    opened: MutableMapping[str, Any]
 
     def texts(self, name: str) -> list[str]:
         return [value for value in self.fields.getlist(name) if isinstance(value, str)]
@@ -88,6 +88,23 @@ class Asking:
         return [value for value in self.fields.getlist(name) if isinstance(value, UploadFile) and value.filename]
 
 
+PageMaker = Callable[[Asking], Awaitable[PageAnswer]]
+
+
+class Section(NamedTuple):
+    """What a product adds to the dashboard. Its entry of the menu leads to `/name`, and stands `before` another one.
+    `app.py` has the kernel's own tables of the same names."""
+
+    name: str
+    templates: Path
+    pages: Mapping[str, PageMaker]
+    buttons: Mapping[str, PageMaker] = {}
+    downloads: Sequence[PageMaker] = ()
+    opening: Mapping[PageMaker, str] = {}
+    troubles: Mapping[type[QuorateError], str] = {}
+    before: str = "verify"
+
+
 def done(sentence: str, more: str = "", secret: str = "") -> Page:
     """The answer of a button. A `secret` is shown this once."""
     return Page("outcome", Headline("good", sentence, more), {"secret": secret})
@@ -104,7 +121,7 @@ async def if_allowed(asking: Awaitable[T]) -> T | None:
 def sentence(text: str) -> str:
     """Words of the node as a sentence. A name such as provider-1 keeps its small letter."""
     text = re.sub(
-        r"\b(\d{1,18})( [a-z ]{1,30})\(s\)", lambda found: found[1] + found[2] + "s" * (found[1] != "1"), text
+        r"\b(\d{1,18})( [a-z ]{1,30})\(s\)", lambda found: found[1] + found[2] + ("" if found[1] == "1" else "s"), text
     )
     begun = text[:1].upper() + text[1:] if text.partition(" ")[0].rstrip(":,").isalpha() else text
     return begun.removesuffix(".") + "." if text else ""

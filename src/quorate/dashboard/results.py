@@ -33,7 +33,6 @@ TEXT_BYTES_MAX = 8_000
 INDENTED_BYTES_MAX = 300
 HEX_BYTES_MAX = 96
 FILES_MAX = 20
-JOBS_KEPT = 32
 FAULTS = (UserError, PeerError, JobError, MissingExtra)
 """These spoil one card of the page. A node that is gone spoils the whole page."""
 
@@ -85,8 +84,6 @@ async def opened(asking: Asking, job: JobView) -> OpenedJob:
         found.receipt_fault = str(fault)
     if job.settled and not found.result_fault and not found.receipt_fault:
         asking.opened[job.job] = found
-        if len(asking.opened) > JOBS_KEPT:
-            asking.opened.popitem(last=False)
     return found
 
 

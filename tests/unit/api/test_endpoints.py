@@ -10,8 +10,10 @@ import sys
 from tests.support.repository import SOURCE
 
 from quorate.api import endpoints
-from quorate.api.endpoints import ENDPOINTS, JobName, NamedBlob, Newest
+from quorate.api.endpoints import JobName, NamedBlob, monitoring
+from quorate.api.endpoints.monitoring import Newest
 from quorate.api.openapi import document
+from quorate.api.products import ENDPOINTS
 from quorate.client.api_client import request_of
 from quorate.model.submission import Submission
 
@@ -34,7 +36,7 @@ def test_no_two_verbs_share_a_place() -> None:
 
 
 def test_parameters_become_path_query_and_body() -> None:
-    assert request_of(endpoints.listing, Newest(7)) == ("/v1/jobs?limit=7&since_ms=0", None)
+    assert request_of(monitoring.listing, Newest(7)) == ("/v1/jobs?limit=7&since_ms=0", None)
     assert request_of(endpoints.cancel, JobName("abcd")) == ("/v1/jobs/abcd/cancel", b"")
     assert request_of(endpoints.put_blob, NamedBlob("ab", b"data")) == ("/v1/blobs/ab", b"data")
     assert request_of(endpoints.status, JobName("a?b c")) == ("/v1/jobs/a%3Fb%20c", None)

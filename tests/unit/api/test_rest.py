@@ -18,7 +18,7 @@ import msgspec
 import pytest
 from tests.support.handlers import BoxedHandler
 
-from quorate.api.endpoints import ENDPOINTS
+from quorate.api.products import ENDPOINTS
 from quorate.api.rest import serve
 from quorate.api.routes import SMALL_BODY_MAX, ApiApp
 from quorate.client.client import Client

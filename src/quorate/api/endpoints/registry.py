@@ -171,7 +171,7 @@ class Endpoint(Generic[Q, A]):
         if role not in handlers:
             fix = f"ask a node that has the role {role.name}" + (f": {role.whose}" if role.whose else "")
             raise PolicyRefused(f"this node cannot answer {self.name}", field="role", limit=role.name, fix=fix)
-        run = partial(self._function, handlers[role], caller)
+        run: Callable[[Q], Awaitable[Any]] = partial(self._function, handlers[role], caller)
         if caller.via != "socket" and self.scope in _READING and handlers[POLICY].book:
             # The policy is asked inside the guard, so that it gives away nothing about the jobs of other tenants.
             run = partial(handlers[POLICY].reading, self.scope, caller, run)
@@ -183,8 +183,9 @@ class Endpoint(Generic[Q, A]):
         """Runs a relayed endpoint, whose caller the node has checked."""
         return self._function(handlers[self.role], caller, request)
 
-    @cached_property
+    @property
     def guard(self) -> Guard | None:
+        """Not cached: a client loads endpoints without the guards, and may start a node later."""
         return next((GUARDS[kind] for kind in self.takes.__mro__ if kind in GUARDS), None)
 
     @property

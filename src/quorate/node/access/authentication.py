@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections import Counter, OrderedDict, defaultdict
+from collections import Counter, defaultdict
 from collections.abc import AsyncGenerator, Callable
 from hmac import compare_digest
 from typing import Any, NamedTuple
+
+from cachetools import FIFOCache
 
 from quorate.access.caller import OWNER, SIGN_IN, Caller, stranger
 from quorate.access.credentials import bearer_in
@@ -52,7 +54,7 @@ class Authenticator:
         self.streams = Counter[bytes]()
         self.refusals = Counter[str]()
         self._clock, self._pacing = node.ports.clock, node.pacing
-        self._buckets = defaultdict[str, OrderedDict[str, RateBucket]](OrderedDict)
+        self._buckets = defaultdict[str, FIFOCache[str, RateBucket]](lambda: FIFOCache(BUCKETS_MAX))
         self._waiting: dict[asyncio.Timeout, Caller] = {}
 
     def identify(self, authorization: str, address: str | None) -> Caller:
@@ -98,8 +100,6 @@ class Authenticator:
         buckets, holder, now_ms = self._buckets[caller.via], caller.holder, self._clock.monotonic_ms()
         if (bucket := buckets.get(holder)) is None:
             bucket = buckets[holder] = RateBucket()
-            if len(buckets) > BUCKETS_MAX:
-                buckets.popitem(last=False)
         try:
             bucket.take(weight, self.quotas_of(caller).rate, now_ms)
         except TooFast:

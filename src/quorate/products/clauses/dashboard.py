@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from pathlib import Path
 
 from quorate.client.formatting.units import money, plural
-from quorate.dashboard.page import Asking, Care, Download, Headline, Page, Tone, if_allowed, sentence
-from quorate.errors import NoNetwork
+from quorate.dashboard.page import Asking, Care, Download, Headline, Page, Section, Tone, if_allowed, sentence
+from quorate.errors import NoNetwork, UnknownCase
 from quorate.model.case_views import AgentView, CaseLine, CaseView
 
 ROWS = 50
@@ -88,3 +89,13 @@ def mark_of(line: CaseLine, attempt: int) -> tuple[Tone, str]:
 async def save_export(asking: Asking) -> Download:
     view = await asking.client.clauses.case(asking.text("case"))
     return Download(f"case-{view.short}.zip", await asking.client.clauses.export(view.case))
+
+
+CLAUSES_SECTION = Section(
+    "clauses",
+    Path(__file__).with_name("templates"),
+    pages={"/clauses": listing, "/clauses/cases/{case}": show_case, "/clauses/cases/{case}/export": save_export},
+    downloads=(save_export,),
+    opening={show_case: "Opening the case"},
+    troubles={UnknownCase: "There is no such case"},
+)

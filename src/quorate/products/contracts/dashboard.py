@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 from quorate.client.formatting.units import money, plural, short
-from quorate.dashboard.page import Asking, Headline, Page
+from quorate.dashboard.page import Asking, Headline, Page, Section
 from quorate.verify.methods import method_of
 
 
@@ -25,3 +27,6 @@ async def show(asking: Asking) -> Page:
     headline = Headline("good", said, f"It holds {money(head.balance_micro)} and {plural(len(entries), 'entry')}.")
     facts = {"deployed": deployed, "chosen": chosen, "head": head, "entries": entries, "needed": needed}
     return Page("contracts", headline, facts, again_s=5)
+
+
+CONTRACTS_SECTION = Section("contracts", Path(__file__).with_name("templates"), pages={"/contracts": show})

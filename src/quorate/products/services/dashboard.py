@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import time
+from pathlib import Path
 from typing import NamedTuple
 
 from quorate.client.formatting.units import money, plural
-from quorate.dashboard.page import Asking, Care, Headline, Page, Tone, done, if_allowed, sentence
+from quorate.dashboard.page import Asking, Care, Headline, Page, Section, Tone, done, if_allowed, sentence
 from quorate.dashboard.results import end_of
 from quorate.errors import InvalidField, MissingKey, NotAllowed, NotServing, PeerError
 from quorate.hosting.money import DAY_USED, KEPT_DAYS, NO_MONEY, ends_ms, spent_today
@@ -147,3 +148,18 @@ async def start(asking: Asking) -> Page:
 async def roll_back(asking: Asking) -> Page:
     head = (await asking.client.services.rollback(name := asking.text("service"))).head
     return done(f"{name} runs its former program again", f"That is version {head.version:,}. The state is as it was.")
+
+
+SERVICES_SECTION = Section(
+    "services",
+    Path(__file__).with_name("templates"),
+    pages={"/services": listing, "/services/{service}": show},
+    buttons={
+        "/services/{service}/pay": pay,
+        "/services/{service}/stop": stop,
+        "/services/{service}/start": start,
+        "/services/{service}/rollback": roll_back,
+    },
+    opening={show: "Opening the service"},
+    before="providers",
+)

@@ -17,7 +17,6 @@ from tests.world.customers import InnerDoor
 from tests.world.world import World, play
 
 from quorate import errors
-from quorate.api import routes
 from quorate.api.endpoints.keys import post_keys
 from quorate.api.endpoints.money import open_account
 from quorate.crypto.digests import value_digest
@@ -100,7 +99,7 @@ def test_a_stranger_pays_for_each_check_and_has_little_room(monkeypatch: pytest.
         await asyncio.sleep(30)
         with pytest.raises(errors.DiskFull):
             await door.ask(verbs.spend_note, replace(solved(true.spend), registration=None))
-        monkeypatch.setattr(routes, "SPENDS_BYTES_MAX", 64 * KIB)
+        monkeypatch.setattr(verbs.spend_note, "pool", verbs.spend_note.pool._replace(bytes_max=64 * KIB))
         with pytest.raises(errors.TooFast, match="spends"):
             await door.apart().ask(verbs.spend_note, solved(true.spend))
 

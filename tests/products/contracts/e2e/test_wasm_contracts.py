@@ -13,7 +13,6 @@ from tests.support.network import QUICK_REFUNDS, Network, until
 from tests.support.shipped import compiled, source_of
 
 from quorate import Job, Quorate
-from quorate.api import endpoints
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import QUORUM
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
@@ -27,6 +26,7 @@ from quorate.language.state import EMPTY_STATE
 from quorate.model.codec import encode
 from quorate.model.contract import Deployment
 from quorate.model.submission import DeployOrder
+from quorate.products.contracts.api.endpoints import deploy
 from quorate.receipt.verify import check
 
 WINDOWS = QUICK_REFUNDS
@@ -129,7 +129,7 @@ async def deploy_unchecked(client: Quorate, program: bytes) -> str:
     (signed,), stamp = inner._draw_verifier.sign("deployment", [(key, body)])
     bundles = (inner._draw_verifier.identity.bundle,)
     order = DeployOrder(deployment=signed, stamps=(stamp,), bundles=bundles, program=program, state=EMPTY_STATE)
-    await inner._api.ask(endpoints.deploy, order)
+    await inner._api.ask(deploy, order)
     return key.hex()
 
 

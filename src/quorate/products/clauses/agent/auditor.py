@@ -14,7 +14,7 @@ from quorate.model.audit_views import CaseLineage, FoundEntries, FoundEntry, Ind
 from quorate.products.clauses.agent.context import AgentContext
 from quorate.products.clauses.agent.log_writer import LogWriter
 from quorate.products.clauses.agent.text_store import TextStore
-from quorate.products.clauses.api.audits import EntryFilter
+from quorate.products.clauses.api.audits import AuditHandler, EntryFilter
 from quorate.products.clauses.audit import tiles
 from quorate.products.clauses.audit.entry_files import date_of, kind_of, line_of
 from quorate.products.clauses.audit.index import LogIndex, entries_at, entry_at
@@ -25,7 +25,7 @@ from quorate.products.clauses.rules.log_entries import Entry, FileName, entry_by
 SHOWN_MAX = 100
 
 
-class Auditor:
+class Auditor(AuditHandler):
     def __init__(self, tools: AgentContext, log_writer: LogWriter, shelf: TextStore) -> None:
         self._tools, self._logbook, self._shelf, self._log = tools, log_writer, shelf, log_writer.log
         self._index: LogIndex | None = None

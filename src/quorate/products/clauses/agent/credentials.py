@@ -17,9 +17,10 @@ from quorate.model.credential_views import (
     StatusOrder,
 )
 from quorate.products.clauses.agent.context import AgentContext
+from quorate.products.clauses.api.credentials import CredentialAnswers
 
 
-class CredentialHandler:
+class CredentialHandler(CredentialAnswers):
     """Each answer has a thread and a credential store of its own, because it may wait for the disk or for the issuer's
     lock."""
 

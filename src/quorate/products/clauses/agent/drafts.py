@@ -9,6 +9,7 @@ from pathlib import Path
 
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
+from quorate.client.drafting.contract_calls import function_named
 from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.programs import is_command
 from quorate.client.drafting.python.script import Script, packed_script
@@ -20,7 +21,6 @@ from quorate.model.program import Program
 from quorate.products.clauses.rules.clause import Clause, Step
 from quorate.products.clauses.rules.step_files import STDIN, step_workspace
 from quorate.products.clauses.rules.wheel_list import read_wheel_list
-from quorate.products.contracts.client.call_drafts import function_named
 
 NOWHERE = Path("/dev/null")
 """The folder of a step's script. No module lies beside it, because nobody has signed one."""

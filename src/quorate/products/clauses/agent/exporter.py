@@ -12,7 +12,7 @@ from quorate.products.clauses.agent.context import AgentContext
 from quorate.products.clauses.agent.log_writer import LogWriter
 from quorate.products.clauses.agent.read_access import withheld_from
 from quorate.products.clauses.agent.witness_handler import WitnessRequests
-from quorate.products.clauses.api.exports import ExportWish
+from quorate.products.clauses.api.exports import ExportHandler, ExportWish
 from quorate.products.clauses.audit import long_term_signature
 from quorate.products.clauses.audit.case_check import CaseRecords
 from quorate.products.clauses.audit.export import Backing, disclosed_files, exported, private_files
@@ -23,7 +23,7 @@ ARCHIVE_KEY_FILE = "archive.key"
 ENTRIES_IN_A_TURN = 2_000
 
 
-class Exporter:
+class Exporter(ExportHandler):
     def __init__(
         self, tools: AgentContext, cases: Cases, log_writer: LogWriter, witnessing: WitnessRequests, auditor: Auditor
     ) -> None:

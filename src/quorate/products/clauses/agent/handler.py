@@ -27,7 +27,7 @@ from quorate.products.clauses.agent.event_intake import Intake
 from quorate.products.clauses.agent.payments import Payer
 from quorate.products.clauses.agent.read_access import withheld_from
 from quorate.products.clauses.agent.text_store import KeptText, TextStore
-from quorate.products.clauses.api.clauses import CaseFilter, CaseName, TextName
+from quorate.products.clauses.api.clauses import CaseFilter, CaseName, ClauseHandler, TextName
 from quorate.products.clauses.rules.case_state import CaseState, Rewind
 from quorate.products.clauses.rules.clause import Trigger
 from quorate.texts.signed import CLAUSE_TYPE, read_signed
@@ -35,7 +35,7 @@ from quorate.texts.signed import CLAUSE_TYPE, read_signed
 CASES_IN_A_TURN = 500
 
 
-class AgentHandler:
+class AgentHandler(ClauseHandler):
     def __init__(self, tools: AgentContext, shelf: TextStore, cases: Cases, intake: Intake, payer: Payer) -> None:
         self._tools, self._shelf, self._cases, self._intake = tools, shelf, cases, intake
         self._payer = payer

@@ -22,6 +22,7 @@ from quorate.model.grant import did_of
 from quorate.model.units import Digest
 from quorate.products.clauses.agent.context import AgentContext
 from quorate.products.clauses.api import logs
+from quorate.products.clauses.api.logs import LogHandler
 from quorate.products.clauses.audit.log import AuditLog
 from quorate.products.clauses.audit.ownership import anchored_head, checked_opening, log_id, opening
 from quorate.products.clauses.audit.signed_checkpoints import NoteSigner
@@ -39,7 +40,7 @@ _RESTORE = "put the newest copy of the agent's folder back, or start an agent wi
 T = TypeVar("T")
 
 
-class LogWriter:
+class LogWriter(LogHandler):
     """`log` may lag behind the journal: call `flush` to close the gap."""
 
     def __init__(self, tools: AgentContext) -> None:

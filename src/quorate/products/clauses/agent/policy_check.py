@@ -25,6 +25,7 @@ from quorate.policy.rulebook import Rulebook
 from quorate.policy.rules import NO_POLICY
 from quorate.products.clauses.agent.context import AgentContext
 from quorate.products.clauses.agent.text_store import TextStore
+from quorate.products.clauses.api.policies import PolicyHistory
 from quorate.products.clauses.rules.case_state import CaseState, Judged, StepPermit, StepRun
 from quorate.products.clauses.rules.log_entries import StepJudged, TextPublished, entry_of
 from quorate.products.clauses.rules.required_credentials import demands_at, presentations_for
@@ -36,7 +37,7 @@ ENTRIES_IN_A_TURN = 200
 CHANGES_SHOWN = 1_000
 
 
-class Judge:
+class Judge(PolicyHistory):
     def __init__(self, tools: AgentContext, shelf: TextStore) -> None:
         self._tools = tools
         self._policies = tools.client.policies

@@ -4,7 +4,6 @@ stop it."""
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import gc
 import logging
 import os
@@ -13,34 +12,20 @@ import sys
 from functools import partial
 from pathlib import Path
 
-import msgspec
 import uvloop
 
-from quorate.adapters.clock import SystemClock
-from quorate.adapters.disk_folder import DiskFolder
-from quorate.adapters.storage.sqlite import SqliteStore
-from quorate.client.api_client import CONNECTIONS_MAX
-from quorate.client.client import aconnect
 from quorate.errors import QuorateError
 from quorate.node.deployment.processes import LastError, leave_error
 from quorate.node.home import AGENT_SOCKET
-from quorate.products.clauses.agent.context import AgentContext
-from quorate.products.clauses.agent.control import AgentConfig
-from quorate.products.clauses.agent.step_runner import JOBS_AT_ONCE
-from quorate.products.clauses.agent.wiring import Agent
+from quorate.products.clauses.agent.wiring import Agent, open_agent
 from quorate.products.clauses.api.agent_relay import answer_relayed
 
 BACKLOG = 4_096
 
 
 async def serve(folder: Path) -> None:
-    config = msgspec.json.decode((folder / "config.json").read_bytes(), type=AgentConfig)
-    store = SqliteStore(folder / "store.db")  # its lock keeps a second process out of this folder
-    async with contextlib.AsyncExitStack() as held:
-        held.push_async_callback(store.close)
-        client = await held.enter_async_context(await aconnect(folder.parents[1], config.user))
-        client.proposer.courier.allow_at_once(JOBS_AT_ONCE + CONNECTIONS_MAX)  # each job that runs keeps one waiting
-        agent, is_ready = Agent(AgentContext(folder, client, store, SystemClock(), DiskFolder)), asyncio.Event()
+    async with open_agent(folder) as agent:
+        is_ready = asyncio.Event()
         gc.freeze()
         working = asyncio.create_task(agent.run(is_ready.set))
         door = asyncio.create_task(_listen(agent, is_ready))

@@ -27,6 +27,7 @@ from quorate.products.clauses.agent.context import AgentContext
 from quorate.products.clauses.agent.drafts import run_builder
 from quorate.products.clauses.agent.read_access import withheld_from
 from quorate.products.clauses.agent.text_store import TextStore
+from quorate.products.clauses.api.audits import RerunHandler
 from quorate.products.clauses.audit.differences import first_difference
 from quorate.products.clauses.audit.export_check import ExportPins, check_export
 from quorate.products.clauses.audit.files import unsalted
@@ -140,7 +141,7 @@ async def rerun_export(data: bytes, step_name: str = "", attempt: int = 0) -> Re
     return step.compared(Output(ran.status, ran.exit_code, ran.written, made), "", "")
 
 
-class Reruns:
+class Reruns(RerunHandler):
     """The handler for reruns. It saves nothing, because the client key finds the job again."""
 
     def __init__(self, tools: AgentContext, auditor: Auditor, shelf: TextStore) -> None:

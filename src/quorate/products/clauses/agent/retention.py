@@ -19,6 +19,7 @@ from quorate.products.clauses.agent.auditor import Auditor, files_of
 from quorate.products.clauses.agent.cases import Cases
 from quorate.products.clauses.agent.context import AgentContext
 from quorate.products.clauses.agent.text_store import TextStore
+from quorate.products.clauses.api.audits import RetentionHandler
 from quorate.products.clauses.audit.index import FileUse, LogIndex
 from quorate.products.clauses.audit.retention import FOR_EVER, due_files, since_deletion
 from quorate.products.clauses.rules.log_entries import NO_LABELS, EntryLabels, FileDeleted, FileName
@@ -29,7 +30,7 @@ SWEEP_EVERY_S = 3_600.0
 TIME_OVER = "its clause keeps it no longer"
 
 
-class Retention:
+class Retention(RetentionHandler):
     def __init__(self, tools: AgentContext, auditor: Auditor, shelf: TextStore, cases: Cases) -> None:
         self._tools, self._auditor, self._shelf, self._cases = tools, auditor, shelf, cases
 

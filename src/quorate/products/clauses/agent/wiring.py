@@ -8,14 +8,24 @@ If it works in the background, add that to `run`.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
+from pathlib import Path
 
+import msgspec
+
+from quorate.adapters.clock import SystemClock
+from quorate.adapters.disk_folder import DiskFolder
+from quorate.adapters.storage.sqlite import SqliteStore
 from quorate.api.endpoints.registry import Handlers
+from quorate.client.api_client import CONNECTIONS_MAX
+from quorate.client.client import aconnect
 from quorate.errors import WorldError
 from quorate.products.clauses.agent.auditor import Auditor
 from quorate.products.clauses.agent.cases import Cases
 from quorate.products.clauses.agent.context import AgentContext
+from quorate.products.clauses.agent.control import AgentConfig
 from quorate.products.clauses.agent.credentials import CredentialHandler
 from quorate.products.clauses.agent.event_intake import Intake
 from quorate.products.clauses.agent.exporter import Exporter
@@ -26,7 +36,7 @@ from quorate.products.clauses.agent.policy_check import Judge
 from quorate.products.clauses.agent.rerun import Reruns
 from quorate.products.clauses.agent.retention import Retention
 from quorate.products.clauses.agent.step_jobs import StepJobs
-from quorate.products.clauses.agent.step_runner import StepWorkers
+from quorate.products.clauses.agent.step_runner import JOBS_AT_ONCE, StepWorkers
 from quorate.products.clauses.agent.text_store import TextStore
 from quorate.products.clauses.agent.witness_handler import WitnessRequests
 from quorate.products.clauses.api import audits, clauses, credentials, exports, logs, policies, witnesses
@@ -80,3 +90,15 @@ class Agent:
                 log.warning("a schedule has to wait: %s", fault)
             self.cases.tick()
             await asyncio.sleep(TICK_S)
+
+
+@contextlib.asynccontextmanager
+async def open_agent(folder: Path) -> AsyncIterator[Agent]:
+    """The agent of a folder, with the disk and the clock of this machine."""
+    config = msgspec.json.decode((folder / "config.json").read_bytes(), type=AgentConfig)
+    store = SqliteStore(folder / "store.db")  # its lock keeps a second process out of this folder
+    async with contextlib.AsyncExitStack() as held:
+        held.push_async_callback(store.close)
+        client = await held.enter_async_context(await aconnect(folder.parents[1], config.user))
+        client.proposer.courier.allow_at_once(JOBS_AT_ONCE + CONNECTIONS_MAX)  # each job that runs keeps one waiting
+        yield Agent(AgentContext(folder, client, store, SystemClock(), DiskFolder))

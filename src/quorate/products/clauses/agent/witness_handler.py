@@ -18,6 +18,7 @@ from quorate.products.clauses.agent.context import AgentContext
 from quorate.products.clauses.agent.log_writer import LogWriter
 from quorate.products.clauses.agent.payments import Payer
 from quorate.products.clauses.agent.text_store import TextStore
+from quorate.products.clauses.api.witnesses import WitnessHandler
 from quorate.products.clauses.audit.signed_checkpoints import checked_head, cosigned_at_s
 from quorate.products.clauses.rules.case_state import CaseState, Objected, StepRun
 from quorate.products.clauses.rules.clause import Clause
@@ -37,7 +38,7 @@ COSIGNED = "cosigned"
 _Said = TypeVar("_Said", bound=AboutStep)
 
 
-class WitnessRequests:
+class WitnessRequests(WitnessHandler):
     def __init__(
         self, tools: AgentContext, shelf: TextStore, cases: Cases, log_writer: LogWriter, payer: Payer
     ) -> None:

@@ -12,7 +12,7 @@ from quorate.errors import InvalidField, QuorateError
 from quorate.model.addresses import PORT_MAX
 from quorate.node.config import GATEWAY_SOCKET, NodeConfig
 from quorate.node.node import Node
-from quorate.products.services.api.gateway_endpoints import GatewayAddress
+from quorate.products.services.api.gateway_endpoints import GatewayAddress, GatewayHandler
 
 log = logging.getLogger("quorate.gateway")
 
@@ -20,7 +20,7 @@ PORT_VARIABLE = "QUORATE_GATEWAY_PORT"
 PORT_FILE = "gateway.port"
 
 
-class EmbeddedGateway:
+class EmbeddedGateway(GatewayHandler):
     def __init__(self, config: NodeConfig, node: Node) -> None:
         self._config, self._node = config, node
         self._address: GatewayAddress | None = None

@@ -66,8 +66,7 @@ async def call_member(handler: ServiceHandler, caller: Caller, request: SealedCa
 @SERVICES.endpoint("POST", "/v1/service-visits", Scope.JOBS_SUBMIT)
 async def visit_service(handler: ServiceHandler, caller: Caller, request: ServiceVisit) -> WebReply:
     """Sends a request to any service, as a gateway does. The node reads request and reply."""
-    from quorate.products.services.api.gateway.api_requests import (
-        reply_to,  # the client imports this file, and needs none of that
-    )
+    # The client imports this file, and needs nothing of a gateway.
+    from quorate.products.services.api.gateway.api_requests import reply_to
 
     return await reply_to(handler.front, request)

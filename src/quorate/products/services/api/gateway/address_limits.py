@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections import Counter, OrderedDict
+from collections import Counter
 from collections.abc import Awaitable, Callable, Hashable
 from contextlib import ExitStack
 
+from cachetools import FIFOCache
 from starlette.requests import Request
 
 from quorate.api.uvicorn_server import address_group
@@ -73,7 +74,7 @@ class AddressLimits:
         self.streams = AddressLimit("names of streams", STREAMS_MAX, STREAM_S)
         self.bodies = AddressLimit("bytes of bodies", BODIES_BYTES)
         self._look_ups = AddressLimit("names of unknown services", LOOK_UPS_MAX, LOOK_UPS_S)
-        self._known: OrderedDict[str, None] = OrderedDict()
+        self._known: FIFOCache[str, None] = FIFOCache(KNOWN_NAMES_MAX)
 
     async def visit(self, address: str, name: str, request: Callable[[], Awaitable[Served]]) -> Served:
         """A name costs a look-up in each second, until an answer has come from its service."""
@@ -84,6 +85,4 @@ class AddressLimits:
         self._known.pop(name, None)
         if served.service:
             self._known[name] = None
-        if len(self._known) > KNOWN_NAMES_MAX:
-            self._known.popitem(last=False)
         return served

@@ -1,0 +1,41 @@
+"""Runs a witness on this machine: with its clock, and with a folder beside the witness's keys for each log."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+
+from quorate.adapters.clock import SystemClock
+from quorate.adapters.disk_folder import DiskFolder
+from quorate.adapters.storage.sqlite import SqliteStore
+from quorate.client.api_client import ApiClient
+from quorate.client.client import Client
+from quorate.files.private import make_private_folder
+from quorate.products.clauses.audit.ownership import log_id
+from quorate.products.clauses.witness.agent_client import AgentClient
+from quorate.products.clauses.witness.log_follower import Deed, Witness, WitnessContext
+from quorate.products.clauses.witness.policy import WitnessPolicy
+
+
+def witness_folder(client: Client, log_key: str) -> Path:
+    return client.proposer.keyring.folder / "witness" / log_id(log_key).hex()[:16]
+
+
+async def run_witness(
+    client: Client,
+    office: ApiClient,
+    charter: WitnessPolicy,
+    tell: Callable[[Deed], None],
+    peers: Callable[[], dict[str, bytes]],
+    since_ms: int | None,
+) -> None:
+    """Works until it is cancelled. Raises LogForked."""
+    make_private_folder(folder := witness_folder(client, charter.log_key))
+    store = SqliteStore(folder / "store.db")  # its lock keeps a second process out of this folder
+    try:
+        tools = WitnessContext(
+            client, AgentClient(office), store, DiskFolder(folder), SystemClock(), tell, peers, since_ms
+        )
+        await Witness(charter, tools).run()
+    finally:
+        await store.close()
