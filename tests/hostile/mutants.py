@@ -18,7 +18,8 @@ from tests.world.world import World
 
 from quorate.errors import QuorateError
 from quorate.messaging.batch_signatures import BatchSignatures
-from quorate.messaging.envelopes import Directory, EnvelopeCodec, Outgoing
+from quorate.messaging.envelopes import EnvelopeCodec, Outgoing
+from quorate.messaging.evidence_verifier import Directory
 from quorate.model.codec import Value, decode
 from quorate.model.evidence import Envelope, Signed, quoted
 from quorate.model.units import NodeId

@@ -9,7 +9,8 @@ import msgspec
 from tests.world.world import World
 
 from quorate.messaging.batch_signatures import BatchSignatures
-from quorate.messaging.envelopes import Directory, EnvelopeCodec, Outgoing
+from quorate.messaging.envelopes import EnvelopeCodec, Outgoing
+from quorate.messaging.evidence_verifier import Directory
 from quorate.model.codec import Value, decode, encode
 from quorate.model.evidence import Envelope
 from quorate.model.identity import Suite

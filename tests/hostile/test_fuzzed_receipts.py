@@ -20,7 +20,8 @@ from tests.world.world import World, play
 from quorate.crypto.signing import Identity, node_id
 from quorate.errors import OtherVersion, QuorateError
 from quorate.messaging.batch_signatures import BatchSignatures
-from quorate.messaging.envelopes import Directory, EnvelopeCodec
+from quorate.messaging.envelopes import EnvelopeCodec
+from quorate.messaging.evidence_verifier import Directory
 from quorate.model.codec import Value
 from quorate.model.evidence import quoted
 from quorate.model.outcome import Receipt

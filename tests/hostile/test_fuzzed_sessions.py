@@ -9,6 +9,8 @@ from typing import Any
 
 import pytest
 
+from quorate.products.shares.node.engine import PartyHost
+
 pytest.importorskip("numpy", reason="shares need the extra [shares]")
 
 from msgspec.structs import replace
@@ -82,7 +84,7 @@ def test_the_owner_gets_the_answer_or_pays_no_price(layer: str, seed: int, monke
                 real(talk, peer, one)
 
         monkeypatch.setattr(PartySession, "_send", send)
-        rogue.role._parties.attempt = party
+        rogue.role.plugin(PartyHost).workers.attempt = party
         for _ in range(5):
             job = await client.submit(product())
             try:
@@ -101,7 +103,7 @@ def test_no_mutated_record_clears_the_liar(seed: int) -> None:
     dice, findings, runs = Random(seed), Counter[str](), {}
 
     async def story(world: World) -> None:
-        world.computers["p00"].role._parties.attempt = ATTEMPTS["different_shares"]
+        world.computers["p00"].role.plugin(PartyHost).workers.attempt = ATTEMPTS["different_shares"]
         evidence = await world.customers[0].shares.evidence(await failed(world, 5, product()))
         place, records, mutator = evidence.operators.index(ROGUE) + 1, records_of(evidence.logs), Mutator(dice)
         mutator.see((*records.values(), *FAULTS))
@@ -172,7 +174,7 @@ def test_a_message_of_another_size(size: int, fault: str, caplog: pytest.LogCapt
         return attempt(order, lambda said: talk(PartyRound(dict.fromkeys(said.messages, bytes(size)))))
 
     async def story(world: World) -> None:
-        world.computers["p00"].role._parties.attempt = party
+        world.computers["p00"].role.plugin(PartyHost).workers.attempt = party
         with caplog.at_level("INFO", "quorate.node"):
             assert await honest_faults(world, await failed(world, 5, product())) == [fault] * 2
 

@@ -21,6 +21,7 @@ from quorate.execute.parties.process import attempt
 from quorate.model.codec import type_tag
 from quorate.node import wiring
 from quorate.node.roles.provider.role import Provider
+from quorate.products.shares.node import engine
 
 ENTRY = str(Path(__file__))
 WAY = "rogue.way"
@@ -67,7 +68,9 @@ def main() -> None:
 
     parties = ThreadParties()
     parties.attempt = lambda order, talk: ATTEMPTS.get(way(), attempt)(order, talk)
-    wiring.ZenohTransport, wiring.Provider, wiring.JailedParties = RogueTransport, Mortal, lambda settings: parties
+    wiring.ZenohTransport = RogueTransport
+    wiring.Provider = Mortal
+    engine.JailedParties = lambda settings: parties
     node_process.main()
 
 

@@ -24,7 +24,8 @@ from quorate.execute.kinds.wasm import EXITS
 from quorate.jobs.walk import Executor, Surroundings, admit, assign, conclude, match, run, settle, tally, walk
 from quorate.market.matching import Scores
 from quorate.market.offer_book import Listing
-from quorate.messaging.envelopes import BatchSignatures, Directory, EnvelopeCodec
+from quorate.messaging.envelopes import BatchSignatures, EnvelopeCodec
+from quorate.messaging.evidence_verifier import Directory
 from quorate.model.codec import decode
 from quorate.model.output import Output
 from quorate.model.trap import RunStatus

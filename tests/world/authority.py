@@ -12,6 +12,7 @@ from tests.world.genesis import FOUNDER
 from tests.world.world import World
 
 from quorate.adapters.transport.limits import check_room
+from quorate.api.endpoints.admission import AUTHORITY
 from quorate.crypto.signing import Identity
 from quorate.crypto.tls_certificates import AUTHORITY_MS, Authority, Lifetime, TlsKey
 from quorate.errors import NoNetwork
@@ -42,7 +43,7 @@ async def ask_desk(world: World, question: bytes) -> bytes:
     """A question dies with the founder's node, as a connection would."""
     founder = world.computers[FOUNDER]
     if founder.up and founder.node.ports.store is founder.disk.store:
-        asked = founder.life.begin(answer(founder.handlers["authority"], question))
+        asked = founder.life.begin(answer(founder.handlers[AUTHORITY], question))
         await asyncio.wait([asked])
         if not asked.cancelled():
             return asked.result()

@@ -21,6 +21,7 @@ from quorate.model.transaction import Cancel, CloseForced, Settle
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
+from quorate.node.plugins import ContractPlugin
 from quorate.node.role import MessageHandler
 from quorate.node.roles.requester.role import Requester
 from quorate.node.state_machines import MachineKind
@@ -37,8 +38,8 @@ class Cheat(Requester):
 
     ignored: tuple[str, ...] = ()
 
-    def __init__(self, node: Node) -> None:
-        super().__init__(node)
+    def __init__(self, node: Node, contracts: ContractPlugin) -> None:
+        super().__init__(node, contracts)
         self.read: dict[bytes, set[NodeId]] = {}
 
     def message_handlers(self) -> Mapping[type[Value], MessageHandler]:
@@ -161,8 +162,8 @@ class HidesAcks(Cheat):
 class NeverSendsInputs(Cheat):
     """Announces the inputs of its jobs, but sends no blob to anybody who asks."""
 
-    def __init__(self, node: Node) -> None:
-        super().__init__(node)
+    def __init__(self, node: Node, contracts: ContractPlugin) -> None:
+        super().__init__(node, contracts)
         node._blob_range = self._never  # type: ignore[method-assign]
 
     async def _never(self, peer: bytes, digest: Digest, offset: int, size: int) -> bytes | None:

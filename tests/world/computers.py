@@ -14,6 +14,7 @@ from tests.world.wire import Wire
 
 from quorate.adapters.chain.sequencer import SequencerChain
 from quorate.adapters.chain.validators import ValidatorsChain
+from quorate.api.endpoints.registry import REQUESTER
 from quorate.api.handlers import handlers_of
 from quorate.crypto.signing import Identity
 from quorate.model.network import Genesis
@@ -69,7 +70,7 @@ class Computer:
         self.node = self._make(Ports(self.clock, self.entropy, end, chain, disk.store, disk.blobs, disk.chunks))
         self.role = self.node.roles[0]
         self.handlers = handlers_of(self.node)
-        self.desk = self.handlers.get("requester")
+        self.desk = self.handlers.get(REQUESTER)
         await self.node.start()
 
     async def kill(self) -> None:

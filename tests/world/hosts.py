@@ -37,6 +37,7 @@ from quorate.model.web import WebReply, WebRequest
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.products.services.node.host.hosted_service import HostedService
+from quorate.products.services.node.host.service_host import ServiceHost
 from quorate.products.services.node.member_calls import MemberCalls
 from quorate.products.services.rules.owner_signatures import order_message, permit_for
 from quorate.products.services.rules.sealed_calls import answer_in, sealed_call
@@ -81,7 +82,7 @@ class WorldService:
         return [self.computer(seat.member) for seat in self.record.seats if seat.member != self.record.leader]
 
     def kept(self, computer: Computer) -> HostedService:
-        found: HostedService = computer.role.keeper.services[self.service]
+        found: HostedService = computer.role.plugin(ServiceHost).services[self.service]
         return found
 
     def tell(self, member: NodeId, value: Value) -> None:
@@ -163,7 +164,7 @@ class WorldService:
         async with asyncio.timeout(120):
             while True:
                 computers = [one for one in map(self.computer, self.record.members) if one not in but]
-                kept = [self.kept(one) for one in computers if self.service in one.role.keeper.services]
+                kept = [self.kept(one) for one in computers if self.service in one.role.plugin(ServiceHost).services]
                 is_whole = all(not one.history.gaps and not one.replica.is_behind for one in kept)
                 if len(kept) == len(computers) and is_whole and len({one.head for one in kept}) == 1:
                     return kept

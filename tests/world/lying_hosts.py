@@ -27,7 +27,7 @@ class LyingHost(Role):
 
     def __init__(self, node: Node) -> None:
         provider: Any = node.roles[0]
-        self.keeper: ServiceHost = provider.keeper
+        self.host: ServiceHost = provider.plugin(ServiceHost)
         self.own, self.dice = node.node_id, Random(node.ports.entropy.draw(8))
 
     def end_of_turn(self, turn: Turn) -> None:
@@ -40,20 +40,20 @@ class LyingHost(Role):
 
     def _led(self, opened: SlotOpened, slot: MessageSlot) -> SlotOpened:
         lead = replace(opened.signed.lead, slot=value_digest(slot))
-        return replace(opened, signed=SignedLead(lead, self.keeper.slot_key.sign(lead)), slot=slot)
+        return replace(opened, signed=SignedLead(lead, self.host.slot_key.sign(lead)), slot=slot)
 
     def _leads(self, value: SlotOpened) -> bool:
-        return self.keeper.services[value.slot.service].place.leads
+        return self.host.services[value.slot.service].place.leads
 
     def two_slots(self, to: NodeId, value: Value) -> Value | None:
         if isinstance(value, SlotOpened) and self._leads(value):
-            last = self.keeper.services[value.slot.service].place.other_seats[-1]
+            last = self.host.services[value.slot.service].place.other_seats[-1]
             return self._led(value, replace(value.slot, time_ms=value.slot.time_ms + 1)) if to == last else value
         return value
 
     def ignores(self, to: NodeId, value: Value) -> Value | None:
         """It goes on with other messages, but drops those with the body `unwelcome`."""
-        for kept in self.keeper.services.values():
+        for kept in self.host.services.values():
             kept.intake.take = _refusing(type(kept.intake).take.__get__(kept.intake))  # type: ignore[method-assign]
         return value
 
@@ -69,14 +69,14 @@ class LyingHost(Role):
         """It orders message 1 once more."""
         if not isinstance(value, SlotOpened) or not self._leads(value):
             return value
-        earlier = self.keeper.services[value.slot.service].history.entry_from(1)
+        earlier = self.host.services[value.slot.service].history.entry_from(1)
         return self._led(value, replace(value.slot, messages=earlier.slot.messages)) if earlier else value
 
     def wrong_results(self, to: NodeId, value: Value) -> Value | None:
         if not isinstance(value, SlotRan):
             return value
         result = replace(value.result, after=replace(value.result.after, head=digest("another head")))
-        return replace(value, result=result, signature=self.keeper.slot_key.sign(result))
+        return replace(value, result=result, signature=self.host.slot_key.sign(result))
 
     def wrong_replies(self, to: NodeId, value: Value) -> Value | None:
         if not isinstance(value, MessageServed):
@@ -90,7 +90,7 @@ class LyingHost(Role):
             return LeaderDoubted(value.result.service, value.result.term, None)
         if not isinstance(value, VowGiven):
             return value
-        key, kept = self.keeper.slot_key, self.keeper.services[value.signed.vow.service]
+        key, kept = self.host.slot_key, self.host.services[value.signed.vow.service]
         lead = SlotLead(kept.record.service, kept.record.term, kept.record.start, digest("no slot"))
         vow = replace(
             value.signed.vow, agreed=None, open=SignedLead(lead, key.sign(lead)) if kept.place.leads else None

@@ -9,6 +9,8 @@ from typing import Any
 
 import pytest
 
+from quorate.products.shares.node.engine import PartyHost
+
 pytest.importorskip("numpy", reason="shares need the extra [shares]")
 
 from msgspec.structs import replace
@@ -44,7 +46,7 @@ def spoils_the_last_round(world: World) -> None:
         ended = lying(once(lambda plan, letters: len(letters) == COST.rounds, to_one))(*given)
         return replace(ended, result=wrong_result(ended.result))
 
-    world.computers["p00"].role._parties.attempt = attempt
+    world.computers["p00"].role.plugin(PartyHost).workers.attempt = attempt
 
 
 def greets(world: World, monkeypatch: pytest.MonkeyPatch, liar: str, victim: str, **changes: Any) -> None:
@@ -148,7 +150,7 @@ def test_unchecked_shares_of_a_false_product_are_never_used(monkeypatch: pytest.
     async def story(world: World) -> None:
         client = world.customers[0]
         good = (await client.run(product())).outcome
-        world.computers["p00"].role._parties.attempt = attempt
+        world.computers["p00"].role.plugin(PartyHost).workers.attempt = attempt
         job = await client.submit(product())
         assert await paid_for(world, job, "attempt") == 3
         state = state_of(world, job)

@@ -26,8 +26,10 @@ from quorate.execute.engine import Engine
 from quorate.model.offer import Offer
 from quorate.model.protocols import NEWEST
 from quorate.model.units import NodeId
+from quorate.node.config import HOSTING_MICRO
 from quorate.node.node import Node
 from quorate.node.ports import Ports
+from quorate.node.products import CONTRACT_PLUGIN, PROVIDER_PLUGINS
 from quorate.node.releases import Releases
 from quorate.node.role import Role
 from quorate.node.roles.ledger.history_settings import USUAL_PACE, HistorySettings
@@ -36,6 +38,8 @@ from quorate.node.roles.provider.role import Provider
 from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.sequencer import Sequencer
 from quorate.node.roles.validator.role import Validator
+from quorate.products.services.node.host.service_host import ServiceHost
+from quorate.products.shares.node.engine import PartyHost
 from quorate.verify.stark.system import shipped
 
 
@@ -95,8 +99,8 @@ class Town:
         self.providers = [f"p{number:02}" for number in range(cast.providers)]
         self.customers = [f"customer{number}" for number in range(cast.nodes)]
         self.engines = Engines()
-        keepers = [f"v{number}" for number in range(cast.validators)] or ["sequencer"]
-        self.names = [*keepers, *self.nodes, *self.providers]
+        replicas = [f"v{number}" for number in range(cast.validators)] or ["sequencer"]
+        self.names = [*replicas, *self.nodes, *self.providers]
         self.offering = [*self.providers, *self.nodes[: cast.both]]
         self.strangers = [f"customer{cast.nodes + number}" for number in range(cast.strangers)]
         self.identities = {name: identity_of(name) for name in (*self.names, *self.customers, *self.strangers)}
@@ -145,7 +149,7 @@ class Town:
             engine_of_ledger = WorldEngine(self.engines, node, seat_keys(name).vote)
             node.take(Validator(node, engine_of_ledger, draw_seed(name), self.cast.pace))
         if name in self.nodes:
-            node.take(cheats.KINDS.get(way, Requester)(node))
+            node.take(cheats.KINDS.get(way, Requester)(node, node.part(CONTRACT_PLUGIN)))
         if name in self.offering:
             engine = self.guests(name, Random(ports.entropy.draw(8)))
             node.take(liars.KINDS.get(way, Provider)(node, self._provider_resources(name, engine, ports)))
@@ -174,11 +178,14 @@ class Town:
         launcher = launcher_in_world(self.weather, ports, self.cast.packages.get(name)) if self.cast.enclaves else None
         if self.cast.proofs:
             self.provers[name] = (self.cast.provers.get(name) or OF_LIARS.get(self.ways.get(name, ""), WorldProver))()
-        parties = ThreadParties() if self.cast.shares else None
-        apps = partial(WorldApp, Random(ports.entropy.draw(8))) if self.cast.hosts else None
-        return ProviderResources(
-            engine, seal_key, measure, None, parties, launcher, prover=self.provers.get(name), apps=apps
-        )
+        plugins = PROVIDER_PLUGINS
+        if self.cast.shares:
+            plugins += (partial(PartyHost, workers=ThreadParties()),)
+        if self.cast.hosts:
+            runner = partial(WorldApp, Random(ports.entropy.draw(8)))
+            plugins += (partial(ServiceHost, seal_key=seal_key, runner=runner, prices=HOSTING_MICRO),)
+        prover = self.provers.get(name)
+        return ProviderResources(engine, seal_key, measure, enclave=launcher, prover=prover, plugins=plugins)
 
 
 @cache

@@ -8,8 +8,9 @@ the store.
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import Callable, Iterable
+
+from cachetools import FIFOCache
 
 from quorate.crypto.digests import value_digest
 from quorate.errors import BadSignature
@@ -28,7 +29,7 @@ class BatchSignatures:
 
     def __init__(self, fetch: Callable[[Digest], Stamp | None]) -> None:
         self._fetch = fetch
-        self._own: OrderedDict[Digest, Stamp] = OrderedDict()
+        self._own = FIFOCache[Digest, Stamp](OWN_MAX)
         self._verified: FairShareCache[NodeId, Digest, Stamp] = FairShareCache(VERIFIED_MAX)
         self._brought: dict[Digest, tuple[NodeId, Stamp]] = {}
 
@@ -36,8 +37,6 @@ class BatchSignatures:
         """Adds a stamp that this node has just made."""
         key = value_digest(stamp)
         self._own[key] = stamp
-        if len(self._own) > OWN_MAX:
-            self._own.popitem(last=False)
         return key
 
     def add(self, stamp: Stamp, sender: NodeId | None = None) -> Digest:

@@ -1,7 +1,7 @@
 """Packs outgoing statements into envelopes, and opens and checks incoming ones (protocol R8).
 
 Outgoing: one signature covers all evidence of one turn of the node's loop. A statement for three members is one leaf.
-Statements that only their receiver has to believe are not signed (`nouns.PLAIN`): the connection shows who sent them.
+Statements that only their receiver has to believe are not signed (`PLAIN`): the connection shows who sent them.
 Incoming: the size is limited and decoding is strict. Each stamp is verified once, and each leaf by its path. A key
 bundle proves itself, because its digest is the NodeId of the signer. The reader of a statement decides what its signer
 may do. Anybody may bring a transaction, since it is signed. An event of the ledger needs a proof.
@@ -9,31 +9,25 @@ may do. Anybody may bring a transaction, since it is signed. An event of the led
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from functools import lru_cache
 from typing import NamedTuple, TypeAlias, TypeVar
 
-from quorate.crypto.batch import Verifier, draw_salts, sign_bodies
-from quorate.crypto.checkpoints import ValidatorHistory, agreed_checkpoint
+from quorate.crypto.batch import draw_salts, sign_bodies
 from quorate.crypto.digests import body_digest
-from quorate.crypto.merkle import KnownNodes, top, verify_known
-from quorate.crypto.signing import Identity, check_bundle, node_id
-from quorate.errors import BadSignature, WrongKey
-from quorate.ledger.journal import event_leaf
+from quorate.crypto.signing import Identity, node_id
+from quorate.errors import BadSignature
+from quorate.ledger.transactions import TRANSACTIONS
 from quorate.messaging.batch_signatures import BatchSignatures
-from quorate.messaging.registry import PLAIN, TRANSACTIONS
+from quorate.messaging.evidence_verifier import Directory, EvidenceVerifier
+from quorate.messaging.registry import PLAIN
 from quorate.model.assignment import Brief
 from quorate.model.codec import Value, decode, encode, type_tag
-from quorate.model.evidence import Envelope, Hello, Leaf, Plain, Proven, Signed, quoted
+from quorate.model.evidence import Envelope, Hello, Leaf, Plain, Signed, quoted
 from quorate.model.identity import KeyBundle
-from quorate.model.network import Checkpoint
 from quorate.model.signature import BATCH_MAX, Signature, Stamp
 from quorate.model.transaction import Register
 from quorate.model.units import Digest, NodeId
 
-BUNDLES_MAX = 20_000
-CHECKPOINTS_MAX = 64
 LEAVES_MAX = 4_000
 ENVELOPE_BYTES_AIM = 512 << 10
 """The approximate size of a full envelope: large enough that many statements share a stamp, small enough not to block
@@ -63,7 +57,7 @@ class Message(NamedTuple):
 
 class Outgoing(NamedTuple):
     """An outgoing message. `body` is set if the value is encoded already. `signed` is set if anybody has signed it
-    already; its stamp is then in the book."""
+    already; its stamp is then in `BatchSignatures`."""
 
     to: NodeId
     value: Value
@@ -78,73 +72,6 @@ class OpenedEnvelope(NamedTuple):
     parcels: tuple[bytes, ...]
 
 
-class Directory(Mapping[NodeId, KeyBundle]):
-    """The present keys of each account, by its id. Every signature is checked with them. The number of keys is limited:
-    new strangers replace the oldest strangers, but never accounts that the ledger named. `fetch` finds saved keys."""
-
-    def __init__(
-        self, pinned: Iterable[KeyBundle], fetch: Callable[[NodeId], KeyBundle | None] = lambda signer: None
-    ) -> None:
-        self._pinned = {node_id(bundle): bundle for bundle in pinned}
-        self.known_to_all = set(self._pinned)
-        """Members and their users. A node that orders the ledger also holds the keys of other accounts."""
-        self._fetch = fetch
-        self._met: OrderedDict[NodeId, KeyBundle] = OrderedDict()
-        self._accounts: dict[NodeId, NodeId] = {}
-        """The account of each bundle that has replaced another or was replaced, by the digest of the bundle."""
-
-    def hold(self, account: NodeId, bundle: KeyBundle) -> None:
-        """Sets the keys of `account`, as the ledger reported them. They replace older ones."""
-        check_bundle(bundle)
-        self._pinned[account] = bundle
-
-    def replace(self, account: NodeId, former: KeyBundle, bundle: KeyBundle) -> None:
-        """Every node hears of a replacement, so these keys need not travel with briefs."""
-        self.hold(account, bundle)
-        self.known_to_all.add(account)
-        self._accounts |= {node_id(former): account, node_id(bundle): account}
-
-    def account_of(self, bundle: KeyBundle) -> NodeId:
-        """The account for which these keys sign. Raises WrongKey if they were replaced."""
-        account = self._accounts.get(node_id(bundle))
-        if account is not None and self[account] != bundle:
-            fix = "use the device on which quorate key recover ran"
-            raise WrongKey(f"these keys of {account.hex()[:16]} were replaced", field="key", fix=fix)
-        return account or node_id(bundle)
-
-    def bring(self, bundle: KeyBundle) -> None:
-        """Like `add`, for the keys that a client shows at the API. Raises WrongKey if they were replaced."""
-        if not self.is_pinned(self.account_of(bundle)):
-            self.add(bundle)
-
-    def add(self, bundle: KeyBundle) -> NodeId:
-        """Adds the first keys of an account. They prove themselves, because the id is their digest. An account that the
-        ledger named keeps the keys it has."""
-        check_bundle(bundle)
-        key = node_id(bundle)
-        if key not in self._pinned:
-            self._met[key] = bundle
-            if len(self._met) > BUNDLES_MAX:
-                self._met.popitem(last=False)
-        return key
-
-    def is_pinned(self, key: NodeId) -> bool:
-        return key in self._pinned
-
-    def __getitem__(self, key: NodeId) -> KeyBundle:
-        bundle = self._pinned.get(key) or self._met.get(key) or self._fetch(key)
-        if bundle is None:
-            raise KeyError(key)
-        return bundle
-
-    def __iter__(self):  # type: ignore[no-untyped-def]
-        yield from self._pinned
-        yield from self._met
-
-    def __len__(self) -> int:
-        return len(self._pinned) + len(self._met)
-
-
 def body_of(value: Value) -> EncodedValue:
     name, body = type_tag(value), encode(value)
     return name, body_digest(name, body), body
@@ -155,7 +82,7 @@ def evidence_among(values: Iterable[Value]) -> dict[int, Value]:
     return {id(value): value for value in values if type_tag(value) not in PLAIN}
 
 
-class EnvelopeCodec:
+class EnvelopeCodec(EvidenceVerifier):
     """Signs for one identity, and verifies on one network."""
 
     def __init__(
@@ -166,13 +93,9 @@ class EnvelopeCodec:
         stamps: BatchSignatures,
         draw: Callable[[int], bytes],
     ) -> None:
+        super().__init__(network, directory, stamps)
         self.identity = identity
-        self.network = network
-        self.directory = directory
-        self.stamps = stamps
         self._draw = draw
-        self._verifier = Verifier(directory, network)
-        self._checkpoints: OrderedDict[tuple[Signed, ...], Checkpoint] = OrderedDict()
 
     def sign(self, values: Sequence[Value]) -> list[Signed]:
         """Signs `values`, as many as possible with one stamp. Each is evidence on its own."""
@@ -298,30 +221,6 @@ class EnvelopeCodec:
                 bundle = decode(leaf.body, Register).bundle
                 if node_id(bundle) == signer:
                     self.directory.add(bundle)
-
-    def verify(self, signed: Signed) -> None:
-        """Checks the signature of a quoted statement. Raises BadSignature."""
-        self._verifier.check_signed(signed, self.stamps.get(signed.stamp))
-        self.stamps.proved(signed.stamp)
-
-    def check_proven(self, proven: Proven, lineage: ValidatorHistory) -> Checkpoint:
-        """Returns the checkpoint that proves the event. Raises BadSignature unless the event is in a log that the
-        ledger of `lineage` has signed. Events of one block share a checkpoint, so valid ones are remembered."""
-        checkpoint = self._checkpoints.get(proven.checkpoints)
-        if checkpoint is None:
-            checkpoint = agreed_checkpoint(proven.checkpoints, lineage, self.verify)
-            self._checkpoints[proven.checkpoints] = checkpoint
-            if len(self._checkpoints) > CHECKPOINTS_MAX:
-                self._checkpoints.popitem(last=False)
-        known = _known(checkpoint.root, checkpoint.size)
-        verify_known(known, event_leaf(proven.event), proven.index, checkpoint.size, proven.path)
-        return checkpoint
-
-
-@lru_cache(maxsize=16)
-def _known(root: Digest, size: int) -> KnownNodes:
-    """The known part of the log under one checkpoint. Its events share most of their paths."""
-    return {top(size): root}
 
 
 class _Said(NamedTuple):

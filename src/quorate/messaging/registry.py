@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-from quorate.ledger.rule import KINDS
 from quorate.model.agreement import EscrowOpened
 from quorate.model.anchor import Anchored, AnchorNews, AskAnchor
 from quorate.model.ask import AskReply
@@ -181,8 +180,6 @@ _ANSWERS: tuple[type[Value], ...] = (
 )
 LEDGER_ANSWERS: frozenset[str] = frozenset(type_tag(kind) for kind in _ANSWERS)
 """The type tags of what the ledger says without a proof. Enough validators must send the same bytes."""
-TRANSACTIONS: frozenset[str] = frozenset(KINDS)
-"""The type tags of statements that anybody may pass on. Their signature shows who made them."""
 
 
 class Events:

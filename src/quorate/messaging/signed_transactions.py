@@ -5,14 +5,13 @@ from __future__ import annotations
 from quorate.crypto.batch import draw_salts, sign_bodies
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity, RandomBytes
-from quorate.ledger.rule import Transaction
-from quorate.model.codec import encode, type_tag
+from quorate.model.codec import Value, encode, type_tag
 from quorate.model.money import MoneyOrder
 from quorate.model.transaction import Register
 from quorate.model.units import Digest
 
 
-def signed_order(keys: Identity, network: Digest, value: Transaction, draw: RandomBytes) -> MoneyOrder:
+def signed_order(keys: Identity, network: Digest, value: Value, draw: RandomBytes) -> MoneyOrder:
     body = (type_tag(value), value_digest(value), encode(value))
     (signed,), stamp = sign_bodies(keys, network, [body], draw_salts(draw, 1))
     return MoneyOrder(transaction=signed, stamp=stamp, bundle=keys.bundle)

@@ -5,14 +5,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from functools import partial
 
 from quorate import errors
 from quorate.access.caller import Caller
 from quorate.ledger.channels import channel_id
-from quorate.ledger.rule import read_transaction
 from quorate.ledger.status import Status
+from quorate.ledger.transactions import read_transaction
 from quorate.market import channel
 from quorate.market.channel import AGAIN_MS, ChannelState
 from quorate.model.channel import CHANNELS_MAX, ChannelList, ChannelOpened, ChannelView, OpenChannel
@@ -23,6 +23,8 @@ from quorate.node.channels import ChannelSide
 from quorate.node.ledger_client import LedgerClient, refusal_of_move
 from quorate.node.loop_turn import Turn, in_turn
 from quorate.node.node import Node
+from quorate.node.roles.provider.role import Provider
+from quorate.node.roles.requester.role import Requester
 
 LOOK_S = 0.05
 WAIT_S = 2 * AGAIN_MS / 1000
@@ -32,12 +34,17 @@ CLOSING_S = 30.0
 
 
 class ChannelHandler:
-    """`sides` has one entry for each role of the node that uses channels."""
+    """Make it after the node has its roles."""
 
-    def __init__(self, node: Node, ledger: LedgerClient, sides: Sequence[ChannelSide]) -> None:
+    def __init__(self, node: Node, ledger: LedgerClient) -> None:
         self._node = node
         self._ledger_client = ledger
-        self._sides = sides
+        self._sides: list[ChannelSide] = []
+        for role in node.roles:
+            if isinstance(role, Requester):
+                self._sides.append(role.paying)
+            elif isinstance(role, Provider):
+                self._sides.append(role.earning)
         self._is_searching = False
 
     async def open(self, order: MoneyOrder) -> ChannelView:

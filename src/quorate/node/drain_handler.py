@@ -123,7 +123,7 @@ class DrainHandler:
         node = self._node
         remove = Remove(network=node.network, account=node.node_id)
         for _ in range(LOOKS_MAX):
-            node.put(lambda turn: turn.send(node.ports.chain.address, remove, after_save=False))
+            node.send(node.ports.chain.address, remove)
             await asyncio.sleep(LOOK_S)
             if node.members.is_removed:
                 return

@@ -16,12 +16,13 @@ from functools import partial
 from typing import Literal, Protocol
 
 from quorate.errors import NoNetwork, NotServing
-from quorate.messaging.envelopes import Message
+from quorate.messaging.envelopes import Message, Outgoing
 from quorate.model.codec import decode
 from quorate.model.departure import AskObligations, Obligations
 from quorate.model.evidence import Hello, ServiceState
 from quorate.model.units import Digest, NodeId
-from quorate.node.loop_turn import Turn, Work, in_turn
+from quorate.node.loop_turn import Turn, in_turn
+from quorate.node.peer_requests import PeerRequests, RequestingNode
 from quorate.node.role import Role
 from quorate.ports import Chain, Entropy, Row, Store
 
@@ -37,7 +38,7 @@ _WISH = ("service", b"wish")
 _WISHES: dict[bytes | None, ServiceWish] = {b"drained": "drained", b"left": "left"}
 
 ASK_AGAIN_S = 1.0
-ASKS_MAX = 15
+ANSWER_S = 15.0
 _REFUSALS = {
     "drained": ("this node is drained and takes no new jobs", "quorate node resume"),
     "left": ("this node has left the network", "quorate node resume"),
@@ -48,8 +49,8 @@ _REFUSALS = {
 }
 
 
-class ServedNode(Protocol):
-    """What the service needs of its node."""
+class ServedNode(RequestingNode, Protocol):
+    """What `DrainState` needs of its node."""
 
     network: Digest
     roles: list[Role]
@@ -60,12 +61,10 @@ class ServedNode(Protocol):
 
     def hello(self) -> Hello: ...
 
-    def put(self, work: Work) -> None: ...
-
     def spawn(self, work: Awaitable[None]) -> None: ...
 
 
-class Service:
+class DrainState:
     """`wish` is what the owner asked for last. It is saved, so it holds after a restart."""
 
     def __init__(self, node: ServedNode, store: Store, chain: Chain, entropy: Entropy) -> None:
@@ -74,7 +73,7 @@ class Service:
         self._node = node
         self.wish = _WISHES.get(store.load(*_WISH), "serving")
         self.is_recovering = store.load(RESTORED.kind, RESTORED.key) is not None
-        self._asked: dict[bytes, asyncio.Future[Obligations]] = {}
+        self._requests = PeerRequests[Obligations](node, ASK_AGAIN_S)
 
     @property
     def state(self) -> ServiceState:
@@ -130,27 +129,16 @@ class Service:
 
     async def obligations(self) -> Obligations:
         """What the ledger says after this call. Raises NoNetwork if it does not answer."""
-        node = self._node
-        ask = AskObligations(network=node.network, nonce=self._entropy.draw(32))
-        answer: asyncio.Future[Obligations] = asyncio.get_running_loop().create_future()
-        self._asked[ask.nonce] = answer
-        try:
-            for _ in range(ASKS_MAX):
-                node.put(lambda turn: turn.send(self._chain.address, ask, after_save=True))
-                await asyncio.wait([answer], timeout=ASK_AGAIN_S)
-                if answer.done():
-                    return answer.result()
-        finally:
-            del self._asked[ask.nonce]
+        ask = AskObligations(network=self._node.network, nonce=self._entropy.draw(32))
+        if found := await self._requests.ask(Outgoing(self._chain.address, ask), ask.nonce, ANSWER_S, after_save=True):
+            return found
         fix = "try again when quorate node status shows that it is connected"
         raise NoNetwork(f"the ledger does not answer; this node is {self.state}", field="ledger", fix=fix)
 
     def answered(self, message: Message, turn: Turn) -> None:
         found = decode(message.body, Obligations)
-        answer = self._asked.get(found.nonce)
-        if answer is None or answer.done() or not self._chain.speaks(message.sender):
+        if not self._requests.answered(message.sender, found.nonce, found):
             return
-        answer.set_result(found)
         if not self.takes_work:
             for role in self._node.roles:
                 role.wind_up(found, turn)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from quorate.messaging.batch_signatures import BatchSignatures
-from quorate.messaging.envelopes import Directory
+from quorate.messaging.evidence_verifier import Directory
 from quorate.model.codec import decode, encode
 from quorate.model.evidence import Signed
 from quorate.model.identity import KeyBundle

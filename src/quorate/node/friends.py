@@ -27,7 +27,7 @@ CREDITORS_MAX = 256
 
 
 class Friends:
-    """Every node has one. `under_way` says what the running jobs of each node on credit can still cost."""
+    """Get it with `node.part`. `under_way` says what the running jobs of each node on credit can still cost."""
 
     def __init__(self, node: Node) -> None:
         row = node.ports.store.load(*ROW)  # now, because restored leases are checked against it

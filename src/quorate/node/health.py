@@ -10,7 +10,7 @@ from quorate.jobs.ledger_refusals import is_about_clock, not_now
 from quorate.model.views import LedgerView, NodeView, ValidatorView
 from quorate.node.loop_turn import in_turn
 from quorate.node.node import Node
-from quorate.node.roles.ledger.clock_guard import ClockGuard
+from quorate.node.roles.sequencer import Sequencer
 
 
 def condition_of(node: Node) -> NodeView:
@@ -74,14 +74,17 @@ def _awaited(node: Node) -> str:
 
 async def confirm_clock(node: Node) -> None:
     """Lets the ledger of this node go on with the time of its clock."""
-    watch = next((role.clock_guard for role in node.roles if hasattr(role, "clock_guard")), None)
-    if not isinstance(watch, ClockGuard):
+    from quorate.node.roles.validator.role import Validator  # other nodes do not load it at their start
+
+    replica = node.role(Sequencer) or node.role(Validator)
+    if replica is None:
         fix = "run it on the machine of the sequencer or of a validator"
         raise PolicyRefused("this node does not keep the ledger", field="node", fix=fix)
-    if watch.leap_ms:
-        await in_turn(node.put, watch.confirm)
-    elif watch.trouble:  # its last block is dated ahead, which no word of the operator changes
-        raise not_now(watch.trouble)
+    guard = replica.clock_guard
+    if guard.leap_ms:
+        await in_turn(node.put, guard.confirm)
+    elif guard.trouble:  # its last block is dated ahead, which no word of the operator changes
+        raise not_now(guard.trouble)
 
 
 def ledger_of(node: Node) -> LedgerView:

@@ -10,9 +10,9 @@ from quorate.crypto.batch import Verifier
 from quorate.crypto.checkpoints import last_era
 from quorate.jobs.ledger_refusals import refusal_error
 from quorate.ledger.keys import check_order
-from quorate.ledger.rule import read_transaction
 from quorate.ledger.status import Refusal, Status
-from quorate.messaging.envelopes import Message, Outgoing
+from quorate.ledger.transactions import read_transaction
+from quorate.messaging.envelopes import Message
 from quorate.messaging.signed_transactions import signed_order
 from quorate.model.codec import decode, encode, type_tag, type_tag_in
 from quorate.model.evidence import Proven, Signed
@@ -33,6 +33,7 @@ from quorate.model.units import DIGEST_BYTES, NodeId
 from quorate.node.ledger_client import ANSWER_S, LedgerClient
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
+from quorate.node.peer_requests import PeerRequests
 
 LOOK_S = 0.05
 
@@ -44,8 +45,10 @@ class KeyHandler:
         self._node = node
         self._ledger_client = node.part(LedgerClient)
         self._proofs: dict[int, KeysProof] = {}
+        self._proof_requests = PeerRequests[KeysProof](node)
         node.read(Proven, self._proven)
-        node.read(KeyNews, self._told)
+        self._requests = PeerRequests[KeyNews](node)
+        self._requests.listen(KeyNews, lambda news: news.nonce)
 
     async def keys(self, account: NodeId) -> AccountKeys:
         """Raises UnknownAccount and NoNetwork."""
@@ -83,7 +86,7 @@ class KeyHandler:
     async def _news(self, account: NodeId) -> tuple[KeyBundle, KeyNews]:
         node = self._node
         ask = AskKeys(node.network, account, node.ports.entropy.draw(DIGEST_BYTES))
-        news = await self._ledger_client.ask(Outgoing(node.ports.chain.address, ask), ask.nonce, KeyNews)
+        news = await self._ledger_client.query(self._requests, ask, ask.nonce)
         if news is None:
             raise _silent()
         if news.bundle is None:
@@ -109,8 +112,8 @@ class KeyHandler:
 
     async def _proof(self, event: KeysReplaced) -> KeysProof:
         if event.number not in self._proofs:
-            ask = Outgoing(self._node.ports.chain.address, AskChange(event.network, event.number))
-            if (proof := await self._ledger_client.ask(ask, encode(event), KeysProof)) is None:
+            ask = AskChange(event.network, event.number)
+            if (proof := await self._ledger_client.query(self._proof_requests, ask, encode(event))) is None:
                 raise _silent()
             self._proofs[event.number] = proof
         return self._proofs[event.number]
@@ -122,11 +125,7 @@ class KeyHandler:
         if proven := node.transactions.proven(message):
             handovers = tuple(node.lineage.handovers[: last_era((proven,))])
             proof = KeysProof(proven, handovers, node.stamps.of(proven.checkpoints))
-            self._ledger_client.heard(node.ports.chain.address, proven.event, proof)
-
-    def _told(self, message: Message, turn: Turn) -> None:
-        news = decode(message.body, KeyNews)
-        self._ledger_client.heard(message.sender, news.nonce, news)
+            self._proof_requests.answered(node.ports.chain.address, proven.event, proof)
 
 
 def _silent() -> errors.NoNetwork:

@@ -1,22 +1,20 @@
-"""The handler for money, which every node has. It asks the ledger about accounts, and brings it what their owners
-signed.
+"""The ledger client, which every node has. It asks about accounts, and submits what their owners signed.
 
-It saves nothing: only the ledger acknowledges a move, and the same order may be brought any number of times.
+It saves nothing: only the ledger acknowledges a move, and the same order may be submitted any number of times.
 """
 
 from __future__ import annotations
 
-import asyncio
 import re
-from typing import TypeVar
 
 from quorate import errors
 from quorate.jobs.ledger_refusals import SET_CLOCK, more_credits, refusal_error
-from quorate.ledger.rule import read_transaction
 from quorate.ledger.status import Status
+from quorate.ledger.transactions import read_transaction
 from quorate.messaging.envelopes import Message, Outgoing
 from quorate.model.channel import OpenChannel
-from quorate.model.codec import Value, decode
+from quorate.model.codec import V, Value, decode
+from quorate.model.evidence import Signed
 from quorate.model.members import ID_DIGITS_MIN
 from quorate.model.money import AccountNews, AskAccount, Holdings, MoneyOrder, Move
 from quorate.model.service import ChangeService, OpenService
@@ -25,11 +23,10 @@ from quorate.model.units import DIGEST_BYTES, Digest, NodeId
 from quorate.node.loop_turn import Turn
 from quorate.node.membership import KnownMember
 from quorate.node.node import Node
+from quorate.node.peer_requests import PeerRequests
 
-ASK_AGAIN_S = 1.0
 ANSWER_S = 25.0
 _ID = re.compile(r"[0-9a-fA-F]{64}")
-Said = TypeVar("Said", bound=Value)
 
 
 class LedgerClient:
@@ -37,9 +34,10 @@ class LedgerClient:
 
     def __init__(self, node: Node) -> None:
         self._node = node
-        self._waiting: dict[asyncio.Future[Value], bytes] = {}
+        self._answers = PeerRequests[Answer](node)
         node.read(Answer, self._answered)
-        node.read(AccountNews, self._told)
+        self._requests = PeerRequests[AccountNews](node)
+        self._requests.listen(AccountNews, lambda news: news.nonce)
 
     def named(self, text: str) -> NodeId:
         """The account with this whole id, or of the member with this name or short id. A node that joined with a user
@@ -62,7 +60,7 @@ class LedgerClient:
         ask = AskAccount(
             network=node.network, account=account, after=after, nonce=node.ports.entropy.draw(DIGEST_BYTES)
         )
-        news = await self.ask(Outgoing(node.ports.chain.address, ask), ask.nonce, AccountNews)
+        news = await self.query(self._requests, ask, ask.nonce)
         if news is None:
             done = "the money has moved, but now " if after else ""
             raise errors.NoNetwork(f"{done}the ledger does not answer", field="ledger", fix="quorate node status")
@@ -77,8 +75,7 @@ class LedgerClient:
             raise errors.InvalidField(tx.signed.noun, field="transaction", limit="transfer, deposit or take_stake")
         self.verify(order)
         before = await self.holdings(tx.signer)  # so that nothing is left in doubt if the ledger is away
-        message = Outgoing(node.ports.chain.address, tx.value, signed=tx.signed)
-        answer = await self.ask(message, tx.signer + tx.id, Answer)
+        answer = await self.submit(tx.value, tx.signer + tx.id, tx.signed)
         if answer is None:
             minutes = max(0, tx.value.expires_ms - node.ports.clock.now_ms()) // 60_000 + 1
             fix = f"look at quorate account in {minutes} minutes, before you try again"
@@ -111,8 +108,7 @@ class LedgerClient:
         """The ledger's answer to any transaction. None if it stays silent."""
         self.verify(order)
         tx = read_transaction(order.transaction)
-        message = Outgoing(self._node.ports.chain.address, tx.value, signed=tx.signed)
-        return await self.ask(message, tx.signer + tx.id, Answer)
+        return await self.submit(tx.value, tx.signer + tx.id, tx.signed)
 
     async def too_few_credits(
         self, account: NodeId, needed_micro: int, field: str, kind: type[errors.UserError] = errors.TooFewCredits
@@ -127,37 +123,20 @@ class LedgerClient:
         self._node.stamps.bring((order.stamp,), self._node.node_id)
         self._node.envelope_codec.verify(order.transaction)
 
-    async def ask(self, message: Outgoing, key: bytes, kind: type[Said]) -> Said | None:
-        """Repeats a message until the ledger is `heard` under `key`."""
+    async def submit(self, transaction: Value, key: bytes, signed: Signed | None = None) -> Answer | None:
+        """`key` is the signer and the id of the transaction. This node signs it, unless it is `signed` already."""
+        return await self.query(self._answers, transaction, key, signed)
+
+    async def query(self, via: PeerRequests[V], value: Value, key: bytes, signed: Signed | None = None) -> V | None:
+        """`PeerRequests.ask` for the ledger. Raises NotAMember at once, since the ledger hears only members."""
         fix = "copy the folder with your identity.key to a member that you trust; there: quorate account --of ./FOLDER"
         self._node.members.require_own(fix)
-        waiting: asyncio.Future[Value] = asyncio.get_running_loop().create_future()
-        self._waiting[waiting] = key
-        try:
-            for _ in range(int(ANSWER_S / ASK_AGAIN_S)):
-                self._node.put(lambda turn: turn.now.append(message))
-                await asyncio.wait([waiting], timeout=ASK_AGAIN_S)
-                if waiting.done():
-                    said = waiting.result()
-                    assert isinstance(said, kind)
-                    return said
-            return None
-        finally:
-            del self._waiting[waiting]
+        return await via.ask(Outgoing(self._node.ports.chain.address, value, signed=signed), key, ANSWER_S)
 
     def _answered(self, message: Message, turn: Turn) -> None:
-        if self._waiting:
+        if self._answers.is_waiting:
             answer = decode(message.body, Answer)
-            self.heard(message.sender, answer.account + answer.transaction, answer)
-
-    def _told(self, message: Message, turn: Turn) -> None:
-        news = decode(message.body, AccountNews)
-        self.heard(message.sender, news.nonce, news)
-
-    def heard(self, sender: NodeId, key: bytes, said: Value) -> None:
-        for waiting, wanted in self._waiting.items():
-            if wanted == key and not waiting.done() and self._node.ports.chain.speaks(sender):
-                waiting.set_result(said)
+            self._answers.answered(message.sender, answer.account + answer.transaction, answer)
 
 
 def _may_mean(text: str, member: KnownMember) -> bool:

@@ -10,8 +10,6 @@ What a node does is up to its roles (`node/role.py`). They share the loop, the k
 Nothing that a peer or a user sends can end the node. If a message, a tick or a call of the API fails for any reason,
 its changes are undone and only a line in the log remains. Only two things end the node: an error of its own disk (a
 WorldError), and a bug in this loop.
-
-Longer than 500 lines because the order of the steps of a turn is safe only as a whole, and is best read in one place.
 """
 
 from __future__ import annotations
@@ -39,7 +37,7 @@ from quorate.node.contacts import Contacts
 from quorate.node.data_store import DataStore
 from quorate.node.discovery import Discovery
 from quorate.node.disk_space import Disk
-from quorate.node.drain_state import Service
+from quorate.node.drain_state import DrainState
 from quorate.node.evidence_store import EvidenceStore
 from quorate.node.fault_log import FaultLog, ends_node
 from quorate.node.inbox import Inbox, RawEnvelope
@@ -117,7 +115,7 @@ class Node:
         self.board = Discovery(self.node_id, ports.transport, self.members, self.now)
         self.fault_log = FaultLog(self.now)
         self._ticks: dict[str, Callable[[bytes, Turn], None]] = {}
-        self.service = Service(self, ports.store, self.ports.chain, ports.entropy)
+        self.service = DrainState(self, ports.store, self.ports.chain, ports.entropy)
         self._restores: list[Work] = [self.service.begin]
         self.quorum_reads = QuorumReads(self, ports.chain, ports.store)
         self.transactions = Transactions(
@@ -162,6 +160,9 @@ class Node:
         for kind, reader in role.message_handlers().items():
             self.read(kind, reader)
         return role
+
+    def role(self, kind: type[OneRole]) -> OneRole | None:
+        return next((role for role in self.roles if isinstance(role, kind)), None)
 
     def part(self, kind: Callable[[Node], SharedPart]) -> SharedPart:
         """The one object of this kind that roles and handlers share. It is made at its first use."""
@@ -301,6 +302,10 @@ class Node:
         """Adds work for the next turn."""
         self._inbox.put(work)
         self._wake.set()
+
+    def send(self, peer: NodeId, value: Value) -> None:
+        """Sends a message in the next turn, before its save."""
+        self.put(lambda turn: turn.send(peer, value, after_save=False))
 
     def attempt(self, source: bytes, work: Work, turn: Turn) -> bool:
         """Does `work` for `turn`. If it fails, undoes all of its changes and returns False. `source` is the peer or job
@@ -461,7 +466,7 @@ class Node:
     def now(self) -> Millis:
         return self.steady.now()
 
-    # Mail
+    # Messages
 
     async def _arrived(self, sender: NodeId, message: bytes) -> None:
         if sender not in self.members.ids:

@@ -25,9 +25,9 @@ from quorate.texts.signed import read_signed
 class PolicyHandler:
     """`jobs` is the handler of the requester's role, if the node has that role."""
 
-    def __init__(self, node: Node, log: AccessLog, jobs: object) -> None:
+    def __init__(self, node: Node, log: AccessLog, jobs: JobHandler | None) -> None:
         self._node = node
-        self._jobs = jobs if isinstance(jobs, JobHandler) else None
+        self._jobs = jobs
         self._one_at_a_time = asyncio.Lock()
         node.policies.write = log.write
 

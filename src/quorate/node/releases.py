@@ -14,7 +14,6 @@ from quorate.messaging.envelopes import Message, Outgoing
 from quorate.model.codec import decode
 from quorate.model.evidence import Signed
 from quorate.model.protocols import NEWEST, require_spoken
-from quorate.model.transaction import Answer
 from quorate.model.units import NodeId
 from quorate.model.upgrade import AskRelease, ReleaseReport, Upgrade
 from quorate.model.upgrade_views import MemberRelease, ReleasesView, UpgradeOrder, UpgradeView
@@ -24,7 +23,6 @@ from quorate.node.membership import KnownMember
 from quorate.node.node import Node
 from quorate.node.peer_requests import PeerRequests
 
-ASK_AGAIN_S = 1.0
 REPORT_S = 4.0
 NAMES_SHOWN = 8
 
@@ -56,7 +54,7 @@ class Releases:
 
     def __init__(self, node: Node) -> None:
         self._node = node
-        self._questions = PeerRequests[Signed](node, ASK_AGAIN_S)
+        self._requests = PeerRequests[Signed](node)
         self._upgraded = asyncio.Event()
         node.read(AskRelease, self._asked)
         node.read(ReleaseReport, self._reported)
@@ -70,7 +68,7 @@ class Releases:
     def _reported(self, message: Message, turn: Turn) -> None:
         release = decode(message.body, ReleaseReport).release
         if release.isascii() and release.isprintable():  # it is shown at terminals
-            self._questions.answered(message.sender, message.evidence)
+            self._requests.answered(message.sender, message.sender, message.evidence)
 
     def _saved_upgrade(self) -> None:
         self._upgraded.set()
@@ -86,7 +84,8 @@ class Releases:
         async def polled(member: KnownMember) -> _Polled:
             if member.account not in reached:
                 return _Polled(member, False, None)
-            return _Polled(member, True, await self._questions.ask(member.account, question, member.account, REPORT_S))
+            report = await self._requests.ask(Outgoing(member.account, question), member.account, REPORT_S)
+            return _Polled(member, True, report)
 
         return await asyncio.gather(*(polled(one) for one in node.members.all() if not (one.is_user or one.removed_ms)))
 
@@ -120,8 +119,7 @@ class Releases:
             node.network, protocol, reports, tuple(one.member.account for one in polled if not one.signed)
         )
         self._upgraded.clear()
-        message = Outgoing(node.ports.chain.address, transaction)
-        answer = await node.part(LedgerClient).ask(message, node.node_id + value_digest(transaction), Answer)
+        answer = await node.part(LedgerClient).submit(transaction, node.node_id + value_digest(transaction))
         if answer is not None and answer.status != Status.OK:
             why = f"the ledger does not find its {answer.detail} ready" if answer.status == Status.NOT_READY else ""
             fix = "see quorate ledger status, and compare the clocks; then try again"

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from cachetools import FIFOCache
+
 from quorate.errors import NoNetwork
 from quorate.ledger.reputation import SCORING, scorer
-from quorate.messaging.envelopes import Message, Outgoing
+from quorate.messaging.envelopes import Message
 from quorate.model.codec import decode, type_tag_in
 from quorate.model.dispute import Refuted
 from quorate.model.evidence import Proven
@@ -16,30 +18,32 @@ from quorate.model.units import DIGEST_BYTES, NodeId
 from quorate.node.ledger_client import LedgerClient
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
+from quorate.node.peer_requests import PeerRequests
 
 TRIES = 3
 HELD_MAX = 16 * PAGE_EVENTS
 
 
 class ScoreReader:
-    """Belongs to one node. It asks through the node's `purse`."""
+    """Belongs to one node."""
 
     def __init__(self, node: Node, ledger: LedgerClient) -> None:
         self._node = node
         self._ledger_client = ledger
-        self._pages: dict[bytes, dict[int, bytes]] = {}
+        self._pages: dict[bytes, FIFOCache[int, bytes]] = {}
         """For each open question, the events that have come meanwhile, by their places."""
         node.read(Proven, self._proven)
-        node.read(ScoreNews, self._told)
+        self._requests = PeerRequests[ScoreNews](node)
+        self._requests.listen(ScoreNews, lambda news: news.nonce)
 
     async def page(self, start: int) -> ScoreFeed:
         """Raises NoNetwork if the ledger does not answer, or does not prove what it says."""
         node = self._node
         ask = AskScores(node.network, start, node.ports.entropy.draw(DIGEST_BYTES))
-        events = self._pages[ask.nonce] = {}
+        events = self._pages[ask.nonce] = FIFOCache[int, bytes](HELD_MAX)
         try:
             for _ in range(TRIES):
-                news = await self._ledger_client.ask(Outgoing(node.ports.chain.address, ask), ask.nonce, ScoreNews)
+                news = await self._ledger_client.query(self._requests, ask, ask.nonce)
                 if news is None:
                     break
                 if events.keys() >= set(news.places):
@@ -68,10 +72,4 @@ class ScoreReader:
         proven = self._node.transactions.proven(message) if self._pages else None
         if proven is not None and type_tag_in(proven.event) in SCORING:
             for events in self._pages.values():
-                events[proven.index] = proven.event
-                if len(events) > HELD_MAX:
-                    del events[next(iter(events))]
-
-    def _told(self, message: Message, turn: Turn) -> None:
-        news = decode(message.body, ScoreNews)
-        self._ledger_client.heard(message.sender, news.nonce, news)
+                events.setdefault(proven.index, proven.event)

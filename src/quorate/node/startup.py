@@ -24,7 +24,7 @@ async def start(config: NodeConfig, node: Node) -> None:
     """The admission endpoint renews without the mesh and the ledger, so a network comes back after all certificates
     have expired."""
     papers, desk = papers_of(config), config.desk_listen or config.desk
-    authority = next((role for role in node.roles if isinstance(role, AuthorityRole)), None)
+    authority = node.role(AuthorityRole)
     ask = (
         partial(answer, authority) if authority else partial(call_authority, desk, fingerprint_of(papers.authority_pem))
     )

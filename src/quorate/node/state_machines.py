@@ -8,13 +8,13 @@ their remains are left, and after a year nothing (`RetentionRule`).
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import takewhile
 from typing import Generic, NamedTuple, TypeVar
 
 import msgspec
+from cachetools import FIFOCache
 
 from quorate.model.evidence import Signed
 from quorate.model.units import Digest, Millis
@@ -92,7 +92,7 @@ class Machines(Generic[State, Event, Effect]):
         self._node = node
         self._carry_out = carry_out
         self._changed = changed
-        self._ended: OrderedDict[bytes, State] = OrderedDict()
+        self._ended = FIFOCache[bytes, State](ENDED_IN_MEMORY_MAX)
         self._ended_tag = f"ended_{machine.noun}"
         self._rows = node.expiry_index.rows
         node.keep(machine.noun, self.tick, self.restore)
@@ -163,8 +163,6 @@ class Machines(Generic[State, Event, Effect]):
             turn.ended[self.machine.noun, key] = partial(self._note_end, key, *self._needs(state))
         if is_over:
             turn.put(self._ended, key, state)
-            if len(self._ended) > ENDED_IN_MEMORY_MAX:
-                self._ended.popitem(last=False)
         else:
             turn.put(self.live, key, state)
         turn.due[self.machine.noun, key] = partial(self.machine.deadline, state)

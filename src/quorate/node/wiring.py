@@ -1,4 +1,4 @@
-"""Makes a node from its configuration. Only this file names concrete adapters and roles."""
+"""Makes a node from its configuration. Only files of this name may name concrete adapters."""
 
 from __future__ import annotations
 
@@ -38,7 +38,6 @@ from quorate.execute.models.workers import ModelWorker
 from quorate.execute.native.engine import OfferedScripts
 from quorate.execute.native.store import NativeStore
 from quorate.execute.parties.task import RUNS_PLANS
-from quorate.execute.parties.workers import JailedParties
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.runtimes.store import RuntimeStore
@@ -60,7 +59,9 @@ from quorate.node.config import BUCKET_KEY, NodeConfig, load_genesis
 from quorate.node.home import is_local
 from quorate.node.node import Node
 from quorate.node.packages import lend_runtime_package
+from quorate.node.plugins import LocalWorkers
 from quorate.node.ports import Ports
+from quorate.node.products import CONTRACT_PLUGIN, PROVIDER_PLUGINS, WORKER_PLUGINS
 from quorate.node.releases import Releases
 from quorate.node.role import Role
 from quorate.node.roles.authority.role import AuthorityRole, Office
@@ -77,7 +78,6 @@ from quorate.node.roles.sequencer import Sequencer
 from quorate.node.trust_store import TrustStore
 from quorate.ports import Store
 from quorate.privacy.tiers import tier_prices
-from quorate.products.services.runtime.workers import app_runners
 
 if TYPE_CHECKING:
     from quorate.enclave.launcher import Launcher
@@ -136,10 +136,11 @@ def _ports(config: NodeConfig, genesis: Genesis, identity: Identity) -> Ports:
 
 
 def _requester(config: NodeConfig, node: Node) -> Requester:
-    role = Requester(node, config.device_class, Path(config.home), config.region)
-    node.package_sources.append(WheelRelay(role, NativeStore().files).read_range)
+    workers = None
     if config.runs_jobs and "provider" not in config.roles and tiers_of(config.device_class):
-        role.here.provider_resources = _provider_resources(msgspec.structs.replace(config, sim_enclave=False), node)
+        workers = _provider_resources(msgspec.structs.replace(config, sim_enclave=False), node)
+    role = Requester(node, node.part(CONTRACT_PLUGIN), config.device_class, Path(config.home), config.region, workers)
+    node.package_sources.append(WheelRelay(role, NativeStore().files).read_range)
     return role
 
 
@@ -182,12 +183,11 @@ def _provider_resources(config: NodeConfig, node: Node) -> ProviderResources:
             offer, capabilities=shown, tiers=tier_prices((*shown, RUNS_PLANS, SIM_ENCLAVE), config.tier_per_mille)
         )
 
-    papers = TrustStore(Path(config.home))
-    parties, apps = JailedParties(settings), None if profile else app_runners(settings, runtimes, artefacts)
-    prover, prices = _prover(config, node), config.hosting_micro
-    return ProviderResources(
-        engine, seal_key, measure, runtimes, parties, enclave, sold, papers, prover, apps, prices, native
-    )
+    local = LocalWorkers(config, seal_key, settings, runtimes, artefacts)
+    plugins = PROVIDER_PLUGINS + tuple(partial(make, local) for make in WORKER_PLUGINS)
+    credentials = TrustStore(Path(config.home))
+    prover = _prover(config, node)
+    return ProviderResources(engine, seal_key, measure, runtimes, enclave, sold, credentials, prover, native, plugins)
 
 
 def _prover(config: NodeConfig, node: Node) -> ProverProcesses | None:
@@ -230,7 +230,8 @@ def _resources_on_ray(config: NodeConfig, node: Node, seal_key: SealKey, setting
         # An actor has one CPU, whatever this machine has.
         return msgspec.structs.replace(offer, capabilities=offer.capabilities + engine.capabilities, cpu_cores=1)
 
-    return ProviderResources(engine, seal_key, measure, None, credentials=TrustStore(Path(config.home)))
+    credentials = TrustStore(Path(config.home))
+    return ProviderResources(engine, seal_key, measure, credentials=credentials, plugins=PROVIDER_PLUGINS)
 
 
 def _authority(config: NodeConfig, node: Node) -> AuthorityRole:

@@ -11,9 +11,11 @@ from tests.support.values import made
 
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, MalformedBytes
+from quorate.ledger.transactions import TRANSACTIONS
 from quorate.messaging.batch_signatures import BatchSignatures
-from quorate.messaging.envelopes import Directory, EnvelopeCodec, Outgoing
-from quorate.messaging.registry import PLAIN, TRANSACTIONS
+from quorate.messaging.envelopes import EnvelopeCodec, Outgoing
+from quorate.messaging.evidence_verifier import Directory
+from quorate.messaging.registry import PLAIN
 from quorate.model.assignment import Ack, Started
 from quorate.model.codec import Value, decode, encode
 from quorate.model.evidence import Envelope, Hello, Plain

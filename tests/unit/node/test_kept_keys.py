@@ -13,7 +13,8 @@ from quorate.adapters.storage.memory import MemoryStore
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, WorldError
 from quorate.messaging.batch_signatures import BatchSignatures
-from quorate.messaging.envelopes import Directory, EnvelopeCodec
+from quorate.messaging.envelopes import EnvelopeCodec
+from quorate.messaging.evidence_verifier import Directory
 from quorate.model.evidence import Signed
 from quorate.model.identity import Suite
 from quorate.model.signature import Stamp

@@ -14,7 +14,8 @@ from quorate.ledger.blocks import Block
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.signers import Signers
 from quorate.messaging.batch_signatures import VERIFIED_MAX, BatchSignatures
-from quorate.messaging.envelopes import Directory, EnvelopeCodec, Outgoing
+from quorate.messaging.envelopes import EnvelopeCodec, Outgoing
+from quorate.messaging.evidence_verifier import Directory
 from quorate.model.codec import Value, decode, encode
 from quorate.model.evidence import Envelope, Plain
 from quorate.model.transaction import Answer, TransferCredits

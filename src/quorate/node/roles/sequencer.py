@@ -15,8 +15,9 @@ from quorate.ledger.blocks import (
     next_context,
     produce,
 )
-from quorate.ledger.rule import AuthenticatedTx, read_transaction
+from quorate.ledger.rule import AuthenticatedTx
 from quorate.ledger.state import State
+from quorate.ledger.transactions import read_transaction
 from quorate.model.codec import Value
 from quorate.model.evidence import Signed
 from quorate.model.transaction import NOT_NOW

@@ -41,9 +41,10 @@ from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.role import Role
 from quorate.products.services.client.log_lines import lines_of_reads
+from quorate.products.services.node.host.service_host import ServiceHost
 from quorate.products.services.node.proxy import static_sites
 from quorate.products.services.node.proxy.backend import NAMES_PER_S, NetworkBackend
-from quorate.products.services.node.proxy.upstream import Inquiries, Upstream
+from quorate.products.services.node.proxy.upstream import Upstream
 from quorate.products.services.rules.backend import Served, mark_of
 
 PROVIDERS = tuple(f"p{number:02}" for number in range(4))
@@ -59,7 +60,7 @@ class Forger(Role):
 
     def __init__(self, node: Node) -> None:
         provider: Any = node.roles[0]
-        self.own, self.key, self.asked = node.node_id, provider.keeper.slot_key, dict[bytes, AskRead]()
+        self.own, self.key, self.asked = node.node_id, provider.plugin(ServiceHost).slot_key, dict[bytes, AskRead]()
         node.read(AskRead, lambda letter, turn: self.asked.update({(ask := decode(letter.body, AskRead)).nonce: ask}))
 
     def end_of_turn(self, turn: Turn) -> None:
@@ -113,9 +114,9 @@ async def asked(service: WorldService, member: NodeId, question: AskRead | AskSi
     """As a node that keeps to no rule of gateways."""
     node = service.world.computers[FOUNDER].node
     visited = Upstream(node, service.record, lambda visited: None)
-    with node.part(Inquiries).opened(visited, question.nonce) as inquiry:
+    with visited.request(question.nonce) as request:
         visited.tell([member], question)
-        answer = await inquiry.answer(node.now() + 5_000)
+        answer = await request.answer(5_000)
     assert answer is not None
     return answer[1]
 
@@ -306,7 +307,7 @@ def test_a_site_survives_a_dead_member_and_a_liar_and_changes_whole(monkeypatch:
         await asyncio.sleep(0.1)
         assert [await get(world), await get(world, "/a/large")] == [(200, b"two"), (404, b"gone")]
         assert await whole(download) == (200, LARGE)
-        assert front_of(world)._sites._bytes <= 600_000
+        assert front_of(world)._sites._pieces.currsize <= 600_000
         await service.release()
         assert await get(world) == (200, b"0")
         await dead.start()

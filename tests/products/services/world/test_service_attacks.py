@@ -22,6 +22,7 @@ from quorate.model.service_replication import MessageSent, SlotOpened
 from quorate.model.service_slot import MessageSlot, SeatSignature, ServiceLetter, ServiceMessage, SignedLead, SlotLead
 from quorate.model.web import WebHeader, WebRequest
 from quorate.products.services.node.host import uploads
+from quorate.products.services.node.host.service_host import ServiceHost
 from quorate.products.services.node.records import ServiceRecords
 from quorate.products.services.rules.inter_service_messages import letter_message, named_letter
 
@@ -124,7 +125,7 @@ def test_the_members_of_an_ended_service_write_no_more_letters_under_its_name() 
         for number in (7, 8):  # after the first at the latest, the receiver has asked the ledger
             before = await book.check()
             named = named_letter(shop.key, ServiceLetter(shop.service, number, "book", b"forged"))
-            signature = SeatSignature(shop.record.leader, shop.leader.role.keeper.slot_key.sign(named))
+            signature = SeatSignature(shop.record.leader, shop.leader.role.plugin(ServiceHost).slot_key.sign(named))
             book.tell(book.record.leader, MessageSent(book.service, letter_message(shop.record, named, [signature])))
             await asyncio.sleep(1)
         assert await book.check() == before
@@ -152,7 +153,7 @@ def test_the_old_member_of_an_ended_service_cannot_keep_its_name_for_letters(bus
         for number in (7, 8):
             before = await book.check()
             named = named_letter(shop.key, ServiceLetter(shop.service, number, "book", b"forged"))
-            signature = SeatSignature(old.leader, shop.leader.role.keeper.slot_key.sign(named))
+            signature = SeatSignature(old.leader, shop.leader.role.plugin(ServiceHost).slot_key.sign(named))
             for sender in (replace(old, service=blob_digest(b"none")), old)[not busy :]:
                 book.tell(book.record.leader, MessageSent(book.service, letter_message(sender, named, [signature])))
                 await asyncio.sleep(0.1)
@@ -178,7 +179,7 @@ def test_an_old_record_does_not_make_former_members_begin_a_second_history() -> 
             service.tell(member.node_id, value)
             await asyncio.sleep(0.5)
         assert member.node.part(ServiceRecords).proof_of(old) is not None
-        assert not member.role.keeper.services
+        assert not member.role.plugin(ServiceHost).services
 
     hosted(story, providers=1)
 

@@ -25,6 +25,7 @@ from quorate.model.units import NodeId
 from quorate.model.web import sentence
 from quorate.products.services.node.host import replica, state_transfer
 from quorate.products.services.node.host.hosted_service import HostedService
+from quorate.products.services.node.host.service_host import ServiceHost
 from quorate.products.services.node.records import ServiceRecords
 
 
@@ -62,13 +63,13 @@ def test_only_members_and_the_gateway_get_a_message_and_no_letter_shows_program_
 
 def signed_terms(member: Computer) -> set[int]:
     """From now on it gets the term of each result that the member signs."""
-    terms, key = set[int](), member.role.keeper.slot_key
+    terms, key = set[int](), member.role.plugin(ServiceHost).slot_key
 
     def sign(value: Any) -> bytes:
         terms.update([value.term] if isinstance(value, SlotResult) else [])
         return key.sign(value)
 
-    for kept in member.role.keeper.services.values():
+    for kept in member.role.plugin(ServiceHost).services.values():
         kept.place.key = SimpleNamespace(sign=sign)
     return terms
 
@@ -215,7 +216,7 @@ def test_a_member_that_catches_up_is_neither_held_nor_filled_by_one_liar(
                 return HistoryPart((encode(entry),), 0)
             return HistoryPart(kept.history.part(ask).entries[:1], 0)
 
-        liar.role.keeper.questions.add(AskHistory, history, for_members=True)
+        liar.role.plugin(ServiceHost).questions.add(AskHistory, history, for_members=True)
         for computer in (service.leader, other):
             await computer.kill()
         await behind.start()

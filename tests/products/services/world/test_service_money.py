@@ -13,6 +13,7 @@ from tests.world.genesis import FOUNDER
 from tests.world.hosts import WorldService, opened, visit
 from tests.world.world import World, play
 
+from quorate.api.endpoints.drain import LEAVING
 from quorate.errors import JobsUnderWay
 from quorate.hosting.chain import message_id
 from quorate.hosting.money import DAY_USED
@@ -21,6 +22,7 @@ from quorate.model.service_replication import MessageSent
 from quorate.model.units import HOUR_MS
 from quorate.node.config import HOSTING_MICRO
 from quorate.products.services.node.host.billing import ServiceBills
+from quorate.products.services.node.host.service_host import ServiceHost
 from quorate.products.services.rules import billing
 
 MINUTE_MICRO = HOSTING_MICRO[0]
@@ -51,7 +53,7 @@ def test_a_lying_leader_gets_no_more_than_the_others_and_the_last_bill_brings_th
     async def story(world: World) -> None:
         service = await opened(world)
         await service.send(b"hello")
-        bills: ServiceBills = service.leader.role.keeper._bills
+        bills: ServiceBills = service.leader.role.plugin(ServiceHost)._bills
         watch = bills._handlers[service.service].watch
         honest = watch.proposal
         watch.proposal = lambda *seen: replace(honest(*seen), minutes=1_000)  # type: ignore[method-assign]
@@ -81,7 +83,7 @@ def test_a_member_that_was_away_is_not_paid_and_one_with_a_seat_cannot_leave(mon
         assert unpaid == [away.node_id]
         await away.start()
         with pytest.raises(JobsUnderWay, match="nobody has taken its seat in book"):
-            await staying.life.begin(staying.handlers["leaving"].leave())
+            await staying.life.begin(staying.handlers[LEAVING].leave())
 
     play(story, providers=4, hosts=True, longest_s=1_000)
 
@@ -126,7 +128,7 @@ def test_load_brings_a_copy_and_quiet_takes_it_away() -> None:
     async def story(world: World) -> None:
         service = await opened(world, members=1, terms=made(ServiceTerms, copies_max=1, spend_day_micro=10**6))
         leader = service.leader
-        meter = leader.role.keeper.reading._of(service.kept(leader)).meter
+        meter = leader.role.plugin(ServiceHost).reading._of(service.kept(leader)).meter
         meter.change(1, leader.node.now())  # a read that takes long
         await until(lambda: service.record.copies, 80)
         meter.change(-1, leader.node.now())

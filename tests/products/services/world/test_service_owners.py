@@ -48,6 +48,7 @@ from quorate.products.services.client import services as owning
 from quorate.products.services.client.hosting_options import HostingWish
 from quorate.products.services.client.services import Services
 from quorate.products.services.node.host.chunk_store import ChunkStore
+from quorate.products.services.node.host.service_host import ServiceHost
 from quorate.products.services.runtime.runner import AppEnd
 from quorate.receipt.service import check_service_receipt, service_receipt_file
 
@@ -233,7 +234,7 @@ def test_the_kind_of_a_refusal_blames_the_app_and_its_words_do_not() -> None:
         await (services := services_of(world)).serve(ONE, "book", HostingWish(members=1))
         with pytest.raises(errors.BadScript, match="it does not start: it is broken; fix"):
             await services.serve(BROKEN, "book")
-        (await seated(world))[0].role.keeper.questions.add(AskPrepared, declined)
+        (await seated(world))[0].role.plugin(ServiceHost).questions.add(AskPrepared, declined)
         with pytest.raises(errors.NotServing, match="the disk of this member is full"):
             await services.serve(TWO, "book")
 
@@ -365,7 +366,7 @@ def test_a_release_that_is_no_folder_or_hides_its_size_never_runs_and_ends_no_me
 
 def lie(computer: Any) -> None:
     """It invents its head, the replies in its history, and what it signs."""
-    questions, node, forged = computer.role.keeper.questions, computer.node, sentence(200, "forged")
+    questions, node, forged = computer.role.plugin(ServiceHost).questions, computer.node, sentence(200, "forged")
 
     def forge(entry: SlotEntry) -> SlotEntry:
         slot = replace(entry.slot, time_ms=entry.slot.time_ms + 1)
@@ -395,10 +396,12 @@ def test_a_replay_gives_the_state_after_a_message_whatever_one_member_says(tmp_p
         await services.serve(TWO, "book")
         await asyncio.gather(*(services.send("book", b"b") for _ in range(4)))
         first = (await seated(world))[0]
-        honest = first.role.keeper.questions._answers["ask_attested"]
+        honest = first.role.plugin(ServiceHost).questions._answers["ask_attested"]
         lie(first)
         assert (await services.receipt("book", 1)).reply.body == b"1 a"
-        first.role.keeper.questions._answers["ask_attested"] = honest  # so that it is the first to be asked for history
+        first.role.plugin(ServiceHost).questions._answers["ask_attested"] = (
+            honest  # so that it is the first to be asked for history
+        )
         assert [line.status for line in await services.logs("book")] == [200, 200, 500, *[200] * 5]
         with patch.object(replay, "PRUNE_PIECES", 1):
             whole = await services.replay("book")

@@ -23,6 +23,7 @@ from quorate.model.service_replication import MessageSent
 from quorate.model.service_slot import SeatSignature, ServiceLetter
 from quorate.products.services.node.host import replica, service_host, view_change
 from quorate.products.services.node.host.rows import PIECE, RECORD, SEALED_KINDS, UNSENT
+from quorate.products.services.node.host.service_host import ServiceHost
 from quorate.products.services.node.member_calls import MemberCalls
 from quorate.products.services.rules.inter_service_messages import letter_message, named_letter
 from quorate.products.services.rules.sealed_calls import answer_in, sealed_call
@@ -286,7 +287,9 @@ def test_two_members_cannot_write_a_letter_for_their_service() -> None:
     async def story(world: World) -> None:
         shop, book = await opened(world, "shop"), await opened(world, "book")
         named = named_letter(shop.key, ServiceLetter(shop.service, 7, "book", b"forged"))
-        signatures = [SeatSignature(one.node_id, one.role.keeper.slot_key.sign(named)) for one in shop.followers]
+        signatures = [
+            SeatSignature(one.node_id, one.role.plugin(ServiceHost).slot_key.sign(named)) for one in shop.followers
+        ]
         for count, effects in ((2, 0), (3, 1)):
             message = letter_message(shop.record, named, signatures[:count])
             book.tell(book.record.leader, MessageSent(book.service, message))

@@ -11,6 +11,8 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from quorate.products.shares.node.engine import PartyHost
+
 pytest.importorskip("numpy", reason="needs the extra [shares]")
 
 import numpy as np
@@ -350,7 +352,7 @@ def test_places_that_got_other_owners_share_no_seed_and_keys_open_in_one_agreeme
 def test_after_a_lie_of_one_operator_the_proposer_gets_no_share_and_no_digest_of_a_message() -> None:
     async def story(world: World) -> None:
         made = await joined_study(world)
-        world.computers["p00"].role._parties.attempt = lying(LIARS["additive_error"])
+        world.computers["p00"].role.plugin(PartyHost).workers.attempt = lying(LIARS["additive_error"])
         with pytest.raises(errors.SessionFailed):
             await made.finished(["b"], LEFT)
         shares, logs = await left_for_the_proposer(made, (await made.client.list())[0].job)

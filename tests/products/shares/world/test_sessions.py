@@ -10,6 +10,8 @@ from typing import Any
 
 import pytest
 
+from quorate.products.shares.node.engine import PartyHost
+
 pytest.importorskip("numpy", reason="shares need the extra [shares]")
 
 from msgspec.structs import replace
@@ -124,7 +126,7 @@ def test_parties_and_other_guests_share_the_memory_of_the_offer() -> None:
 @pytest.mark.parametrize(("lie", "finding"), [("different_shares", "pair"), ("masked_opening", "liar")])
 def test_no_forged_record_clears_the_liar(lie: str, finding: str) -> None:
     async def story(world: World) -> None:
-        world.computers["p00"].role._parties.attempt = ATTEMPTS[lie]
+        world.computers["p00"].role.plugin(PartyHost).workers.attempt = ATTEMPTS[lie]
         evidence = await world.customers[0].shares.evidence(await failed(world, 5))
         place = evidence.operators.index(ROGUE) + 1
         own, peers = records_of(evidence.logs)[place], [peer for peer in (1, 2, 3) if peer != place]
@@ -232,7 +234,7 @@ def test_nobody_is_blamed_for_shares_that_do_not_fit_together(monkeypatch: pytes
 def test_a_provider_whose_party_cannot_run_withdraws_the_tier() -> None:
     async def story(world: World) -> None:
         role = world.computers["p00"].role
-        role._parties.lack = "numpy does not load"
+        role.plugin(PartyHost).workers.lack = "numpy does not load"
         watching = asyncio.create_task(role._watch_runtimes())
         await asyncio.sleep(5)
         watching.cancel()
@@ -338,7 +340,7 @@ def test_a_repeated_nonce_does_not_repeat_the_coins(defended: bool, monkeypatch:
 
     async def story(world: World) -> None:
         client = world.customers[0]
-        world.computers["p00"].role._parties.attempt = lying(liar)
+        world.computers["p00"].role.plugin(PartyHost).workers.attempt = lying(liar)
         meddle(world, lambda frame: [] if errors and head_of(frame).attempt == 1 else [frame])
         job = await world.submit(draft_of(plan, [X, Y]))
         places.append(client.operators_of(job).index(ROGUE) + 1)

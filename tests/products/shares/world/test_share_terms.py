@@ -11,6 +11,8 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from quorate.products.shares.node.engine import PartyHost
+
 pytest.importorskip("numpy", reason="needs the extra [shares]")
 
 from tests.support.long_mode import sample
@@ -49,7 +51,7 @@ def gives_wrong_shares(world: World, name: str) -> None:
         ended = attempt(*given)
         return replace(ended, result=wrong_result(ended.result))
 
-    world.computers[name].role._parties.attempt = lying
+    world.computers[name].role.plugin(PartyHost).workers.attempt = lying
 
 
 def delivers_after(world: World, name: str, seconds: float) -> None:
@@ -209,7 +211,7 @@ def test_a_forced_settlement_needs_two_posted_results(posting: int, reason: str)
 
 def test_a_failed_session_costs_attempt_fees_and_is_tried_again_with_fresh_shares() -> None:
     async def story(world: World) -> None:
-        client, jobs, parties = world.customers[0], list[str](), world.computers["p00"].role._parties
+        client, jobs, parties = world.customers[0], list[str](), world.computers["p00"].role.plugin(PartyHost).workers
         parties.attempt = lambda *given: PartyEnded() if len(jobs) < 4 else attempt(*given)
         with pytest.raises(SessionFailed, match=r"attempt 2 of 2: .*operator-0.*quorate shares blame"):
             await client.run(product(), 2, lambda job, operators: jobs.append(job))

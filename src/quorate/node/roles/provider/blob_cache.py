@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import OrderedDict
+from cachetools import FIFOCache, LRUCache
 
 from quorate.model.claim import INLINE_BYTES_MAX
 from quorate.model.units import Digest, NodeId
@@ -18,8 +18,8 @@ class BlobCache:
 
     def __init__(self, node: Node) -> None:
         self._node = node
-        self._held: OrderedDict[bytes, bytes] = OrderedDict()
-        self._seen: OrderedDict[bytes, None] = OrderedDict()
+        self._held = LRUCache[bytes, bytes](HELD_MAX)
+        self._seen = FIFOCache[bytes, None](SEEN_MAX)
 
     def at_hand(self, digest: Digest) -> bool:
         """Whether a run can surely have this blob without waiting for a peer. `sound` mends it if that is no longer
@@ -30,8 +30,6 @@ class BlobCache:
         """Keeps a blob in memory if it is small."""
         if len(data) <= INLINE_BYTES_MAX and digest not in self._held:
             self._held[digest] = data
-            if len(self._held) > HELD_MAX:
-                self._held.popitem(last=False)
 
     def in_memory(self, digest: Digest) -> bytes | None:
         return self._held.get(digest)
@@ -39,18 +37,12 @@ class BlobCache:
     async def get(self, digest: Digest) -> bytes | None:
         held = self._held.get(digest)
         if held is not None:
-            self._held.move_to_end(digest)
             return held
         data = await self._node.ports.blobs.get(digest)
         if data is not None:
             self.hold(digest, data)
-            self._see(digest)
+            self._seen.setdefault(digest, None)
         return data
-
-    def _see(self, digest: Digest) -> None:
-        self._seen[digest] = None
-        if len(self._seen) > SEEN_MAX:
-            self._seen.popitem(last=False)
 
     async def sound(self, digest: Digest, source: NodeId) -> bytes | None:
         """The blob. If the local copy is corrupt, reading removes it, and the blob is fetched again, first from

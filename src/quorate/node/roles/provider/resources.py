@@ -1,4 +1,4 @@
-"""What only a provider has."""
+"""The engine, keys and plugins of a provider."""
 
 from __future__ import annotations
 
@@ -8,14 +8,13 @@ from typing import TYPE_CHECKING, NamedTuple
 from quorate.crypto.wrapping import SealKey
 from quorate.execute.engine import Engine
 from quorate.execute.native.engine import OfferedScripts
-from quorate.execute.parties.task import PartyWorkers
 from quorate.execute.runtimes.store import RuntimeStore
 from quorate.model.offer import Offer
-from quorate.node.config import HOSTING_MICRO
+from quorate.node.node import Node
+from quorate.node.plugins import ProviderPlugin
 from quorate.node.roles.provider.functions import SoldFunctions
 from quorate.node.roles.provider.proof_queue import Prover
 from quorate.node.trust_store import TrustStore
-from quorate.products.services.runtime.runner import AppRunner
 
 if TYPE_CHECKING:
     from quorate.enclave.launcher import Launcher
@@ -23,21 +22,18 @@ if TYPE_CHECKING:
 
 class ProviderResources(NamedTuple):
     """An engine for guests, the private key that opens their inputs, and `measure`, which makes the offer from a
-    self-test. `runtimes` has those that the operator installs. `parties` compute on shares.
-    With `apps`, it keeps services, at the `hosting_micro` of a `HostingOffer`."""
+    self-test. `runtimes` has those that the operator installs. Only the provider's role makes the `plugins`."""
 
     engine: Engine
     seal_key: SealKey
     measure: Callable[[Engine], Awaitable[Offer]]
     runtimes: RuntimeStore | None = None
-    parties: PartyWorkers | None = None
     enclave: Launcher | None = None
     functions: SoldFunctions | None = None
     credentials: TrustStore | None = None
     prover: Prover | None = None
-    apps: Callable[[], AppRunner] | None = None
-    hosting_micro: tuple[int, int, int] = HOSTING_MICRO
     native: OfferedScripts | None = None
+    plugins: tuple[Callable[[Node], ProviderPlugin | None], ...] = ()
 
     def installed(self, memory_bytes: int) -> tuple[str, ...]:
         """The capabilities of the runtimes that are there now, for guests with this much memory."""

@@ -1,7 +1,5 @@
 """A provider's role: makes offers, checks assignments, runs guests in the jail, and makes claims (protocol messages 1
-and 5 to 10).
-
-Longer than 500 lines because it is the one place that joins the parts of this folder to the effects of a lease."""
+and 5 to 10)."""
 
 from __future__ import annotations
 
@@ -10,7 +8,7 @@ import contextlib
 import logging
 from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 
@@ -18,7 +16,6 @@ from quorate.crypto.digests import blob_digest, body_digest
 from quorate.crypto.sealed_backups import seal_backup
 from quorate.errors import WorldError
 from quorate.execute.arrays import Arrays
-from quorate.execute.parties.task import RUNS_PLANS
 from quorate.jobs.member import lease
 from quorate.jobs.member.lease import LeaseEvent, LeaseState
 from quorate.jobs.member.state import LeaseStage, brief_of
@@ -64,6 +61,7 @@ from quorate.node.blob_fetcher import Allowance
 from quorate.node.fault_log import ends_node
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
+from quorate.node.plugins import ProviderPlugin
 from quorate.node.role import MessageHandler, Role, RoleCondition
 from quorate.node.roles.provider.assignment_checks import policy_refusal, refusal_of
 from quorate.node.roles.provider.blob_cache import BlobCache
@@ -87,11 +85,9 @@ from quorate.node.roles.provider.stale_leases import StaleLeases
 from quorate.node.roles.provider.wheels import MemberWheels
 from quorate.node.state_machines import Machines
 from quorate.node.telemetry.meters import by_stage
-from quorate.products.contracts.node.state_retention import hold_head_after, hold_until_newer_head
-from quorate.products.services.node.host.service_host import ServiceHost
-from quorate.products.shares.node.engine import WithSessions
 
 log = logging.getLogger("quorate.node")
+Plugin = TypeVar("Plugin", bound=ProviderPlugin)
 
 RUNTIMES_LOOK_S = 0.5
 
@@ -101,88 +97,81 @@ class Provider(Role):
 
     name = "provider"
 
-    def __init__(self, node: Node, provider_resources: ProviderResources) -> None:
+    def __init__(self, node: Node, resources: ProviderResources) -> None:
         self.node = node
-        self.engine, self._seal_key, self._measure, self._runtimes, self._parties = provider_resources[:5]
-        self._provider_resources = provider_resources
-        self._sold = provider_resources.functions
-        self._showing = (
-            CredentialPublisher(node, provider_resources.credentials) if provider_resources.credentials else None
-        )
-        self.enclave = EnclaveHost(node, provider_resources.enclave) if provider_resources.enclave else None
-        self.keeper = (
-            ServiceHost(node, provider_resources.seal_key, provider_resources.apps, provider_resources.hosting_micro)
-            if provider_resources.apps
-            else None
-        )
+        self.engine = resources.engine
+        self._seal_key = resources.seal_key
+        self._resources = resources
+        self._sold = resources.functions
+        self._credentials = CredentialPublisher(node, resources.credentials) if resources.credentials else None
+        self.enclave = EnclaveHost(node, resources.enclave) if resources.enclave else None
+        self._plugins = [plugin for make in resources.plugins if (plugin := make(node))]
         self.promise: OfferPublisher
         self.runs: Runs
         self.held = BlobCache(node)
         self.earning = PayeeChannels(node, lambda: self.leases, self._closed, lambda state: self.pulses.paid(state))
         self._spans = LeaseSpans(node)
         self.leases = Machines(node, LEASE, self._carry_out, self._changed)
-        self._quiet = StaleLeases(node, self.leases.live, self._post)
-        self.proving = ProofQueue(node, self.held, provider_resources.prover, self.leases.step)
+        self._stale_leases = StaleLeases(node, self.leases.live, self._post)
+        self.proving = ProofQueue(node, self.held, resources.prover, self.leases.step)
         node.telemetry.read["quorate_leases_open"] = lambda: by_stage(LeaseStage, self.leases.live.values())
         node.telemetry.read["quorate_workers"] = lambda: self.promise.offer.slots
         self.prices = OwnPrices(node, self._busy, lambda prices, turn: self.promise.offer_prices(prices, turn))
         self.answers = Answers(node, self._seller, lambda offer: self.promise.has_made(offer))
         self.briefs = Briefs()
         self.ways = Ways(node, self.leases.live, self.earning, self.answers, lambda: self.promise.offer)
-        self.friends = self.ways.favours.friends
         self.pulses = JobHeartbeats(
             node, self.leases.live, lambda key: self.runs.glimpse(key), lambda key: self.runs.is_fetching(key)
         )
         node.data.needs.append(self._data_in_use)
         self._forget_briefs = node.alarm("briefs", self._forget_old_briefs)
 
+    def plugin(self, kind: type[Plugin]) -> Plugin | None:
+        return next((plugin for plugin in self._plugins if isinstance(plugin, kind)), None)
+
     async def open(self) -> None:
         await self.engine.start()
         if self.enclave is None:
-            measured = await self._measure(self.engine)
+            measured = await self._resources.measure(self.engine)
         else:
-            measured, _ = await asyncio.gather(self._measure(self.engine), self.enclave.open())
+            measured, _ = await asyncio.gather(self._resources.measure(self.engine), self.enclave.open())
             measured = msgspec.structs.replace(measured, enclave=self.enclave.launcher.offer)
-        if self._parties is not None:
-            self.engine = WithSessions(self.engine, self._parties, self.node.ports, measured)
+        for plugin in self._plugins:
+            self.engine = plugin.wrap(self.engine, measured)
+            measured = plugin.extend(measured)
         if self._sold is not None:
             measured = msgspec.structs.replace(measured, functions=await self._sold.survey())
-        if self._showing is not None:
-            measured = msgspec.structs.replace(measured, credentials=await self._showing.digests())
-        if self.keeper is not None:
-            measured = msgspec.structs.replace(measured, hosting=self.keeper.offer)
+        if self._credentials is not None:
+            measured = msgspec.structs.replace(measured, credentials=await self._credentials.digests())
         self.promise = OfferPublisher(
             self.node, self.prices.open(measured, self.proving.known_prices()), self._installed(measured)
         )
         arrays = Arrays(self.engine, self.promise.offer.slots)
-        self.runs = Runs(self.node, self.held, arrays, self._seal_key, self._tell)
-        self.runs.enclave = self.enclave
-        self.runs.wheels = (
-            MemberWheels(self.node, self._provider_resources.native) if self._provider_resources.native else None
-        )
+        wheels = MemberWheels(self.node, self._resources.native) if self._resources.native else None
+        self.runs = Runs(self.node, self.held, arrays, self._seal_key, self._tell, self.enclave, wheels)
         self.ways.open(self.runs.holds)
 
     def restore(self, turn: Turn) -> None:
         self.promise.begin(turn)
-        if self.keeper is not None:
-            self.keeper.restore(turn)
+        for plugin in self._plugins:
+            plugin.restore(turn)
         if not self.promise.offer.prices.prove_micro:
             self.node.spawn(self.proving.test(self.prices.add_proofs))
         if self.enclave is not None:
             self.node.spawn(self.enclave.serve())
-        if self._runtimes is not None:
+        if (runtimes := self._resources.runtimes) is not None:
             self.node.spawn(self._watch_runtimes())
-            self.node.spawn(prepare_again(self._runtimes, self.promise.offer.memory_bytes_max))
-        if self._showing is not None:
-            self.node.spawn(self._showing.watch(self.promise))
+            self.node.spawn(prepare_again(runtimes, self.promise.offer.memory_bytes_max))
+        if self._credentials is not None:
+            self.node.spawn(self._credentials.watch(self.promise))
         if self._sold is not None:
             self.node.spawn(self._sold.watch(lambda sold: self.node.put(partial(self.promise.offer_functions, sold))))
 
     def _installed(self, offer: Offer) -> tuple[str, ...]:
-        plans: tuple[str, ...] = (RUNS_PLANS,) if self._parties and not self._parties.lack else ()
-        enclave = self.enclave and self.enclave.launcher.offer
-        plans += (enclave.family,) if enclave else ()
-        return plans + self._provider_resources.installed(offer.memory_bytes_max)
+        added = tuple(capability for plugin in self._plugins for capability in plugin.capabilities())
+        if enclave := self.enclave and self.enclave.launcher.offer:
+            added += (enclave.family,)
+        return added + self._resources.installed(offer.memory_bytes_max)
 
     async def _watch_runtimes(self) -> None:
         """The operator adds and removes runtimes while the provider runs. A party's worker may turn out unfit."""
@@ -195,16 +184,16 @@ class Provider(Role):
         """Stops the guests."""
         with contextlib.suppress(WorldError):
             await self.node.ports.store.save(uncounted_rows(self.leases.live))
-        if self.keeper is not None:
-            await self.keeper.close()
+        for plugin in self._plugins:
+            await plugin.close()
         await self.proving.close()
         await self.engine.close()
         if self.enclave is not None:
             await self.enclave.launcher.close()
 
     def end_of_turn(self, turn: Turn) -> None:
-        if self.keeper is not None:
-            self.keeper.end_of_turn(turn)
+        for plugin in self._plugins:
+            plugin.end_of_turn(turn)
 
     def staked(self, turn: Turn) -> None:
         self.promise.renew(turn)
@@ -233,7 +222,7 @@ class Provider(Role):
     def met(self, peer: NodeId, turn: Turn) -> None:
         self.earning.met(peer, turn)
         if peer == self.node.ports.chain.address:
-            self._quiet.ask_soon()
+            self._stale_leases.ask_soon()
 
     def members_changed(self, turn: Turn) -> None:
         self.promise.publish()  # a newcomer learns its neighbourhood with its admission
@@ -329,7 +318,7 @@ class Provider(Role):
     def _changed(self, key: bytes, state: LeaseState, turn: Turn) -> None:
         self._spans.changed(key, state, turn)
         self.earning.changed(key, state, turn)
-        self._quiet.watch()
+        self._stale_leases.watch()
 
     def _carry_out(self, key: bytes, effects: tuple[Effect, ...], turn: Turn) -> None:
         for effect in effects:
@@ -376,7 +365,7 @@ class Provider(Role):
             if data is not None and len(data) <= INLINE_BYTES_MAX:
                 parts[field] = data
         filled = msgspec.structs.replace(value, **parts)
-        self.node.put(lambda turn: turn.send(to, filled, after_save=False))
+        self.node.send(to, filled)
 
     def _post(self, key: bytes, effect: Post, turn: Turn) -> None:
         """Posts a transaction. Some need an output first, which is read after the save."""
@@ -494,7 +483,8 @@ class Provider(Role):
 
     def answered(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
         if answer.status == "unknown_agreement" and (state := self.leases.live.get(key)):
-            hold_until_newer_head(self.node.expiry_index, state.job, key)
+            for plugin in self._plugins:
+                plugin.missed_settlement(state.job, key)
         if answer.status != "ok" and not (isinstance(transaction, Expire) and answer.status == "too_early"):
             log.info("ledger on %s: %s %s", key.hex()[:8], answer.status, answer.detail)
             self.leases.step(key, lease.TransactionRefused(type_tag(transaction), answer.status, answer.detail), turn)
@@ -510,9 +500,8 @@ class Provider(Role):
                 if settlement.accepted:
                     self.pulses.paid(state)
                 self.leases.step(settlement.agreement, lease.Settled(settlement, proven), turn)
-                if state.job.core.effective_call:
-                    hold_head_after(self.node.expiry_index, state.job, settlement)
-                    self.node.expiry_index.hold(settlement.agreement, ())
+                for plugin in self._plugins:
+                    plugin.settled(state.job, settlement)
         elif kind is WindowsOpened:
             opened = decode(event, WindowsOpened)
             if opened.cause == "roll":

@@ -67,11 +67,13 @@ class Runs:
         arrays: Arrays,
         seal_key: SealKey,
         tell: Callable[[bytes, lease.LeaseEvent], None],
+        enclave: EnclaveHost | None,
+        wheels: MemberWheels | None,
     ) -> None:
         self.arrays = arrays
         self.holds = SlotScheduler(node, arrays)
-        self.enclave: EnclaveHost | None = None
-        self.wheels: MemberWheels | None = None
+        self.enclave = enclave
+        self.wheels = wheels
         self._awaiting_data: set[bytes] = set()
         self._data = MemberData(node)
         self._node = node

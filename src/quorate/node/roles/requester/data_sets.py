@@ -21,19 +21,20 @@ from quorate.node.data_store import SETS_MAX, DataStore
 TENANT_SETS_MAX = SETS_MAX // 8
 """So that one tenant does not take all places of the node."""
 ADD_AGAIN = "add it again with `quorate data add PATH`, which sends only what is missing"
+GrantedSpaces = Callable[[Caller, bytes], list[bytes]]
 
 
 class DataHandler:
     """What the endpoints about data sets do. `granted` names the tenants who have granted a set to a caller."""
 
-    def __init__(self, shelf: DataStore) -> None:
-        self.granted: Callable[[Caller, bytes], list[bytes]] = lambda caller, data: []
+    def __init__(self, shelf: DataStore, granted: GrantedSpaces) -> None:
+        self._granted = granted
         self._shelf = shelf
 
     def space_for(self, caller: Caller, data: Digest) -> bytes:
         """Whose copy of a set the caller reads: a granted one that is whole, or else the own."""
         is_whole = partial(self.is_whole, data=data)
-        return next(filter(is_whole, self.granted(caller, data)), caller.space)
+        return next(filter(is_whole, self._granted(caller, data)), caller.space)
 
     def is_whole(self, space: bytes, data: Digest) -> bool:
         return data in self._sets_of(space) and not self._shelf.missing(self._use(data), space)

@@ -30,8 +30,7 @@ from quorate.model.live_log import StreamName
 from quorate.model.market_views import MarketFilter, MarketOrder, MarketView
 from quorate.model.outcome import Outcome, Receipt
 from quorate.model.own_machine import OwnMachine
-from quorate.model.submission import Accepted, Await, DeployOrder, Draws, JobIds, Order, QuoteRequest, Submission, Wraps
-from quorate.model.transaction import AskContract, ContractHead
+from quorate.model.submission import Accepted, Await, Draws, JobIds, Order, QuoteRequest, Submission, Wraps
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, JobId
 from quorate.model.views import Explanation, JobList, JobView, LiveView, NetworkView, Quote
 from quorate.node.blob_fetcher import BlobStore
@@ -40,7 +39,7 @@ from quorate.node.key_handler import KeyHandler
 from quorate.node.loop_turn import Turn, in_steps, in_turn
 from quorate.node.retention.expiry_index import YEAR_DAYS
 from quorate.node.roles.requester import views
-from quorate.node.roles.requester.data_sets import DataHandler
+from quorate.node.roles.requester.data_sets import DataHandler, GrantedSpaces
 from quorate.node.roles.requester.evm_handler import EvmHandler
 from quorate.node.roles.requester.job_history import Accounts
 from quorate.node.roles.requester.market import market, ranking
@@ -60,14 +59,16 @@ may have thousands."""
 class JobHandler:
     """The handler of one requester's role. When it acknowledges something, that is already on disk."""
 
-    def __init__(self, requester: Requester, granted: Callable[[Caller, bytes], tuple[bytes, ...]]) -> None:
+    def __init__(
+        self, requester: Requester, granted: Callable[[Caller, bytes], tuple[bytes, ...]], granted_data: GrantedSpaces
+    ) -> None:
         self.granted = granted
         self._node = requester.node
         self._requester = requester
         self._jobs = requester.jobs
         self._unsaved_keys: dict[bytes, bytes] = {}
         self._unsaved_jobs: dict[JobId, bool] = {}
-        self.data = DataHandler(self._node.data)
+        self.data = DataHandler(self._node.data, granted_data)
         self.watch = MonitoringHandler(requester)
         self.juries = requester.juries
         self.evm = EvmHandler(self._node)
@@ -373,16 +374,6 @@ class JobHandler:
     def overview(self) -> NetworkView:
         found = views.overview(self._node, self._requester.trade, len(self._jobs.live))
         return replace(found, runs_jobs=self._requester.here.has_workers)
-
-    # Contracts
-
-    async def contract(self, ask: AskContract) -> ContractHead:
-        """See `ContractHandler.head`."""
-        return await self._requester.contracts.head(ask)
-
-    async def deploy(self, order: DeployOrder) -> ContractHead:
-        """See `ContractHandler.deploy`."""
-        return await self._requester.contracts.deploy(order)
 
 
 def _is_here(core: JobCore) -> bool:

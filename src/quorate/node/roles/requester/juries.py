@@ -7,10 +7,10 @@ The jury itself is an ordinary job. Its machine is `jobs/requester/lifecycle.py`
 from __future__ import annotations
 
 import asyncio
-from collections import OrderedDict
 from collections.abc import Callable, Mapping
 
 import msgspec
+from cachetools import FIFOCache
 
 from quorate import errors
 from quorate.crypto.checkpoints import trust_of
@@ -22,7 +22,7 @@ from quorate.ledger.state import RETAIN_MS
 from quorate.ledger.status import Status
 from quorate.market.matching import term_ms
 from quorate.market.pricing import spend_at_most
-from quorate.messaging.envelopes import Message
+from quorate.messaging.envelopes import Message, Outgoing
 from quorate.model.agreement import Agreement
 from quorate.model.codec import Value, decode
 from quorate.model.dispute import JOB_BYTES_MAX, AskCase, AskExhibits, Case, CaseNews, Refuted
@@ -31,10 +31,11 @@ from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.views import JobView
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
+from quorate.node.peer_requests import PeerRequests
 from quorate.node.retention.expiry_index import YEAR_DAYS
 from quorate.node.role import MessageHandler
 
-ASK_AGAIN_S, ANSWER_S = 1.0, 10.0
+ANSWER_S = 10.0
 HOLDER_ABSENCE_S = 3.0
 EXHIBIT_PAUSES_S = (0.2, 2.0)
 """How long a holder has to hear that its blobs will be asked for. The second try is for a slow or lost message."""
@@ -56,9 +57,9 @@ class Juries:
     def __init__(self, node: Node, known: Callable[[JobId], JobState | None]) -> None:
         self._node = node
         self._known = known
-        self._news: OrderedDict[JobId, CaseNews] = OrderedDict()
-        self._asking: dict[asyncio.Future[CaseNews], JobId] = {}
-        self._exhibits: OrderedDict[JobId, frozenset[Digest]] = OrderedDict()
+        self._news = FIFOCache[JobId, CaseNews](REMEMBERED_MAX)
+        self._requests = PeerRequests[CaseNews](node)
+        self._exhibits = FIFOCache[JobId, frozenset[Digest]](REMEMBERED_MAX)
         self._refuted: dict[bytes, Refuted] = {}
 
     def restore(self) -> None:
@@ -73,7 +74,9 @@ class Juries:
         """The case of a job. Its program and input are in the local store when this returns. Raises why no jury can
         judge it, and NoNetwork if the ledger does not answer."""
         self._require_own_fit(job)
-        news = await self._ask(job)
+        news = await self._requests.ask(self._question(job), job, ANSWER_S)
+        if news is None:
+            raise errors.NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status")
         if news.case is None:
             raise refusal(news.status, news.detail)
         await self._bring(job, news.case)
@@ -95,32 +98,15 @@ class Juries:
         if state.stage == "done" and not state.settled:
             raise refusal(Status.NEVER_SETTLED, "no escrow")
 
-    async def _ask(self, job: JobId) -> CaseNews:
-        waiting: asyncio.Future[CaseNews] = asyncio.get_running_loop().create_future()
-        self._asking[waiting] = job
-        try:
-            for _ in range(int(ANSWER_S / ASK_AGAIN_S)):
-                self._node.put(lambda turn: self._send_question(job, turn))
-                await asyncio.wait([waiting], timeout=ASK_AGAIN_S)
-                if waiting.done():
-                    return waiting.result()
-            raise errors.NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status")
-        finally:
-            del self._asking[waiting]
-
-    def _send_question(self, job: JobId, turn: Turn) -> None:
-        turn.send(self._node.ports.chain.address, AskCase(self._node.network, job), after_save=False)
+    def _question(self, job: JobId) -> Outgoing:
+        return Outgoing(self._node.ports.chain.address, AskCase(self._node.network, job))
 
     def _told(self, message: Message, turn: Turn) -> None:
         if not self._node.ports.chain.speaks(message.sender):
             return
         news = decode(message.body, CaseNews)
         self._news[news.job] = news
-        if len(self._news) > REMEMBERED_MAX:
-            self._news.popitem(last=False)
-        for waiting, job in self._asking.items():
-            if job == news.job and not waiting.done():
-                waiting.set_result(news)
+        self._requests.answered(message.sender, news.job, news)
 
     async def _bring(self, job: JobId, case: Case) -> None:
         node = self._node
@@ -131,7 +117,7 @@ class Juries:
         await node.ports.blobs.put(b"")
         missing = tuple([blob for blob in wanted if blob != EMPTY_BLOB and not await node.ports.blobs.has(blob)])
         for pause_s in EXHIBIT_PAUSES_S if missing else ():
-            node.put(lambda turn: turn.send(case.holders[0], AskExhibits(node.network, job), after_save=False))
+            node.send(case.holders[0], AskExhibits(node.network, job))
             await asyncio.sleep(pause_s)
             missing = await node.fetcher.bring(missing, holders, node.peers(), absence_s=HOLDER_ABSENCE_S)
             if not missing:
@@ -147,7 +133,7 @@ class Juries:
         assert core.disputes is not None
         news = self._news.pop(core.disputes.job, None)
         if news is None:
-            self._send_question(core.disputes.job, turn)
+            turn.now.append(self._question(core.disputes.job))
             return None
         if news.case is None:
             fault = refusal(news.status, news.detail)
@@ -193,9 +179,7 @@ class Juries:
         if state is None or state.settled is None or beyond_juries(state.value.core, state.job.body):
             return
         if self._node.ports.clock.now_ms() <= state.settled.time_ms + RETAIN_MS:
-            self._exhibits[job] = frozenset(blob for _, blob in blobs_of(state.value))
-            if len(self._exhibits) > REMEMBERED_MAX:
-                self._exhibits.popitem(last=False)
+            self._exhibits.setdefault(job, frozenset(blob for _, blob in blobs_of(state.value)))
 
     def may_download(self, peer: NodeId, blob: Digest) -> bool:
         return any(blob in blobs for blobs in self._exhibits.values())

@@ -41,10 +41,16 @@ FIRST_USUAL_MS = 500
 
 
 class OwnWorkers:
-    """Give it a `duty` before the start if the node is to run jobs without being a provider."""
+    """It needs `resources` only if the node is to run jobs without being a provider."""
 
-    def __init__(self, node: Node, jobs: Machines[JobState, JobEvent, Effect], device_class: DeviceClass) -> None:
-        self.provider_resources: ProviderResources | None = None
+    def __init__(
+        self,
+        node: Node,
+        jobs: Machines[JobState, JobEvent, Effect],
+        device_class: DeviceClass,
+        resources: ProviderResources | None,
+    ) -> None:
+        self._resources = resources
         self._node = node
         self._jobs = jobs
         self._device_class = device_class
@@ -52,23 +58,23 @@ class OwnWorkers:
         self._usual_ms = FIRST_USUAL_MS
 
     async def open(self) -> None:
-        if self.provider_resources is not None:
-            await self.provider_resources.engine.start()
-            offer = await self.provider_resources.measure(self.provider_resources.engine)
-            if self.provider_resources.functions is not None:
-                offer = msgspec.structs.replace(offer, functions=await self.provider_resources.functions.survey())
-            self._own = offer, Arrays(self.provider_resources.engine, offer.slots)
-            if self.provider_resources.functions is not None:
-                await self.provider_resources.functions.survey()
-                self._node.spawn(self.provider_resources.functions.watch(lambda sold: None))
+        if self._resources is not None:
+            await self._resources.engine.start()
+            offer = await self._resources.measure(self._resources.engine)
+            if self._resources.functions is not None:
+                offer = msgspec.structs.replace(offer, functions=await self._resources.functions.survey())
+            self._own = offer, Arrays(self._resources.engine, offer.slots)
+            if self._resources.functions is not None:
+                await self._resources.functions.survey()
+                self._node.spawn(self._resources.functions.watch(lambda sold: None))
 
     async def close(self) -> None:
-        if self.provider_resources is not None:
-            await self.provider_resources.engine.close()
+        if self._resources is not None:
+            await self._resources.engine.close()
 
     @cached_property
     def _provider(self) -> Provider | None:
-        return next((role for role in self._node.roles if isinstance(role, Provider)), None)
+        return self._node.role(Provider)
 
     @cached_property
     def _key(self) -> SealKey:
@@ -103,11 +109,11 @@ class OwnWorkers:
     def _offer(self) -> Offer | None:
         if self._provider:
             return self._provider.promise.offer
-        if self._own is None or self.provider_resources is None:
+        if self._own is None or self._resources is None:
             return None
         offer = self._own[0]
-        installed = self.provider_resources.installed(offer.memory_bytes_max)
-        functions = self.provider_resources.functions.offered if self.provider_resources.functions else ()
+        installed = self._resources.installed(offer.memory_bytes_max)
+        functions = self._resources.functions.offered if self._resources.functions else ()
         installed += tuple(function.capability for function in functions)
         return msgspec.structs.replace(offer, capabilities=offer.capabilities + installed, functions=functions)
 

@@ -7,7 +7,7 @@ for comes through `job_handler.py`.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -42,13 +42,16 @@ from quorate.model.live_log import LogPart, Pulse
 from quorate.model.offer import DeviceClass, Offer
 from quorate.model.preemption import Stopping
 from quorate.model.settlement import Settlement
-from quorate.model.transaction import Answer, AskContract, Cancel, ContractHead, OpenEscrow, Standing
+from quorate.model.transaction import Answer, AskContract, Cancel, OpenEscrow, Standing
 from quorate.model.units import Digest, JobId, NodeId
 from quorate.node.bandwidth import cap_of_results
 from quorate.node.blob_fetcher import Allowance
+from quorate.node.friends import Friends
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
+from quorate.node.plugins import ContractPlugin
 from quorate.node.role import MessageHandler, Role, RoleCondition
+from quorate.node.roles.provider.resources import ProviderResources
 from quorate.node.roles.requester.blob_access import BlobAccess
 from quorate.node.roles.requester.buying.asks import Asks
 from quorate.node.roles.requester.buying.auctions import Auctions
@@ -76,8 +79,6 @@ from quorate.node.roles.requester.retention import delivered, job_retention
 from quorate.node.state_machines import MachineKind, Machines
 from quorate.node.telemetry.meters import by_stage
 from quorate.node.trust_store import TrustStore
-from quorate.products.contracts.node.handler import ContractHandler
-from quorate.products.contracts.node.state_retention import hold_head_after
 
 log = logging.getLogger("quorate.node")
 
@@ -91,7 +92,13 @@ class Requester(Role):
     gives_way = True
 
     def __init__(
-        self, node: Node, device_class: DeviceClass = "Gateway", home: Path | None = None, region: str = ""
+        self,
+        node: Node,
+        contracts: ContractPlugin,
+        device_class: DeviceClass = "Gateway",
+        home: Path | None = None,
+        region: str = "",
+        own_workers: ProviderResources | None = None,
     ) -> None:
         self.node = node
         self.device_class = device_class
@@ -118,7 +125,7 @@ class Requester(Role):
         self.offers = Offers(node, self.trade)
         self.finder = Finder(node, self.trade, self.offers, region)
         self.auctions = Auctions(node, lambda: self.asks.published(), region)
-        self.contracts = ContractHandler(node)
+        self.contracts = contracts
         self.waiting = Waiting()
         self.event_recorder = JobEventRecorder(node)
         self.live = LiveJobs()
@@ -129,12 +136,13 @@ class Requester(Role):
         self.asks = Asks(node, self._match_again)  # before the jobs, so that it is restored before them
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
         self._shortfalls = Shortfalls(node, self.jobs.live, self.jobs.step)
-        self.here = OwnWorkers(node, self.jobs, device_class)
+        self.here = OwnWorkers(node, self.jobs, device_class, own_workers)
         self.verifying = ProofChecks(node, self.jobs.step, self.jobs.live.__contains__)
         self.marks = SpotMarks(node, self.experience)
         self.reservations = ReservationHandler(node, self.paying, self.trade, self.finder, self.offers, self.asks)
         self.paying.is_taken = self.reservations.uses
-        self.friends: Collection[NodeId] = ()
+        self._friends = node.part(Friends)
+        self._friends.on_tab = self.offers.follow
         self.challenges = EvidenceHandler(node, self.jobs.live)
         self.blob_access = BlobAccess(self.jobs.live, node.expiry_index, node.now())
         self.history = JobHistory(self.jobs, node.ports.store)
@@ -221,7 +229,6 @@ class Requester(Role):
             Hello: self.finder.greeted,
             Offer: self.offers.heard,
             Standing: self.offers.standing,
-            ContractHead: self.contracts.answered_head,
             **self.juries.message_handlers(),
             Pulse: self._pulse,
             MemberEvidence: self._evidence,
@@ -342,7 +349,7 @@ class Requester(Role):
             wish, listings, scores = self.trade.market_for(
                 state, self.jobs.live.values(), self.node.ports.clock.now_ms()
             )
-            asked = sellers(state.value.core, listings, self.reservations, self.friends)
+            asked = sellers(state.value.core, listings, self.reservations, self._friends.own_debts)
             self.jobs.step(
                 job_id, self.asks.match(wish, asked, scores, turn) if isinstance(asked, tuple) else asked, turn
             )
@@ -410,7 +417,7 @@ class Requester(Role):
             job_id = self.by_agreement.get(settlement.agreement)
             if job_id is not None:
                 self.node.kept.keep(proven.checkpoints)
-                hold_head_after(self.node.expiry_index, self.jobs.live[job_id].value, settlement)
+                self.contracts.settled(self.jobs.live[job_id].value, settlement)
                 self.jobs.step(job_id, Settled(settlement, proven), turn)
 
     def _escrow_opened(self, event: EscrowOpened, proven: Proven, turn: Turn) -> None:

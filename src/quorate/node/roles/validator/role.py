@@ -18,8 +18,9 @@ from quorate.errors import InvalidField, MalformedBytes
 from quorate.jobs.ledger_refusals import refusal_line
 from quorate.ledger.blocks import Overdue, Produced
 from quorate.ledger.consensus_entries import entry_of
-from quorate.ledger.rule import AuthenticatedTx, read_transaction
+from quorate.ledger.rule import AuthenticatedTx
 from quorate.ledger.status import Status
+from quorate.ledger.transactions import read_transaction
 from quorate.ledger.validator_changes import awaits_endorsement
 from quorate.model.codec import Value
 from quorate.model.effects import Post

@@ -6,8 +6,9 @@ finds in a block, because another validator can name any submitter there.
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import Callable, Sequence
+
+from cachetools import FIFOCache
 
 from quorate.ledger.rule import AuthenticatedTx
 from quorate.model.units import MIB, NodeId
@@ -23,7 +24,7 @@ class WasteBudget:
     def __init__(self, now_ms: Callable[[], int]) -> None:
         self._now_ms = now_ms
         self._debts: dict[NodeId, tuple[int, int]] = {}
-        self._charges: OrderedDict[bytes, int] = OrderedDict()
+        self._charges = FIFOCache[bytes, int](CHARGES_MAX)
 
     def is_spent(self, submitter: NodeId) -> bool:
         return self._debt(submitter) >= WASTE_BYTES_MAX
@@ -34,8 +35,6 @@ class WasteBudget:
         bodies = sum(len(tx.signed.body) for tx in batch)
         for tx in batch:
             self._charges[submitter + tx.signer + tx.id] = entry_bytes * len(tx.signed.body) // bodies
-        while len(self._charges) > CHARGES_MAX:
-            self._charges.popitem(last=False)
 
     def accepted(self, submitter: NodeId, tx: AuthenticatedTx) -> None:
         if charged := self._charges.pop(submitter + tx.signer + tx.id, 0):

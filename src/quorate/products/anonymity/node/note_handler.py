@@ -5,9 +5,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections import OrderedDict
 from weakref import WeakValueDictionary
 
+from cachetools import FIFOCache
 from msgspec.structs import replace
 
 from quorate import errors
@@ -15,11 +15,11 @@ from quorate.access.caller import OWNER, Caller
 from quorate.crypto.checkpoints import last_era
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.jobs.ledger_refusals import SET_CLOCK, refusal_error
-from quorate.ledger.rule import read_transaction
 from quorate.ledger.status import Status
-from quorate.messaging.envelopes import Message, Outgoing
+from quorate.ledger.transactions import read_transaction
+from quorate.messaging.envelopes import Message
 from quorate.messaging.signed_transactions import signed_order
-from quorate.model.codec import decode, type_tag, type_tag_in
+from quorate.model.codec import type_tag, type_tag_in
 from quorate.model.evidence import Proven
 from quorate.model.money import MoneyOrder
 from quorate.model.note import (
@@ -42,6 +42,7 @@ from quorate.node.admission.proof_of_work import solves, ticket_puzzle
 from quorate.node.ledger_client import LedgerClient
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
+from quorate.node.peer_requests import PeerRequests
 from quorate.products.anonymity.node.holder_access import HolderGate
 from quorate.verify.stark import notes
 
@@ -55,12 +56,13 @@ class NoteHandler:
 
     def __init__(self, node: Node, ledger: LedgerClient, holders: HolderGate | None) -> None:
         self._node, self._ledger_client, self._holders = node, ledger, holders
-        self._proofs: OrderedDict[bytes, RecordProof] = OrderedDict()
+        self._proofs = FIFOCache[bytes, RecordProof](PROOFS_MAX)
         self._checking = asyncio.Lock()
         self._spending = WeakValueDictionary[bytes, asyncio.Lock]()
-        self._verdicts: OrderedDict[bytes, bool] = OrderedDict()
+        self._verdicts = FIFOCache[bytes, bool](VERDICTS_MAX)
         node.read(Proven, self._proved)
-        node.read(NoteNews, self._told)
+        self._requests = PeerRequests[NoteNews](node)
+        self._requests.listen(NoteNews, lambda news: news.nonce)
 
     async def page(self, asked: NoteQuestion, caller: Caller) -> NotePage:
         news, newest = await self._proven(self._question(asked.kind, start=asked.start))
@@ -107,8 +109,6 @@ class NoteHandler:
         async with self._checking:
             if name not in self._verdicts:
                 self._verdicts[name] = await asyncio.to_thread(lambda: notes.holds(notes.system_of(genesis), spend))
-                if len(self._verdicts) > VERDICTS_MAX:
-                    self._verdicts.popitem(last=False)
             if not self._verdicts[name]:
                 raise _refusal(Status.NOTE_FORGED)
 
@@ -140,7 +140,7 @@ class NoteHandler:
 
     async def _news(self, question: AskNotes) -> NoteNews:
         ask = replace(question, nonce=self._node.ports.entropy.draw(DIGEST_BYTES))
-        news = await self._ledger_client.ask(Outgoing(self._node.ports.chain.address, ask), ask.nonce, NoteNews)
+        news = await self._ledger_client.query(self._requests, ask, ask.nonce)
         if news is None:
             raise _no_ledger()
         return news
@@ -154,10 +154,6 @@ class NoteHandler:
             await asyncio.sleep(PROOF_WAIT_S)
         raise _no_ledger()
 
-    def _told(self, message: Message, turn: Turn) -> None:
-        news = decode(message.body, NoteNews)
-        self._ledger_client.heard(message.sender, news.nonce, news)
-
     def _proved(self, message: Message, turn: Turn) -> None:
         node = self._node
         # Most events are of jobs. Their proofs need no second check here.
@@ -165,9 +161,6 @@ class NoteHandler:
         if proven and type_tag_in(proven.event) in _EVENTS:
             handovers = tuple(node.lineage.handovers[: last_era([proven])])
             self._proofs[proven.event] = RecordProof(proven, handovers, node.stamps.of(proven.checkpoints))
-            self._proofs.move_to_end(proven.event)
-            if len(self._proofs) > PROOFS_MAX:
-                self._proofs.popitem(last=False)
 
     async def _post(self, order: MoneyOrder, price_micro: int = 0) -> None:
         """Another node may have been faster with the same spend. Its event says who has got the note."""

@@ -13,10 +13,10 @@ from quorate.crypto import blind_rsa
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.sealing import open_chunks, seal_chunks
 from quorate.jobs.ledger_refusals import SET_CLOCK, refusal_error
-from quorate.ledger.rule import read_transaction
 from quorate.ledger.status import Status
 from quorate.ledger.tickets import ticket_message
-from quorate.messaging.envelopes import Message, Outgoing
+from quorate.ledger.transactions import read_transaction
+from quorate.messaging.envelopes import Message
 from quorate.messaging.signed_transactions import signed_order
 from quorate.model.codec import decode, type_tag, type_tag_in
 from quorate.model.evidence import Proven
@@ -42,6 +42,7 @@ from quorate.node.admission.proof_of_work import solves, ticket_puzzle
 from quorate.node.ledger_client import LedgerClient
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
+from quorate.node.peer_requests import PeerRequests
 from quorate.products.anonymity.node.holder_access import HOLDERS_AN_HOUR, HolderGate, Hourly
 
 PROOF_TRIES, PROOF_WAIT_S = 40, 0.05
@@ -63,7 +64,8 @@ class Issuer:
         self._posted: tuple[Digest | None, int] = None, 0
         self._renewals = Hourly(RENEWALS_AN_HOUR, "renewals")
         node.read(Proven, self._proved)
-        node.read(TicketNews, self._told)
+        self._requests = PeerRequests[TicketNews](node)
+        self._requests.listen(TicketNews, lambda news: news.nonce)
 
     def _require_selling(self) -> None:
         if not self.holders.terms.sells:
@@ -88,14 +90,10 @@ class Issuer:
     async def _news(self) -> tuple[TicketsSold, ...]:
         after, until_ms = self._posted
         ask = AskTickets(self._node.network, after if self._node.now() < until_ms else None, self._draw(DIGEST_BYTES))
-        news = await self._ledger_client.ask(Outgoing(self._node.ports.chain.address, ask), ask.nonce, TicketNews)
+        news = await self._ledger_client.query(self._requests, ask, ask.nonce)
         if news is None:
             raise _no_ledger()
         return news.sales
-
-    def _told(self, message: Message, turn: Turn) -> None:
-        news = decode(message.body, TicketNews)
-        self._ledger_client.heard(message.sender, news.nonce, news)
 
     def _proved(self, message: Message, turn: Turn) -> None:
         if type_tag(TicketsSold).encode() not in message.body or not (

@@ -5,9 +5,9 @@ from __future__ import annotations
 from quorate import errors
 from quorate.crypto.checkpoints import last_era
 from quorate.jobs.ledger_refusals import refusal_error
-from quorate.ledger.rule import read_transaction
 from quorate.ledger.status import Status
-from quorate.messaging.envelopes import Message, Outgoing
+from quorate.ledger.transactions import read_transaction
+from quorate.messaging.envelopes import Message
 from quorate.model.anchor import LOGS_MAX, Anchor, Anchored, AnchorNews, AnchorProof, AskAnchor
 from quorate.model.codec import decode, encode, type_tag, type_tag_in
 from quorate.model.evidence import Proven
@@ -17,12 +17,13 @@ from quorate.model.units import DIGEST_BYTES, Digest, NodeId
 from quorate.node.ledger_client import LedgerClient
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
+from quorate.node.peer_requests import PeerRequests
 
 TRIES = 3
 
 
 class AnchorHandler:
-    """Belongs to one node. It asks through the node's `purse`."""
+    """Belongs to one node."""
 
     def __init__(self, node: Node, ledger: LedgerClient) -> None:
         self._node = node
@@ -30,7 +31,8 @@ class AnchorHandler:
         self._proofs: dict[AskAnchor, dict[bytes, AnchorProof]] = {}
         """For each open question, the proofs that have come meanwhile, by their events."""
         node.read(Proven, self._proven)
-        node.read(AnchorNews, self._told)
+        self._requests = PeerRequests[AnchorNews](node)
+        self._requests.listen(AnchorNews, lambda news: news.nonce)
 
     async def post(self, order: MoneyOrder) -> AnchorProof:
         """The proof of this anchor, or of a later one of the same log. Raises LogForked."""
@@ -51,7 +53,7 @@ class AnchorHandler:
         proofs = self._proofs[ask] = {}
         try:
             for _ in range(TRIES):
-                news = await self._ledger_client.ask(Outgoing(node.ports.chain.address, ask), ask.nonce, AnchorNews)
+                news = await self._ledger_client.query(self._requests, ask, ask.nonce)
                 if news is None:
                     break
                 if news.anchored is None:
@@ -71,10 +73,6 @@ class AnchorHandler:
         for ask, proofs in self._proofs.items():
             if (ask.account, ask.log) == (event.account, event.log):
                 proofs[proven.event] = AnchorProof(proven, handovers, node.envelope_codec.stamps.of(proven.checkpoints))
-
-    def _told(self, message: Message, turn: Turn) -> None:
-        news = decode(message.body, AnchorNews)
-        self._ledger_client.heard(message.sender, news.nonce, news)
 
 
 def _silent() -> errors.NoNetwork:

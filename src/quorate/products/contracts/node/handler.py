@@ -7,11 +7,10 @@ never treated as empty.
 
 from __future__ import annotations
 
-import asyncio
 import logging
-from collections import OrderedDict, defaultdict
 
 import msgspec
+from cachetools import FIFOCache
 
 from quorate.crypto.digests import blob_digest, body_digest
 from quorate.crypto.sealing import public_result_tag
@@ -23,23 +22,26 @@ from quorate.language.state import EMPTY_STATE, ContractState
 from quorate.ledger.contracts import succeeded
 from quorate.ledger.status import Status
 from quorate.market.pricing import storage_price
-from quorate.messaging.envelopes import Message
+from quorate.messaging.envelopes import Message, Outgoing
 from quorate.model.codec import Value, decode
 from quorate.model.contract import Deployment
 from quorate.model.effects import Post
 from quorate.model.evidence import Signed
+from quorate.model.job import Job
 from quorate.model.offer import Prices
+from quorate.model.settlement import Settlement
 from quorate.model.submission import DeployOrder
 from quorate.model.transaction import Answer, AskContract, ContractHead, Deploy, DrawPanel, Panel, Settle
 from quorate.model.units import Digest
 from quorate.node.ledger_client import LedgerClient
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
-from quorate.products.contracts.node.state_retention import hold_head
+from quorate.node.peer_requests import PeerRequests
+from quorate.node.plugins import ContractPlugin
+from quorate.products.contracts.node.state_retention import hold_head, hold_head_after
 
 log = logging.getLogger("quorate.node")
 
-ASK_AGAIN_S = 1.0
 ANSWER_S = 10.0
 PANELS_MAX = 1_000
 """Of how many contracts a node remembers the prices of the panel."""
@@ -49,16 +51,18 @@ HOLDER_ABSENCE_S = 5.0
 """A user waits at the API for a contract, and its last holders may be gone for ever."""
 
 
-class ContractHandler:
-    """Belongs to one requester's node, `shell`."""
+class ContractHandler(ContractPlugin):
+    """Only a requester's node has one. Get it with `node.part`."""
 
-    def __init__(self, shell: Node) -> None:
-        self._shell = shell
-        self._asking: defaultdict[Digest, list[asyncio.Future[ContractHead]]] = defaultdict(list)
-        self._posting: dict[bytes, asyncio.Future[Answer]] = {}
-        self._prices: OrderedDict[Digest, tuple[Prices, ...]] = OrderedDict()
-        for one in shell.genesis.contracts:  # no other node has their bytes yet
-            hold_head(shell.expiry_index, one.contract, one.version, one.deployment.contract.program, one.state)
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._heads = PeerRequests[ContractHead](node)
+        self._answers = PeerRequests[Answer](node)
+        self._posting: set[bytes] = set()
+        self._prices = FIFOCache[Digest, tuple[Prices, ...]](PANELS_MAX)
+        node.read(ContractHead, self._on_head)
+        for one in node.genesis.contracts:  # no other node has their bytes yet
+            hold_head(node.expiry_index, one.contract, one.version, one.deployment.contract.program, one.state)
 
     async def head(self, ask: AskContract) -> ContractHead:
         """The head of a contract. Its program and state are in the local store when this returns. Raises
@@ -70,13 +74,13 @@ class ContractHandler:
             raise UnknownContract(
                 f"no contract {ask.contract.hex()[:16]} on this ledger", field="contract", fix="deploy it first"
             )
-        await self._shell.ports.blobs.put(EMPTY_STATE)
+        await self._node.ports.blobs.put(EMPTY_STATE)
         contract, head = answer.head.deployment.contract, answer.head
-        hold_head(self._shell.expiry_index, ask.contract, head.version, contract.program, head.state)
-        others = (*head.holders, head.deployment.deployer, *sorted(self._shell.peers()))
-        sources = tuple(dict.fromkeys(peer for peer in others if peer != self._shell.node_id))
+        hold_head(self._node.expiry_index, ask.contract, head.version, contract.program, head.state)
+        others = (*head.holders, head.deployment.deployer, *sorted(self._node.peers()))
+        sources = tuple(dict.fromkeys(peer for peer in others if peer != self._node.node_id))
         for field, digest in (("program", contract.program), ("state", head.state)):
-            if await self._shell.fetcher.bring((digest,), sources, absence_s=HOLDER_ABSENCE_S):
+            if await self._node.fetcher.bring((digest,), sources, absence_s=HOLDER_ABSENCE_S):
                 raise StateUnresolved(
                     f"no node that answers has the {field} of contract {ask.contract.hex()[:16]}",
                     field=field,
@@ -94,34 +98,17 @@ class ContractHandler:
         return await self._ask(ask)
 
     async def _ask(self, ask: AskContract) -> ContractHead:
-        waiting: asyncio.Future[ContractHead] = asyncio.get_running_loop().create_future()
-        self._asking[ask.contract].append(waiting)
-        try:
-            async with asyncio.timeout(ANSWER_S):
-                while True:
-                    self._shell.put(lambda turn: turn.send(self._shell.ports.chain.address, ask, after_save=False))
-                    done, _ = await asyncio.wait([waiting], timeout=ASK_AGAIN_S)
-                    if done:
-                        return waiting.result()
-        except TimeoutError:
-            raise NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status") from None
-        finally:
-            self._asking[ask.contract].remove(waiting)
-            if not self._asking[ask.contract]:
-                del self._asking[ask.contract]
+        if head := await self._heads.ask(Outgoing(self._node.ports.chain.address, ask), ask.contract, ANSWER_S):
+            return head
+        raise NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status")
 
-    def answered_head(self, message: Message, turn: Turn) -> None:
+    def _on_head(self, message: Message, turn: Turn) -> None:
         """Ignored unless the ledger sent it."""
-        if not self._shell.ports.chain.speaks(message.sender):
+        if not self._node.ports.chain.speaks(message.sender):
             return
         head = decode(message.body, ContractHead)
         self._prices[head.contract] = head.head.panel.prices if head.head else ()
-        self._prices.move_to_end(head.contract)
-        if len(self._prices) > PANELS_MAX:
-            self._prices.popitem(last=False)
-        for waiting in self._asking.get(head.contract, ()):
-            if not waiting.done():
-                waiting.set_result(head)
+        self._heads.answered(message.sender, head.contract, head)
 
     def panel_prices(self, contract: Digest) -> tuple[Prices, ...] | None:
         """The prices of the members that run the next call, as the ledger reported them last. Empty if there is no
@@ -131,13 +118,13 @@ class ContractHandler:
     async def deploy(self, order: DeployOrder) -> ContractHead:
         """Puts a contract on the ledger. Repeating the order gives the same answer. Raises InvalidField if the bytes do
         not match the digests in the contract, and PolicyRefused with the ledger's reason."""
-        shell = self._shell
-        shell.require_room()
+        node = self._node
+        node.require_room()
         for bundle in order.bundles:
-            shell.envelope_codec.directory.bring(bundle)
-        shell.stamps.bring(order.stamps, shell.node_id)
-        shell.envelope_codec.verify(order.deployment)
-        shell.kept.keep((order.deployment,))
+            node.envelope_codec.directory.bring(bundle)
+        node.stamps.bring(order.stamps, node.node_id)
+        node.envelope_codec.verify(order.deployment)
+        node.kept.keep((order.deployment,))
         contract = decode(order.deployment.body, Deployment).contract
         for field, data, digest in (
             ("program", order.program, contract.program),
@@ -145,19 +132,19 @@ class ContractHandler:
         ):
             if blob_digest(data) != digest:
                 raise InvalidField("has another digest than the contract names", field=field)
-        await shell.ports.blobs.put_many((order.program, order.state))
+        await node.ports.blobs.put_many((order.program, order.state))
         key = body_digest("deployment", order.deployment.body)
         # If this node never hears the answer, the contract may still exist, and nobody else has its bytes.
-        shell.expiry_index.hold(DEPLOYING + key, (contract.program, contract.state))
+        node.expiry_index.hold(DEPLOYING + key, (contract.program, contract.state))
         await self._post(key, order.deployment)
-        return await self.head(AskContract(network=shell.network, contract=key, accounts=()))
+        return await self.head(AskContract(network=node.network, contract=key, accounts=()))
 
     async def _post(self, key: Digest, signed: Signed) -> None:
         """Returns once the ledger has the contract."""
-        transaction = Deploy(network=self._shell.network, deployment=signed)
+        transaction = Deploy(network=self._node.network, deployment=signed)
         answer = await self._answer_to(key, transaction)
         if answer.status == Status.BALANCE_TOO_LOW:
-            price_micro, ledger = storage_price(self._shell.genesis, len(signed.body)), self._shell.part(LedgerClient)
+            price_micro, ledger = storage_price(self._node.genesis, len(signed.body)), self._node.part(LedgerClient)
             raise await ledger.too_few_credits(signed.signer, price_micro, "contract", PolicyRefused)
         if answer.status not in DEPLOYED:
             raise refusal_error(answer.status, answer.detail, "contract")
@@ -165,33 +152,31 @@ class ContractHandler:
     async def _answer_to(self, key: bytes, transaction: Deploy | DrawPanel) -> Answer:
         """Posts `transaction` under `key` and returns the ledger's answer. If several callers wait for it, it is still
         posted only once."""
-        waiting = self._posting.get(key)
-        if waiting is None:
-            waiting = self._posting[key] = asyncio.get_running_loop().create_future()
-            self._shell.put(lambda turn: self._post_in(turn, key, transaction))
-        try:
-            async with asyncio.timeout(ANSWER_S):
-                return await asyncio.shield(waiting)
-        except TimeoutError:
-            raise NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status") from None
+        if key not in self._posting:
+            self._posting.add(key)
+            self._node.put(lambda turn: self._post_in(turn, key, transaction))
+        with self._answers.open(key, self._node.ports.chain.speaks) as request:
+            if found := await request.answer(1000 * ANSWER_S):
+                return found[1]
+        raise NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status")
 
     def _post_in(self, turn: Turn, key: bytes, transaction: Deploy | DrawPanel) -> None:
         turn.saves_side_rows = True  # what is held for the transaction is on disk before it is sent
-        self._shell.transactions.post(self, key, Post(transaction), turn)
+        self._node.transactions.post(self, key, Post(transaction), turn)
 
     def answered(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
         self.note_prices(answer)
         if isinstance(transaction, Deploy):
             self._end_deploying(Digest(key), transaction, answer, turn)
-        if waiting := self._posting.pop(key, None):
-            waiting.set_result(answer)
+        self._posting.discard(key)
+        self._answers.answered(self._node.ports.chain.address, key, answer)
 
     def _end_deploying(self, key: Digest, transaction: Deploy, answer: Answer, turn: Turn) -> None:
         """Ends the hold of a deployment, also if nobody waits for the answer any more."""
         if answer.status in DEPLOYED:
             contract = decode(transaction.deployment.body, Deployment).contract
-            hold_head(self._shell.expiry_index, key, 0, contract.program, contract.state)
-        self._shell.expiry_index.hold(DEPLOYING + key, ())
+            hold_head(self._node.expiry_index, key, 0, contract.program, contract.state)
+        self._node.expiry_index.hold(DEPLOYING + key, ())
         turn.saves_side_rows = True
 
     def spoke(self, key: bytes, beside: Signed) -> None:
@@ -204,11 +189,14 @@ class ContractHandler:
 
     # Calls of this node's own jobs
 
+    def settled(self, job: Job, settlement: Settlement) -> None:
+        hold_head_after(self._node.expiry_index, job, settlement)
+
     async def agreed_output(self, state: JobState) -> bytes:
         """The agreed output of a call, from a copy in the local store. Empty if there is none."""
         vote = state.verdict.vote if state.verdict else None
         for arrival in state.arrivals:
-            data = await self._shell.ports.blobs.get(arrival.result_digest) if arrival.stored else None
+            data = await self._node.ports.blobs.get(arrival.result_digest) if arrival.stored else None
             if vote is not None and data is not None and public_result_tag(data) == vote.tag:
                 return data
         return b""
@@ -226,7 +214,7 @@ class ContractHandler:
         if call is None or ruled is None or ruled.call is None or ruled.call.result != "applied":
             return
         outcome = succeeded(await self.agreed_output(state))
-        before = await self._shell.ports.blobs.get(call.state)
+        before = await self._node.ports.blobs.get(call.state)
         if outcome is None or before is None:
             return
         try:
@@ -236,4 +224,4 @@ class ContractHandler:
             return
         if after:
             # Store it in a turn: a turn waits while the disk is full.
-            self._shell.put(lambda turn: turn.blobs.append(after))
+            self._node.put(lambda turn: turn.blobs.append(after))

@@ -10,6 +10,8 @@ import msgspec
 from quorate.model.job import Job
 from quorate.model.settlement import Settlement
 from quorate.model.units import Digest
+from quorate.node.node import Node
+from quorate.node.plugins import ProviderPlugin
 from quorate.node.retention.expiry_index import ExpiryIndex
 from quorate.node.rows import pack, unpack
 
@@ -18,6 +20,25 @@ class PossibleHeads(msgspec.Struct, array_like=True):
     """The holders of states that may be the head of one contract, each with the version that it would have."""
 
     versions: dict[bytes, int] = {}
+
+
+class StateRetention(ProviderPlugin):
+    """Holds the states of the calls that a provider has run."""
+
+    def __init__(self, node: Node) -> None:
+        self._index = node.expiry_index
+
+    def settled(self, job: Job, settlement: Settlement) -> None:
+        if job.core.effective_call:
+            hold_head_after(self._index, job, settlement)
+            self._index.hold(settlement.agreement, ())
+
+    def missed_settlement(self, job: Job, agreement: bytes) -> None:
+        """Either the state before the call or the one that `agreement` holds may be the head. Both stay until this
+        node learns of a newer head than the call ran on."""
+        if call := job.core.effective_call:
+            hold_head(self._index, call.contract, call.version, job.core.program.digest, call.state)
+            _release_outdated(self._index, call.contract, {agreement: call.version + 1})
 
 
 def hold_head(expiry_index: ExpiryIndex, contract: Digest, version: int, program: Digest, state: Digest) -> None:
@@ -33,14 +54,6 @@ def hold_head_after(expiry_index: ExpiryIndex, job: Job, settlement: Settlement)
     """Notes the head after a job, if it was a call."""
     if call := settlement.call:
         hold_head(expiry_index, call.contract, call.version, job.core.program.digest, call.state)
-
-
-def hold_until_newer_head(expiry_index: ExpiryIndex, job: Job, holder: bytes) -> None:
-    """For a call whose settlement this node has missed. Either the state before it or the one that `holder` keeps may
-    be the head. Both stay until this node learns of a newer head than the call ran on."""
-    if call := job.core.effective_call:
-        hold_head(expiry_index, call.contract, call.version, job.core.program.digest, call.state)
-        _release_outdated(expiry_index, call.contract, {holder: call.version + 1})
 
 
 def _release_outdated(expiry_index: ExpiryIndex, contract: Digest, added: dict[bytes, int]) -> None:

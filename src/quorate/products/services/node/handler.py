@@ -7,9 +7,9 @@ import asyncio
 
 from quorate import errors
 from quorate.access.caller import Caller
-from quorate.ledger.rule import read_transaction
 from quorate.ledger.services import service_id
 from quorate.ledger.status import Status
+from quorate.ledger.transactions import read_transaction
 from quorate.model.money import Holdings, MoneyOrder
 from quorate.model.service import NAME_RULE, ChangeService, OpenService, ServiceRecord, is_service_name
 from quorate.model.service_admin_calls import SealedCall, SealedReply
@@ -80,7 +80,7 @@ class ServiceHandler:
 
     async def give(self, caller: Caller, wrapped: KeyForMember) -> None:
         await self._require_member(caller, wrapped.given.service, wrapped.member)
-        self._node.put(lambda turn: turn.send(wrapped.member, wrapped.given, after_save=False))
+        self._node.send(wrapped.member, wrapped.given)
 
     async def call(self, caller: Caller, call: SealedCall) -> SealedReply:
         await self._require_member(caller, call.service, call.member)

@@ -9,7 +9,7 @@ from contextlib import suppress
 
 from quorate.crypto.checkpoints import last_era
 from quorate.errors import NoNetwork
-from quorate.messaging.envelopes import Message
+from quorate.messaging.envelopes import Message, Outgoing
 from quorate.model.codec import decode, type_tag, type_tag_in
 from quorate.model.evidence import Proven
 from quorate.model.service import AskServices, ServiceChanged, ServiceNews, ServiceRecord
@@ -33,7 +33,7 @@ class ServiceRecords:
         self._node = node
         self._known: OrderedDict[Digest, ServiceRecord] = OrderedDict()
         self._proofs: dict[Digest, tuple[int, RecordProof]] = {}
-        self._open = PeerRequests[ServiceNews](node, ASK_AGAIN_S)
+        self._requests = PeerRequests[ServiceNews](node, ASK_AGAIN_S)
         self._refreshing: set[bytes] = set()
         self._denied: set[Digest] = set()
         node.read(Proven, self._proven)
@@ -57,7 +57,7 @@ class ServiceRecords:
         """Raises NoNetwork if the ledger does not answer."""
         node = self._node
         ask = AskServices(node.network, service, name, account, node.ports.entropy.draw(DIGEST_BYTES))
-        if news := await self._open.ask(node.ports.chain.address, ask, ask.nonce, TRIES * ASK_AGAIN_S):
+        if news := await self._requests.ask(Outgoing(node.ports.chain.address, ask), ask.nonce, TRIES * ASK_AGAIN_S):
             return tuple(self._known.get(record.service, record) for record in news.records)
         raise NoNetwork("the ledger does not answer", field="ledger", fix="quorate node status")
 
@@ -82,7 +82,7 @@ class ServiceRecords:
         if not self._node.ports.chain.speaks(message.sender):
             return
         news = decode(message.body, ServiceNews)
-        if self._open.answered(news.nonce, news):  # whoever asked goes on only after this reader
+        if self._requests.answered(message.sender, news.nonce, news):  # whoever asked goes on only after this reader
             for record in news.records:
                 self._learn(record, turn)
 

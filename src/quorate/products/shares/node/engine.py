@@ -5,17 +5,21 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections import OrderedDict
+
+from cachetools import FIFOCache
 
 from quorate.errors import InvalidField, WorldError
 from quorate.execute.engine import Engine, Execution, Glimpse, Task
-from quorate.execute.parties.task import AskParty, PartyEnded, PartyRound, PartyTask, PartyWorkers, RunParty
+from quorate.execute.parties.task import RUNS_PLANS, AskParty, PartyEnded, PartyRound, PartyTask, PartyWorkers, RunParty
+from quorate.execute.parties.workers import JailedParties
 from quorate.model.codec import encode
 from quorate.model.offer import Offer
 from quorate.model.trap import RunStatus
 from quorate.model.units import DIGEST_BYTES, NodeId
 from quorate.mpc.faults import SENTENCES
 from quorate.mpc.session import TICK_MS, SlotHeld, Worked
+from quorate.node.node import Node
+from quorate.node.plugins import LocalWorkers, ProviderPlugin
 from quorate.node.ports import Ports
 from quorate.products.shares.node.memory_budget import OfferedMemory
 from quorate.products.shares.node.session import PartySession
@@ -24,6 +28,24 @@ log = logging.getLogger("quorate.node")
 
 ENDED_MAX = 64
 """So many ended sessions still answer a peer that comes late, so that it need not wait for its clock."""
+
+
+def party_host(local: LocalWorkers, node: Node) -> PartyHost:
+    return PartyHost(node, JailedParties(local.settings))
+
+
+class PartyHost(ProviderPlugin):
+    """Lets a provider compute on shares."""
+
+    def __init__(self, node: Node, workers: PartyWorkers) -> None:
+        self.workers = workers
+        self._node = node
+
+    def wrap(self, engine: Engine, offer: Offer) -> Engine:
+        return WithSessions(engine, self.workers, self._node.ports, offer)
+
+    def capabilities(self) -> tuple[str, ...]:
+        return () if self.workers.lack else (RUNS_PLANS,)
 
 
 class WithSessions:
@@ -35,7 +57,7 @@ class WithSessions:
         self._memory = OfferedMemory(offer.slots, offer.memory_bytes_max)
         self._runs: dict[bytes, asyncio.Task[PartyEnded]] = {}
         self._talks: dict[bytes, PartySession] = {}
-        self._ended: OrderedDict[bytes, PartySession] = OrderedDict()
+        self._ended = FIFOCache[bytes, PartySession](ENDED_MAX)
         self._begun: set[bytes] = set()
         ports.transport.hear_frames(self._arrived)
 
@@ -97,8 +119,6 @@ class WithSessions:
         del self._runs[task.id]
         self._begun.discard(task.id)
         self._ended[task.trio.agreement] = self._talks.pop(task.trio.agreement)
-        if len(self._ended) > ENDED_MAX:
-            self._ended.popitem(last=False)
 
     async def _take_part(self, task: PartyTask, talk: PartySession) -> PartyEnded:
         if not await talk.until(lambda: talk.state.slot):

@@ -28,7 +28,7 @@ class FriendSales:
     """`standing` gives the provider's standing offer."""
 
     def __init__(self, node: Node, leases: Mapping[bytes, LeaseState], standing: Callable[[], Offer]) -> None:
-        self.friends = Friends(node)
+        self.friends = node.part(Friends)
         self.friends.under_way = self._under_way
         self._node, self._leases, self._standing = node, leases, standing
         self._on_credit: dict[bytes, _OnCredit] = {}

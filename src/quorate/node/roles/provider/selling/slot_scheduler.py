@@ -146,7 +146,7 @@ class SlotScheduler:
 
     async def _stop(self, key: bytes, core: JobCore, saves: Saves, saved: asyncio.Event) -> None:
         notice = Stopping(agreement=Digest(key), cause=await asyncio.shield(self._notices[key]), notice_ms=NOTICE_MS)
-        self._node.put(lambda turn: turn.send(core.node, notice, after_save=False))
+        self._node.send(core.node, notice)
         saves.on_save = saved.set
         saves.give_notice()
         if self._arrays.is_running(key):

@@ -13,6 +13,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
+from cachetools import FIFOCache
+
 from quorate.crypto.digests import body_digest
 from quorate.crypto.wrapping import check_seal_public
 from quorate.market.discovery import ANY, Wanted, is_promising, offer_on
@@ -78,7 +80,7 @@ class Offers:
         self._trade = trade
         self._again = shell.alarm("standing", self._ask)
         self._unposted: FairShareCache[NodeId, Digest, Unposted] = FairShareCache(WAITING_MAX)
-        self._named: dict[Digest, None] = {}
+        self._named = FIFOCache[Digest, None](WAITING_MAX)
         self._asked: dict[tuple[NodeId, Digest], Asked] = {}
         """By provider too, because a card may name the offer of a rival."""
         self._presumed_ms: dict[NodeId, int] = {}
@@ -186,8 +188,6 @@ class Offers:
                 self._named[key] = None
                 if signed := self.kept(key):
                     self._keep(key, signed, NAMED_DAYS)
-        while len(self._named) > WAITING_MAX:
-            del self._named[next(iter(self._named))]
 
     def _keep(self, key: Digest, signed: Signed, days: int) -> None:
         self._shell.expiry_index.use((("offer", key), *self._shell.kept.things((signed,))), days)

@@ -7,10 +7,12 @@ ring until enough offers fit. A search that found too few is repeated when it is
 from __future__ import annotations
 
 import asyncio
-from collections import OrderedDict, deque
+from collections import deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
+
+from cachetools import LRUCache
 
 from quorate.market import discovery
 from quorate.market.discovery import ANY, Ring, Wanted
@@ -58,7 +60,7 @@ class Finder:
 
     def __init__(self, shell: Node, trade: MarketState, offers: Offers, region: str) -> None:
         self._shell, self._trade, self._offers, self._region = shell, trade, offers, region
-        self._searches: OrderedDict[Wanted, _Search] = OrderedDict()
+        self._searches = LRUCache[Wanted, _Search](SEARCHES_MAX)
         self._running: set[Wanted] = set()
         self._next_look = shell.alarm("finder", self._look)
         self._call_ms = 0
@@ -133,9 +135,6 @@ class Finder:
 
     def _begin(self, wanted: Wanted, lacking: Callable[[], int]) -> _Search:
         search, now = self._searches.setdefault(wanted, _Search()), self._shell.now()
-        self._searches.move_to_end(wanted)
-        if len(self._searches) > SEARCHES_MAX:
-            self._searches.popitem(last=False)
         if now < search.again_ms or wanted in self._running or len(self._running) >= RUNNING_MAX:
             return search
         search.renew_ms = search.renew_ms or now + RENEW_MS

@@ -192,7 +192,7 @@ class MemberReading:
             reads.under_way.remove((gateway, ask.nonce))
             reads.by_gateway[gateway] -= 1
         said = ReadPassed(ask.nonce, found) if isinstance(found, str) else found
-        self._node.put(lambda turn: turn.send(gateway, said, after_save=False))
+        self._node.send(gateway, said)
 
     async def _read_in_turn(self, kept: HostedService, ask: AskRead) -> ReadServed | PassReason:
         reads, now = self._of(kept), self._node.now

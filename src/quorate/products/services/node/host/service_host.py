@@ -17,7 +17,8 @@ from quorate.errors import NoNetwork
 from quorate.hosting.keys import ServiceKey, SlotKey
 from quorate.messaging.envelopes import Message
 from quorate.model.codec import V, decode
-from quorate.model.offer import HostingOffer
+from quorate.model.device_profiles import profile_named
+from quorate.model.offer import HostingOffer, Offer
 from quorate.model.service import ServiceRecord
 from quorate.model.service_admin_calls import SealedCall, SealedReply
 from quorate.model.service_reads import AskReadNotes
@@ -26,6 +27,7 @@ from quorate.model.service_replication import LeaderDoubted, MessageSent, SeatBe
 from quorate.model.units import Digest, MicroCredits, NodeId
 from quorate.node.loop_turn import Turn, in_turn
 from quorate.node.node import Node
+from quorate.node.plugins import LocalWorkers, ProviderPlugin
 from quorate.node.rows import pack, unpack
 from quorate.products.services.node.host.billing import ServiceBills
 from quorate.products.services.node.host.hosted_service import HostContext, HostedService
@@ -37,6 +39,7 @@ from quorate.products.services.node.host.sealed_calls import SealedQuestions
 from quorate.products.services.node.member_calls import MemberCalls
 from quorate.products.services.node.records import ServiceRecords
 from quorate.products.services.runtime.runner import AppRunner
+from quorate.products.services.runtime.workers import app_runners
 
 ASK_KEY_S = 1.0
 ASK_LEDGER_S = 120
@@ -50,7 +53,14 @@ class _Seated(msgspec.Struct, frozen=True):
     key: GiveServiceKey
 
 
-class ServiceHost:
+def service_host(local: LocalWorkers, node: Node) -> ServiceHost | None:
+    if profile_named(local.config.device_profile):
+        return None
+    runner = app_runners(local.settings, local.runtimes, local.artefacts)
+    return ServiceHost(node, local.seal_key, runner, local.config.hosting_micro)
+
+
+class ServiceHost(ProviderPlugin):
     """`services` are those whose key is here. The `listeners` get their entries (see `HostContext`)."""
 
     def __init__(self, node: Node, seal_key: SealKey, runner: Callable[[], AppRunner], prices: Sequence[int]) -> None:
@@ -83,6 +93,9 @@ class ServiceHost:
         self._read(SeatBeat, lambda said: said, lambda kept: kept.order.seat_beat)
         self._read(LeaderDoubted, lambda said: said, lambda kept: kept.view_change.doubted)
         self._read(VowGiven, lambda said: said.signed.vow, lambda kept: kept.view_change.vow_given)
+
+    def extend(self, offer: Offer) -> Offer:
+        return msgspec.structs.replace(offer, hosting=self.offer)
 
     def restore(self, turn: Turn) -> None:
         node = self.node

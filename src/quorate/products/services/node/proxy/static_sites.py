@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections import OrderedDict
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import aclosing
+
+from cachetools import LRUCache
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import NotServing, UnknownBlob
@@ -41,8 +42,7 @@ class SiteCache:
     """For all services. Each has its own entries, so no site learns from the time of an answer what another has."""
 
     def __init__(self) -> None:
-        self._pieces: OrderedDict[tuple[Digest, Digest], bytes] = OrderedDict()
-        self._bytes = 0
+        self._pieces = LRUCache[tuple[Digest, Digest], bytes](CACHE_BYTES, lambda piece: PIECE_BYTES + len(piece))
         self._coming: dict[tuple[Digest, Digest], asyncio.Event] = {}
 
     async def served(self, visited: Upstream, folder: Digest, request: WebRequest) -> Served:
@@ -100,7 +100,6 @@ class SiteCache:
             await done.wait()
         if key not in self._pieces:
             raise NotServing("no member of this site has given the file: try again later")
-        self._pieces.move_to_end(key)
         return self._pieces[key]
 
     async def _fetch(self, visited: Upstream, keys: list[tuple[Digest, Digest]], done: asyncio.Event) -> None:
@@ -110,7 +109,7 @@ class SiteCache:
         def takes(member: NodeId, answer: Value) -> bool:
             for piece in answer.pieces if isinstance(answer, SitePiecesGiven) else ():
                 if (key := (service, blob_digest(piece))) in keys and key not in self._pieces:
-                    self._keep(key, piece)
+                    self._pieces[key] = piece
             return all(key in self._pieces for key in keys)
 
         try:
@@ -119,9 +118,3 @@ class SiteCache:
             for key in keys:
                 del self._coming[key]
             done.set()
-
-    def _keep(self, key: tuple[Digest, Digest], piece: bytes) -> None:
-        self._pieces[key] = piece
-        self._bytes += PIECE_BYTES + len(piece)
-        while self._bytes > CACHE_BYTES:
-            self._bytes -= PIECE_BYTES + len(self._pieces.popitem(last=False)[1])

@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections import OrderedDict, deque
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections import deque
+from collections.abc import Callable, Collection, Iterable
 from functools import partial
 
-from quorate.messaging.envelopes import Message
-from quorate.model.codec import Value, decode
+from cachetools import FIFOCache
+
+from quorate.model.codec import Value
 from quorate.model.service import ServiceRecord
 from quorate.model.service_reads import AskOutlook, OutlookShown, ReadPassed, ReadServed, SitePiecesGiven
 from quorate.model.service_replication import MessageRefused, MessageServed
 from quorate.model.units import DIGEST_BYTES, NodeId
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
+from quorate.node.peer_requests import PeerRequests, Request
 from quorate.node.timers import set_within
 from quorate.products.services.rules.member_selection import (
     SLOW_FOR_MS,
@@ -36,60 +38,17 @@ LAST_WAIT_MS = 1_500
 _Answer = MessageServed | MessageRefused | ReadServed | ReadPassed | SitePiecesGiven
 
 
-class Inquiry:
-    """One question under way. It holds only the last answer of each member, so nobody can fill it."""
-
-    def __init__(self, visited: Upstream) -> None:
-        self._visited = visited
-        self._answers: OrderedDict[NodeId, Value] = OrderedDict()
-        self._woken = asyncio.Event()
-
-    def put(self, member: NodeId, answer: Value) -> None:
-        if member in self._visited.record.members:
-            self._answers[member] = answer
-            self._woken.set()
-
-    async def answer(self, until_ms: float) -> tuple[NodeId, Value] | None:
-        if not self._answers:
-            self._woken.clear()
-            await set_within(self._woken, until_ms - self._visited.node.now())
-        return self._answers.popitem(last=False) if self._answers else None
+def _member_requests(node: Node) -> PeerRequests[_Answer]:
+    requests = PeerRequests[_Answer](node)
+    for kind in (MessageServed, MessageRefused, ReadServed, ReadPassed, SitePiecesGiven):
+        requests.listen(kind, _key_of)
+    return requests
 
 
-class Inquiries:
-    """Brings each answer to those who wait for it. Get it with `node.part`.
-
-    A gateway asks several members and weighs their answers. For one answer of one node, see `PeerRequests`.
-    """
-
-    def __init__(self, node: Node) -> None:
-        self._open: dict[bytes, list[Inquiry]] = {}
-        for kind in (MessageServed, MessageRefused, ReadServed, ReadPassed, SitePiecesGiven):
-            node.read(kind, partial(self._answered, kind))
-
-    @contextlib.contextmanager
-    def opened(self, visited: Upstream, key: bytes) -> Iterator[Inquiry]:
-        """`key` is the nonce of a question, or the id of a message."""
-        waiting = self._open.setdefault(key, [])
-        waiting.append(inquiry := Inquiry(visited))
-        try:
-            yield inquiry
-        finally:
-            waiting.remove(inquiry)
-            if not waiting:
-                del self._open[key]
-
-    def _answered(self, kind: type[_Answer], message: Message, turn: Turn) -> None:
-        answer: _Answer = decode(message.body, kind)
-        match answer:
-            case MessageServed():
-                key: bytes = answer.answered.message
-            case MessageRefused():
-                key = answer.message
-            case _:
-                key = answer.nonce
-        for inquiry in self._open.get(key, ()):
-            inquiry.put(message.sender, answer)
+def _key_of(answer: _Answer) -> bytes:
+    if isinstance(answer, MessageServed):
+        return answer.answered.message
+    return answer.message if isinstance(answer, MessageRefused) else answer.nonce
 
 
 class Upstream:
@@ -104,7 +63,7 @@ class Upstream:
         self.is_forgotten = False
         self.message_ms: float | None = None
         self.version: SiteVersion | None = None
-        self._looks: OrderedDict[bytes, tuple[int, set[NodeId]]] = OrderedDict()
+        self._looks = FIFOCache[bytes, tuple[int, set[NodeId]]](LOOKS_KEPT)
         self._looked_ms = self._confirmed_ms = -CURRENT_MS
         self._shown = asyncio.Event()
 
@@ -118,6 +77,10 @@ class Upstream:
 
     def nonce(self) -> bytes:
         return self.node.ports.entropy.draw(DIGEST_BYTES)
+
+    def request(self, key: bytes) -> contextlib.AbstractContextManager[Request[_Answer]]:
+        """Collects the answers of the members. `key` is the nonce of a question, or the id of a message."""
+        return self.node.part(_member_requests).open(key, lambda sender: sender in self.record.members)
 
     def tell(self, members: Iterable[NodeId], value: Value) -> None:
         def send(turn: Turn) -> None:
@@ -134,8 +97,6 @@ class Upstream:
         if at_once or now >= self._looked_ms + LOOK_MS:
             self._looked_ms, ask = now, AskOutlook(self.record.service, self.nonce())
             self._looks[ask.nonce] = now, set()
-            if len(self._looks) > LOOKS_KEPT:
-                self._looks.popitem(last=False)
             self.tell(self.record.members, ask)
 
     def doubt_version(self) -> None:
@@ -185,7 +146,7 @@ class Upstream:
         ahead = deque(self.gauges.ranked(members, [one for one in members if self.is_away(one)], now()))
         silent: list[NodeId] = []
         until, declined = now() + ms, 0
-        with self.node.part(Inquiries).opened(self, nonce) as inquiry, contextlib.ExitStack() as counted:
+        with self.request(nonce) as request, contextlib.ExitStack() as counted:
             while (ahead or silent) and now() < until:
                 wait_ms: float = ASK_AGAIN_MS
                 if ahead:
@@ -197,7 +158,7 @@ class Upstream:
                     self.tell([member], question)
                 else:
                     self.tell(silent.copy(), question)
-                if (got := await self._from(inquiry, silent, min(until, now() + wait_ms))) is None:
+                if (got := await self._from(request, silent, min(until, now() + wait_ms))) is None:
                     self.refresh()
                     continue
                 overtaken = silent[: silent.index(got[0])]
@@ -209,9 +170,10 @@ class Upstream:
                 if (declined := declined + 1) > self.record.liars_max and not ahead:
                     until = min(until, now() + LAST_WAIT_MS)
 
-    @staticmethod
-    async def _from(inquiry: Inquiry, members: list[NodeId], until_ms: float) -> tuple[NodeId, Value] | None:
-        while (got := await inquiry.answer(until_ms)) and got[0] not in members:
+    async def _from(
+        self, request: Request[_Answer], members: list[NodeId], until_ms: float
+    ) -> tuple[NodeId, Value] | None:
+        while (got := await request.answer(until_ms - self.node.now())) and got[0] not in members:
             pass
         return got
 

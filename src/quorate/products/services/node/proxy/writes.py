@@ -13,7 +13,7 @@ from quorate.model.service_replication import MessageRefused, MessageSent, Messa
 from quorate.model.service_slot import ServiceMessage
 from quorate.model.units import NodeId
 from quorate.model.web import sentence
-from quorate.products.services.node.proxy.upstream import Inquiries, Upstream
+from quorate.products.services.node.proxy.upstream import Upstream
 from quorate.products.services.rules.backend import Served
 from quorate.products.services.rules.member_selection import SILENCE_MS_MAX, SLOW_FOR_MS, patience_ms, smoothed
 
@@ -32,11 +32,11 @@ async def send_message(visited: Upstream, message: ServiceMessage) -> Served:
     began, leader = now(), visited.record.leader
     wait_ms, said = patience_ms(visited.message_ms or 0), dict[NodeId, Value]()
     is_for_all = visited.is_away(leader) or began < visited.gauges[leader].slow_until
-    with visited.node.part(Inquiries).opened(visited, message_id(message)) as inquiry:
+    with visited.request(message_id(message)) as request:
         while now() < began + MESSAGE_MS:
             visited.tell(visited.seats if is_for_all else [leader], sent)
             until = min(now() + wait_ms, began + MESSAGE_MS)
-            while now() < until and (got := await inquiry.answer(until)):
+            while now() < until and (got := await request.answer(until - now())):
                 if served := _believed(visited.record, said, *got):
                     return _noted(visited, served, now() - began)
                 if not is_for_all:
@@ -56,7 +56,7 @@ def _noted(visited: Upstream, served: Served, took_ms: int) -> Served:
 
 
 def _believed(record: ServiceRecord, said: dict[NodeId, Value], member: NodeId, answer: Value) -> Served | None:
-    """`said` has what each seat has said without a proof. The inquiry has checked the id of the message."""
+    """`said` has what each seat has said without a proof. The request has checked the id of the message."""
     if isinstance(answer, MessageServed):
         answered, proof = answer.answered, answer.proof
         if answered.service != record.service or answered.reply != value_digest(answer.reply):

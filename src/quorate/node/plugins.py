@@ -1,0 +1,78 @@
+"""The interfaces through which products extend a provider and a requester. `node/products.py` lists the plugins."""
+
+from __future__ import annotations
+
+from typing import NamedTuple, Protocol
+
+from quorate.crypto.wrapping import SealKey
+from quorate.execute.engine import Engine
+from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.runtimes.store import RuntimeStore
+from quorate.execute.wasm.artefacts import ArtefactStore
+from quorate.jobs.requester.state import JobState
+from quorate.model.effects import Post
+from quorate.model.job import Job
+from quorate.model.offer import Offer, Prices
+from quorate.model.settlement import Settlement
+from quorate.model.transaction import Answer
+from quorate.model.units import Digest
+from quorate.node.config import NodeConfig
+from quorate.node.loop_turn import Turn
+
+
+class LocalWorkers(NamedTuple):
+    """What a plugin needs to run guests on the provider's own machine."""
+
+    config: NodeConfig
+    seal_key: SealKey
+    settings: PoolSettings
+    runtimes: RuntimeStore
+    artefacts: ArtefactStore
+
+
+class ProviderPlugin(Protocol):
+    """A plugin inherits from this class, and overrides what it needs. It gets its messages with `node.read`."""
+
+    def wrap(self, engine: Engine, offer: Offer) -> Engine:
+        """The engine that runs all tasks after the self-test."""
+        return engine
+
+    def extend(self, offer: Offer) -> Offer:
+        """The measured offer, with what the plugin sells."""
+        return offer
+
+    def capabilities(self) -> tuple[str, ...]:
+        """What the plugin can run at this moment. The offer follows each change."""
+        return ()
+
+    def restore(self, turn: Turn) -> None:
+        return None
+
+    def end_of_turn(self, turn: Turn) -> None:
+        return None
+
+    def settled(self, job: Job, settlement: Settlement) -> None:
+        return None
+
+    def missed_settlement(self, job: Job, agreement: bytes) -> None:
+        """Called when the ledger has forgotten the agreement of an open lease."""
+        return
+
+    async def close(self) -> None:
+        return None
+
+
+class ContractPlugin(Protocol):
+    """What a requester needs for jobs that call a contract. `ContractHandler` implements and describes it."""
+
+    def panel_prices(self, contract: Digest) -> tuple[Prices, ...] | None: ...
+
+    def note_prices(self, answer: Answer) -> None: ...
+
+    def settled(self, job: Job, settlement: Settlement) -> None: ...
+
+    async def agreed_output(self, state: JobState) -> bytes: ...
+
+    async def filled(self, state: JobState, wish: Post) -> Post: ...
+
+    async def keep_state(self, state: JobState) -> None: ...
