@@ -12,11 +12,12 @@ import json
 import os
 import signal
 import socket
+import subprocess
 from collections.abc import Mapping, Sequence
 from typing import Any, NoReturn
 
-from quorate.execute import worker
-from quorate.execute.pool import child
+from quorate.execute import child_process, worker
+from quorate.execute.pool.placement import PoolSettings
 
 DESCRIPTORS_MAX = 64
 
@@ -32,8 +33,9 @@ class Forked:
         if self.returncode is None:
             os.kill(self.pid, signal.SIGKILL)
 
-    def wait(self) -> None:
+    def wait(self) -> int:
         self.returncode = os.waitstatus_to_exitcode(os.waitpid(self.pid, 0)[1])
+        return self.returncode
 
 
 def fork_first_worker() -> None:
@@ -42,20 +44,19 @@ def fork_first_worker() -> None:
         line.close()
         _become_worker(other_end)
     other_end.close()
-    usual = child.spawn
 
-    def spawn(command: Sequence[str], environment: Mapping[str, str], folder: str, inherited: Sequence[int]) -> Any:
-        assert tuple(command) == child.COMMAND_DEFAULT
-        child.spawn = usual
-        ours, theirs = child.worker_sockets()
-        place = os.open(folder, os.O_PATH)
-        with line, theirs:
-            order = json.dumps([dict(environment), [0, *inherited]]).encode()
-            socket.send_fds(line, [order], [place, theirs.fileno(), *inherited])
+    def start(command: Sequence[str], **options: Any) -> Any:
+        if tuple(command) != PoolSettings().command:
+            return subprocess.Popen(command, **options)
+        child_process.Popen = subprocess.Popen
+        place = os.open(options["cwd"], os.O_PATH)
+        with line:
+            order = json.dumps([options["env"], [0, *options["pass_fds"]]]).encode()
+            socket.send_fds(line, [order], [place, options["stdin"], *options["pass_fds"]])
         os.close(place)
-        return ours, Forked(pid)
+        return Forked(pid)
 
-    child.spawn = spawn
+    child_process.Popen = start
 
 
 def _become_worker(line: socket.socket) -> NoReturn:

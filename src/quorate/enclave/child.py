@@ -5,18 +5,15 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import socket
 import subprocess
-import sys
 from itertools import count
 from pathlib import Path
 from typing import Any
 
-import msgspec
-
 from quorate.enclave import messages
 from quorate.errors import WorldError
-from quorate.execute.pool.child import ENVIRONMENT_DEFAULT
+from quorate.execute.child_process import PYTHON, ChildProcess
+from quorate.execute.frames import ANY_SIZE
 
 START = "import sys; sys.path.insert(0, sys.argv[1]); from quorate.enclave.process import main; main(int(sys.argv[2]))"
 """It imports Quorate from the folder that was measured."""
@@ -26,42 +23,27 @@ ENDED = "its enclave has ended"
 
 async def launch(package: Path, setup: messages.EnclaveSetup) -> EnclaveChild:
     """Raises OSError."""
-    ours, theirs = socket.socketpair()
-    with theirs:
-        reader, writer = await asyncio.open_unix_connection(sock=ours)
-        command, nowhere = (
-            (sys.executable, "-I", "-B", "-c", START, package.parent, str(os.getpid())),
-            subprocess.DEVNULL,
-        )
-        try:
-            process = subprocess.Popen(
-                command, stdin=theirs.fileno(), stdout=nowhere, stderr=nowhere, env=ENVIRONMENT_DEFAULT, cwd="/"
-            )
-        except OSError:
-            writer.close()
-            raise
-    messages.write(writer, setup)
-    return EnclaveChild(process, reader, writer)
+    child = ChildProcess((*PYTHON, "-c", START, str(package.parent), str(os.getpid())), frame_bytes_max=ANY_SIZE)
+    child.send(setup)
+    return EnclaveChild(child)
 
 
 class EnclaveChild:
     """Implements `Enclave`."""
 
-    def __init__(
-        self, process: subprocess.Popen[bytes], reader: asyncio.StreamReader, writer: asyncio.StreamWriter
-    ) -> None:
-        self.process = process
-        self._writer = writer
+    def __init__(self, child: ChildProcess) -> None:
+        self.process = child.process
+        self._child = child
         self._numbers = count()
         self._asked: dict[int, asyncio.Future[messages.EnclaveAnswer]] = {}
-        self._listening = asyncio.create_task(self._listen(reader))
+        self._listening = asyncio.create_task(self._listen())
 
     async def ask(self, order: messages.EnclaveOrder) -> messages.EnclaveAnswer:
         number = next(self._numbers)
         answer = self._asked[number] = asyncio.Future[messages.EnclaveAnswer]()
         try:
             if not self._listening.done():
-                messages.write(self._writer, (number, order))
+                self._child.send((number, order))
             either: list[asyncio.Future[Any]] = [answer, self._listening]
             await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
         finally:
@@ -70,21 +52,20 @@ class EnclaveChild:
             raise WorldError(ENDED)
         return answer.result()
 
-    async def _listen(self, reader: asyncio.StreamReader) -> None:
-        with contextlib.suppress(EOFError, OSError, msgspec.MsgspecError):
+    async def _listen(self) -> None:
+        with contextlib.suppress(OSError):
             while True:
-                number, answer = await messages.read(reader, tuple[int, messages.EnclaveAnswer])
+                number, answer = await self._child.receive(tuple[int, messages.EnclaveAnswer])
                 if number in self._asked:
                     self._asked[number].set_result(answer)
 
     async def close(self) -> None:
         """Lets the enclave end its workers. Returns when its process is gone."""
-        self._writer.transport.abort()
+        self._child.close()
         await self._listening
         await asyncio.to_thread(self._reap)
 
     def _reap(self) -> None:
         with contextlib.suppress(subprocess.TimeoutExpired):
             self.process.wait(CLOSE_S)
-        self.process.kill()
-        self.process.wait()
+        self._child.end()

@@ -33,7 +33,7 @@ ANSWER_S = 60.0
 """An enclave that takes longer to show a key is ended."""
 MEASURED_S = 1.0
 """Challenges within this time share one measurement. Final evidence always gets its own."""
-PACKAGES = ("blake3", "cbor2", "cryptography", "msgspec", "nacl", "wasmtime")
+PACKAGES = ("blake3", "cachetools", "cbor2", "cryptography", "msgspec", "nacl", "wasmtime")
 BACKDATED_DAYS = 30
 """Evidence is judged at the start of its job, which may be older than this process."""
 

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
-from typing import Any, Protocol
+from typing import Protocol
 
-import msgspec
-
-from quorate.execute.frames import PREFIX_BYTES, Frame
+from quorate.execute.frames import Frame
 from quorate.model.claim import ClaimBody
 from quorate.model.units import Digest, NodeId
 
@@ -95,15 +92,3 @@ class Enclave(Protocol):
     async def ask(self, order: EnclaveOrder) -> EnclaveAnswer: ...
 
     async def close(self) -> None: ...
-
-
-def write(stream: asyncio.StreamWriter, message: object) -> None:
-    body = msgspec.msgpack.encode(message)
-    stream.write(len(body).to_bytes(PREFIX_BYTES, "little"))
-    stream.write(body)
-
-
-async def read(stream: asyncio.StreamReader, form: Any) -> Any:
-    """Raises EOFError, OSError or MsgspecError."""
-    size = int.from_bytes(await stream.readexactly(PREFIX_BYTES), "little")
-    return msgspec.msgpack.decode(await stream.readexactly(size), type=form)

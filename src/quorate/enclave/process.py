@@ -11,6 +11,8 @@ from pathlib import Path
 from quorate.enclave import messages
 from quorate.enclave.inside import Inside
 from quorate.execute import jail
+from quorate.execute.child_process import Channel
+from quorate.execute.frames import ANY_SIZE
 from quorate.execute.models.engine import WithModels
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
@@ -24,8 +26,8 @@ def main(parent: int) -> None:
 
 
 async def _serve() -> None:
-    reader, writer = await asyncio.open_unix_connection(sock=socket.socket(fileno=0))
-    setup: messages.EnclaveSetup = await messages.read(reader, messages.EnclaveSetup)
+    launcher = Channel(socket.socket(fileno=0), ANY_SIZE)
+    setup: messages.EnclaveSetup = await launcher.receive(messages.EnclaveSetup)
     artefacts = ArtefactStore(Path(setup.artefacts), setup.artefact_key) if setup.artefacts else None
     settings = PoolSettings(slots=setup.slots, memory_bytes_max=setup.memory_bytes_max)
     engine = WithModels(WorkerPool(settings, artefacts, RuntimeStore(Path(setup.runtimes)).files), settings)
@@ -33,11 +35,11 @@ async def _serve() -> None:
     inside = Inside(engine, setup.slots, os.urandom)
 
     async def answer(number: int, order: messages.EnclaveOrder) -> None:
-        messages.write(writer, (number, await inside.ask(order)))
+        launcher.send((number, await inside.ask(order)))
 
     try:
         async with asyncio.TaskGroup() as answering:
             while True:
-                answering.create_task(answer(*await messages.read(reader, tuple[int, messages.EnclaveOrder])))
+                answering.create_task(answer(*await launcher.receive(tuple[int, messages.EnclaveOrder])))
     finally:
         await inside.close()

@@ -1,4 +1,4 @@
-"""The messages between the pool and its workers: MessagePack with a length prefix, over a socket pair.
+"""Frames (MessagePack with a length prefix), and the messages between the pool and its workers.
 
 The pool does not trust its workers. The size of a frame is limited, decoding is strict, and a worker that sends a wrong
 frame is killed.
@@ -7,7 +7,8 @@ frame is killed.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TypeVar
+from functools import cache
+from typing import Any
 
 import msgspec
 
@@ -26,6 +27,7 @@ much as half of a small run."""
 EXIT_REFUSED = 65
 """The exit code of a compiler process whose output is a RefusedTask."""
 PREFIX_BYTES = 4
+ANY_SIZE = 256**PREFIX_BYTES
 
 
 class Frame(msgspec.Struct, frozen=True, array_like=True, tag=True, forbid_unknown_fields=True):
@@ -34,8 +36,7 @@ class Frame(msgspec.Struct, frozen=True, array_like=True, tag=True, forbid_unkno
 
 class Setup(Frame, frozen=True):
     """The first message to a worker: how to jail itself, and which engine runs bytecode contracts. `prepared` has the
-    descriptors that the worker has inherited, by program and name. `porthole` is the descriptor of its shared
-    buffer."""
+    descriptors that the worker has inherited, by program and name. `shared_buffer` is a descriptor too."""
 
     parent: int
     data_bytes: int
@@ -186,7 +187,6 @@ class DoneBatch(Frame, frozen=True):
 ToWorker = Setup | LoadModule | RunTask | RunBatch | Withdraw | Forget | DataBlock
 FromWorker = WorkerReady | Unfit | Loaded | Withdrawn | RefusedTask | DoneTask | DoneBatch | AskBlock | Saved
 
-T = TypeVar("T")
 _encoder = msgspec.msgpack.Encoder()
 
 
@@ -194,36 +194,57 @@ def refusal_of(number: int, fault: QuorateError, field: str) -> RefusedTask:
     return RefusedTask(number, type(fault).__name__, fault.message, field, fault.limit, fault.fix)
 
 
-def encode(frame: Frame) -> bytes:
+def encode(frame: object) -> bytes:
     body = _encoder.encode(frame)
     return len(body).to_bytes(PREFIX_BYTES, "little") + body
 
 
-class FrameReader:
+@cache
+def decoder_of(kind: Any) -> msgspec.msgpack.Decoder[Any]:
+    return msgspec.msgpack.Decoder(kind)
+
+
+class FrameBuffer:
     """Turns received bytes into frames. Raises MalformedBytes for a frame that is too large or malformed."""
 
-    def __init__(self, kind: object, size_max: int = FRAME_BYTES_MAX) -> None:
-        self._decoder: msgspec.msgpack.Decoder[Frame] = msgspec.msgpack.Decoder(kind)
+    def __init__(self, size_max: int) -> None:
         self._size_max = size_max
         self._buffer = bytearray()
+        self._end = 0
+
+    def add(self, data: bytes) -> None:
+        self._buffer += data
+
+    def missing_bytes(self) -> int:
+        """What the first frame lacks at least. Once this has returned 0, `take` the frame."""
+        if len(self._buffer) < PREFIX_BYTES:
+            return 1
+        size = int.from_bytes(self._buffer[:PREFIX_BYTES], "little")
+        if size > self._size_max:
+            raise MalformedBytes(f"a frame of {size} bytes", field="frame", limit=f"{self._size_max} bytes")
+        self._end = PREFIX_BYTES + size
+        return max(0, self._end - len(self._buffer))
+
+    def take(self, decoder: msgspec.msgpack.Decoder[Any]) -> Any:
+        body = memoryview(self._buffer)[PREFIX_BYTES : self._end]
+        try:
+            return decoder.decode(body)
+        except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as fault:
+            raise MalformedBytes(f"not a frame: {fault}", field="frame", evidence=bytes(body[:256])) from None
+        finally:
+            body.release()
+            del self._buffer[: self._end]
+
+
+class FrameReader(FrameBuffer):
+    """A buffer whose frames all have the type `kind`."""
+
+    def __init__(self, kind: Any, size_max: int = FRAME_BYTES_MAX) -> None:
+        super().__init__(size_max)
+        self._decoder = decoder_of(kind)
 
     def feed(self, data: bytes) -> Iterator[Frame]:
-        """Yields the frames that `data` completes. Take all of them before you call it again."""
+        """Yields the frames that `data` completes."""
         self._buffer += data
-        at = 0
-        while len(self._buffer) - at >= PREFIX_BYTES:
-            size = int.from_bytes(self._buffer[at : at + PREFIX_BYTES], "little")
-            if size > self._size_max:
-                raise MalformedBytes(f"a frame of {size} bytes", field="frame", limit=f"{self._size_max} bytes")
-            end = at + PREFIX_BYTES + size
-            if len(self._buffer) < end:
-                break
-            yield self._decode(bytes(self._buffer[at + PREFIX_BYTES : end]))
-            at = end
-        del self._buffer[:at]
-
-    def _decode(self, body: bytes) -> Frame:
-        try:
-            return self._decoder.decode(body)
-        except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as fault:
-            raise MalformedBytes(f"not a frame: {fault}", field="frame", evidence=body[:256]) from None
+        while self._buffer and not self.missing_bytes():
+            yield self.take(self._decoder)

@@ -17,6 +17,7 @@ minimum, and names the layer. Supported: Linux on x86-64 and aarch64.
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import errno
 import os
@@ -25,7 +26,7 @@ import resource
 import socket
 import struct
 import sys
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
 from quorate.errors import UnsupportedMachine
@@ -170,6 +171,12 @@ def die_with(parent: int) -> bool:
     return _prctl(_PR_GET_PDEATHSIG, ctypes.addressof(signal_set)) == 0 and signal_set.value == _SIGKILL
 
 
+def die_first_without_memory() -> None:
+    """If the machine runs out of memory, the kernel ends this process first."""
+    with contextlib.suppress(OSError), open("/proc/self/oom_score_adj", "wb") as score:
+        score.write(b"1000")
+
+
 def _limit_resources(policy: JailPolicy) -> bool:
     wanted = {
         resource.RLIMIT_CORE: 0,
@@ -206,8 +213,7 @@ def _filter_calls() -> bool:
     return _refused(lambda: socket.socket(socket.AF_INET).close(), errno.EPERM)
 
 
-def _refused(attempt: object, code: int) -> bool:
-    assert callable(attempt)
+def _refused(attempt: Callable[[], object], code: int) -> bool:
     try:
         attempt()
     except OSError as fault:

@@ -20,7 +20,7 @@ from quorate.execute import frames, jail
 from quorate.execute.containers.archive import FIELD, PIECE_BYTES, PROCESSORS, read_image
 from quorate.execute.containers.unpack import unpack
 from quorate.execute.sandbox import messages, namespaces, syscall_filter
-from quorate.execute.sandbox import run as running
+from quorate.execute.sandbox.run import run
 from quorate.model.units import MIB
 
 ORDER_BYTES_MAX = 256 * MIB
@@ -67,7 +67,7 @@ def _answer(line: socket.socket) -> None:
     try:
         answer = _work(line)
     except UserError as fault:
-        answer = frames.RefusedTask(0, type(fault).__name__, fault.message, fault.field, fault.limit, fault.fix)
+        answer = frames.refusal_of(0, fault, fault.field)
     except WorldError as fault:
         answer = messages.SupervisorBroke(str(fault))
     except OSError as fault:
@@ -84,8 +84,8 @@ def _work(line: socket.socket) -> frames.Frame:
     match orders:
         case [messages.UnpackImage() as order]:
             return _unpacked(order)
-        case [messages.RunCommand() as run]:
-            return messages.CommandEnded(running.run(run, lambda news: line.sendall(frames.encode(news))))
+        case [messages.RunCommand() as command]:
+            return messages.CommandEnded(run(command, lambda news: line.sendall(frames.encode(news))))
     raise WorldError("the warden got no order")
 
 

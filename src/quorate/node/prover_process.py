@@ -9,13 +9,13 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
-import sys
 import threading
-from pathlib import Path
 
 import msgspec
 
 from quorate.errors import BadProof, QuorateError, UnsupportedMachine
+from quorate.execute import jail
+from quorate.execute.parent_channel import ToParent
 from quorate.language.assembler import assemble
 from quorate.language.host import Call
 from quorate.model.claim import ClaimBody
@@ -26,7 +26,6 @@ from quorate.verify.stark.limits import ProverLimits
 from quorate.verify.stark.network_system import system_named
 from quorate.verify.stark.system import ProofSystem, ProofTerms
 
-LENGTH_BYTES = 4
 NICENESS = 10
 """The node's signs of life come first."""
 
@@ -39,13 +38,8 @@ class ProofOrder(msgspec.Struct, frozen=True):
     work: tuple[ProofFiles, NodeId, ClaimBody] | None
 
 
-def answer_in(data: bytes) -> ProvedClaim | str:
-    """The claim, or why there is none. A self-test that has passed answers with an empty text."""
-    found: ProvedClaim | str = msgspec.msgpack.decode(data, type=ProvedClaim | str)
-    return found
-
-
 def answer_to(order: ProofOrder) -> ProvedClaim | str:
+    """The claim, or why there is none. A self-test that has passed answers with an empty text."""
     limits = ProverLimits(memory_bytes=order.memory_bytes)
     try:
         system = system_named(order.verifier)
@@ -68,19 +62,18 @@ def _self_test(system: ProofSystem, limits: ProverLimits) -> str:
 
 
 def _end_with_node() -> None:
-    while os.read(0, 1):
-        pass
+    with contextlib.suppress(ConnectionError):
+        os.read(0, 1)
     os.killpg(0, signal.SIGKILL)
 
 
 def main() -> None:
     os.nice(NICENESS)
-    with contextlib.suppress(OSError):  # if memory runs out, the kernel ends this process first
-        Path("/proc/self/oom_score_adj").write_text("1000")
-    size = int.from_bytes(sys.stdin.buffer.read(LENGTH_BYTES))
-    order = msgspec.msgpack.decode(sys.stdin.buffer.read(size), type=ProofOrder)
+    jail.die_first_without_memory()
+    node = ToParent(ProofOrder)
+    order = node.read()
     threading.Thread(target=_end_with_node, daemon=True).start()
-    sys.stdout.buffer.write(msgspec.msgpack.encode(answer_to(order)))
+    node.send(answer_to(order))
 
 
 if __name__ == "__main__":

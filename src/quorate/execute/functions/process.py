@@ -16,7 +16,8 @@ from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import QuorateError
 from quorate.execute import frames, jail
 from quorate.execute.functions.task import CallFunction, FunctionLoaded, LoadFailed, LoadFunction
-from quorate.execute.warm_workers.process import ToParent, WarmWorkerEnded, WarmWorkerSetup, live, locked_in
+from quorate.execute.parent_channel import ToParent
+from quorate.execute.warm_workers.process import WarmWorkerEnded, WarmWorkerSetup, live, locked_in
 from quorate.model.trap import RunStatus
 
 SAID_MAX = 200
@@ -80,14 +81,14 @@ def _called(function: Any, order: CallFunction) -> WarmWorkerEnded:
 def _serve(parent: ToParent) -> None:
     jail.die_with(os.getppid())  # a `load` that never ends must not outlive the node
     function, answer = _load(parent.read())
-    parent.say(answer)
+    parent.send(answer)
     try:
-        parent.say(frames.WorkerReady(locked_in(parent.read()), "", ""))
+        parent.send(frames.WorkerReady(locked_in(parent.read()), "", ""))
     except QuorateError as fault:
-        return parent.say(frames.Unfit(str(fault)))
+        return parent.send(frames.Unfit(str(fault)))
     while True:
         order, before_ns = parent.read(), time.process_time_ns()
-        parent.say(_called(function, order).measured(time.process_time_ns() - before_ns))
+        parent.send(_called(function, order).measured(time.process_time_ns() - before_ns))
         del order
 
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import sys
 import time
 
 import msgspec
 
 from quorate.errors import BrokenFunction
+from quorate.execute.child_process import PYTHON
 from quorate.execute.engine import DEFAULT, Execution, Task
 from quorate.execute.functions.installed import installed_function
 from quorate.execute.functions.task import CallFunction, FunctionLoaded, FunctionTask, LoadFailed, LoadFunction
@@ -23,7 +23,7 @@ ORDERLY = (RunStatus.SUCCESS, RunStatus.NONZERO_EXIT, RunStatus.OUTPUT_LIMIT)
 
 
 class FunctionWorker(WarmWorker):
-    command = (sys.executable, "-I", "-B", "-m", "quorate.execute.functions.process")
+    command = (*PYTHON, "-m", "quorate.execute.functions.process")
     runs = FunctionTask
     is_alone = True
     _function: FunctionLoaded | None = None

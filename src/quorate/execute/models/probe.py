@@ -21,6 +21,7 @@ from quorate.execute.warm_workers.workers import WorkerKey
 from quorate.model.codec import encode
 from quorate.model.tensors import Tensor, Tensors
 
+TESTED_FILES = ("models/*.py", "warm_workers/*.py", "child_process.py", "parent_channel.py")
 SQUARE = bytes.fromhex(
     "08093a450a110a01780a017812017922064d61744d756c12067371756172655a130a0178120e0a0c080112080a0208020a020802"
     "62130a0179120e0a0c080112080a0208020a02080242040a001011"
@@ -40,7 +41,7 @@ async def lack_in_turn(settings: PoolSettings, note: Path) -> str:
 
 def lack_of_models(settings: PoolSettings, note: Path | None = None) -> str:
     """Why this machine cannot run models, or an empty text. It blocks. Without a `note` the test always runs."""
-    own = (path for folder in ("models", "residents") for path in Path(__file__).parents[1].glob(f"{folder}/*.py"))
+    own = (path for pattern in TESTED_FILES for path in Path(__file__).parents[1].glob(pattern))
     try:
         require_packages()
         tested = selftest_cache.circumstances(PACKAGES, own, settings.minimum)

@@ -12,7 +12,8 @@ from quorate.errors import MalformedBytes, QuorateError, TooLarge, UserError, Wr
 from quorate.execute import frames
 from quorate.execute.models.split.messages import SplitOrder
 from quorate.execute.models.task import LoadModel, ModelLoaded, ReadInput, RunModel
-from quorate.execute.warm_workers.process import ToParent, WarmWorkerEnded, WarmWorkerSetup, live, locked_in
+from quorate.execute.parent_channel import ToParent
+from quorate.execute.warm_workers.process import WarmWorkerEnded, WarmWorkerSetup, live, locked_in
 from quorate.model.codec import decode
 from quorate.model.tensors import Tensors
 from quorate.model.trap import RunStatus
@@ -45,26 +46,26 @@ def _serve(parent: ToParent) -> None:
         from quorate.execute.models.onnxruntime_session import VERSION, ModelSession
         from quorate.execute.models.split.worker import Splitter
 
-        parent.say(frames.WorkerReady(locked_in(setup), VERSION, ""))
+        parent.send(frames.WorkerReady(locked_in(setup), VERSION, ""))
     except (ImportError, QuorateError) as fault:
-        return parent.say(frames.Unfit(str(fault)))
+        return parent.send(frames.Unfit(str(fault)))
     billed_ns, splitter = time.process_time_ns(), Splitter()
     while True:
         order = parent.read()
         try:
             if isinstance(order, LoadModel):
                 session = ModelSession(order.model)
-                parent.say(ModelLoaded(session.outline))
+                parent.send(ModelLoaded(session.outline))
             elif isinstance(order, ReadInput):
-                parent.say(input_read(order, session.outline))
+                parent.send(input_read(order, session.outline))
             elif not isinstance(order, RunModel):
-                parent.say(splitter.answer(order))
+                parent.send(splitter.answer(order))
             else:
                 ended, before_ns, billed_ns = _ran(session, order), billed_ns, time.process_time_ns()
-                parent.say(ended.measured(billed_ns - before_ns))
+                parent.send(ended.measured(billed_ns - before_ns))
                 del ended
         except UserError as fault:
-            parent.say(frames.refusal_of(0, fault, fault.field))
+            parent.send(frames.refusal_of(0, fault, fault.field))
         del order
 
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import sys
 import time
 from importlib.util import find_spec
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, MissingExtra
+from quorate.execute.child_process import PYTHON
 from quorate.execute.engine import Execution, Task
 from quorate.execute.models.outline import ModelOutline
 from quorate.execute.models.task import LoadModel, ModelLoaded, ModelTask, RunModel
@@ -26,7 +26,7 @@ def require_packages() -> None:
 
 
 class ModelWorker(WarmWorker):
-    command = (sys.executable, "-I", "-B", "-m", "quorate.execute.models.process")
+    command = (*PYTHON, "-m", "quorate.execute.models.process")
     runs = ModelTask
     outline: ModelOutline | None = None
 

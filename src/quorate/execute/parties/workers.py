@@ -5,21 +5,18 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import sys
 from collections.abc import AsyncIterator
 from importlib.util import find_spec
 from typing import Any
 
-import msgspec
-
 from quorate.errors import WorldError
 from quorate.execute import frames, jail
+from quorate.execute.child_process import PYTHON, ChildProcess
 from quorate.execute.parties.task import AskParty, PartyEnded, PartyRound, PartySetup, PartyTask
-from quorate.execute.pool.child import spawn
 from quorate.execute.pool.placement import PoolSettings
 from quorate.model.units import MIB
 
-COMMAND = (sys.executable, "-I", "-B", "-m", "quorate.execute.parties.process")
+COMMAND = (*PYTHON, "-m", "quorate.execute.parties.process")
 ENVIRONMENT = {
     "OPENBLAS_NUM_THREADS": "1",  # the jail takes a process with one thread
     "MALLOC_MMAP_THRESHOLD_": str(32 * MIB),  # fresh pages for each array would cost more than the arithmetic
@@ -31,41 +28,23 @@ COMPILED_FROM_BYTES = 4_000_000
 WARM_S = 600.0
 
 
-class _Worker:
+class _Worker(ChildProcess):
     def __init__(self, settings: PoolSettings, compiled: bool, requester: bytes) -> None:
         self.requester = requester
         self.setup = PartySetup(os.getpid(), settings.memory_bytes_max + LIBRARY_BYTES, settings.niceness, compiled)
         self.is_idle = False
-        self._socket, self.process = spawn(COMMAND, dict(settings.environment) | ENVIRONMENT)
-        self._socket.setblocking(False)
+        super().__init__(COMMAND, dict(settings.environment) | ENVIRONMENT, frame_bytes_max=self.setup.data_bytes)
         settings.govern(self.process.pid)
 
     async def ask(self, message: frames.Frame, answers: Any = PartyRound | PartyEnded) -> Any:
         self.is_idle = False
+        self.send(message)
         try:
-            await asyncio.get_running_loop().sock_sendall(self._socket, frames.encode(message))
-            size = int.from_bytes(await self._read(frames.PREFIX_BYTES), "little")
-            if size > self.setup.data_bytes:
-                raise WorldError(f"it announced {size} bytes", field="worker")
-            answer = msgspec.msgpack.decode(await self._read(size), type=answers)
-        except (OSError, msgspec.MsgspecError, UnicodeDecodeError) as fault:
-            raise WorldError(type(fault).__name__, field="worker") from None
+            answer = await self.receive(answers)
+        except OSError as fault:
+            raise WorldError(str(fault), field="worker") from None
         self.is_idle = isinstance(answer, PartyEnded)
         return answer
-
-    async def _read(self, size: int) -> bytearray:
-        data = bytearray(size)
-        rest = memoryview(data)
-        while rest:
-            if not (count := await asyncio.get_running_loop().sock_recv_into(self._socket, rest)):
-                raise WorldError("it has ended", field="worker")
-            rest = rest[count:]
-        return data
-
-    def end(self) -> asyncio.Future[int]:
-        self.process.kill()
-        self._socket.close()
-        return asyncio.get_running_loop().run_in_executor(None, self.process.wait)
 
 
 class JailedParties:
@@ -91,7 +70,7 @@ class JailedParties:
             if worker.is_idle:
                 self._idle[worker] = asyncio.get_running_loop().call_later(WARM_S, self._retire, worker)
             else:
-                await worker.end()
+                await worker.end_soon()
 
     async def close(self) -> None:
         await asyncio.gather(*map(self._retire, list(self._idle)))
@@ -110,7 +89,7 @@ class JailedParties:
 
     def _retire(self, worker: _Worker) -> asyncio.Future[int]:
         self._idle.pop(worker).cancel()
-        return worker.end()
+        return worker.end_soon()
 
     async def _lock_in(self, worker: _Worker) -> None:
         answer = await worker.ask(worker.setup, frames.WorkerReady | frames.Unfit)

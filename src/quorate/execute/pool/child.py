@@ -9,48 +9,24 @@ environment and a working folder that is already removed. The pool notices its e
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
-import socket
-import subprocess
-import sys
 import tempfile
-import weakref
 from collections import OrderedDict, deque
-from collections.abc import Callable, Mapping, Sequence
-from typing import NamedTuple
+from collections.abc import Callable, Mapping
 
 from quorate.errors import MalformedBytes, QuorateError, WorldError
 from quorate.execute import frames, linux_calls
+from quorate.execute.child_process import ChildProcess
 from quorate.execute.engine import Execution, Glimpse, Task
 from quorate.execute.pool.halts import ticks_of
+from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.shared_buffer import SharedBuffer, new_shared_buffer
+from quorate.execute.wasm.artefacts import PreparedFiles
 from quorate.model.dataset import block_count
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
 
-ENVIRONMENT_DEFAULT = {"LANG": "C.UTF-8", "TZ": "UTC", "PATH": "/usr/bin:/bin"}
-COMMAND_DEFAULT = (sys.executable, "-I", "-B", "-m", "quorate.execute.worker")
-SEND_BUFFER_BYTES = MIB
-
-
-class PreparedFiles:
-    """The verified files of one program: descriptors that can only read, by name. They are closed when nothing refers
-    to this object any more."""
-
-    def __init__(self, descriptors: Mapping[str, int]) -> None:
-        self.descriptors = dict(descriptors)
-        for descriptor in descriptors.values():
-            weakref.finalize(self, os.close, descriptor)
-
-
-class ChildSettings(NamedTuple):
-    data_bytes: int
-    niceness: int
-    contract_engine: str
-    environment: Mapping[str, str] = ENVIRONMENT_DEFAULT
-    command: tuple[str, ...] = COMMAND_DEFAULT
-    prepared: Mapping[bytes, PreparedFiles] = {}
+COMPILE_DATA_BYTES = 512 * MIB
 
 
 class Booking:
@@ -93,11 +69,15 @@ class Child:
     """A worker process and its unfinished steps."""
 
     def __init__(
-        self, settings: ChildSettings, on_frame: Callable[[Child, frames.Frame], None], on_gone: Callable[[Child], None]
+        self,
+        settings: PoolSettings,
+        prepared: Mapping[bytes, PreparedFiles],
+        on_frame: Callable[[Child, frames.Frame], None],
+        on_gone: Callable[[Child], None],
     ):
         self.steps: deque[WorkerStep] = deque()
         self.modules: OrderedDict[bytes, int] = OrderedDict()
-        self.prepared = frozenset(settings.prepared)
+        self.prepared = frozenset(prepared)
         self.layers: tuple[str, ...] = ()
         self.engine_version = ""
         self.artefact_kind = ""
@@ -116,19 +96,14 @@ class Child:
         self._loop = asyncio.get_running_loop()
         self.head_since = self._loop.time()
         self._inbox = frames.FrameReader(frames.FromWorker)
-        self._unsent = bytearray()
         with new_shared_buffer() as shared_buffer:
             self._shared_buffer = SharedBuffer(shared_buffer)
-            self._socket, self._process = _start(settings, shared_buffer)
-        self._pidfd = linux_calls.pidfd_open(self._process.pid)
-        self._loop.add_reader(self._socket.fileno(), self._readable)
+            self.channel = _start(settings, prepared, shared_buffer)
+        self.pid = self.channel.process.pid
+        self.exit_status = 0
+        self._pidfd = linux_calls.pidfd_open(self.pid)
+        self._loop.add_reader(self.channel.socket.fileno(), self._read)
         self._loop.add_reader(self._pidfd, self._ended)
-        inherited = {digest: files.descriptors for digest, files in settings.prepared.items()}
-        self.send(
-            frames.Setup(
-                os.getpid(), settings.data_bytes, settings.niceness, settings.contract_engine, inherited, shared_buffer
-            )
-        )
 
     def glimpse(self) -> Glimpse:
         """What the guest of the present step has done so far."""
@@ -144,33 +119,8 @@ class Child:
         return may_serve and self.verdict is None and self.prepared.issuperset(booking.prepared)
 
     @property
-    def pid(self) -> int:
-        return self._process.pid
-
-    @property
     def idle(self) -> bool:
         return self.ready and not self.steps and self.verdict is None
-
-    @property
-    def unsent_bytes(self) -> int:
-        return len(self._unsent)
-
-    @property
-    def exit_status(self) -> int:
-        """The return code of the ended process. It is negative if a signal ended the process."""
-        return self._process.returncode or 0
-
-    def send(self, *orders: frames.Frame) -> None:
-        """Sends all orders together, so that the worker wakes up only once. What the socket does not accept now is sent
-        later."""
-        data = b"".join(map(frames.encode, orders))
-        if self._unsent:
-            self._unsent += data
-            return
-        sent = self._try_send(data)
-        if sent < len(data):
-            self._unsent += data[sent:]
-            self._loop.add_writer(self._socket.fileno(), self._writable)
 
     def kill(self, verdict: RunStatus) -> None:
         """Kills the process. `verdict` becomes the status of its present step. If it is called twice, the first verdict
@@ -178,32 +128,21 @@ class Child:
         if self.verdict is None:
             self.verdict = verdict
             self.ready = False
-            self._process.kill()
+            self.channel.kill()
 
-    def _try_send(self, data: bytes | bytearray) -> int:
+    def _read(self) -> bool:
+        """Returns whether anything has come."""
         try:
-            return self._socket.send(data)
+            data = self.channel.socket.recv(frames.READ_BYTES)
         except BlockingIOError:
-            return 0
-        except OSError:
-            return len(data)  # The process has ended, and the pool will be notified soon.
-
-    def _writable(self) -> None:
-        del self._unsent[: self._try_send(self._unsent)]
-        if not self._unsent:
-            self._loop.remove_writer(self._socket.fileno())
-
-    def _readable(self) -> None:
-        try:
-            data = self._socket.recv(frames.READ_BYTES)
-        except BlockingIOError:
-            return
+            return False
         except OSError:
             data = b""
-        if not data:
-            self._loop.remove_reader(self._socket.fileno())
-            return
-        self._take(data)
+        if data:
+            self._take(data)
+        else:
+            self._loop.remove_reader(self.channel.socket.fileno())
+        return bool(data)
 
     def _take(self, data: bytes) -> None:
         if self.verdict is not None:
@@ -220,18 +159,10 @@ class Child:
         """Handles the end of the process: reads what it sent before, reaps it and reports it."""
         self._loop.remove_reader(self._pidfd)
         os.close(self._pidfd)
-        while self.verdict is None:
-            try:
-                data = self._socket.recv(frames.READ_BYTES)
-            except OSError:
-                break
-            if not data:
-                break
-            self._take(data)
-        self._process.wait()
-        self._loop.remove_reader(self._socket.fileno())
-        self._loop.remove_writer(self._socket.fileno())
-        self._socket.close()
+        while self.verdict is None and self._read():
+            pass
+        self._loop.remove_reader(self.channel.socket.fileno())
+        self.exit_status = self.channel.end()
         del self._shared_buffer
         self.ready = False
         if self.timer is not None:
@@ -240,43 +171,14 @@ class Child:
         self._on_gone(self)
 
 
-def _start(settings: ChildSettings, shared_buffer: int) -> tuple[socket.socket, subprocess.Popen[bytes]]:
-    prepared = [number for files in settings.prepared.values() for number in files.descriptors.values()]
+def _start(settings: PoolSettings, prepared: Mapping[bytes, PreparedFiles], shared_buffer: int) -> ChildProcess:
+    files = {digest: one.descriptors for digest, one in prepared.items()}
+    inherited = [shared_buffer, *(number for named in files.values() for number in named.values())]
     try:
-        folder = tempfile.mkdtemp(prefix="quorate-worker-")
-        try:
-            ours, process = spawn(settings.command, settings.environment, folder, (shared_buffer, *prepared))
-        finally:
-            os.rmdir(folder)
+        with tempfile.TemporaryDirectory(prefix="quorate-worker-") as folder:
+            child = ChildProcess(settings.command, dict(settings.environment), folder=folder, inherited=inherited)
     except OSError as fault:
         raise WorldError(f"a worker process cannot be started: {fault}", field="worker") from None
-    ours.setblocking(False)
-    return ours, process
-
-
-def worker_sockets() -> tuple[socket.socket, socket.socket]:
-    ends = socket.socketpair()
-    for end in ends:
-        end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
-    return ends
-
-
-def spawn(
-    command: Sequence[str], environment: Mapping[str, str], folder: str = "/", inherited: Sequence[int] = ()
-) -> tuple[socket.socket, subprocess.Popen[bytes]]:
-    """Starts a worker of any kind. Its standard input is the other end of the socket. Raises OSError."""
-    ours, theirs = worker_sockets()
-    with theirs, contextlib.ExitStack() as undo:
-        undo.callback(ours.close)
-        process = subprocess.Popen(
-            command,
-            stdin=theirs.fileno(),
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
-            env=dict(environment),
-            cwd=folder,
-            close_fds=True,
-            pass_fds=inherited,
-        )
-        undo.pop_all()
-    return ours, process
+    data_bytes = settings.memory_bytes_max + COMPILE_DATA_BYTES
+    child.send(frames.Setup(os.getpid(), data_bytes, settings.niceness, settings.contract_engine, files, shared_buffer))
+    return child

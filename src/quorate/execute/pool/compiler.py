@@ -10,20 +10,19 @@ import asyncio
 import contextlib
 import os
 import signal
-import subprocess
-import sys
 from typing import IO
 
 import msgspec
 
 from quorate.execute import frames, jail
+from quorate.execute.child_process import PYTHON, ChildProcess
 from quorate.execute.pool import answers
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.wasm.artefacts import ARTEFACT_BYTES_MAX
 from quorate.model.trap import RunStatus
 from quorate.model.units import KIB, MIB
 
-COMMAND = (sys.executable, "-I", "-B", "-m", "quorate.execute.compiler_process")
+COMMAND = (*PYTHON, "-m", "quorate.execute.compiler_process")
 CPU_S_MAX = 600.0
 WALL_S_PER_CPU_S = 6
 """A process that is halted uses no processor time, so it needs a wall clock too."""
@@ -55,13 +54,12 @@ async def compile_module(module: bytes, code: IO[bytes], settings: PoolSettings 
     cpu_s = cpu_s_for(len(module), settings)
     data_bytes = min(DATA_BYTES_MAX, DATA_BYTES_MIN + DATA_BYTES_PER_BYTE * len(module))
     order = frames.CompileOrder(os.getpid(), data_bytes, settings.niceness, settings.minimum, cpu_s, len(module))
-    pipe, environment = subprocess.PIPE, dict(settings.environment)
-    process = subprocess.Popen(COMMAND, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL, env=environment, cwd="/")
-    exchange = asyncio.get_running_loop().run_in_executor(None, _exchange, process, order, module, code)
+    child = ChildProcess(COMMAND, dict(settings.environment))
+    exchange = asyncio.get_running_loop().run_in_executor(None, _exchange, child, order, module, code)
     try:
         in_time, _ = await asyncio.wait([exchange], timeout=settings.start_s + WALL_S_PER_CPU_S * cpu_s)
     finally:
-        process.kill()
+        child.kill()
         await asyncio.gather(exchange, return_exceptions=True)
     if not in_time:
         raise CompileFailed("the compiler got too little of the processor", RunStatus.COMPILE_CLOCK)
@@ -69,20 +67,19 @@ async def compile_module(module: bytes, code: IO[bytes], settings: PoolSettings 
         raise _fault(exit_status, order, code)
 
 
-def _exchange(process: subprocess.Popen[bytes], order: frames.CompileOrder, module: bytes, code: IO[bytes]) -> int:
+def _exchange(child: ChildProcess, order: frames.CompileOrder, module: bytes, code: IO[bytes]) -> int:
     """Sends the module, copies the answer into `code`, and returns the exit status."""
-    assert process.stdin is not None
-    assert process.stdout is not None
-    with process:
-        with contextlib.suppress(BrokenPipeError), process.stdin:
-            process.stdin.write(msgspec.json.encode(order) + b"\n")
-            process.stdin.write(module)
-        while part := process.stdout.read(MIB):
+    with contextlib.ExitStack() as ending, contextlib.suppress(ConnectionError):  # the exit status says why
+        ending.callback(child.end)
+        child.socket.setblocking(True)
+        child.socket.sendall(frames.encode(order))
+        child.socket.sendall(module)
+        while part := child.socket.recv(MIB):
             if code.tell() + len(part) > ARTEFACT_BYTES_MAX:
                 raise CompileFailed(f"the machine code has more than {ARTEFACT_BYTES_MAX // MIB} MiB", is_lasting=True)
             code.write(part)
         code.flush()
-    return process.returncode
+    return child.process.returncode
 
 
 def _fault(exit_status: int, order: frames.CompileOrder, code: IO[bytes]) -> Exception:

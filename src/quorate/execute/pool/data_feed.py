@@ -17,7 +17,7 @@ def feed(child: Child, ask: frames.AskBlock) -> None:
     """Begins to answer, or kills a worker that may not ask this. That also ends a run that was withdrawn too late."""
     step = child.steps[0] if child.steps else None
     booking = step.booking if step is not None and step.number == ask.number and not step.loads else None
-    is_flooding = child.feeding is not None or child.unsent_bytes > frames.FRAME_BYTES_MAX
+    is_flooding = child.feeding is not None or child.channel.unsent_bytes > frames.FRAME_BYTES_MAX
     if booking is None or booking.task.blocks is None or is_flooding or not _exists(booking, ask):
         child.kill(RunStatus.WORKER_DEATH)
     else:
@@ -37,4 +37,4 @@ async def _answer(child: Child, booking: Booking, reading: Awaitable[bytes]) -> 
     else:
         child.feeding = None
         if child.ready:
-            child.send(frames.DataBlock(plaintext))
+            child.channel.send(frames.DataBlock(plaintext))

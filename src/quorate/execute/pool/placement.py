@@ -1,18 +1,21 @@
-"""Chooses the worker for the next task, from the settings of the pool and the past speed of programs. No I/O and no
-clock."""
+"""The settings of a pool, and the choice of a worker by the past speed of programs. No I/O and no clock."""
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
+
+from cachetools import FIFOCache
 
 from quorate.execute import jail
+from quorate.execute.child_process import ENVIRONMENT_DEFAULT, PYTHON
 from quorate.execute.cpu_share import Governor
 from quorate.execute.engine import FULL, MACHINE, Batch, Task
-from quorate.execute.pool.child import COMMAND_DEFAULT, ENVIRONMENT_DEFAULT, Booking, Child
 from quorate.model.trap import RunStatus
 from quorate.model.units import KIB, MIB
+
+if TYPE_CHECKING:
+    from quorate.execute.pool.child import Booking, Child
 
 MODULES_PER_WORKER = 32
 MODULE_BYTES_PER_WORKER = 64 * MIB
@@ -43,7 +46,7 @@ class PoolSettings(NamedTuple):
     niceness: int = 5
     contract_engine: str = MACHINE
     environment: tuple[tuple[str, str], ...] = tuple(ENVIRONMENT_DEFAULT.items())
-    command: tuple[str, ...] = COMMAND_DEFAULT
+    command: tuple[str, ...] = (*PYTHON, "-m", "quorate.execute.worker")
     governor: Governor | None = None
 
     @property
@@ -63,13 +66,11 @@ class Speeds:
 
     def __init__(self, quick_us: int) -> None:
         self._quick_us = quick_us
-        self._average_us: OrderedDict[bytes, int] = OrderedDict()
+        self._average_us: FIFOCache[bytes, int] = FIFOCache(SPEEDS_KEPT)
 
     def record(self, digest: bytes, wall_us: int) -> None:
         before = self._average_us.pop(digest, wall_us)
         self._average_us[digest] = max(wall_us, (7 * before + wall_us) // 8)
-        if len(self._average_us) > SPEEDS_KEPT:
-            self._average_us.popitem(last=False)
 
     def is_quick(self, task: Task) -> bool:
         """Whether the program is known to be quick. False if it never ran here."""

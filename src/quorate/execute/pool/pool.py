@@ -28,26 +28,19 @@ from quorate.errors import AboveCap, InvalidField, UnsupportedMachine, WorldErro
 from quorate.execute import frames, jail
 from quorate.execute.engine import Execution, Glimpse, Module, Task
 from quorate.execute.pool import answers
-from quorate.execute.pool.child import Booking, Child, ChildSettings, WorkerStep
+from quorate.execute.pool.child import Booking, Child, WorkerStep
 from quorate.execute.pool.compiler import CompileFailed
 from quorate.execute.pool.data_feed import feed
 from quorate.execute.pool.module_loader import ModuleLoading
-from quorate.execute.pool.placement import (
-    PoolSettings,
-    Speeds,
-    pick,
-    shortfall,
-)
+from quorate.execute.pool.placement import PoolSettings, Speeds, pick, shortfall
 from quorate.execute.pool.prepare import Installed, Preparations
 from quorate.execute.pool.slots import slots_default
 from quorate.execute.pool.timeouts import WorkerClocks
 from quorate.execute.wasm.artefacts import ArtefactStore
 from quorate.model.trap import RunStatus
-from quorate.model.units import MIB
 
 log = logging.getLogger("quorate.node")
 
-COMPILE_DATA_BYTES = 512 * MIB
 SLOW_AFTER_S = 0.02
 START_FAILURES_MAX = 3
 
@@ -271,7 +264,7 @@ class WorkerPool:
         child.runs_sent += 1
         if task.saves is not None:
             task.saves.on_notice = partial(child.give_notice, step)
-        child.send(*orders, answers.order(step.number, task))
+        child.channel.send(*orders, answers.order(step.number, task))
         if not behind:
             self._clocks.start(child)
         else:
@@ -301,7 +294,7 @@ class WorkerPool:
         for step in list(child.steps)[1:]:
             if step.booking is not None:
                 if not step.loads:
-                    child.send(frames.Withdraw(step.number))
+                    child.channel.send(frames.Withdraw(step.number))
                     taken.append(step.booking)
                 step.booking = None
         return taken
@@ -320,22 +313,9 @@ class WorkerPool:
     # ---- what workers say, and their end
 
     def _spawn(self, booking: Booking | None = None) -> Child:
-        settings, prepared = self._settings, booking.prepared if booking is not None else {}
-        data_bytes = settings.memory_bytes_max + COMPILE_DATA_BYTES
-        child = Child(
-            ChildSettings(
-                data_bytes,
-                settings.niceness,
-                settings.contract_engine,
-                dict(settings.environment),
-                settings.command,
-                prepared,
-            ),
-            self._heard,
-            self._lost,
-        )
+        child = Child(self._settings, booking.prepared if booking is not None else {}, self._heard, self._lost)
         self._children.append(child)
-        settings.govern(child.pid)
+        self._settings.govern(child.pid)
         self._clocks.start(child)
         return child
 

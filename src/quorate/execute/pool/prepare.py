@@ -11,23 +11,23 @@ import asyncio
 import logging
 import os
 import tempfile
-from collections import Counter, OrderedDict
+from collections import Counter
 from collections.abc import Callable, Container
 from pathlib import Path
 from typing import TypeAlias
 
 import msgspec
+from cachetools import FIFOCache
 
 from quorate.errors import UserError
 from quorate.execute import frames
 from quorate.execute.engine import CONTRACT, Module, Task
 from quorate.execute.pool import answers
-from quorate.execute.pool.child import PreparedFiles
 from quorate.execute.pool.compiler import CompileFailed, compile_module
 from quorate.execute.pool.folder_lock import FolderLock
 from quorate.execute.pool.module_loader import require_digest
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.wasm.artefacts import KEY_BYTES, ArtefactStore
+from quorate.execute.wasm.artefacts import KEY_BYTES, ArtefactStore, PreparedFiles
 from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
 from quorate.execute.wasm.machine_code import CODE
 from quorate.execute.wasm.settings import artefact_kind
@@ -58,7 +58,7 @@ class Preparations:
         self._settings, self._store, self._installed = settings, store, installed
         self._kind = f"{artefact_kind()} mapped"
         self._failure_kind = f"{self._kind} failed with {GUARD} {settings.compile_s}"
-        self._ready: OrderedDict[bytes, tuple[Digest, PreparedFiles]] = OrderedDict()
+        self._ready: FIFOCache[bytes, tuple[Digest, PreparedFiles]] = FIFOCache(READY_MAX)
         self._under_way: dict[bytes, asyncio.Task[PreparedFiles]] = {}
         self._waiting: Counter[bytes] = Counter()
         self._turn = asyncio.Lock()
@@ -77,11 +77,7 @@ class Preparations:
     async def files_of(self, module: Module, key: Digest) -> PreparedFiles:
         """`key` is the `cache_key`. Raises a UserError if the module can never run, CompileFailed, and OSError if the
         disk fails."""
-        if key not in self._ready:
-            self._ready[key] = module.digest, await self._shared(module, key)
-            if len(self._ready) > READY_MAX:
-                self._ready.popitem(last=False)
-        self._ready.move_to_end(key)
+        self._ready[key] = self._ready.pop(key, None) or (module.digest, await self._shared(module, key))
         return self._ready[key][1]
 
     def discard(self, digests: Container[bytes]) -> None:

@@ -8,8 +8,6 @@ import logging
 import os
 import shutil
 import socket
-import subprocess
-import sys
 from collections.abc import Callable
 from functools import cached_property
 from pathlib import Path
@@ -19,10 +17,10 @@ import msgspec
 
 from quorate.errors import UnsupportedMachine, WorldError
 from quorate.execute import frames
+from quorate.execute.child_process import PYTHON, Channel, ForkServer
 from quorate.execute.cpu_share import WHOLE_CORE
 from quorate.execute.engine import Execution, Glimpse
 from quorate.execute.pool import answers
-from quorate.execute.pool.child import ENVIRONMENT_DEFAULT
 from quorate.execute.sandbox import cgroups
 from quorate.execute.sandbox.command import JailCommand
 from quorate.execute.sandbox.messages import (
@@ -35,7 +33,7 @@ from quorate.execute.sandbox.messages import (
 )
 from quorate.model.trap import RunStatus
 
-COMMAND = (sys.executable, "-I", "-B", "-X", "utf8", "-m", "quorate.execute.jail_supervisor")
+COMMAND = (*PYTHON, "-X", "utf8", "-m", "quorate.execute.jail_supervisor")
 LEAVING_S = 5.0
 
 Expected = TypeVar("Expected", bound=frames.Frame)
@@ -43,14 +41,13 @@ Hearer = Callable[[JailNews], None]
 
 
 class JailSupervisors:
-    """A new Python would cost a short run a tenth of a second. So a fork server, which starts with the first order and
-    never sees one, makes the supervisors. It ends with `close`, or with this process."""
+    """A new Python would cost a short run a tenth of a second. So a fork server makes the supervisors."""
 
     def __init__(self, cpu_per_mille: int = WHOLE_CORE) -> None:
         self.layers: tuple[str, ...] = ()
         """The walls that the probe has seen."""
         self._cpu_per_mille = cpu_per_mille
-        self._server: tuple[subprocess.Popen[bytes], socket.socket] | None = None
+        self._server = ForkServer(COMMAND)
 
     def __enter__(self) -> Self:
         return self
@@ -109,65 +106,34 @@ class JailSupervisors:
         group: Path | None = None,
     ) -> Expected:
         """Raises a UserError for a refused order, and WorldError or OSError if this machine fails."""
-        ours, theirs = socket.socketpair()
-        with ours:
-            with theirs:
-                self._fork(base, theirs, group)
-            ours.setblocking(False)
+        with contextlib.closing(self._fork(base, group)) as channel:
             try:
-                answer = await _exchange(ours, order, hear)
+                channel.send(order)  # a supervisor that cannot work says why, without reading it
+                while isinstance(answer := await channel.receive(FromSupervisor), JailNews):
+                    hear(answer)
+            except ConnectionError:
+                answer = None
             finally:
-                await _end(ours)
+                await _end(channel.socket)
         if isinstance(answer, form):
             return answer
         if isinstance(answer, frames.RefusedTask):
             raise answers.refusal(answer)
-        raise WorldError(answer.reason if isinstance(answer, SupervisorBroke) else "the warden ended without an answer")
+        raise WorldError(answer.reason if isinstance(answer, SupervisorBroke) else "the supervisor gave no answer")
 
     def close(self) -> None:
         """Supervisors that are at work go on."""
-        if self._server is not None:
-            process, control = self._server
-            self._server = None
-            control.close()
-            process.kill()
-            process.wait()
+        self._server.close()
 
-    def _fork(self, base: Path, line: socket.socket, group: Path | None) -> None:
-        if self._server is None or self._server[0].poll() is not None:
-            self.close()
-            self._server = _start_server()
+    def _fork(self, base: Path, group: Path | None) -> Channel:
         opened = [os.open(base, os.O_RDONLY | os.O_DIRECTORY)]
         try:
             if group is not None:
                 opened.append(os.open(group / "cgroup.procs", os.O_WRONLY))
-            socket.send_fds(self._server[1], [b"."], [line.fileno(), *opened])
+            return self._server.fork(opened)
         finally:
             for descriptor in opened:
                 os.close(descriptor)
-
-
-def _start_server() -> tuple[subprocess.Popen[bytes], socket.socket]:
-    ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
-    ours.setblocking(False)
-    quiet = subprocess.DEVNULL
-    with theirs:
-        process = subprocess.Popen(
-            COMMAND, stdin=theirs.fileno(), stdout=quiet, stderr=quiet, env=ENVIRONMENT_DEFAULT, cwd="/"
-        )
-    return process, ours
-
-
-async def _exchange(line: socket.socket, order: ToSupervisor, hear: Hearer) -> frames.Frame | None:
-    loop, reader = asyncio.get_running_loop(), frames.FrameReader(FromSupervisor)
-    with contextlib.suppress(ConnectionError):  # a warden that cannot work says why, without reading its order
-        await loop.sock_sendall(line, frames.encode(order))
-    while data := await loop.sock_recv(line, frames.READ_BYTES):
-        for frame in reader.feed(data):
-            if not isinstance(frame, JailNews):
-                return frame
-            hear(frame)
-    return None
 
 
 async def _end(line: socket.socket) -> None:

@@ -1,12 +1,10 @@
-"""What the process of every warm worker does: it talks to its parent on its standard input, and locks itself in."""
+"""The parts that the processes of all warm workers share: their first and last message, and their jail."""
 
 from __future__ import annotations
 
-import contextlib
 import os
 import re
 import resource
-import signal
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -14,6 +12,7 @@ from typing import Any
 import msgspec
 
 from quorate.execute import frames, jail
+from quorate.execute.parent_channel import ToParent
 from quorate.model.trap import RunStatus
 from quorate.model.units import KIB
 
@@ -44,35 +43,15 @@ class WarmWorkerEnded(frames.Frame, frozen=True):
         return msgspec.structs.replace(self, cpu_ms=1 + cpu_ns // 10**6, memory_peak_bytes=peak_bytes)
 
 
-class ToParent:
-    def __init__(self, orders: Any) -> None:
-        self._orders = msgspec.msgpack.Decoder(orders)
-        self._source, self._sink = os.fdopen(0, "rb", closefd=False), os.fdopen(0, "wb", closefd=False)
-
-    def read(self) -> Any:
-        signal.setitimer(signal.ITIMER_REAL, 1.1 * WARM_S)  # its signal ends the process
-        size = int.from_bytes(self._source.read(frames.PREFIX_BYTES), "little")
-        signal.setitimer(signal.ITIMER_REAL, 0)
-        if not size:
-            os._exit(0)
-        return self._orders.decode(self._source.read(size))
-
-    def say(self, message: frames.Frame) -> None:
-        self._sink.write(frames.encode(message))
-        self._sink.flush()
-
-
 def locked_in(setup: WarmWorkerSetup) -> tuple[str, ...]:
-    with contextlib.suppress(OSError):  # If the machine runs out of memory, the kernel ends this process first.
-        Path("/proc/self/oom_score_adj").write_bytes(b"1000")
+    jail.die_first_without_memory()
     libraries_bytes = KIB * int(re.findall(r"VmData:\s+(\d+)", Path("/proc/self/status").read_text())[0])
     data_bytes = libraries_bytes + setup.memory_bytes
     return jail.apply(jail.JailPolicy(data_bytes=data_bytes, parent=setup.parent, niceness=setup.niceness))
 
 
 def live(serve: Callable[[ToParent], None], orders: Any) -> None:
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # The parent handles an interrupt at the terminal.
     try:
-        serve(ToParent(orders))
+        serve(ToParent(orders, 1.1 * WARM_S))
     except MemoryError:
         os._exit(EXIT_NO_MEMORY)

@@ -7,13 +7,11 @@ import time
 from abc import ABC, abstractmethod
 from typing import Any, ClassVar, NamedTuple, TypeVar
 
-import msgspec
-
 from quorate.errors import UnsupportedMachine, WorldError
 from quorate.execute import frames, jail
+from quorate.execute.child_process import ChildProcess
 from quorate.execute.engine import OUTPUT_BYTES_MAX, Execution, Task
 from quorate.execute.pool.answers import refusal
-from quorate.execute.pool.child import spawn
 from quorate.execute.pool.halts import ticks_of
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.warm_workers.process import EXIT_NO_MEMORY, WARM_S, WarmWorkerEnded, WarmWorkerSetup
@@ -45,7 +43,7 @@ class WorkerKey(NamedTuple):
     memory_bytes: int
 
 
-class WarmWorker(ABC):
+class WarmWorker(ChildProcess, ABC):
     """One process. It ends with the thread that has made this object. Only `kill` may be called during another call."""
 
     command: ClassVar[tuple[str, ...]]
@@ -62,7 +60,7 @@ class WarmWorker(ABC):
         self.setup = WarmWorkerSetup(os.getpid(), key.memory_bytes, settings.niceness)
         self._settings = settings
         self._ticks_before = 0
-        self._socket, self.process = spawn(self.command, dict(settings.environment) | ONE_THREAD)
+        super().__init__(self.command, dict(settings.environment) | ONE_THREAD, frame_bytes_max=ANSWER_BYTES_MAX)
         settings.govern(self.process.pid)
 
     @abstractmethod
@@ -99,46 +97,20 @@ class WarmWorker(ABC):
 
     def ask(self, order: frames.Frame, answers: Any, seconds: float) -> Any:
         """Raises the UserError that the worker has found, or WorkerStopped."""
-        until, self._ticks_before = time.monotonic() + seconds, ticks_of(self.process.pid)
+        self._ticks_before = ticks_of(self.process.pid)
         try:
-            self._socket.settimeout(seconds)
-            self._socket.sendall(frames.encode(order))
-            size = int.from_bytes(self._read(frames.PREFIX_BYTES, until), "little")
-            if size > ANSWER_BYTES_MAX:
-                raise EOFError
-            answer = msgspec.msgpack.decode(self._read(size, until), type=answers | frames.RefusedTask)
-        except (OSError, EOFError, msgspec.MsgspecError, UnicodeDecodeError) as fault:
+            answer = self.ask_blocking(order, answers | frames.RefusedTask, seconds)
+        except OSError as fault:
             cpu_ms = self.cpu_ms
-            self.end()
-            gone = RunStatus.MEMORY_LIMIT if self.process.returncode == EXIT_NO_MEMORY else RunStatus.WORKER_DEATH
+            gone = RunStatus.MEMORY_LIMIT if self.end() == EXIT_NO_MEMORY else RunStatus.WORKER_DEATH
             raise WorkerStopped(self._settings.late if isinstance(fault, TimeoutError) else gone, cpu_ms) from None
         self.used_s = time.monotonic()
         if isinstance(answer, frames.RefusedTask):
             raise refusal(answer)
         return answer
 
-    def _read(self, size: int, until: float) -> bytearray:
-        data = bytearray(size)
-        rest = memoryview(data)
-        while rest:
-            if (left_s := until - time.monotonic()) <= 0:
-                raise TimeoutError
-            self._socket.settimeout(left_s)
-            if not (count := self._socket.recv_into(rest)):
-                raise EOFError
-            rest = rest[count:]
-        return data
 
-    def kill(self) -> None:
-        self.process.kill()
-
-    def end(self) -> None:
-        self.kill()
-        self.process.wait()
-        self._socket.close()
-
-
-_R = TypeVar("_R", bound=WarmWorker)
+_Worker = TypeVar("_Worker", bound=WarmWorker)
 
 
 class WarmWorkers:
@@ -149,7 +121,7 @@ class WarmWorkers:
         self._settings = settings
         self._most = most
 
-    def take(self, kind: type[_R], key: WorkerKey, busy: int = 0) -> _R:
+    def take(self, kind: type[_Worker], key: WorkerKey, busy: int = 0) -> _Worker:
         """A warm worker, or a new one. It makes room for itself beside the `busy` ones. Raises OSError."""
         for worker in list(self.idle):
             if worker.process.poll() is not None or time.monotonic() - worker.used_s > WARM_S:

@@ -12,7 +12,8 @@ import contextlib
 import hmac
 import os
 import stat
-from collections.abc import Iterator
+import weakref
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import IO
 
@@ -62,6 +63,16 @@ def _mac(key: bytes, kind: str, digest: bytes, descriptor: int, size: int) -> by
     for at in range(0, size, MIB):
         mac.update(os.pread(descriptor, min(MIB, size - at), at))
     return mac.digest()
+
+
+class PreparedFiles:
+    """The verified files of one program: descriptors that can only read, by name. They are closed when nothing refers
+    to this object any more."""
+
+    def __init__(self, descriptors: Mapping[str, int]) -> None:
+        self.descriptors = dict(descriptors)
+        for descriptor in descriptors.values():
+            weakref.finalize(self, os.close, descriptor)
 
 
 class ArtefactStore:

@@ -6,13 +6,11 @@ import asyncio
 import contextlib
 import logging
 import os
-import signal
-import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-import msgspec
-
+from quorate.execute.child_process import PYTHON, ChildProcess
+from quorate.execute.frames import ANY_SIZE
 from quorate.execute.selftest_cache import pass_note, turn_at
 from quorate.model.claim import ClaimBody
 from quorate.model.transaction import ProofFiles
@@ -25,7 +23,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("quorate.node")
 
-COMMAND = (sys.executable, "-I", "-B", "-m", "quorate.node.prover_process")
+COMMAND = (*PYTHON, "-m", "quorate.node.prover_process")
 MEMORY_BYTES_MAX = 4096 * MIB
 SELF_TEST_S = 600
 
@@ -62,25 +60,21 @@ class ProverProcesses:
         return await self._asked((files, member, ran))
 
     async def _asked(self, work: tuple[ProofFiles, NodeId, ClaimBody] | None) -> ProvedClaim | str:
-        from quorate.node.prover_process import LENGTH_BYTES, ProofOrder, answer_in  # it is not needed at the start
+        from quorate.node.prover_process import ProofOrder  # these are not needed at the start
+        from quorate.verify.proved_claims import ProvedClaim
 
-        order = msgspec.msgpack.encode(ProofOrder(self._verifier, min(memory_available(), MEMORY_BYTES_MAX), work))
-        pipe = asyncio.subprocess.PIPE
+        order = ProofOrder(self._verifier, min(memory_available(), MEMORY_BYTES_MAX), work)
         try:
-            process = await asyncio.create_subprocess_exec(*COMMAND, stdin=pipe, stdout=pipe, start_new_session=True)
+            child = ChildProcess(COMMAND, os.environ, frame_bytes_max=ANY_SIZE, is_trusted=True)
         except OSError:
             return PROVER_DIED
-        assert process.stdin is not None
-        assert process.stdout is not None
-        self.processes.add(process.pid)
+        self.processes.add(child.process.pid)
         try:
-            process.stdin.write(len(order).to_bytes(LENGTH_BYTES) + order)  # the open pipe keeps the process alive
-            return answer_in(await process.stdout.read())
-        except msgspec.DecodeError:
+            child.send(order)
+            answer: ProvedClaim | str = await child.receive(ProvedClaim | str)
+        except OSError:
             return PROVER_DIED
         finally:
-            self.processes.discard(process.pid)
-            process.stdin.close()
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)  # with a native prover, if it has started one
-            await process.wait()
+            self.processes.discard(child.process.pid)
+            await child.end_soon()  # with a native prover, if it has started one
+        return answer

@@ -4,31 +4,31 @@ a provider would otherwise lose them with an upgrade. A process of its own does 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 import os
-import signal
 import sys
 from pathlib import Path
 
 from quorate.errors import QuorateError
+from quorate.execute.child_process import PYTHON, ChildProcess
+from quorate.execute.parent_channel import ToParent
 from quorate.execute.runtimes.published import published, runtime_named
 from quorate.execute.runtimes.store import RuntimeStore
 from quorate.node.roles.provider.memory import memory_available
 
 log = logging.getLogger("quorate.node")
 
-COMMAND = (sys.executable, "-I", "-B", "-m", "quorate.node.roles.provider.runtime_recompiler")
+COMMAND = (*PYTHON, "-m", "quorate.node.roles.provider.runtime_recompiler")
 
 
-async def prepare_again(shelf: RuntimeStore, guest_memory_bytes: int) -> None:
+async def prepare_again(store: RuntimeStore, guest_memory_bytes: int) -> None:
     """Tries once for each runtime that a guest with this memory could use. A failure is only logged."""
     for known in published():
-        if known.runtime.memory_bytes_min > guest_memory_bytes or not shelf.is_for_another_build(known):
+        if known.runtime.memory_bytes_min > guest_memory_bytes or not store.is_for_another_build(known):
             continue
         log.warning("runtime %s is prepared again for this build of the engine: %s", known.name, known.compile_time)
         try:
-            fault = await _fault_of(str(shelf.folder), known.name)
+            fault = await _fault_of(str(store.folder), known.name)
         except OSError as refusal:
             fault = str(refusal)
         if fault:
@@ -36,26 +36,26 @@ async def prepare_again(shelf: RuntimeStore, guest_memory_bytes: int) -> None:
 
 
 async def _fault_of(*arguments: str) -> str:
-    pipe = asyncio.subprocess.PIPE
-    process = await asyncio.create_subprocess_exec(*COMMAND, *arguments, stdout=pipe, start_new_session=True)
+    child = ChildProcess((*COMMAND, *arguments), os.environ, is_trusted=True)
     try:
-        said, _ = await process.communicate()
+        return str(await child.receive(str))
+    except OSError:
+        return f"ended with {await child.end_soon()}"
     finally:
-        if process.returncode is None:  # the node stops; the next try goes on from the last whole step
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
-            await process.wait()
-    return said.decode(errors="replace").strip() or (f"ended with {process.returncode}" if process.returncode else "")
+        await child.end_soon()  # if the node stops, the next try goes on from the last whole step
 
 
 def main(folder: str, name: str) -> None:
     from quorate.execute.runtimes.install import Installer
 
+    node = ToParent(None)
     try:
         installer = Installer(RuntimeStore(Path(folder)), runtime_named(name), lambda line: None)
         asyncio.run(installer.add(None, memory_available()))
     except QuorateError as fault:
-        print(fault)
+        node.send(str(fault))
+    else:
+        node.send("")
 
 
 if __name__ == "__main__":

@@ -1,68 +1,29 @@
-"""Makes the workers of apps by forking one process that has loaded their libraries. So a sleeping app wakes quickly.
-
-That process gets only descriptors. It never sees a release or a request, so no worker inherits another one's secrets.
-"""
+"""Both sides of the fork that makes the worker of an app. A fork is quick, so a sleeping app wakes quickly."""
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import os
 import signal
 import socket
-import subprocess
-import sys
-import weakref
-from collections.abc import Callable, Mapping, Sequence
 
 from quorate.execute import linux_calls
-from quorate.execute.pool.child import SEND_BUFFER_BYTES, spawn
+from quorate.execute.child_process import PYTHON, Channel
 
-COMMAND = (sys.executable, "-I", "-B", "-m", "quorate.products.services.runtime.worker_process")
+COMMAND = (*PYTHON, "-m", "quorate.products.services.runtime.worker_process")
 DESCRIPTORS_MAX = 8
 _PID_BYTES = 4
 
 
-class AppForker:
-    """The parent's side. The process starts with the first worker, and ends with `close` or with this object."""
-
-    def __init__(self, environment: Mapping[str, str]) -> None:
-        self._environment = environment
-        self._process: subprocess.Popen[bytes] | None = None
-        self.close: Callable[[], object] = lambda: None
-
-    async def forked(self, files: Sequence[int], undo: contextlib.ExitStack) -> tuple[socket.socket, int, int]:
-        """The socket to a new worker, which has `files`, its process id, and a descriptor of the process. `undo` kills
-        it. Raises OSError."""
-        if self._process is None or self._process.poll() is not None:
-            self.close()
-            self._socket, self._process = spawn(COMMAND, self._environment)
-            self._socket.setblocking(False)
-            self.close = weakref.finalize(self, _end, self._socket, self._process)
-        ours, theirs = socket.socketpair()
-        undo.callback(ours.close)
-        with theirs:
-            for end in (ours, theirs):
-                end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
-            socket.send_fds(self._socket, [b"f"], [theirs.fileno(), *files])
-        loop, readable, number = asyncio.get_running_loop(), asyncio.Event(), ours.fileno()
-        loop.add_reader(number, readable.set)
-        try:
-            await readable.wait()
-        finally:
-            loop.remove_reader(number)
-        pid, descriptors, _, _ = socket.recv_fds(ours, _PID_BYTES, 1)
-        if not descriptors:
-            raise OSError("it has ended at once")
-        undo.callback(os.close, descriptors[0])
-        undo.callback(kill, descriptors[0])
-        return ours, int.from_bytes(pid, "little"), descriptors[0]
-
-
-def _end(channel: socket.socket, process: subprocess.Popen[bytes]) -> None:
-    channel.close()
-    process.kill()
-    process.wait()
+async def forked_process(channel: Channel, undo: contextlib.ExitStack) -> tuple[int, int]:
+    """The id of the new worker at the end of `channel`, and its process descriptor. `undo` kills it. Raises OSError."""
+    await channel.readable()
+    pid, descriptors, _, _ = socket.recv_fds(channel.socket, _PID_BYTES, 1)
+    if not descriptors:
+        raise OSError("it has ended at once")
+    undo.callback(os.close, descriptors[0])
+    undo.callback(kill, descriptors[0])
+    return int.from_bytes(pid, "little"), descriptors[0]
 
 
 def kill(process: int) -> None:

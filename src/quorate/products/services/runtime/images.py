@@ -8,23 +8,24 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections import OrderedDict
+
+from cachetools import FIFOCache
 
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import MalformedBytes, UnknownBlob, UserError, WorldError
 from quorate.execute import linux_calls
+from quorate.execute.child_process import ForkServer
 from quorate.execute.engine import Module
-from quorate.execute.pool.child import PreparedFiles
 from quorate.execute.pool.compiler import CompileFailed
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.prepare import Preparations
 from quorate.execute.runtimes.published import IMAGE, PublishedRuntime, runtime_of
 from quorate.execute.runtimes.store import RuntimeStore, opened, parts_of
-from quorate.execute.wasm.artefacts import ArtefactStore
+from quorate.execute.wasm.artefacts import ArtefactStore, PreparedFiles
 from quorate.hosting.merkle_dag import Pieces
 from quorate.model.service_release import Release
 from quorate.model.units import KIB, MIB
-from quorate.products.services.runtime.fork_server import AppForker
+from quorate.products.services.runtime.fork_server import COMMAND
 from quorate.products.services.runtime.messages import module_branch, module_in, release_fault
 
 SMALL_MODULE_BYTES = 32 * KIB
@@ -33,7 +34,7 @@ RELEASES_KEPT = 32
 IMAGE_BYTES_KEPT = 768 * MIB
 
 
-class ShelvedApp:
+class PreparedApp:
     """`verdict` is None until the release was tried. It then says why it does not start, or is empty."""
 
     def __init__(self) -> None:
@@ -60,9 +61,9 @@ class AppStore:
 
     def __init__(self, settings: PoolSettings, runtimes: RuntimeStore, artefacts: ArtefactStore | None) -> None:
         self.settings, self._runtimes = settings, runtimes
-        self.forker = AppForker(dict(settings.environment))
+        self.forker = ForkServer(COMMAND, dict(settings.environment))
         self._modules = Preparations(settings, artefacts, None)
-        self._apps: OrderedDict[Release, ShelvedApp] = OrderedDict()
+        self._apps: FIFOCache[Release, PreparedApp] = FIFOCache(RELEASES_KEPT)
         self._opened: dict[str, PreparedFiles] = {}
 
     def lacks(self, release: Release) -> str:
@@ -75,17 +76,16 @@ class AppStore:
             return f"the runtime {known.name} is not installed here; run `quorate runtime add {known.name}`"
         return ""
 
-    def app(self, release: Release) -> ShelvedApp:
-        app = self._apps.get(release) or self._apps.setdefault(release, ShelvedApp())
-        self._apps.move_to_end(release)
-        while len(self._apps) > RELEASES_KEPT or (len(self._apps) > 2 and self._image_bytes() > IMAGE_BYTES_KEPT):
-            self._apps.popitem(last=False)
+    def app(self, release: Release) -> PreparedApp:
+        app = self._apps[release] = self._apps.pop(release, None) or PreparedApp()
+        while len(self._apps) > 2 and self._image_bytes() > IMAGE_BYTES_KEPT:
+            self._apps.popitem()
         return app
 
     def forget(self, release: Release) -> None:
         self._apps.pop(release, None)
 
-    async def gather(self, app: ShelvedApp, release: Release, pieces: Pieces) -> str:
+    async def gather(self, app: PreparedApp, release: Release, pieces: Pieces) -> str:
         """Gives `app` its files, with an empty image. Returns why the release can never start. Raises WorldError."""
         if fault := release_fault(release):
             return fault

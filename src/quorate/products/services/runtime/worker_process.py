@@ -8,14 +8,16 @@ if __name__ == "__main__":
     gc.disable()  # while it loads
 
 import encodings.latin_1  # noqa: F401 - nothing can be imported inside the jail
-from collections import OrderedDict
 from functools import partial
+
+from cachetools import LRUCache
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import QuorateError
 from quorate.execute import frames
+from quorate.execute.parent_channel import ToParent
 from quorate.execute.runtimes.published import published
-from quorate.execute.warm_workers.process import ToParent, WarmWorkerSetup, live, locked_in
+from quorate.execute.warm_workers.process import WarmWorkerSetup, live, locked_in
 from quorate.execute.wasm.settings import ensure_stack
 from quorate.model.units import KIB, MIB, Digest
 from quorate.products.services.runtime import messages
@@ -33,16 +35,14 @@ class AskedPieces:
 
     def __init__(self, parent: ToParent) -> None:
         self._parent = parent
-        self._cache: OrderedDict[Digest, bytes] = OrderedDict()
-        self._cache_bytes = self._made_bytes = 0
+        self._cache: LRUCache[Digest, bytes] = LRUCache(CACHE_BYTES, lambda piece: KIB + len(piece))
+        self._made_bytes = 0
         self._made: list[bytes] = []
         self.keeps = True
 
     def get(self, digest: Digest) -> bytes:
         if digest not in self._cache:
-            self._parent.say(messages.PieceWanted(digest))
-            self._remember(digest, self._parent.read().piece)
-        self._cache.move_to_end(digest)
+            self._cache[digest] = self._parent.ask(messages.PieceWanted(digest)).piece
         return self._cache[digest]
 
     def has(self, digest: Digest) -> bool:
@@ -51,32 +51,27 @@ class AskedPieces:
     def put(self, piece: bytes) -> Digest:
         digest = blob_digest(piece)
         if self.keeps:
-            self._remember(digest, piece)
+            if digest not in self._cache:
+                self._cache[digest] = piece
             self._made.append(piece)
             self._made_bytes += len(piece)
             if self._made_bytes > BATCH_BYTES:
-                self._parent.say(messages.PiecesMade(self.made()))
+                self._parent.send(messages.PiecesMade(self.made()))
         return digest
 
     def made(self) -> tuple[bytes, ...]:
-        made, self._made, self._made_bytes = tuple(self._made), [], 0
+        made = tuple(self._made)
+        self._made, self._made_bytes = [], 0
         return made
-
-    def _remember(self, digest: Digest, piece: bytes) -> None:
-        if digest not in self._cache:
-            self._cache[digest] = piece
-            self._cache_bytes += KIB + len(piece)
-        while self._cache_bytes > CACHE_BYTES:
-            self._cache_bytes -= KIB + len(self._cache.popitem(last=False)[1])
 
 
 def _make_image(parent: ToParent, machine: AppMachine) -> None:
     try:
         for part in machine.image_parts():
-            parent.say(messages.AppImagePart(part))
+            parent.send(messages.AppImagePart(part))
     except AppFailed as fault:
-        return parent.say(messages.AppImageMade(fault.why))
-    return parent.say(messages.AppImageMade(""))
+        return parent.send(messages.AppImageMade(fault.why))
+    return parent.send(messages.AppImageMade(""))
 
 
 def _run(parent: ToParent, machine: AppMachine, pieces: AskedPieces, order: messages.RunAppCalls) -> None:
@@ -86,7 +81,7 @@ def _run(parent: ToParent, machine: AppMachine, pieces: AskedPieces, order: mess
         end, failure = machine.answer(state, call)
         state = end.state
         facts = (state.folder, state.size_bytes, end.fuel, end.log, end.events, end.letters, end.wrote)
-        parent.say(messages.AppCallEnded(end.reply, *facts, failure, pieces.made()))
+        parent.send(messages.AppCallEnded(end.reply, *facts, failure, pieces.made()))
         machine.tidy()
 
 
@@ -98,9 +93,9 @@ def _serve(forker: int, files: list[int], parent: ToParent) -> None:
         gc.freeze()
         gc.enable()
         limits = WarmWorkerSetup(forker, setup.release.memory_bytes + HOST_BYTES, setup.niceness)
-        parent.say(frames.WorkerReady(locked_in(limits), "", ""))
+        parent.send(frames.WorkerReady(locked_in(limits), "", ""))
     except (QuorateError, OSError, ValueError) as fault:
-        return parent.say(frames.Unfit(str(fault)))
+        return parent.send(frames.Unfit(str(fault)))
     while True:
         order = parent.read()
         if isinstance(order, messages.MakeAppImage):

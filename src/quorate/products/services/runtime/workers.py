@@ -8,21 +8,19 @@ import os
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any
 
-import msgspec
-
 from quorate.errors import QuorateError, UnsupportedMachine, WorldError
 from quorate.execute import frames, jail
+from quorate.execute.child_process import ForkServer
 from quorate.execute.engine import MEMORY_BYTES_MAX
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.runtimes.store import KEY_FILE, RuntimeStore
 from quorate.execute.wasm.artefacts import KEY_BYTES, ArtefactStore, cache_folder
 from quorate.hosting.merkle_dag import EMPTY_FOLDER, Pieces
 from quorate.model.service_release import Release
-from quorate.model.units import MIB
 from quorate.model.web import OWN_PATHS, WebHeader, WebRequest, sentence
 from quorate.products.services.runtime import messages
-from quorate.products.services.runtime.fork_server import AppForker, kill
-from quorate.products.services.runtime.images import AppStore, ShelvedApp
+from quorate.products.services.runtime.fork_server import forked_process, kill
+from quorate.products.services.runtime.images import AppStore, PreparedApp
 from quorate.products.services.runtime.runner import AppCall, AppEnd, AppRunner, AppState
 
 SLOWEST_FUEL_PER_S = 10**8
@@ -33,7 +31,6 @@ FIRST_CALL = AppCall(
     WebRequest("GET", OWN_PATHS + "warm", (WebHeader("host", "localhost"),), b""), "visitor", 0, 0, b"", is_read=True
 )
 """A WASI program starts if it gives this request any reply."""
-_ANSWERS = msgspec.msgpack.Decoder(messages.FromAppWorker)
 
 
 def wall_s_for(fuel: int, settings: PoolSettings) -> float:
@@ -48,7 +45,7 @@ class AppWorkerGone(Exception):
 class AppWorker:
     """One process for one release. It is started when it is needed. Whoever talks to it holds its `turn`."""
 
-    def __init__(self, release: Release, settings: PoolSettings, forker: AppForker) -> None:
+    def __init__(self, release: Release, settings: PoolSettings, forker: ForkServer) -> None:
         self.turn, self.users = asyncio.Lock(), 0
         self.idle: asyncio.TimerHandle | None = None
         self._release, self._settings, self._forker = release, settings, forker
@@ -57,17 +54,17 @@ class AppWorker:
         self._process = -1
         self.pid = 0
 
-    async def start(self, app: ShelvedApp) -> None:
+    async def start(self, app: PreparedApp) -> None:
         """Raises WorldError."""
         settings, files = self._settings, app.descriptors
         self._require_open()
         try:
+            self._channel = self._forker.fork(list(files.values()), messages.ANSWER_BYTES_MAX)
+            self._undo.callback(self._channel.close)
             async with asyncio.timeout(settings.start_s):
-                channel, self.pid, self._process = await self._forker.forked(list(files.values()), self._undo)
-            self._reader, self._writer = await asyncio.open_unix_connection(sock=channel, limit=MIB)
-            self._undo.callback(self._writer.transport.abort)
-            self._say(messages.AppSetup(self._release, tuple(files), settings.niceness))
-            ready = await self._heard(frames.WorkerReady | frames.Unfit, None, 0)
+                self.pid, self._process = await forked_process(self._channel, self._undo)
+            self._channel.send(messages.AppSetup(self._release, tuple(files), settings.niceness))
+            ready = await self._answer(frames.WorkerReady | frames.Unfit, None, 0)
         except (OSError, AppWorkerGone) as fault:
             raise WorldError(f"a worker for the app does not start: {fault}", field="service") from None
         if isinstance(ready, frames.Unfit):
@@ -75,11 +72,11 @@ class AppWorker:
         jail.require(ready.layers, settings.minimum)
         self._require_open()
 
-    async def make_image(self, app: ShelvedApp, pieces: Pieces) -> str:
+    async def make_image(self, app: PreparedApp, pieces: Pieces) -> str:
         """Why the app does not start, or an empty text."""
-        self._say(messages.MakeAppImage())
+        self._channel.send(messages.MakeAppImage())
         while True:
-            answer = await self._heard(messages.AppImagePart | messages.AppImageMade, pieces, 2 * messages.START_FUEL)
+            answer = await self._answer(messages.AppImagePart | messages.AppImageMade, pieces, 2 * messages.START_FUEL)
             if isinstance(answer, messages.AppImageMade):
                 return answer.failure
             if app.image_bytes + len(answer.data) > self._release.memory_bytes:
@@ -93,9 +90,9 @@ class AppWorker:
         self, state: AppState, calls: Sequence[AppCall], pieces: Pieces, ends: list[AppEnd]
     ) -> messages.AppCallEnded:
         """Appends to `ends` as the calls end, and returns the last answer."""
-        self._say(messages.RunAppCalls(state, tuple(calls)))
+        self._channel.send(messages.RunAppCalls(state, tuple(calls)))
         for _ in calls:
-            end: messages.AppCallEnded = await self._heard(messages.AppCallEnded, pieces, self._release.fuel)
+            end: messages.AppCallEnded = await self._answer(messages.AppCallEnded, pieces, self._release.fuel)
             after = AppState(end.folder, end.size_bytes)
             ends.append(AppEnd(end.reply, after, end.fuel, end.log, end.events, end.letters, end.wrote))
         return end
@@ -117,10 +114,7 @@ class AppWorker:
         if self._is_closed:
             raise WorldError("its workers were ended meanwhile", field="service")
 
-    def _say(self, order: frames.Frame) -> None:
-        self._writer.write(frames.encode(order))
-
-    async def _heard(self, kind: Any, pieces: Pieces | None, fuel: int) -> Any:
+    async def _answer(self, kind: Any, pieces: Pieces | None, fuel: int) -> Any:
         """The next answer. Meanwhile it gives and takes pieces. Raises AppWorkerGone, and WorldError."""
         try:
             async with asyncio.timeout(wall_s_for(fuel, self._settings)):
@@ -139,17 +133,14 @@ class AppWorker:
             for piece in said.pieces:
                 pieces.put(piece)
         elif (found := pieces.get(said.piece)) is not None:
-            self._say(messages.PieceFound(found))
+            self._channel.send(messages.PieceFound(found))
         else:
             raise WorldError(f"piece {said.piece.hex()[:16]} is not here", field="service")
 
     async def _next(self) -> Any:
         try:
-            size = int.from_bytes(await self._reader.readexactly(frames.PREFIX_BYTES), "little")
-            if size > messages.ANSWER_BYTES_MAX:
-                raise AppWorkerGone("its answer is too large")
-            return _ANSWERS.decode(await self._reader.readexactly(size))
-        except (OSError, EOFError, msgspec.MsgspecError, UnicodeDecodeError, QuorateError):
+            return await self._channel.receive(messages.FromAppWorker)
+        except (OSError, QuorateError):
             self._require_open()
             raise AppWorkerGone("it has ended") from None
 
@@ -158,13 +149,13 @@ class JailedApps:
     """An `AppRunner`. Each release has workers of its own, so the trial of a new one does not hold up the old one. A
     worker ends after `settings.idle_s` without a call. A runner that `is_alone` on its store also ends the forker."""
 
-    def __init__(self, shelf: AppStore, is_alone: bool = False) -> None:
-        self._shelf, self._is_alone = shelf, is_alone
+    def __init__(self, store: AppStore, is_alone: bool = False) -> None:
+        self._store, self._is_alone = store, is_alone
         self.workers: dict[tuple[Release, bool], AppWorker] = {}
         """By their release, and by whether they serve reads."""
 
     def lacks(self, release: Release) -> str:
-        return self._shelf.lacks(release)
+        return self._store.lacks(release)
 
     async def trial(self, release: Release, pieces: Pieces) -> str:
         return "" if release.kind == "site" else (await self._tried(release, pieces)).verdict or ""
@@ -194,10 +185,10 @@ class JailedApps:
         """Calls that are under way raise WorldError."""
         await asyncio.gather(*[self._taken(key).close() for key in list(self.workers)])
         if self._is_alone:
-            self._shelf.forker.close()
+            self._store.forker.close()
 
-    async def _tried(self, release: Release, pieces: Pieces, is_read: bool = False) -> ShelvedApp:
-        app = self._shelf.app(release)
+    async def _tried(self, release: Release, pieces: Pieces, is_read: bool = False) -> PreparedApp:
+        app = self._store.app(release)
         async with app.turn:
             for verdict_if_gone in (None, DIED):
                 if app.verdict is None:
@@ -206,11 +197,11 @@ class JailedApps:
                     except AppWorkerGone:
                         app.verdict = verdict_if_gone
         if app.verdict == DIED:
-            self._shelf.forget(release)  # the machine may be the cause
+            self._store.forget(release)  # the machine may be the cause
         return app
 
-    async def _verdict(self, app: ShelvedApp, release: Release, pieces: Pieces, is_read: bool) -> str:
-        if fault := await self._shelf.gather(app, release, pieces):
+    async def _verdict(self, app: PreparedApp, release: Release, pieces: Pieces, is_read: bool) -> str:
+        if fault := await self._store.gather(app, release, pieces):
             return fault
         async with self._worker(release, is_read) as worker:
             worker.end()  # one that is left has the files of an earlier preparation
@@ -228,13 +219,13 @@ class JailedApps:
     @contextlib.asynccontextmanager
     async def _worker(self, release: Release, is_read: bool) -> AsyncIterator[AppWorker]:
         """A worker that is interrupted is ended, because its answers would reach the next caller."""
-        key, settings = (release, is_read), self._shelf.settings
+        key, settings = (release, is_read), self._store.settings
         if (worker := self.workers.get(key)) is None:
             unused = [other for other, one in self.workers.items() if not one.users]
             for other in unused[: max(0, len(self.workers) + 1 - WORKERS_MAX)]:
                 self._taken(other).end()
             niceness = settings.niceness + READ_NICENESS * is_read
-            worker = self.workers[key] = AppWorker(release, settings._replace(niceness=niceness), self._shelf.forker)
+            worker = self.workers[key] = AppWorker(release, settings._replace(niceness=niceness), self._store.forker)
         worker.users += 1
         if worker.idle is not None:
             worker.idle.cancel()
@@ -260,8 +251,8 @@ def app_runners(
     settings: PoolSettings, runtimes: RuntimeStore, artefacts: ArtefactStore | None = None
 ) -> Callable[[], AppRunner]:
     """Makes a runner for each service of one event loop. They share machine code and images."""
-    shelf = AppStore(settings, runtimes, artefacts)
-    return lambda: JailedApps(shelf)
+    store = AppStore(settings, runtimes, artefacts)
+    return lambda: JailedApps(store)
 
 
 def local_runner() -> AppRunner:

@@ -1,0 +1,211 @@
+"""The parent's side of every child process that works on a job: its start, its frames, and its end.
+
+A child gets one end of a socket pair as its standard input, and answers there (`parent_channel`). It inherits no other
+descriptor and no variable, unless the caller names them. The child jails itself. It then dies with the thread that has
+started it (`jail`).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+import socket
+import sys
+import time
+import weakref
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
+from subprocess import DEVNULL, Popen
+from typing import Any
+
+from quorate.errors import MalformedBytes
+from quorate.execute import frames
+from quorate.model.units import MIB
+
+PYTHON = (sys.executable, "-I", "-B")
+ENVIRONMENT_DEFAULT = {"LANG": "C.UTF-8", "TZ": "UTC", "PATH": "/usr/bin:/bin"}
+SEND_BUFFER_BYTES = MIB
+
+
+class Channel:
+    """Frames over a socket whose other end is not trusted. Use it in one event loop, or only through `ask_blocking`.
+
+    Reading raises OSError if the other end is gone, or if a frame is malformed or above `frame_bytes_max`.
+    """
+
+    def __init__(self, end: socket.socket, frame_bytes_max: int = frames.FRAME_BYTES_MAX) -> None:
+        end.setblocking(False)
+        self.socket = end
+        self._received = frames.FrameBuffer(frame_bytes_max)
+        self._unsent: deque[memoryview] = deque()
+        self._readable = asyncio.Event()
+        self._loop: asyncio.AbstractEventLoop | None = None
+
+    @property
+    def unsent_bytes(self) -> int:
+        return sum(map(len, self._unsent))
+
+    def send(self, *messages: object) -> None:
+        """Sends all together, so that the other end wakes up only once. What the socket does not accept now is sent
+        later."""
+        self._unsent.append(memoryview(b"".join(map(frames.encode, messages))))
+        if len(self._unsent) == 1 and not self._flush():
+            self._loop = asyncio.get_running_loop()
+            self._loop.add_writer(self.socket.fileno(), self._writable)
+
+    async def receive(self, kind: Any) -> Any:
+        """The next frame. For a deadline, use `asyncio.timeout`: other tasks run before each read."""
+        try:
+            while missing := self._received.missing_bytes():
+                await self.readable()
+                self._read(missing)
+            return self._received.take(frames.decoder_of(kind))
+        except MalformedBytes:
+            raise ConnectionError("it gave a wrong answer") from None
+
+    def ask_blocking(self, message: object, kind: Any, seconds: float) -> Any:
+        """Sends one frame and receives one. Raises TimeoutError if both together take longer than `seconds`."""
+        until = time.monotonic() + seconds
+        self.socket.settimeout(seconds)
+        self.socket.sendall(frames.encode(message))
+        try:
+            while missing := self._received.missing_bytes():
+                if (left_s := until - time.monotonic()) <= 0:
+                    raise TimeoutError
+                self.socket.settimeout(left_s)
+                self._read(missing)
+            return self._received.take(frames.decoder_of(kind))
+        except MalformedBytes:
+            raise ConnectionError("it gave a wrong answer") from None
+
+    async def readable(self) -> None:
+        """Waits until a read would not block."""
+        if (descriptor := self.socket.fileno()) < 0:
+            return
+        self._loop = asyncio.get_running_loop()
+        self._readable.clear()
+        self._loop.add_reader(descriptor, self._readable.set)
+        try:
+            await self._readable.wait()
+        finally:
+            if self.socket.fileno() >= 0:  # after `close`, the number may be that of another socket
+                self._loop.remove_reader(descriptor)
+
+    def close(self) -> None:
+        """A `receive` that waits raises OSError."""
+        if self._loop is not None and self.socket.fileno() >= 0:
+            self._loop.remove_reader(self.socket.fileno())
+            self._loop.remove_writer(self.socket.fileno())
+        self.socket.close()
+        self._readable.set()
+
+    def _read(self, missing: int) -> None:
+        with contextlib.suppress(BlockingIOError):
+            if not (data := self.socket.recv(max(frames.READ_BYTES, min(missing, SEND_BUFFER_BYTES)))):
+                raise ConnectionError("it has ended")
+            self._received.add(data)
+
+    def _flush(self) -> bool:
+        """Returns whether nothing is left to send."""
+        try:
+            while self._unsent:
+                self._unsent[0] = self._unsent[0][self.socket.send(self._unsent[0]) :]
+                if not self._unsent[0]:
+                    self._unsent.popleft()
+        except BlockingIOError:
+            return False
+        except OSError:
+            self._unsent.clear()  # The other end is gone. The reader finds that out, after the last answers.
+        return True
+
+    def _writable(self) -> None:
+        if self._flush():
+            asyncio.get_running_loop().remove_writer(self.socket.fileno())
+
+
+class ChildProcess(Channel):
+    """A new process, and the channel to it. Raises OSError if it cannot be started.
+
+    One that `is_trusted` has no jail. It shares the folder and the standard error of this process, and is killed
+    together with all processes that it starts.
+    """
+
+    def __init__(
+        self,
+        command: Sequence[str],
+        environment: Mapping[str, str] = ENVIRONMENT_DEFAULT,
+        *,
+        frame_bytes_max: int = frames.FRAME_BYTES_MAX,
+        folder: str = "/",
+        inherited: Sequence[int] = (),
+        is_trusted: bool = False,
+    ) -> None:
+        ours, theirs = _socket_pair()
+        with theirs, contextlib.ExitStack() as undo:
+            undo.callback(ours.close)
+            self.process = Popen(
+                command,
+                stdin=theirs.fileno(),
+                stdout=DEVNULL,
+                stderr=None if is_trusted else DEVNULL,
+                env=environment,
+                cwd=None if is_trusted else folder,
+                close_fds=True,
+                pass_fds=inherited,
+                start_new_session=is_trusted,
+            )
+            undo.pop_all()
+        super().__init__(ours, frame_bytes_max)
+        self._has_group = is_trusted
+
+    def kill(self) -> None:
+        """Any thread may call it."""
+        if self._has_group and self.process.returncode is None:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(self.process.pid, signal.SIGKILL)
+        self.process.kill()
+
+    def end(self) -> int:
+        """Kills and reaps the process. Returns its exit status, which is negative after a signal."""
+        self.kill()
+        self.close()
+        return self.process.wait()
+
+    def end_soon(self) -> asyncio.Future[int]:
+        """Like `end`, but a thread waits: the kernel takes a while to free a large memory."""
+        self.kill()
+        self.close()
+        return asyncio.get_running_loop().run_in_executor(None, self.process.wait)
+
+
+class ForkServer:
+    """A child that has loaded its libraries, and forks for each byte that it gets. That is far quicker than a new
+    Python. It gets only descriptors, so no fork inherits another one's secrets. It starts when it is needed, and ends
+    with `close`, with this object or with this process."""
+
+    def __init__(self, command: Sequence[str], environment: Mapping[str, str] = ENVIRONMENT_DEFAULT) -> None:
+        self._command, self._environment = command, environment
+        self._server: ChildProcess | None = None
+        self.close: Callable[[], object] = lambda: None
+
+    def fork(self, descriptors: Sequence[int], frame_bytes_max: int = frames.FRAME_BYTES_MAX) -> Channel:
+        """The channel to a new fork, which gets the other end and then `descriptors`. Raises OSError."""
+        if self._server is None or self._server.process.poll() is not None:
+            self.close()
+            self._server = ChildProcess(self._command, self._environment)
+            self.close = weakref.finalize(self, self._server.end)
+        ours, theirs = _socket_pair()
+        with theirs, contextlib.ExitStack() as undo:
+            undo.callback(ours.close)
+            socket.send_fds(self._server.socket, [b"f"], [theirs.fileno(), *descriptors])
+            undo.pop_all()
+        return Channel(ours, frame_bytes_max)
+
+
+def _socket_pair() -> tuple[socket.socket, socket.socket]:
+    ends = socket.socketpair()
+    for end in ends:
+        end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
+    return ends
