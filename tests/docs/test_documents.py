@@ -38,7 +38,7 @@ from quorate.errors import NoNetwork
 from quorate.execute.wasm.artefacts import cache_folder
 from quorate.node.deployment import control
 
-RUN_BY_CI = frozenset({"make test", "make test-slow", "make check", ".ci/run"})
+RUN_BY_CI = frozenset({"make test", "make check", ".ci/run"})
 SHARED_CACHES = ("proofs", "proofs-tested", "models-tested", "enclave-tested")
 """Compiling the proof system and testing prover, models and enclave again would cost each guide 7 s."""
 RUN_HERE = {"console", "python"}
@@ -126,7 +126,7 @@ def test_no_command_slips_past(path: Path) -> None:
 @pytest.mark.parametrize("path", DOCUMENTS, ids=name_of)
 def test_make_targets_that_are_named_exist(path: Path) -> None:
     targets = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
-    named = set(re.findall(r"`make ([a-z-]+)", path.read_text(encoding="utf-8")))
+    named = set(re.findall(r"`make ([a-z][a-z-]*)", path.read_text(encoding="utf-8")))
     assert named - targets == set()
 
 
